@@ -70,7 +70,14 @@ pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
         .env_remove("RUSTC_WRAPPER")
         .env_remove("RUSTC_WORKSPACE_WRAPPER")
-        .env_remove("RUSTUP_TOOLCHAIN");
+        .env_remove("RUSTUP_TOOLCHAIN")
+        // Other settings of the optimiser change how much stack the programs take.
+        .env_remove("CARGO_INCREMENTAL");
+    for (name, _) in env::vars_os() {
+        if name.to_string_lossy().starts_with("CARGO_PROFILE_") {
+            cargo.env_remove(name);
+        }
+    }
     let status = cargo.status().context("run cargo for dataplane-ebpf")?;
     if !status.success() {
         bail!(
