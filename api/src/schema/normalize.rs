@@ -9,6 +9,9 @@ use super::members::{self, zero};
 use super::{Scalar, Shape, Type};
 use crate::status::FieldError;
 
+/// Go's zero time. Go clients send it as `null`, even in a required field.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+
 /// A value that cannot be stored. The path is built from the inside out, so a valid object pays nothing for it.
 struct Unreadable {
     path: String,
@@ -51,7 +54,11 @@ fn structure(type_name: &str, object: &Value) -> Result<Value, Unreadable> {
         if given.is_null() && !member.is_required {
             continue;
         }
-        if given.is_null() && matches!(shape, Shape::Scalar(Scalar::Time | Scalar::MicroTime)) {
+        if given.is_null() && matches!(shape, Shape::Scalar(Scalar::Time)) {
+            kept.insert(name.to_owned(), ZERO_TIME.into());
+            continue;
+        }
+        if given.is_null() && matches!(shape, Shape::Scalar(Scalar::MicroTime)) {
             return Err(Unreadable::new(format!("missing field `{name}`")));
         }
         let value = value(shape, given).map_err(|error| error.within(&format!(".{name}")))?;
@@ -112,7 +119,7 @@ fn time(text: &str, format: &str) -> Result<Value, Unreadable> {
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::{apps::v1::Deployment, core::v1::Secret};
-    use serde::{Serialize, de::DeserializeOwned};
+    use serde::{Deserialize, Serialize, de::DeserializeOwned};
     use serde_json::json;
 
     use super::*;
@@ -169,8 +176,8 @@ mod tests {
             ),
             (
                 "core.v1.Service",
-                json!({"status": {"conditions": [{}]}}),
-                "status.conditions[0]",
+                json!({"status": {"conditions": [{"lastTransitionTime": "noon"}]}}),
+                "status.conditions[0].lastTransitionTime",
             ),
         ] {
             assert_eq!(
@@ -180,6 +187,15 @@ mod tests {
                 field
             );
         }
+    }
+
+    #[test]
+    fn condition_without_a_time_is_readable() {
+        let given = json!({"status": {"conditions": [{"lastTransitionTime": null}]}});
+        let stored = normalize(type_named("core.v1.Service").unwrap(), &given).unwrap();
+        let status = k8s_openapi::api::core::v1::ServiceStatus::deserialize(&stored["status"]);
+        let time = &status.unwrap().conditions.unwrap()[0].last_transition_time;
+        assert_eq!(time.0.to_string(), ZERO_TIME);
     }
 
     #[test]
