@@ -39,7 +39,7 @@ pub(crate) fn hosts_file(
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             other => other.map_err(|error| format!("cannot read {NODE_HOSTS}: {error}"))?,
         };
-        format!("# Managed by Fairlead, from the node's file: changes are lost.\n{nodes}\n")
+        format!("# Kubernetes-managed hosts file (host network).\n{nodes}\n")
     } else {
         own_hosts(names, surroundings)
     };
@@ -53,9 +53,10 @@ pub(crate) fn hosts_file(
     Ok(text)
 }
 
+/// The first line is the kubelet's, because scripts recognise the file by it.
 fn own_hosts(names: &Names, surroundings: &Surroundings) -> String {
     let mut text = "\
-# Managed by Fairlead: changes are lost.
+# Kubernetes-managed hosts file.
 127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback
 fe00::0\tip6-localnet
