@@ -48,6 +48,11 @@ impl PodNetwork for DataplaneNetwork {
         joined.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))
     }
 
+    fn check_host_ports(&self, uid: &str) -> Result<(), NetworkError> {
+        let checked = self.dataplane.check_host_ports(uid);
+        checked.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))
+    }
+
     fn reached_at(&self, uid: &str, address: IpAddr) -> IpAddr {
         let known_as = self.dataplane.host_addresses(uid).unwrap_or_default();
         let is_same_family = |alias: &IpAddr| alias.is_ipv4() == address.is_ipv4();

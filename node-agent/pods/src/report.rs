@@ -101,6 +101,12 @@ pub trait PodNetwork: Send + Sync {
         Ok(())
     }
 
+    /// Refused if one of the pod's host ports is another pod's.
+    fn check_host_ports(&self, uid: &str) -> Result<(), NetworkError> {
+        let _ = uid;
+        Ok(())
+    }
+
     /// Where this machine's own processes, probes among them, reach the pod that is connected and has
     /// `address`. That is there, unless the address means something in the pod's own network only.
     fn reached_at(&self, uid: &str, address: IpAddr) -> IpAddr {

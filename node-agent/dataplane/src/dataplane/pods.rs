@@ -98,6 +98,11 @@ impl Dataplane {
         Ok(pod.addresses)
     }
 
+    /// Fails if another pod holds one of the pod's host ports.
+    pub fn check_host_ports(&self, pod_uid: &str) -> Result<(), Error> {
+        self.state().check_host_ports(pod_uid)
+    }
+
     /// Records that a pod uses the host's network. Fails if another pod holds one of its host
     /// ports.
     pub fn join_host(&self, pod_uid: &str) -> Result<(), Error> {

@@ -13,6 +13,7 @@ use crate::cgroup::PodCgroups;
 use crate::files::{remove_tree_if_any, write_atomically};
 use crate::names::Names;
 use crate::network_files::{hosts_file, resolv_conf};
+use crate::pod::Failure;
 use crate::runtime::PodState;
 use crate::shim::protocol::{STEPS, Sandbox, Tmpfs};
 use crate::spec::Surroundings;
@@ -22,6 +23,10 @@ use crate::volumes::Volumes;
 const SHM_BYTES: u64 = 64 * 1024 * 1024;
 /// The longest wait between two tries to make a sandbox.
 const RETRY_S_MAX: i64 = 30;
+/// The tries for a host port. They give its holder 3 s to leave, and pace a controller that pins its pods to the node.
+const HOST_PORT_TRIES: u32 = 3;
+/// The kubelet's reason for rejecting a pod whose host port is taken.
+pub(super) const HOST_PORT_TAKEN: &str = "NodePorts";
 /// The pod's addresses, one a line, for an agent that comes back before its network does.
 const ADDRESS_FILE: &str = "address";
 
@@ -98,8 +103,28 @@ impl Worker {
                         .await;
                 }
             }
-            Err((reason, message)) => self.sandbox_failed(reason, message).await,
+            Err((reason, message)) => {
+                self.sandbox_failed(reason, message).await;
+                if let Some(rejection) = self.rejection(desired) {
+                    self.evicted = Some(rejection);
+                    self.sandbox_retry_at = Some(Timestamp::now());
+                }
+            }
         }
+    }
+
+    /// Fails a pod whose host port stays taken, if a controller will replace it.
+    fn rejection(&self, desired: &Desired) -> Option<Failure> {
+        let mut owners = desired.pod.metadata.owner_references.iter().flatten();
+        let is_replaced = owners.any(|owner| owner.controller == Some(true));
+        if !is_replaced || self.sandbox_failures < HOST_PORT_TRIES {
+            return None;
+        }
+        let taken = self.shared.network.check_host_ports(&self.uid).err()?;
+        Some(Failure {
+            reason: HOST_PORT_TAKEN,
+            message: format!("Pod was rejected: {taken}"),
+        })
     }
 
     async fn sandbox_failed(&mut self, reason: &'static str, message: String) {

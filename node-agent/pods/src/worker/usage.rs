@@ -63,11 +63,12 @@ impl Worker {
     }
 }
 
-/// Why the API says that the pod was evicted, if it does: a pod does not come back from that.
+/// Why the API says that the pod was evicted or rejected, if it does: a pod does not come back from that.
 pub(super) fn known_eviction(pod: &Pod) -> Option<Failure> {
     let status = pod.status.as_ref()?;
-    (status.reason.as_deref() == Some(REASON)).then(|| Failure {
-        reason: REASON,
+    let mut reasons = [REASON, super::sandbox::HOST_PORT_TAKEN].into_iter();
+    Some(Failure {
+        reason: reasons.find(|reason| status.reason.as_deref() == Some(reason))?,
         message: status.message.clone().unwrap_or_default(),
     })
 }

@@ -56,12 +56,31 @@ pub(crate) fn host_port_answers(cluster: &mut Cluster) -> Result<()> {
         let expected = format!("host port {PORT}/TCP is taken by pod hello/first");
         Ok(told.contains(&expected).then_some(()))
     })?;
+    controllers_pod_fails(cluster)?;
     kubectl.ok("delete pod first -n hello --wait")?;
     kubectl.ok("wait pod/second -n hello --for=condition=Ready --timeout=60s")?;
     check_answers(&cluster.traffic(node, &loopback)?, 10, 1)?;
     kubectl.ok("delete pod second -n hello --wait")?;
     let closed = cluster.traffic(node, &loopback)?;
     ensure!(closed.ok == 0, "the port of a pod that has gone answers");
+    Ok(())
+}
+
+/// Checks that a Job's pod does not wait for a host port that is taken.
+fn controllers_pod_fails(cluster: &Cluster) -> Result<()> {
+    let mut spec = pod("third", json!({"containerPort": 8080, "hostPort": PORT}))["spec"].take();
+    spec["restartPolicy"] = "Never".into();
+    let job = json!({
+        "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "third", "namespace": "hello"},
+        "spec": {"backoffLimit": 0, "template": {"spec": spec}},
+    });
+    apply(cluster, &job)?;
+    let kubectl = cluster.kubectl()?;
+    kubectl.ok("wait job/third -n hello --for=condition=Failed --timeout=60s")?;
+    let reason =
+        kubectl.ok("get pods -n hello -l job-name=third -o jsonpath={.items[0].status.reason}")?;
+    ensure!(reason.trim() == "NodePorts", "the pod failed as {reason:?}");
+    kubectl.ok("delete job third -n hello --cascade=foreground --wait")?;
     Ok(())
 }
 
