@@ -268,7 +268,7 @@ mod tests {
             .find(|r| r["resource"] == "pods")
             .expect("pods");
         assert_eq!(pods["shortNames"], json!(["po"]));
-        assert_eq!(pods["subresources"][2]["responseKind"]["kind"], "Eviction");
+        assert_eq!(pods["subresources"][3]["responseKind"]["kind"], "Eviction");
         assert_eq!(
             aggregated(catalog, false)["items"][0]["metadata"]["name"],
             catalog.named_groups()[0]

@@ -18,6 +18,7 @@ pub mod duration;
 pub mod encode;
 mod error_chain;
 pub mod flow_control;
+pub mod footprint;
 pub mod generation;
 mod identity;
 mod index;

@@ -11,6 +11,7 @@ use std::{borrow::Cow, fmt, ops::Deref, sync::Arc};
 
 use serde_json::Value;
 
+pub use crate::kinds::pod::Section;
 pub use column::{Cell, Column};
 pub use subresource::{Proxied, ScalePaths, Subresource};
 

@@ -3,8 +3,11 @@
 mod columns;
 mod containers;
 mod defaults;
+mod ephemeral;
 mod lifecycle;
 mod placement;
+mod resize;
+mod section;
 mod security;
 mod support;
 mod tokens;
@@ -16,6 +19,7 @@ pub(super) use defaults::pod_spec as default_pod_spec;
 pub(super) use placement::{
     node_selector as validate_node_selector, placement as validate_placement,
 };
+pub use section::Section;
 pub(super) use support::{refusals as refused_pod_fields, warnings as pod_warnings};
 pub(super) use validation::{pod_spec as validate_pod_spec, tolerations as validate_tolerations};
 
@@ -31,11 +35,13 @@ pub static POD: Builtin = Builtin::new(|| {
         subresources: vec![
             Subresource::Attach,
             Subresource::Binding,
+            Subresource::Section(Section::EphemeralContainers),
             Subresource::Eviction,
             Subresource::Exec,
             Subresource::Log,
             Subresource::PortForward,
             Subresource::Proxy(Proxied::Pod),
+            Subresource::Section(Section::Resize),
             Subresource::Status,
         ],
         status_keeps: &["ownerReferences"],

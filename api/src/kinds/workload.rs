@@ -172,6 +172,12 @@ pub(super) fn validate_template(new: &Value, old: Option<&Value>, at: &str) -> V
     errors.extend(validate_pod_spec(spec, old_spec, &at));
     errors.extend(validate_placement(spec, old_spec, &at));
     errors.extend(refused_pod_fields(spec, old_spec, &at));
+    if !crate::json::list(spec, "/ephemeralContainers").is_empty() {
+        errors.push(FieldError::forbidden(
+            format!("{at}.ephemeralContainers"),
+            "ephemeral containers not allowed in pod template",
+        ));
+    }
     errors
 }
 

@@ -6,7 +6,7 @@ use super::changes::UNOWNED;
 use super::field_set::{FieldSet, display_step, field_step};
 use super::layout::{Items, Layout, Role};
 use super::merge::merge;
-use crate::resource::Resource;
+use crate::resource::{Resource, Subresource};
 use crate::status::Status;
 use crate::{metadata, schema};
 
@@ -76,6 +76,13 @@ impl Configuration {
 
     /// The fields that a write to `subresource` can set.
     pub(super) fn fields(&self, resource: &Resource, subresource: &str) -> FieldSet {
+        if let Some(Subresource::Section(section)) = resource.subresource(subresource) {
+            let mut fields = FieldSet::default();
+            for path in section.paths() {
+                fields.extend(self.fields.matching(path));
+            }
+            return fields;
+        }
         let mut fields = self.fields.clone();
         if !resource.has_status() {
             return fields;

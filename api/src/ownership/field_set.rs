@@ -94,6 +94,20 @@ impl FieldSet {
         }
     }
 
+    /// The paths that begin with the members of `path`. `*` stands for any step.
+    pub(super) fn matching(&self, path: &[&str]) -> Self {
+        let Some((first, rest)) = path.split_first() else {
+            return self.clone();
+        };
+        let mut found = Self::default();
+        for (step, child) in &self.children {
+            if *first == "*" || *step == field_step(first) {
+                found.insert(step.clone(), child.matching(rest));
+            }
+        }
+        found
+    }
+
     pub(super) fn extend(&mut self, other: Self) {
         self.is_member |= other.is_member;
         if self.children.is_empty() {

@@ -1,3 +1,5 @@
+use crate::kinds::pod::Section;
+
 /// A path below an object. The API server has one handler for each variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subresource {
@@ -9,6 +11,8 @@ pub enum Subresource {
     Finalize,
     /// Reads the object and writes its `status.conditions`, which approve or deny it.
     Approval,
+    /// Reads a pod and writes fields of its spec that its own path cannot change.
+    Section(Section),
     /// Assigns a pod to a node.
     Binding,
     /// Issues a token for a service account.
@@ -57,6 +61,7 @@ impl Subresource {
             Self::Scale(_) => "scale",
             Self::Finalize => "finalize",
             Self::Approval => "approval",
+            Self::Section(section) => section.name(),
             Self::Binding => "binding",
             Self::Token => "token",
             Self::Eviction => "eviction",
@@ -71,7 +76,9 @@ impl Subresource {
     /// The verbs that it serves.
     pub fn verbs(&self) -> &'static [&'static str] {
         match self {
-            Self::Status | Self::Approval | Self::Scale(_) => &["get", "patch", "update"],
+            Self::Status | Self::Approval | Self::Scale(_) | Self::Section(_) => {
+                &["get", "patch", "update"]
+            }
             Self::Finalize => &["update"],
             Self::Binding | Self::Token | Self::Eviction => &["create"],
             Self::Log => &["get"],
@@ -101,7 +108,7 @@ impl Subresource {
             Self::Proxy(Proxied::Pod) => Some(["", "v1", "PodProxyOptions"]),
             Self::Proxy(Proxied::Service) => Some(["", "v1", "ServiceProxyOptions"]),
             Self::Proxy(Proxied::Node) => Some(["", "v1", "NodeProxyOptions"]),
-            Self::Status | Self::Approval | Self::Finalize | Self::Log => None,
+            Self::Status | Self::Approval | Self::Finalize | Self::Section(_) | Self::Log => None,
         }
     }
 }

@@ -295,17 +295,10 @@ async fn subresource(
         return Err(Status::method_not_allowed());
     }
     match subresource {
-        Subresource::Status => match request.method {
-            Method::PUT => update::update(api, request, subject, Part::Status).await,
-            Method::PATCH => patch::patch(api, request, subject, Part::Status).await,
-            _ => get::get(api, request, subject).await,
-        },
+        Subresource::Status => part(api, request, subject, Part::Status).await,
         Subresource::Scale(paths) => scale::scale(api, request, subject, paths).await,
-        Subresource::Approval => match request.method {
-            Method::PUT => update::update(api, request, subject, Part::Approval).await,
-            Method::PATCH => patch::patch(api, request, subject, Part::Approval).await,
-            _ => get::get(api, request, subject).await,
-        },
+        Subresource::Approval => part(api, request, subject, Part::Approval).await,
+        Subresource::Section(section) => part(api, request, subject, Part::Section(*section)).await,
         Subresource::Finalize => update::update(api, request, subject, Part::Finalize).await,
         Subresource::Binding => bind::bind(api, request, subject).await,
         Subresource::Token => token::create(api, request, subject).await,
@@ -315,5 +308,19 @@ async fn subresource(
         Subresource::Attach => connect::attach(api, request, subject).await,
         Subresource::PortForward => connect::forward_ports(api, request, subject).await,
         Subresource::Proxy(_) => Err(Status::internal("a proxy's request was not passed on")),
+    }
+}
+
+/// A subresource that reads the whole object and writes one part of it.
+async fn part(
+    api: &Api,
+    request: &Request,
+    subject: Subject<'_>,
+    part: Part,
+) -> Result<Response, Status> {
+    match request.method {
+        Method::PUT => update::update(api, request, subject, part).await,
+        Method::PATCH => patch::patch(api, request, subject, part).await,
+        _ => get::get(api, request, subject).await,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fairlead_api::footprint::{self, Side};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
 use fairlead_plugins::quota;
 use fairlead_registry::SnapshotState;
@@ -66,7 +67,13 @@ fn may_change_usage(change: &Change) -> bool {
                 .spec
                 .as_ref()
                 .and_then(|spec| spec.active_deadline_seconds);
-            (pod_state::has_ended(pod), pod.is_terminating(), deadline)
+            let held = [Side::Requests, Side::Limits].map(|side| footprint::total_held(pod, side));
+            (
+                pod_state::has_ended(pod),
+                pod.is_terminating(),
+                deadline,
+                held,
+            )
         };
         return old.uid() != new.uid() || facts(old) != facts(new);
     }

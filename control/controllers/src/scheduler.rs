@@ -121,7 +121,10 @@ impl Scheduler {
                     pod.filter(|pod| held(Some(pod)))
                         .map(|pod| (pod.metadata.labels.clone(), pod.is_terminating()))
                 };
-                if held(previous) && !held(current) {
+                let has_shrunk = |(old, new)| requests::has_shrunk(old, new);
+                if held(previous)
+                    && (!held(current) || previous.zip(current).is_some_and(has_shrunk))
+                {
                     self.queue.wake();
                 } else if seen(previous) != seen(current) {
                     self.queue.wake_who_heeds_pods();

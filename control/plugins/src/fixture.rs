@@ -31,6 +31,7 @@ impl World {
             namespace: resource.is_namespaced().then_some("shop"),
             name: "x",
             old,
+            section: None,
             now: NOW.parse().unwrap(),
         }
     }

@@ -1,6 +1,6 @@
 //! The built-in admission plugins: pure functions of one write and one revision of the store.
 //!
-//! The write rules call them at three places, for every create and for a client's update of an object itself:
+//! The write rules call them at three places, for every create and for a client's update of an object or its spec:
 //!
 //! 1. [`mutate`] after the defaults. It is idempotent, so it can run again after a webhook has changed the object.
 //! 2. [`validate`] after the kind's own validation.
@@ -16,6 +16,7 @@ pub mod default_tolerations;
 #[cfg(test)]
 mod fixture;
 mod limit_ranger;
+mod node_capacity;
 mod pod;
 mod pod_security;
 mod priority;
@@ -24,7 +25,10 @@ mod runtime_class;
 mod service_account;
 mod write;
 
-use fairlead_api::{resource::Resource, status::Status};
+use fairlead_api::{
+    resource::{Resource, Section},
+    status::Status,
+};
 use serde_json::Value;
 
 pub use write::Write;
@@ -52,11 +56,15 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
                 .and_then(|()| runtime_class::mutate(write, object))
                 .map_err(|why| write.forbidden(object, &why))?;
         }
-        (("", "pods"), Some(old)) => {
-            priority::inherit(old, object);
-            default_tolerations::mutate(object);
-            runtime_class::inherit(old, object);
-        }
+        (("", "pods"), Some(old)) => match write.section {
+            None => {
+                priority::inherit(old, object);
+                default_tolerations::mutate(object);
+                runtime_class::inherit(old, object);
+            }
+            Some(Section::Resize) => limit_ranger::mutate(write, object),
+            Some(Section::EphemeralContainers) => {}
+        },
         (("", "persistentvolumeclaims"), None) => default_class::of_claim(write, object),
         (("networking.k8s.io", "ingresses"), None) => default_class::of_ingress(write, object),
         _ => {}
@@ -77,6 +85,16 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
             service_account::validate(write, object).map_err(forbidden)?;
             warnings.extend(runtime_class::warning(object));
         }
+        (("", "pods"), Some(old)) => match write.section {
+            Some(Section::Resize) => {
+                limit_ranger::validate_pod(write, object)?;
+                node_capacity::validate(write, old, object)?;
+            }
+            Some(Section::EphemeralContainers) => {
+                service_account::validate(write, object).map_err(forbidden)?;
+            }
+            None => {}
+        },
         (("", "persistentvolumeclaims"), _) => limit_ranger::validate_claim(write, object)?,
         (("scheduling.k8s.io", "priorityclasses"), _) => {
             priority::validate_class(write, object).map_err(forbidden)?;

@@ -1,6 +1,7 @@
-//! LimitRanger: applies the defaults and the bounds of a namespace's LimitRanges to new pods and to claims.
+//! LimitRanger: applies the defaults and the bounds of a namespace's LimitRanges to new and resized pods, and to claims.
 
 use fairlead_api::{
+    footprint::Side,
     json::{items, list, text},
     metadata,
     quantity::Quantity,
@@ -25,7 +26,7 @@ struct Demand {
     limits: Option<Amounts>,
 }
 
-/// Fills in missing requests and limits, and lists them in an annotation.
+/// Fills in missing requests and limits, and lists them in an annotation of a new pod.
 pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
     let mut notes = Vec::new();
     for range in write.list(RANGES, write.namespace) {
@@ -45,7 +46,7 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
             }
         }
     }
-    if !notes.is_empty() {
+    if !notes.is_empty() && write.old.is_none() {
         let note = format!("LimitRanger plugin set: {}", notes.join("; "));
         pod["metadata"]["annotations"][ANNOTATION] = note.into();
     }
@@ -62,7 +63,7 @@ pub(crate) fn validate_pod(write: &Write<'_>, pod: &Value) -> Result<(), Status>
     }
     check(write, pod, |kind| match kind {
         "Container" => {
-            let resources = pod::containers(pod).map(|container| &container["resources"]);
+            let resources = pod::sized_containers(pod).map(|container| &container["resources"]);
             let demands = resources.map(|resources| Demand {
                 requests: amounts::read(&resources["requests"]),
                 limits: Some(amounts::read(&resources["limits"])),
@@ -70,8 +71,8 @@ pub(crate) fn validate_pod(write: &Write<'_>, pod: &Value) -> Result<(), Status>
             demands.collect()
         }
         "Pod" => vec![Demand {
-            requests: pod::total(pod, "requests"),
-            limits: Some(pod::total(pod, "limits")),
+            requests: pod::total(pod, Side::Requests),
+            limits: Some(pod::total(pod, Side::Limits)),
         }],
         _ => Vec::new(),
     })

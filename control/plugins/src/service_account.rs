@@ -52,11 +52,7 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
         ))
     };
     let mountable = ("/secrets", "secret");
-    for volume in list(pod, "/spec/volumes") {
-        let user = "volume with secret.secretName".to_owned();
-        check(user, &volume["secret"]["secretName"], mountable)?;
-    }
-    for (key, noun) in CONTAINER_LISTS {
+    let check_variables = |(key, noun): (&str, &str)| -> Result<(), String> {
         for container in list(pod, &format!("/spec/{key}")) {
             let name = text(container, "/name");
             let user =
@@ -73,7 +69,17 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
                 check(user("envFrom"), &source["secretRef"]["name"], mountable)?;
             }
         }
+        Ok(())
+    };
+    // Only ephemeral containers can bring new Secrets into an existing pod.
+    if write.old.is_some() {
+        return check_variables(("ephemeralContainers", "ephemeral container"));
     }
+    for volume in list(pod, "/spec/volumes") {
+        let user = "volume with secret.secretName".to_owned();
+        check(user, &volume["secret"]["secretName"], mountable)?;
+    }
+    CONTAINER_LISTS.into_iter().try_for_each(check_variables)?;
     for (index, secret) in list(pod, "/spec/imagePullSecrets").iter().enumerate() {
         let user = format!("imagePullSecrets[{index}].name");
         check(

@@ -2,7 +2,7 @@
 
 use fairlead_api::{
     metadata, object,
-    resource::Resource,
+    resource::{Resource, Section},
     state::{State, Stored},
     status::Status,
 };
@@ -22,6 +22,8 @@ pub struct Write<'a> {
     pub name: &'a str,
     /// The stored object; `None` on create.
     pub old: Option<&'a Value>,
+    /// The section of a pod's spec that an update is limited to.
+    pub section: Option<Section>,
     /// The time of the write.
     pub now: Timestamp,
 }

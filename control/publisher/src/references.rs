@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_objects::Object;
-use k8s_openapi::api::core::v1::{Container, Pod, VolumeProjection};
+use k8s_openapi::api::core::v1::{EnvFromSource, EnvVar, Pod, VolumeProjection};
 
 use crate::state::ObjectKey;
 
@@ -40,12 +40,20 @@ pub(crate) fn of_pod(pod: &Pod) -> BTreeSet<ObjectKey> {
             .flatten()
             .map(|secret| secret.name.clone()),
     );
-    for container in spec
+    let lasting = spec
         .containers
         .iter()
-        .chain(spec.init_containers.iter().flatten())
-    {
-        of_container(container, &mut maps, &mut secrets);
+        .chain(spec.init_containers.iter().flatten());
+    let lasting = lasting.map(|one| (one.env.as_deref(), one.env_from.as_deref()));
+    let ephemeral = spec.ephemeral_containers.iter().flatten();
+    let ephemeral = ephemeral.map(|one| (one.env.as_deref(), one.env_from.as_deref()));
+    for (env, env_from) in lasting.chain(ephemeral) {
+        of_environment(
+            env.unwrap_or_default(),
+            env_from.unwrap_or_default(),
+            &mut maps,
+            &mut secrets,
+        );
     }
     let namespace = pod.object_name().namespace;
     let key = |kind: &str, name: String| (kind.to_owned(), namespace.clone(), name);
@@ -54,12 +62,13 @@ pub(crate) fn of_pod(pod: &Pod) -> BTreeSet<ObjectKey> {
         .collect()
 }
 
-fn of_container(
-    container: &Container,
+fn of_environment(
+    env: &[EnvVar],
+    env_from: &[EnvFromSource],
     maps: &mut BTreeSet<String>,
     secrets: &mut BTreeSet<String>,
 ) {
-    for source in container.env_from.iter().flatten() {
+    for source in env_from {
         maps.extend(
             source
                 .config_map_ref
@@ -68,7 +77,7 @@ fn of_container(
         );
         secrets.extend(source.secret_ref.as_ref().map(|source| source.name.clone()));
     }
-    let variables = container.env.iter().flatten();
+    let variables = env.iter();
     for source in variables.filter_map(|variable| variable.value_from.as_ref()) {
         maps.extend(
             source
@@ -103,6 +112,7 @@ mod tests {
                     {"name": "c", "projected": {"sources": [{"configMap": {"name": "m-projected"}}, {"secret": {"name": "s-projected"}}]}},
                 ],
                 "initContainers": [{"name": "i", "envFrom": [{"configMapRef": {"name": "m-all"}}, {"secretRef": {"name": "s-all"}}]}],
+                "ephemeralContainers": [{"name": "e", "envFrom": [{"secretRef": {"name": "s-debug"}}]}],
                 "containers": [{"name": "c", "env": [
                     {"name": "A", "valueFrom": {"configMapKeyRef": {"name": "m-key", "key": "k"}}},
                     {"name": "B", "valueFrom": {"secretKeyRef": {"name": "s-key", "key": "k"}}},
@@ -119,6 +129,7 @@ mod tests {
                 "m-projected",
                 "m-volume",
                 "s-all",
+                "s-debug",
                 "s-key",
                 "s-projected",
                 "s-pull",

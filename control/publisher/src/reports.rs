@@ -2,7 +2,10 @@
 //! write only about its own node and the pods bound to it.
 
 use fairlead_access::node::is_reserved_label;
-use fairlead_api::kinds;
+use fairlead_api::{
+    footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
+    kinds,
+};
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, Recorder, WriteError, Writer};
 use fairlead_proto::node;
 use jiff::Timestamp;
@@ -401,6 +404,8 @@ fn merged(old: PodStatus, mut new: PodStatus) -> PodStatus {
                 reported.last_transition_time = condition.last_transition_time;
             }
             Some(_) => {}
+            // These two are the node's own, and end when it no longer reports them.
+            None if [RESIZE_PENDING, RESIZE_IN_PROGRESS].contains(&condition.type_.as_str()) => {}
             None => conditions.push(condition),
         }
     }
@@ -415,6 +420,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn resize_conditions_end_when_the_node_omits_them() {
+        let conditions = [RESIZE_PENDING, "example.com/gate", RESIZE_IN_PROGRESS]
+            .map(|name| json!({"type": name, "status": "True"}));
+        let old = serde_json::from_value(json!({"conditions": conditions})).unwrap();
+        let kept = merged(old, PodStatus::default()).conditions;
+        assert_eq!(json!(kept), json!([conditions[1]]));
+    }
 
     #[test]
     fn report_keeps_the_extended_resources_of_a_node() {

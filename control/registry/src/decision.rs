@@ -12,7 +12,7 @@ use fairlead_store::{Check, Expect, Key, Op, Snapshot, Transaction};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::{SnapshotState, Subject, put_record};
+use crate::{Part, SnapshotState, Subject, put_record};
 
 /// The origin of a write.
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +94,10 @@ impl<'a> Context<'a> {
             namespace: self.subject.namespace,
             name: self.subject.name,
             old,
+            section: match self.subject.resource.subresource(self.manager.subresource) {
+                Some(Subresource::Section(section)) => Some(*section),
+                _ => None,
+            },
             now: self.now,
         }
     }
@@ -116,7 +120,7 @@ impl<'a> Context<'a> {
     /// replaced it. `errors` are those that the caller has already found.
     pub(crate) fn admit(
         &self,
-        old: Option<&Value>,
+        old: Option<(&Value, Part)>,
         new: &mut Value,
         mut errors: Vec<FieldError>,
         is_replaced: bool,
@@ -127,7 +131,10 @@ impl<'a> Context<'a> {
             name,
         } = self.subject;
         if is_replaced || matches!(self.author, Author::Client { .. }) {
-            errors.extend((resource.validate)(new, old));
+            errors.extend(match old {
+                Some((old, Part::Section(section))) => section.validate(new, old),
+                _ => (resource.validate)(new, old.map(|(old, _)| old)),
+            });
             if !errors.is_empty() {
                 return Err(resource.invalid(name, errors));
             }
@@ -143,7 +150,7 @@ impl<'a> Context<'a> {
                 resource,
                 namespace,
                 name,
-                old,
+                old: old.map(|(old, _)| old),
             },
             new,
         )

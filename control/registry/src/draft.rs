@@ -107,10 +107,14 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Subresources and the control plane's edits are exempt, so a rule never blocks a status.
+    /// Only a client's change to the object or its spec passes them, so a rule never blocks a status.
     fn passes_plugins(&self, context: &Context<'_>) -> bool {
         match self.base {
             Base::Absent { .. } => true,
+            Base::Stored {
+                part: Part::Section(_),
+                ..
+            } => true,
             Base::Stored { part, .. } => {
                 part == Part::Main && context.manager.subresource.is_empty()
             }

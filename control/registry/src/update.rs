@@ -3,7 +3,7 @@
 use fairlead_api::{
     generation, metadata,
     ownership::Tracker,
-    resource::Resource,
+    resource::{Resource, Section},
     status::{FieldError, Status},
 };
 use serde_json::{Value, json};
@@ -24,6 +24,8 @@ pub enum Part {
     Approval,
     /// `spec.finalizers`.
     Finalize,
+    /// A section of a pod's spec.
+    Section(Section),
     /// Any field. The control plane edits the stored object, so it can change spec and status at once.
     Any,
     /// Any field, without a new generation: for bookkeeping such as the binding of a pod.
@@ -37,6 +39,7 @@ impl Part {
             Self::Status => "status",
             Self::Approval => "approval",
             Self::Finalize => "finalize",
+            Self::Section(section) => section.name(),
             Self::Main | Self::Any | Self::AnyUncounted => "",
         }
     }
@@ -112,11 +115,11 @@ pub(crate) fn decide(
     draft: Draft<'_>,
 ) -> Result<Decision, Status> {
     let (resource, mut next) = (context.subject.resource, draft.object);
-    if matches!(part, Part::Main | Part::Any) {
+    if matches!(part, Part::Main | Part::Section(_) | Part::Any) {
         generation::advance(resource, current, &mut next);
     }
     let errors = new_finalizers(current, &next);
-    let records = context.admit(Some(current), &mut next, errors, draft.is_replaced)?;
+    let records = context.admit(Some((current, part)), &mut next, errors, draft.is_replaced)?;
     let mut decision = Decision::replace(resource, current, next, records);
     decision.managed_fields = draft.tracker.finish(decision.effect != Effect::Unchanged)?;
     if decision.effect == Effect::Unchanged && decision.managed_fields.is_some() {
@@ -131,6 +134,13 @@ pub(crate) fn decide(
         decision
             .warnings
             .extend((resource.warnings)(&decision.object));
+    } else if matches!(part, Part::Section(_)) {
+        let (mut new, old) = (
+            (resource.warnings)(&decision.object),
+            (resource.warnings)(current),
+        );
+        new.retain(|warning| !old.contains(warning));
+        decision.warnings.extend(new);
     }
     Ok(decision)
 }
@@ -167,6 +177,7 @@ fn merge(resource: &Resource, part: Part, current: &Value, mut proposed: Value) 
             next["spec"]["finalizers"] = finalizers.unwrap_or_else(|| json!([]));
             next
         }
+        Part::Section(section) => section.merge(current, &proposed),
         Part::Any | Part::AnyUncounted => proposed,
     }
 }

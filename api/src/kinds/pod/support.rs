@@ -222,10 +222,10 @@ mod tests {
     #[test]
     fn what_is_not_honoured_is_refused_or_told_by_path() {
         check(
-            json!({ "hostUsers": false, "containers": [{ "name": "a", "resizePolicy": [{ "resourceName": "cpu" }] }] }),
+            json!({ "hostUsers": false, "containers": [{ "name": "a", "securityContext": { "seLinuxOptions": { "type": "a" } } }] }),
             &["spec.hostUsers: Forbidden: user namespaces are not offered yet"],
             &[
-                "spec.containers[0].resizePolicy has no effect: a running container keeps its resources",
+                "spec.containers[0].securityContext.seLinuxOptions has no effect: containers get no SELinux labels",
             ],
         );
         check(

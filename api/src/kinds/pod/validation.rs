@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::placement::placement;
-use super::{containers, security, support, tokens};
+use super::{containers, ephemeral, resize, security, support, tokens};
 use crate::balancing::weight_of_pod;
 use crate::kinds::columns::{list, text};
 use crate::kinds::runtime_class::HANDLER_ANNOTATION;
@@ -17,6 +17,20 @@ const MUTABLE: &str = "pod updates may not change fields other than `spec.contai
 
 /// A pod; on update, all but a few fields of its spec must stay.
 pub(super) fn pod(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = content(new, old);
+    match old {
+        Some(old) => errors.extend(update(&new["spec"], &old["spec"])),
+        None if list(new, "/spec/ephemeralContainers").is_empty() => {}
+        None => errors.push(FieldError::forbidden(
+            "spec.ephemeralContainers",
+            "cannot be set on create",
+        )),
+    }
+    errors
+}
+
+/// The rules that hold on every path that writes a pod.
+pub(super) fn content(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
     let old_spec = old.map(|old| &old["spec"]);
     errors.extend(pod_spec(&new["spec"], old_spec, "spec"));
@@ -27,7 +41,6 @@ pub(super) fn pod(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(weight_of_pod(Some(&annotations)).1);
     if let Some(old) = old {
-        errors.extend(update(&new["spec"], &old["spec"]));
         // A write to `/status` can change annotations, and no plugin restores this one there.
         if new["metadata"]["annotations"][HANDLER_ANNOTATION]
             != old["metadata"]["annotations"][HANDLER_ANNOTATION]
@@ -79,6 +92,8 @@ fn all_of_spec(spec: &Value, at: &str) -> Vec<FieldError> {
         }
     }
 
+    errors.extend(ephemeral::validate(spec, at, &volumes, &seen));
+    errors.extend(resize::policies(spec, at));
     errors.extend(security::of_pod(spec, at));
     errors.extend(tokens::terms(spec, at));
     errors.extend(one_of(

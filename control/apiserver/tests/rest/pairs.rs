@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use crate::fixture::{Answer, Client, Server};
 
 const FILES: &[&str] = &[
+    // Before the LimitRange of `core.yaml` exists, which would complete their resources.
+    include_str!("pairs/pods.yaml"),
     include_str!("pairs/core.yaml"),
     include_str!("pairs/workloads.yaml"),
     include_str!("pairs/batch.yaml"),
@@ -47,6 +49,18 @@ struct Kind {
     changes: Vec<Value>,
     /// Whether a controller must act before the deleted object is gone.
     outlives_deletion: bool,
+    subresources: Vec<Subresource>,
+}
+
+/// A subresource that writes a part of the spec. Its patches are strategic merge patches.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Subresource {
+    name: String,
+    /// Patches and a part of their answers. They are accepted one after the other.
+    changes: Vec<(Value, Value)>,
+    /// Sent after the changes.
+    refused: Vec<Refusal>,
 }
 
 /// Counts the answers, and collects the wrong ones so that one run shows them all.
@@ -176,6 +190,26 @@ impl Run {
         for change in &kind.changes {
             let answer = self.client.patch(path, "merge", change).await;
             self.expect(path, &answer, 200, change);
+        }
+        for subresource in &kind.subresources {
+            self.change_through(&format!("{path}/{}", subresource.name), subresource)
+                .await;
+        }
+    }
+
+    async fn change_through(&mut self, path: &str, subresource: &Subresource) {
+        for (patch, expected) in &subresource.changes {
+            let answer = self.client.patch(path, "strategic-merge", patch).await;
+            self.expect(path, &answer, 200, expected);
+        }
+        for refusal in &subresource.refused {
+            let answer = self.client.patch(path, "strategic-merge", &refusal.0).await;
+            self.expect_invalid(path, &answer, refusal);
+        }
+        if !subresource.changes.is_empty() {
+            let before = self.client.get(path).await.body;
+            let answer = self.client.put(path, &before).await;
+            self.expect(path, &answer, 200, &before);
         }
     }
 

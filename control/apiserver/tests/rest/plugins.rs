@@ -263,3 +263,119 @@ async fn custom_objects_count_across_their_versions() {
         client.post(&path, &widget).await.expect(code);
     }
 }
+
+#[track_caller]
+fn check_forbidden(answer: Answer, why: &str) {
+    let refusal = answer.expect(403);
+    assert!(
+        refusal["message"].as_str().unwrap().contains(why),
+        "{refusal}"
+    );
+}
+
+async fn debug(client: &Client, mut container: Value) -> Answer {
+    container["name"] = "e".into();
+    container["image"] = "b".into();
+    let patch = json!({"spec": {"ephemeralContainers": [container]}});
+    let path = format!("{PODS}/p/ephemeralcontainers");
+    client.patch(&path, "strategic-merge", &patch).await
+}
+
+#[tokio::test]
+async fn ephemeral_container_obeys_pod_security_and_its_account() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let level = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
+    client.patch(NAMESPACE, "merge", &level).await.expect(200);
+    let strict =
+        json!({"metadata": {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}});
+    create(&client, &format!("{NAMESPACE}/serviceaccounts"), strict)
+        .await
+        .expect(201);
+    client
+        .post(PODS, &pod_with("p", "serviceAccountName", json!("a")))
+        .await
+        .expect(201);
+
+    let privileged = json!({"securityContext": {"privileged": true}});
+    check_forbidden(debug(&client, privileged).await, "violates PodSecurity");
+    let curious = json!({"envFrom": [{"secretRef": {"name": "s"}}]});
+    check_forbidden(
+        debug(&client, curious).await,
+        "ephemeral container e with envFrom",
+    );
+    let labelled = json!({"securityContext": {"seLinuxOptions": {"level": "s0"}}});
+    let answer = debug(&client, labelled).await;
+    assert!(
+        answer.header(WARNING).contains("has no effect"),
+        "{}",
+        answer.text
+    );
+}
+
+#[tokio::test]
+async fn resize_obeys_range_node_and_quota() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let range = json!({"spec": {"limits": [{"type": "Container", "max": {"cpu": "8"}, "defaultRequest": {"cpu": "1"}}]}});
+    create(&client, &format!("{NAMESPACE}/limitranges"), range)
+        .await
+        .expect(201);
+    create(&client, "/api/v1/nodes", json!({}))
+        .await
+        .expect(201);
+    let size = json!({"status": {"allocatable": {"cpu": "4"}}});
+    client
+        .patch("/api/v1/nodes/a/status", "merge", &size)
+        .await
+        .expect(200);
+    limit(&client, json!({"requests.cpu": "3"})).await;
+    client
+        .post(PODS, &pod_with("p", "nodeName", json!("a")))
+        .await
+        .expect(201);
+    // It has no resources, and needs none.
+    debug(&client, json!({})).await.expect(200);
+
+    let resize = async |side: &str, cpu: &str| {
+        let container = json!({"name": "c", "image": "ignored", "resources": {side: {"cpu": cpu}}});
+        let body = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [container]}});
+        let path = format!("{PODS}/p/resize?fieldManager=sizer&force=true");
+        let headers = [("content-type", "application/apply-patch+yaml")];
+        client
+            .send("PATCH", &path, &headers, &body.to_string())
+            .await
+    };
+    check_forbidden(
+        resize("limits", "9").await,
+        "maximum cpu usage per Container is 8",
+    );
+    check_forbidden(
+        resize("requests", "5").await,
+        "cpu, requested: 5000, allocatable: 4000",
+    );
+    check_forbidden(resize("requests", "4").await, "exceeded quota");
+    let resized = resize("requests", "3").await.expect(200);
+    assert_eq!(used(&client).await, json!({"requests.cpu": "3"}));
+    let mut managers = resized["metadata"]["managedFields"]
+        .as_array()
+        .unwrap()
+        .iter();
+    let own = managers
+        .find(|one| one["manager"] == "sizer")
+        .unwrap()
+        .to_string();
+    assert!(own.contains("f:cpu") && !own.contains("f:image"), "{own}");
+
+    // The quota is free only when the node has followed.
+    resize("requests", "1").await.expect(200);
+    for (allocated, code) in [("3", 403), ("1", 201)] {
+        let own = json!({"name": "c", "resources": {}, "allocatedResources": {"cpu": allocated}});
+        let status = json!({"status": {"containerStatuses": [own]}});
+        client
+            .patch(&format!("{PODS}/p/status"), "merge", &status)
+            .await
+            .expect(200);
+        client.post(PODS, &pod("q")).await.expect(code);
+    }
+}

@@ -165,6 +165,24 @@ mod tests {
     }
 
     #[test]
+    fn shrinking_pod_holds_its_room_until_its_node_follows() {
+        let state = state(&[node("n1", json!({}))]);
+        let bound = |allocated: &str| {
+            let mut bound = pod("a", "1", json!({"nodeName": "n1"}));
+            let own =
+                json!({"name": "c", "resources": {}, "allocatedResources": {"cpu": allocated}});
+            bound.status = serde_json::from_value(json!({"containerStatuses": [own]})).unwrap();
+            bound
+        };
+        let place = || state.place(&pod("b", "1", json!({})), None, &Table::default());
+        state.set_pod(&bound("2"));
+        assert!(place().unwrap_err().contains("Insufficient cpu"));
+        assert!(super::super::requests::has_shrunk(&bound("2"), &bound("1")));
+        state.set_pod(&bound("1"));
+        assert_eq!(place().as_deref(), Ok("n1"));
+    }
+
+    #[test]
     fn refusals_are_counted_in_upstreams_words() {
         let tainted =
             json!({"taints": [{"key": "dedicated", "value": "db", "effect": "NoSchedule"}]});

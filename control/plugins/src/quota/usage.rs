@@ -3,6 +3,7 @@
 //! Source: `k8s.io/kubernetes/pkg/quota/v1/evaluator/core`.
 
 use fairlead_api::{
+    footprint::Side,
     json::{list, number, text},
     kinds::is_extended,
     quantity::Quantity,
@@ -92,7 +93,7 @@ pub(super) fn require_stated(kind: Kind<'_>, pod: &Value, hard: &Amounts) -> Res
         if !matches!((side, name), ("requests" | "limits", "cpu" | "memory")) {
             continue;
         }
-        let mut silent: Vec<&str> = pod::containers(pod)
+        let mut silent: Vec<&str> = pod::sized_containers(pod)
             .filter(|container| container["resources"][side][name].is_null())
             .map(|container| text(container, "/name"))
             .collect();
@@ -123,7 +124,7 @@ fn holds_resources(pod: &Value, now: Timestamp) -> bool {
 fn add_pod(usage: &mut Amounts, pod: &Value) {
     usage.insert("pods".to_owned(), Quantity::count(1));
     let overhead = amounts::read(&pod["spec"]["overhead"]);
-    let mut requests = pod::total(pod, "requests");
+    let mut requests = pod::total_held(pod, Side::Requests);
     amounts::add(&mut requests, &overhead);
     for (name, amount) in requests {
         if is_standard(&name) {
@@ -131,7 +132,7 @@ fn add_pod(usage: &mut Amounts, pod: &Value) {
         }
         usage.insert(format!("requests.{name}"), amount);
     }
-    for (name, amount) in pod::total(pod, "limits") {
+    for (name, amount) in pod::total_held(pod, Side::Limits) {
         usage.insert(
             format!("limits.{name}"),
             amount + amounts::of(&overhead, &name),

@@ -59,6 +59,7 @@
   created: {template: {spec: {dnsPolicy: ClusterFirst}}}
   invalid:
     - [{template: null}, 'template.spec.containers: Required value']
+    - [{template: {spec: {ephemeralContainers: [{name: e, image: b}]}}}, 'template.spec.ephemeralContainers: Forbidden: ephemeral containers not allowed in pod template']
   row: [a, b, <none>]
 
 - path: /api/v1/namespaces/default/events

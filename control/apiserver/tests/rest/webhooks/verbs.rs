@@ -176,3 +176,42 @@ async fn eviction_is_not_reviewed_again_as_a_deletion() {
         .expect(201);
     client.get(&format!("{PODS}/p")).await.expect(404);
 }
+
+#[tokio::test]
+async fn sections_of_a_pod_are_reviewed_as_updates() {
+    let (server, hooks) = (Server::start().await, Hooks::start().await);
+    let client = server.admin();
+    client.post(PODS, &pod("p")).await.expect(201);
+    configure(
+        &client,
+        VALIDATING,
+        &[hooks.webhook("deny", &["pods/*"], json!({}))],
+    )
+    .await;
+    let policy = json!([{"resourceName": "cpu", "restartPolicy": "NotRequired"}]);
+    for (name, list, container) in [
+        (
+            "ephemeralcontainers",
+            "ephemeralContainers",
+            json!({"name": "e", "image": "b"}),
+        ),
+        (
+            "resize",
+            "containers",
+            json!({"name": "c", "resizePolicy": policy}),
+        ),
+    ] {
+        let (path, patch) = (
+            format!("{PODS}/p/{name}"),
+            json!({"spec": {list: [container]}}),
+        );
+        client
+            .patch(&path, "strategic-merge", &patch)
+            .await
+            .expect(403);
+        let expected = json!({
+            "/operation": "UPDATE", "/subResource": name, "/object/kind": "Pod", "/object/metadata/generation": 2,
+        });
+        check(&hooks.take_one(), expected);
+    }
+}

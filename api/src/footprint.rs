@@ -1,0 +1,243 @@
+//! The resources that a pod takes. The scheduler, quotas and the node all count by these rules.
+//!
+//! Source: `k8s.io/component-helpers/resource`.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
+use k8s_openapi::apimachinery::pkg::api::resource;
+use serde_json::Value;
+
+use crate::json::list;
+use crate::kinds;
+use crate::quantity::Quantity;
+
+/// The condition of a pod whose node has not accepted its new resources.
+pub const RESIZE_PENDING: &str = "PodResizePending";
+/// The condition of a pod whose containers do not yet have the resources that its node has accepted.
+pub const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
+/// The reason of [`RESIZE_PENDING`] if the node is too small even when it is empty.
+pub const INFEASIBLE: &str = "Infeasible";
+
+/// Quantities by the name of their resource.
+pub type Amounts = BTreeMap<String, Quantity>;
+
+/// One of the two lists in a container's `resources`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// What is reserved for the container.
+    Requests,
+    /// The most that it may use.
+    Limits,
+}
+
+impl Side {
+    /// Reads this list of a container's resources.
+    pub fn of(self, resources: Option<&ResourceRequirements>) -> Amounts {
+        read(resources.and_then(|resources| match self {
+            Self::Requests => resources.requests.as_ref(),
+            Self::Limits => resources.limits.as_ref(),
+        }))
+    }
+
+    /// Reads this list of the member `resources` of a container or its status.
+    pub fn of_json(self, parent: &Value) -> Amounts {
+        read_json(match self {
+            Self::Requests => &parent["resources"]["requests"],
+            Self::Limits => &parent["resources"]["limits"],
+        })
+    }
+}
+
+/// Reads a resource list. An amount that is no quantity was refused when the object was written.
+pub fn read(list: Option<&BTreeMap<String, resource::Quantity>>) -> Amounts {
+    let fields = list.into_iter().flatten();
+    fields
+        .filter_map(|(name, field)| Some((name.clone(), Quantity::from_field(field)?)))
+        .collect()
+}
+
+/// As [`read`], for JSON.
+pub fn read_json(list: &Value) -> Amounts {
+    kinds::amounts(list)
+        .map(|(name, amount)| (name.to_owned(), amount))
+        .collect()
+}
+
+/// The amount of a resource; zero if it is not listed.
+pub fn of(amounts: &Amounts, name: &str) -> Quantity {
+    amounts.get(name).copied().unwrap_or(Quantity::ZERO)
+}
+
+/// Adds each amount of `more`.
+pub fn add(to: &mut Amounts, more: &Amounts) {
+    for (name, amount) in more {
+        to.insert(name.clone(), of(to, name) + *amount);
+    }
+}
+
+/// Raises each amount to at least that of `floor`.
+pub fn raise(to: &mut Amounts, floor: &Amounts) {
+    for (name, amount) in floor {
+        to.insert(name.clone(), of(to, name).max(*amount));
+    }
+}
+
+/// The most that a pod's containers take at one time, without its overhead. `of` gives one container's share.
+pub fn total(pod: &Pod, of: impl Fn(&Container) -> Amounts) -> Amounts {
+    let Some(spec) = &pod.spec else {
+        return Amounts::new();
+    };
+    let init = spec.init_containers.iter().flatten();
+    peak(
+        init.map(|one| (one.restart_policy.as_deref() == Some("Always"), of(one))),
+        spec.containers.iter().map(&of),
+    )
+}
+
+/// As [`total`], for JSON.
+pub fn total_json(pod: &Value, of: impl Fn(&Value) -> Amounts) -> Amounts {
+    let init = list(pod, "/spec/initContainers").iter();
+    peak(
+        init.map(|one| (one["restartPolicy"] == "Always", of(one))),
+        list(pod, "/spec/containers").iter().map(&of),
+    )
+}
+
+/// What a container counts as. During a resize, that is the largest of the desired, the allocated and the actual
+/// amounts. An infeasible desire does not count, because the node will never grant it.
+pub fn held(pod: &Pod, container: &Container, side: Side) -> Amounts {
+    let desired = side.of(container.resources.as_ref());
+    let Some(status) = &pod.status else {
+        return desired;
+    };
+    let lists = [&status.container_statuses, &status.init_container_statuses];
+    let mut statuses = lists.into_iter().flatten().flatten();
+    let Some(own) = statuses.find(|own| own.name == container.name && own.resources.is_some())
+    else {
+        return desired;
+    };
+    let mut held = side.of(own.resources.as_ref());
+    if side == Side::Requests {
+        raise(&mut held, &read(own.allocated_resources.as_ref()));
+    }
+    let is_infeasible = status.conditions.iter().flatten().any(|condition| {
+        condition.type_ == RESIZE_PENDING
+            && condition.reason.as_deref() == Some(INFEASIBLE)
+            && condition.observed_generation == pod.metadata.generation
+    });
+    if !is_infeasible {
+        raise(&mut held, &desired);
+    }
+    held
+}
+
+/// As [`held`], for JSON.
+pub fn held_json(pod: &Value, container: &Value, side: Side) -> Amounts {
+    let desired = side.of_json(container);
+    let lists = ["/status/containerStatuses", "/status/initContainerStatuses"];
+    let mut statuses = lists.into_iter().flat_map(|at| list(pod, at));
+    let Some(own) =
+        statuses.find(|own| own["name"] == container["name"] && own["resources"].is_object())
+    else {
+        return desired;
+    };
+    let mut held = side.of_json(own);
+    if side == Side::Requests {
+        raise(&mut held, &read_json(&own["allocatedResources"]));
+    }
+    let is_infeasible = list(pod, "/status/conditions").iter().any(|condition| {
+        condition["type"] == RESIZE_PENDING
+            && condition["reason"] == INFEASIBLE
+            && condition["observedGeneration"] == pod["metadata"]["generation"]
+    });
+    if !is_infeasible {
+        raise(&mut held, &desired);
+    }
+    held
+}
+
+/// The [`total`] of what the containers count as.
+pub fn total_held(pod: &Pod, side: Side) -> Amounts {
+    total(pod, |container| held(pod, container, side))
+}
+
+/// An item of `init` says whether the container is a sidecar, which runs beside all later containers.
+fn peak(
+    init: impl Iterator<Item = (bool, Amounts)>,
+    main: impl Iterator<Item = Amounts>,
+) -> Amounts {
+    let (mut running, mut peak) = (Amounts::new(), Amounts::new());
+    for (is_sidecar, mut moment) in init {
+        add(&mut moment, &running);
+        raise(&mut peak, &moment);
+        if is_sidecar {
+            running = moment;
+        }
+    }
+    for own in main {
+        add(&mut running, &own);
+    }
+    raise(&mut running, &peak);
+    running
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[track_caller]
+    fn check(pod: &Value, expected: &str) {
+        let untyped = total_json(pod, |one| held_json(pod, one, Side::Requests));
+        let typed: Pod = serde_json::from_value(pod.clone()).unwrap();
+        assert_eq!(total_held(&typed, Side::Requests), untyped, "{pod}");
+        assert_eq!(untyped["cpu"].to_string(), expected, "{pod}");
+    }
+
+    fn plain(cpu: &str) -> Value {
+        json!({"name": "a", "resources": {"requests": {"cpu": cpu}}})
+    }
+
+    #[test]
+    fn total_is_the_peak_of_start_and_run() {
+        let mut sidecar = plain("1");
+        sidecar["restartPolicy"] = "Always".into();
+        for (init, expected) in [
+            (json!([]), "3"),
+            (json!([plain("2")]), "3"),
+            (json!([plain("5"), plain("4")]), "5"),
+            (json!([sidecar]), "4"),
+            (json!([sidecar, plain("5")]), "6"),
+            (json!([plain("5"), sidecar]), "5"),
+        ] {
+            let spec = json!({"initContainers": init, "containers": [plain("1"), plain("2")]});
+            check(&json!({"metadata": {}, "spec": spec}), expected);
+        }
+    }
+
+    #[test]
+    fn resizing_container_counts_with_its_largest_size() {
+        for (desired, allocated, actual, pending, expected) in [
+            ("3", "1", "1", ("Deferred", 2), "3"),
+            ("1", "3", "2", ("", 0), "3"),
+            ("1", "1", "2", ("", 0), "2"),
+            ("9", "1", "1", ("Infeasible", 2), "1"),
+            // The verdict is about an earlier spec.
+            ("3", "1", "1", ("Infeasible", 1), "3"),
+        ] {
+            let mut status = plain(actual);
+            status["allocatedResources"] = json!({"cpu": allocated});
+            let condition = json!({
+                "type": RESIZE_PENDING, "status": "True", "reason": pending.0, "observedGeneration": pending.1,
+            });
+            let pod = json!({
+                "metadata": {"generation": 2},
+                "spec": {"containers": [plain(desired)]},
+                "status": {"containerStatuses": [status], "conditions": [condition]},
+            });
+            check(&pod, expected);
+        }
+    }
+}
