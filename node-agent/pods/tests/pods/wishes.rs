@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::{Value, json};
 
-use crate::node::{Node, container, on_node, pod};
+use crate::node::{DEADLINE, Node, container, on_node, pod};
 
 /// A namespace of a process, as the kernel names it.
 fn namespace(pid: i32, kind: &str) -> PathBuf {
@@ -172,6 +172,16 @@ fn default_profile_filters_system_calls_of_commands_too() {
         });
         let pod = run(&mut node, "filtered", spec).await;
         let (a, b) = (node.pid(&pod, "a-0"), node.pid(&pod, "b-0"));
+        // A container counts as running a moment before it drops its rights and becomes its program.
+        let programs = async {
+            while [a, b]
+                .iter()
+                .any(|pid| status_line(*pid, "Name") != "program")
+            {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, programs).await.unwrap();
         assert_eq!(
             (status_line(a, "Seccomp"), status_line(b, "Seccomp")),
             ("2".into(), "0".into())
