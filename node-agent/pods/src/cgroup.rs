@@ -4,6 +4,8 @@
 //! container is also put into a v2 group of its own: cgroup-BPF programs see only that, and
 //! `cgroup.kill` ends everything in it at once.
 
+mod limits;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,8 +13,12 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use limits::{CPU_PERIOD_US, Limit, Limits};
+
 /// How long a group may stay busy after its last process was killed.
 const REMOVE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The v1 controllers from which language runtimes learn their limits.
+const VISIBLE_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
 
 /// The groups of one pod.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +66,27 @@ impl PodCgroups {
     /// The v2 group of something else of the pod's than a container.
     pub(crate) fn unified_of(&self, name: &str) -> PathBuf {
         self.unified.join(name)
+    }
+
+    /// The groups that a container finds below `/sys/fs/cgroup`, each with its name there. The name of the only
+    /// group of a v2 machine is empty.
+    pub(crate) fn visible_to(&self, container: &str) -> Vec<(&'static str, PathBuf)> {
+        if self.legacy_mounts.is_empty() {
+            return vec![("", self.unified.join(container))];
+        }
+        VISIBLE_CONTROLLERS
+            .into_iter()
+            .filter_map(|name| Some((name, self.legacy_of(name)?.join(container))))
+            .collect()
+    }
+
+    /// The pod's group in the v1 hierarchy of a controller. A shared hierarchy has a name like `cpu,cpuacct`.
+    fn legacy_of(&self, controller: &str) -> Option<PathBuf> {
+        let mount = self.legacy_mounts.iter().find(|mount| {
+            let names = mount.file_name().and_then(|name| name.to_str());
+            names.is_some_and(|names| names.split(',').any(|name| name == controller))
+        })?;
+        Some(mount.join(&self.legacy))
     }
 
     /// Kills every process of a container.

@@ -14,6 +14,7 @@ mod cgroup;
 mod config;
 mod files;
 mod image;
+mod ledger;
 mod logs;
 mod machine;
 mod names;

@@ -1,11 +1,14 @@
 //! What should happen to a pod next, and what is to be said about it: decisions without I/O.
 
 mod completion;
+pub(crate) mod ephemeral;
 mod failure;
 mod plan;
 mod probe;
+mod sizes;
 mod status;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -16,6 +19,7 @@ use crate::shim::protocol::{ContainerState, Phase};
 pub(crate) use failure::{Failure, failure};
 pub(crate) use plan::{Action, StopReason, plan};
 pub(crate) use probe::{ProbeCounter, ProbeKind};
+pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
 pub(crate) use status::{StatusContext, status};
 
 /// The longest wait between two tries of anything: crash loops and images.
@@ -32,6 +36,8 @@ pub(crate) enum Role {
     Sidecar,
     /// The pod's own work.
     Main,
+    /// Added to a running pod for debugging. [`roles`] does not list it.
+    Ephemeral,
 }
 
 /// Why a container could not be started, and when that is tried again.
@@ -86,6 +92,8 @@ pub(crate) struct View<'a> {
     pub(crate) verdicts: &'a BTreeMap<String, Verdict>,
     /// Why the node cannot keep the pod.
     pub(crate) evicted: Option<&'a Failure>,
+    /// The resources that the node has granted.
+    pub(crate) sizes: &'a Sizes,
 }
 
 impl View<'_> {
@@ -96,10 +104,7 @@ impl View<'_> {
 
     /// The latest run of a container.
     pub(crate) fn latest(&self, name: &str) -> Option<&ContainerState> {
-        self.containers
-            .iter()
-            .filter(|state| state.record.name == name)
-            .max_by_key(|state| state.record.attempt)
+        latest(self.containers, name)
     }
 
     /// The run before the latest.
@@ -147,6 +152,21 @@ pub(crate) fn roles(pod: &Pod) -> impl Iterator<Item = (Role, &Container)> {
         .flat_map(|spec| &spec.containers)
         .map(|container| (Role::Main, container));
     init.chain(main)
+}
+
+/// A container of any role, by its name.
+pub(crate) fn container<'a>(pod: &'a Pod, name: &str) -> Option<Cow<'a, Container>> {
+    let lasting = roles(pod).find(|(_, one)| one.name == name);
+    lasting.map(|(_, one)| Cow::Borrowed(one)).or_else(|| {
+        let one = ephemeral::all(pod).find(|one| one.name == name)?;
+        Some(Cow::Owned(ephemeral::as_container(one)))
+    })
+}
+
+/// The latest run of a container.
+pub(crate) fn latest<'a>(runs: &'a [ContainerState], name: &str) -> Option<&'a ContainerState> {
+    let own = runs.iter().filter(|state| state.record.name == name);
+    own.max_by_key(|state| state.record.attempt)
 }
 
 /// The wait after one of `delay_s` seconds.

@@ -19,6 +19,7 @@ use crate::Config;
 use crate::cgroup::Mounts;
 use crate::files::remove_tree_if_any;
 use crate::image::{ImageStore, LAYERS_DIR};
+use crate::ledger::Ledger;
 use crate::logs::{self, LogRequest};
 use crate::machine::Machine;
 use crate::objects::Objects;
@@ -117,9 +118,11 @@ impl Pods {
             .into_iter()
             .map(|sandbox| (sandbox.uid.clone(), sandbox))
             .collect();
+        let machine = Machine::probe();
         let shared = Arc::new(Shared {
             cgroups: Mounts::discover().map_err(Error::Cgroups)?,
-            machine: Machine::probe(),
+            ledger: Ledger::new(&machine),
+            machine,
             layers_dir: images.layers_dir(),
             config,
             runtime,
@@ -148,6 +151,14 @@ impl Pods {
             roster.objects = Arc::new(objects);
         }
         let objects = Arc::clone(&roster.objects);
+        for pod in &pods {
+            if let Some(uid) = &pod.metadata.uid
+                && !roster.workers.contains_key(uid)
+                && !roster.gone.contains(uid)
+            {
+                self.shared.reserve(uid, pod);
+            }
+        }
         let mut named = BTreeSet::new();
         for pod in pods {
             let Some(uid) = pod.metadata.uid.clone() else {
@@ -249,7 +260,7 @@ impl Pods {
             .map(|(_, container)| container.name.clone())
             .collect();
         let container = match &request.container {
-            Some(name) if names.contains(name) => name.clone(),
+            Some(name) if crate::pod::container(&pod, name).is_some() => name.clone(),
             Some(name) => {
                 return Err(format!(
                     "container {name} is not valid for pod {}",

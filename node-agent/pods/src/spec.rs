@@ -17,6 +17,7 @@ use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use serde_json::{Value, json};
 
+use crate::cgroup::{CPU_PERIOD_US, Limits};
 use crate::image::Image;
 use crate::machine::{CAPABILITIES, Machine};
 use crate::objects::ReferenceError;
@@ -45,8 +46,8 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
 /// Begins an annotation of an OCI spec that says where a mount is below its source: followed by the mount's
 /// destination.
 pub(crate) const SUB_PATH_OF: &str = "net.fairlead.io/sub-path-of:";
-/// The period of CPU quotas.
-const CPU_PERIOD_US: u64 = 100_000;
+/// Where a container finds its own cgroups.
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// What a pod may be told about where it runs.
 #[derive(Clone, Debug)]
@@ -121,6 +122,8 @@ pub(crate) struct Ingredients<'a> {
     pub(crate) machine: &'a Machine,
     pub(crate) namespaces: &'a Namespaces,
     pub(crate) cgroup: &'a Path,
+    /// See [`PodCgroups::visible_to`](crate::cgroup::PodCgroups::visible_to).
+    pub(crate) visible_cgroups: &'a [(&'static str, PathBuf)],
     pub(crate) mounts: &'a [BindMount],
 }
 
@@ -140,7 +143,7 @@ pub(crate) struct Namespaces {
 pub(crate) enum Processes {
     /// Its own.
     Own,
-    /// All of its pod's, in this namespace.
+    /// Those of an existing namespace: its pod's, or that of the container that it targets.
     Pods(PathBuf),
     /// All of the node's.
     Nodes,
@@ -337,29 +340,14 @@ fn capabilities(container: &Container, machine: &Machine, privileged: bool) -> V
 }
 
 fn resources(container: &Container, privileged: bool) -> Value {
-    let resources = container.resources.as_ref();
-    let limits = resources.and_then(|resources| resources.limits.as_ref());
-    // A limit without a request is also the request.
-    let requests = resources.and_then(|resources| resources.requests.as_ref());
-    let cpu_limit = Quantity::from_list(limits, "cpu")
-        .map(Quantity::millis)
-        .filter(|milli| *milli > 0);
-    let cpu_request = Quantity::from_list(requests, "cpu")
-        .map(Quantity::millis)
-        .or(cpu_limit)
-        .unwrap_or(0);
-    // The kernel's least is 2; a whole processor is 1024.
-    let mut cpu = json!({"shares": (cpu_request.saturating_mul(1024) / 1000).clamp(2, 262_144)});
-    if let Some(milli) = cpu_limit {
+    let limits = Limits::of_container(container.resources.as_ref());
+    let mut cpu = json!({"shares": limits.shares});
+    if let Some(quota_us) = limits.quota_us {
         cpu["period"] = CPU_PERIOD_US.into();
-        // The kernel refuses quotas under a millisecond.
-        cpu["quota"] = (milli.saturating_mul(CPU_PERIOD_US as i64) / 1000)
-            .max(1000)
-            .into();
+        cpu["quota"] = quota_us.into();
     }
     let mut value = json!({"cpu": cpu, "devices": [{"allow": privileged, "access": "rwm"}]});
-    let memory_limit = Quantity::from_list(limits, "memory").map(Quantity::value);
-    if let Some(bytes) = memory_limit.filter(|bytes| *bytes > 0) {
+    if let Some(bytes) = limits.memory_bytes {
         value["memory"] = json!({"limit": bytes});
     }
     value
@@ -399,6 +387,22 @@ fn mounts(from: &Ingredients<'_>, privileged: bool) -> Vec<Value> {
         json!({"destination": "/sys", "type": "sysfs", "source": "sysfs",
                "options": ["nosuid", "noexec", "nodev", sys_access]}),
     ];
+    // Bind mounts, because the runtime's own mount type `cgroup` would let a container raise its v1 limits.
+    if from
+        .visible_cgroups
+        .iter()
+        .any(|(name, _)| !name.is_empty())
+    {
+        mounts.push(
+            json!({"destination": CGROUP_ROOT, "type": "tmpfs", "source": "tmpfs",
+                           "options": ["nosuid", "noexec", "nodev", "mode=755", "size=4k"]}),
+        );
+    }
+    mounts.extend(from.visible_cgroups.iter().map(|(name, group)| {
+        let destination: PathBuf = Path::new(CGROUP_ROOT).join(name).components().collect();
+        json!({"destination": destination, "type": "bind", "source": group,
+               "options": ["bind", "nosuid", "noexec", "nodev", sys_access]})
+    }));
     mounts.extend(from.mounts.iter().map(|mount| {
         let access = match (mount.read_only, mount.read_only_below) {
             (false, _) => "rw",

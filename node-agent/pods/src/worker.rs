@@ -1,6 +1,7 @@
 //! The task of one pod: looks, asks the plan, does what it says, reports what changed.
 
 mod events;
+mod resize;
 mod sandbox;
 mod start;
 mod stop;
@@ -18,6 +19,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
 use crate::Config;
+use crate::ledger::Ledger;
 use crate::machine::Machine;
 use crate::objects::Objects;
 use crate::pod::{Action, Failure, StatusContext, View, Wait, failure, plan, status};
@@ -28,6 +30,7 @@ use crate::shim::protocol::{ContainerState, Phase};
 use crate::spec::Surroundings;
 use crate::tokens::{Renewal, TokenIssuer};
 use events::Events;
+use resize::Resizing;
 
 /// A pod is looked at this often even if nothing happens.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
@@ -42,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
+    pub(crate) ledger: Ledger,
     pub(crate) layers_dir: PathBuf,
     pub(crate) cgroups: crate::cgroup::Mounts,
 }
@@ -70,6 +74,9 @@ pub(crate) struct Worker {
     probes: Probes,
     events: Events,
     tokens: Renewal,
+    resizing: Resizing,
+    /// Whether the pod has run to its end, and so holds no resources.
+    has_finished: bool,
     waits: BTreeMap<String, Wait>,
     /// How many seconds containers were given to stop, by id.
     stopping: BTreeMap<String, i64>,
@@ -111,6 +118,7 @@ impl Worker {
             .as_ref()
             .and_then(|status| status.start_time.clone());
         let tokens = Renewal::new(&pod, &shared.config.pod_data_dir(&uid));
+        let resizing = Resizing::load(&pod, &shared.config.pod_data_dir(&uid));
         let mut worker = Self {
             uid,
             namespace,
@@ -121,6 +129,8 @@ impl Worker {
             probes,
             events,
             tokens,
+            resizing,
+            has_finished: has_ended(&pod),
             waits: BTreeMap::new(),
             stopping: BTreeMap::new(),
             hooks: BTreeMap::new(),
@@ -136,7 +146,9 @@ impl Worker {
             reported: None,
             shared,
         };
-        worker.serve().await
+        let is_gone = worker.serve().await;
+        worker.shared.ledger.release(&worker.uid);
+        is_gone
     }
 
     async fn serve(&mut self) -> bool {
@@ -145,6 +157,7 @@ impl Worker {
         self.adopt().await;
         let mut images = self.shared.runtime.image_changes();
         let mut verdicts = self.probes.changes();
+        let mut room = self.shared.ledger.changes();
         loop {
             let wake_at = match self.step().await {
                 Step::Gone => return true,
@@ -166,6 +179,7 @@ impl Worker {
                 },
                 Ok(()) = self.state.changed() => {}
                 Ok(()) = verdicts.changed() => {}
+                Ok(()) = room.changed(), if self.resizing.refusal().is_some() => {}
                 Ok(()) = tokens.changed() => self.tokens_changed(),
                 Ok(()) = images.changed() => self.retry_waits(|wait| wait.reason.contains("Image")),
                 () = tokio::time::sleep(sleep) => {}
@@ -185,12 +199,18 @@ impl Worker {
             // It ended before this node knew of it, and must not run again.
             return Step::Wait(None);
         }
+        let resize_at = self.resize(&desired, &state).await;
+        let desired = self.as_allocated(&desired);
         let usage_check_at = self.check_usage(&desired, &state).await;
         let verdicts = self.probes.verdicts();
         let (plan, status, failure) = {
             let view = self.view(&desired, &state, &verdicts);
             (plan(&view), self.status(&desired, &view), failure(&view))
         };
+        if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
+            self.has_finished = true;
+            self.shared.ledger.release(&self.uid);
+        }
         self.report(&desired, status).await;
         self.tell_failure(&desired, failure).await;
         self.events.backing_off(&plan.backing_off).await;
@@ -240,7 +260,7 @@ impl Worker {
             .values()
             .map(|wait| wait.failed_at + Duration::from_secs(1));
         let next_look = shown.filter(|at| *at > Timestamp::now()).min();
-        let looks = next_look.into_iter().chain(usage_check_at);
+        let looks = next_look.into_iter().chain(usage_check_at).chain(resize_at);
         let wake_at = plan.wake_at.into_iter().chain(looks).min();
         if again {
             Step::Again
@@ -288,6 +308,7 @@ impl Worker {
         if state != before {
             self.tell_changes(desired, &before, &state).await;
             self.published.send_replace(state.clone());
+            self.retry_waits(|wait| wait.reason == start::NO_TARGET);
         }
         let ended = |state: &&ContainerState| matches!(state.phase, Phase::Exited(_));
         for exited in state.containers.iter().filter(ended) {
@@ -379,6 +400,7 @@ impl Worker {
             stopping: &self.stopping,
             verdicts,
             evicted: self.evicted.as_ref(),
+            sizes: &self.resizing.sizes,
         }
     }
 
@@ -394,6 +416,8 @@ impl Worker {
             node_ips: &self.shared.config.node_ips,
             pod_ips: &self.pod_ips,
             previous,
+            resize_refusal: self.resizing.refusal(),
+            resize_error: self.resizing.error(),
             termination_message: &termination_message,
         };
         status(view, &context)
@@ -446,8 +470,8 @@ impl Worker {
         if !self.published.borrow().alive {
             return;
         }
-        let surroundings = self.surroundings();
-        let volumes = self.volumes(desired, &surroundings);
+        let (desired, surroundings) = (self.as_allocated(desired), self.surroundings());
+        let volumes = self.volumes(&desired, &surroundings);
         if let Err(error) = volumes.prepare() {
             tracing::warn!(pod = self.name, %error, "cannot renew the pod's volumes");
         }

@@ -60,6 +60,10 @@ const STEPS: &[Step] = &[
         name: "proxy_reaches_the_pods_own_address",
         check: |cluster| with_both(cluster, proxy),
     },
+    Step {
+        name: "pod_is_debugged_and_resized",
+        check: |cluster| debug_and_resize(&cluster.kubectl()?),
+    },
 ];
 
 fn with_both(cluster: &Cluster, check: fn(&Kubectl) -> Result<()>) -> Result<()> {
@@ -170,6 +174,50 @@ fn terminals(kubectl: &Kubectl) -> Result<()> {
         client.line_with("code-130").context(arguments)?;
     }
     check_contains(&kubectl.ok("logs p -c shell")?, &["is-xterm"])
+}
+
+fn debug_and_resize(kubectl: &Kubectl) -> Result<()> {
+    let web = json!({"name": "web", "resources": {"limits": {"memory": "64Mi"}}});
+    create_pod(kubectl, "sized", vec![web])?;
+    // The image has no shell, so the debugger borrows the node's.
+    let custom = tempfile::NamedTempFile::new()?;
+    fs::write(
+        custom.path(),
+        json!({"volumeMounts": programs_of_the_node().1}).to_string(),
+    )?;
+    let arguments = format!(
+        "debug -it sized --image fairlead/hello:0.1 --target web -c debugger --custom {} -- sh",
+        custom.path().display()
+    );
+    let terminal = openpty(None, None)?;
+    let mut keyboard = File::from(terminal.master);
+    let mut command = kubectl.command(arguments.split(' '));
+    command
+        .stdin(terminal.slave.try_clone()?)
+        .stdout(terminal.slave);
+    let client = Client::new(command.spawn()?, keyboard.try_clone()?);
+    writeln!(keyboard, "echo first-$(basename $(readlink /proc/1/exe))")?;
+    client.line_with("first-hello")?;
+    check_contains(&kubectl.ok("logs sized -c debugger")?, &["first-hello"])?;
+    writeln!(keyboard, "exit 3")?;
+    let code = "{.status.ephemeralContainerStatuses[0].state.terminated.exitCode}=3";
+    kubectl.ok(&format!(
+        "wait pod/sized --for=jsonpath={code} --timeout=60s"
+    ))?;
+
+    let web = json!({"name": "web", "resources": {"limits": {"memory": "96Mi"}}});
+    let patch = json!({"spec": {"containers": [web]}});
+    kubectl.ok(&format!("patch pod sized --subresource resize -p {patch}"))?;
+    let limit = "{.status.containerStatuses[0].resources.limits.memory}=96Mi";
+    kubectl.ok(&format!(
+        "wait pod/sized --for=jsonpath={limit} --timeout=60s"
+    ))?;
+    let script = "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes";
+    let read = kubectl
+        .command(["exec", "sized", "--", "sh", "-c", script])
+        .output()?;
+    ensure!(read.stdout == b"100663296\n", "{read:?}");
+    Ok(())
 }
 
 fn client_leaves(kubectl: &Kubectl) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Applies the restart policy: decides whether a container runs again and whether the pod is done.
 
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::Container;
 
 use super::{Role, View};
 use crate::shim::protocol::{Exit, Phase};
@@ -21,7 +21,7 @@ pub(super) fn ended(view: &View<'_>) -> Option<Outcome> {
     let mut init = view.roles().filter(|(role, _)| *role == Role::Init);
     let init_failed = init.any(|(role, container)| {
         exit(&container.name)
-            .is_some_and(|exit| exit.code != 0 && !restarts(view.pod, role, container, exit))
+            .is_some_and(|exit| exit.code != 0 && !restarts(view, role, container, exit))
     });
     if init_failed {
         return Some(Outcome::Failed);
@@ -29,7 +29,7 @@ pub(super) fn ended(view: &View<'_>) -> Option<Outcome> {
     let mut succeeded = true;
     for (role, container) in view.roles().filter(|(role, _)| *role == Role::Main) {
         let exit = exit(&container.name)?;
-        if restarts(view.pod, role, container, exit) {
+        if restarts(view, role, container, exit) {
             return None;
         }
         succeeded &= exit.code == 0;
@@ -41,14 +41,22 @@ pub(super) fn ended(view: &View<'_>) -> Option<Outcome> {
     })
 }
 
-/// Whether an exited container runs again: its own policy says so, else its pod's.
-pub(crate) fn restarts(pod: &Pod, role: Role, container: &Container, exit: &Exit) -> bool {
-    let pods = pod
+/// Whether an exited container runs again: it was stopped for a resize, or its own policy says so, else its pod's.
+pub(crate) fn restarts(view: &View<'_>, role: Role, container: &Container, exit: &Exit) -> bool {
+    if view
+        .latest(&container.name)
+        .is_some_and(|run| view.sizes.replaces(run))
+    {
+        return true;
+    }
+    let pods = view
+        .pod
         .spec
         .as_ref()
         .and_then(|spec| spec.restart_policy.as_deref());
     let policy = container.restart_policy.as_deref().or(pods);
     match (role, policy.unwrap_or("Always")) {
+        (Role::Ephemeral, _) => false,
         (Role::Sidecar, _) => true,
         (Role::Init, "Never") => false,
         (Role::Init, _) => exit.code != 0,

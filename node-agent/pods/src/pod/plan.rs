@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::completion::{Outcome, ended, restarts};
 use super::failure::{deadline, failure};
-use super::{Role, View, next_backoff_s};
+use super::{Role, View, ephemeral, next_backoff_s};
 use crate::shim::protocol::{ContainerState, Exit, Phase};
 
 /// A run this long ends a crash loop.
@@ -49,6 +49,8 @@ pub(crate) enum StopReason {
     Done,
     /// A probe has failed.
     Probe(super::ProbeKind),
+    /// Its `resizePolicy` asks for a new run.
+    Resize,
 }
 
 /// What to do, and when to ask again should nothing happen before.
@@ -99,6 +101,13 @@ pub(crate) fn plan(view: &View<'_>) -> Plan {
         return plan;
     }
     advance(view, &mut plan);
+    // Init containers do not hold these up: one of them may be what is being debugged.
+    for container in ephemeral::all(view.pod) {
+        let name = &container.name;
+        if view.latest(name).is_none() && ephemeral::recorded_run(view.pod, name).is_none() {
+            start(view, &mut plan, name, 0, 0);
+        }
+    }
     remove_old_runs(view, &mut plan);
     plan
 }
@@ -112,7 +121,14 @@ pub(crate) fn outcome(view: &View<'_>) -> Option<Outcome> {
 }
 
 /// When the next run of an exited container is due, and the back-off that then was.
-pub(crate) fn restart_due(state: &ContainerState, exit: &Exit) -> (Timestamp, u32) {
+pub(crate) fn restart_due(
+    view: &View<'_>,
+    state: &ContainerState,
+    exit: &Exit,
+) -> (Timestamp, u32) {
+    if view.sizes.replaces(state) {
+        return (exit.finished_at, 0);
+    }
     let ran = exit
         .started_at
         .map(|started| exit.finished_at.duration_since(started));
@@ -166,6 +182,11 @@ fn stop_all(view: &View<'_>, plan: &mut Plan, reason: StopReason, grace_s: i64) 
             });
         }
     };
+    for container in ephemeral::all(view.pod) {
+        if let Some(state) = running(&container.name) {
+            stop(state);
+        }
+    }
     let mut served = false;
     for (role, container) in view.roles() {
         if role != Role::Sidecar
@@ -188,9 +209,7 @@ fn stop_all(view: &View<'_>, plan: &mut Plan, reason: StopReason, grace_s: i64) 
     }
     // A container the pod's present spec does not name can only be stopped.
     for state in view.containers {
-        let named = view
-            .roles()
-            .any(|(_, container)| container.name == state.record.name);
+        let named = super::container(view.pod, &state.record.name).is_some();
         if !named && !matches!(state.phase, Phase::Exited(_)) {
             stop(state);
         }
@@ -216,11 +235,11 @@ fn advance(view: &View<'_>, plan: &mut Plan) {
             Some(state) => match &state.phase {
                 Phase::Creating => false,
                 Phase::Running { .. } => {
-                    check_probes(view, plan, state);
+                    check_running(view, plan, state);
                     role == Role::Sidecar && view.has_started(name)
                 }
-                Phase::Exited(exit) if restarts(view.pod, role, container, exit) => {
-                    let (due, backoff_s) = restart_due(state, exit);
+                Phase::Exited(exit) if restarts(view, role, container, exit) => {
+                    let (due, backoff_s) = restart_due(view, state, exit);
                     if due <= view.now {
                         start(view, plan, name, state.record.attempt + 1, backoff_s);
                     } else {
@@ -253,10 +272,13 @@ fn start(view: &View<'_>, plan: &mut Plan, name: &str, attempt: u32, backoff_s: 
     }
 }
 
-fn check_probes(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
+/// Stops a run that has failed its probe, or that a resize replaces.
+fn check_running(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
     let id = &state.record.id;
-    let Some(failure) = view.verdict(state).failed else {
-        return;
+    let (reason, grace_s) = match view.verdict(state).failed {
+        Some(failure) => (StopReason::Probe(failure.kind), failure.grace_s),
+        None if view.sizes.replaces(state) => (StopReason::Resize, None),
+        None => return,
     };
     if view.stopping.contains_key(id) {
         return;
@@ -264,11 +286,10 @@ fn check_probes(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
     plan.actions.push(Action::Stop {
         name: state.record.name.clone(),
         id: id.clone(),
-        grace_s: failure
-            .grace_s
+        grace_s: grace_s
             .unwrap_or_else(|| termination_grace_s(view))
             .max(GRACE_S_MIN),
-        reason: StopReason::Probe(failure.kind),
+        reason,
     });
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use fairlead_api::footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING};
 use fairlead_api::qos::QosClass;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{
@@ -13,7 +14,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::completion::{Outcome, restarts};
 use super::failure::failure;
 use super::plan::{any_running, outcome, restart_due};
-use super::{Role, View};
+use super::{Role, View, ephemeral};
+use crate::ledger::Refusal;
 use crate::shim::protocol::{ContainerState, Exit, Phase};
 
 /// For this long a failed image is `ErrImagePull`; then it is `ImagePullBackOff`.
@@ -27,6 +29,10 @@ pub(crate) struct StatusContext<'a> {
     pub(crate) pod_ips: &'a [IpAddr],
     /// What was said last: conditions keep their transition times, others' conditions stay.
     pub(crate) previous: &'a PodStatus,
+    /// Why the node has not allocated what the spec desires.
+    pub(crate) resize_refusal: Option<&'a Refusal>,
+    /// Why the allocated resources could not be applied.
+    pub(crate) resize_error: Option<&'a str>,
     /// The termination message of a container run, by id.
     pub(crate) termination_message: &'a dyn Fn(&ContainerState) -> Option<String>,
 }
@@ -49,6 +55,7 @@ pub(crate) fn status(view: &View<'_>, context: &StatusContext<'_>) -> PodStatus 
         conditions: Some(conditions(view, context, outcome, &main)),
         init_container_statuses: Some(init).filter(|statuses| !statuses.is_empty()),
         container_statuses: Some(main),
+        ephemeral_container_statuses: ephemeral_statuses(view, context),
         host_ip: context.node_ips.first().map(ToString::to_string),
         host_ips: listed(context.node_ips, |ip| HostIP { ip }),
         pod_ip: context.pod_ips.first().map(ToString::to_string),
@@ -101,6 +108,10 @@ fn container_status(
         started: Some(false),
         ..ContainerStatus::default()
     };
+    if role != Role::Ephemeral {
+        status.allocated_resources = view.sizes.allocated(container).requests;
+        status.resources = Some(view.sizes.actual(container));
+    }
     if let Some(state) = latest {
         status.container_id = Some(container_id(state));
         status.image = state.record.image.clone();
@@ -125,7 +136,7 @@ fn container_status(
             let verdict = view.verdict(state);
             status.started = Some(verdict.started);
             status.ready = match role {
-                Role::Init => false,
+                Role::Init | Role::Ephemeral => false,
                 Role::Sidecar | Role::Main => verdict.started && verdict.ready,
             };
             let running = ContainerStateRunning {
@@ -141,8 +152,8 @@ fn container_status(
         }
         Some((state, Phase::Exited(exit))) => {
             let ends = view.leaving || outcome(view).is_some();
-            let again = restarts(view.pod, role, container, exit) && !ends;
-            let (due, backoff_s) = restart_due(state, exit);
+            let again = restarts(view, role, container, exit) && !ends;
+            let (due, backoff_s) = restart_due(view, state, exit);
             // An init container that did its work is ready, as upstream counts.
             status.ready = role == Role::Init && exit.code == 0;
             if let (true, Some(wait)) = (again, view.waits.get(name)) {
@@ -166,6 +177,43 @@ fn container_status(
     status.state = Some(state);
     status.last_state = Some(last_state.unwrap_or_default());
     status
+}
+
+fn ephemeral_statuses(
+    view: &View<'_>,
+    context: &StatusContext<'_>,
+) -> Option<Vec<ContainerStatus>> {
+    let statuses =
+        ephemeral::all(view.pod).map(|one| match ephemeral::recorded_run(view.pod, &one.name) {
+            Some(recorded) if view.latest(&one.name).is_none() => lost(recorded),
+            Some(_) | None => container_status(
+                view,
+                context,
+                Role::Ephemeral,
+                &ephemeral::as_container(one),
+            ),
+        });
+    Some(statuses.collect()).filter(|statuses: &Vec<_>| !statuses.is_empty())
+}
+
+/// The status of a run that the node no longer knows.
+fn lost(recorded: &ContainerStatus) -> ContainerStatus {
+    let known = recorded.state.clone().and_then(|state| state.terminated);
+    let terminated = known.unwrap_or_else(|| ContainerStateTerminated {
+        container_id: recorded.container_id.clone(),
+        exit_code: 137,
+        reason: Some("ContainerStatusUnknown".to_owned()),
+        message: Some("the container ended when its node restarted".to_owned()),
+        ..ContainerStateTerminated::default()
+    });
+    ContainerStatus {
+        started: Some(false),
+        state: Some(ApiState {
+            terminated: Some(terminated),
+            ..ApiState::default()
+        }),
+        ..recorded.clone()
+    }
 }
 
 fn not_created(view: &View<'_>, name: &str) -> ApiState {
@@ -254,7 +302,7 @@ fn initialized(view: &View<'_>) -> bool {
 /// Whether a container holds up no other any more.
 fn is_done(view: &View<'_>, role: Role, name: &str) -> bool {
     match role {
-        Role::Main => true,
+        Role::Main | Role::Ephemeral => true,
         Role::Sidecar => view.has_started(name),
         Role::Init => view
             .latest(name)
@@ -347,13 +395,22 @@ fn conditions(
         .into_iter()
         .map(|(type_, state)| condition(previous, type_, state, view.now))
         .collect();
+    let generation = view.pod.metadata.generation;
+    for condition in &mut conditions {
+        condition.observed_generation = generation;
+    }
+    if outcome.is_none() {
+        conditions.extend(resize_conditions(view, context, previous));
+    }
     // Others' conditions: readiness gates as the API has them now, PodScheduled for ever.
     let api = view
         .pod
         .status
         .iter()
         .flat_map(|status| status.conditions.iter().flatten());
-    for theirs in api {
+    let is_of_resize =
+        |one: &PodCondition| [RESIZE_PENDING, RESIZE_IN_PROGRESS].contains(&one.type_.as_str());
+    for theirs in api.filter(|one| !is_of_resize(one)) {
         if !conditions
             .iter()
             .any(|condition| condition.type_ == theirs.type_)
@@ -367,7 +424,34 @@ fn conditions(
     {
         conditions.push(condition(previous, "PodScheduled", Ok(()), view.now));
     }
+    for scheduled in conditions
+        .iter_mut()
+        .filter(|one| one.type_ == "PodScheduled")
+    {
+        scheduled.observed_generation = generation;
+    }
     conditions
+}
+
+/// These exist only while they are true. Both do if a second resize waits behind an unfinished one.
+fn resize_conditions(
+    view: &View<'_>,
+    context: &StatusContext<'_>,
+    previous: &[PodCondition],
+) -> impl Iterator<Item = PodCondition> {
+    let pending = context.resize_refusal.map(|refusal| PodCondition {
+        reason: Some(refusal.reason.to_owned()),
+        message: Some(refusal.message.clone()),
+        observed_generation: view.pod.metadata.generation,
+        ..condition(previous, RESIZE_PENDING, Ok(()), view.now)
+    });
+    let in_progress = view.sizes.resizing.map(|generation| PodCondition {
+        reason: context.resize_error.map(|_| "Error".to_owned()),
+        message: context.resize_error.map(str::to_owned),
+        observed_generation: Some(generation),
+        ..condition(previous, RESIZE_IN_PROGRESS, Ok(()), view.now)
+    });
+    pending.into_iter().chain(in_progress)
 }
 
 fn condition(

@@ -83,16 +83,7 @@ pub(crate) fn resource(
         .container_name
         .as_deref()
         .unwrap_or(default_container);
-    let container = pod
-        .spec
-        .iter()
-        .flat_map(|spec| {
-            spec.containers
-                .iter()
-                .chain(spec.init_containers.iter().flatten())
-        })
-        .find(|container| container.name == name)
-        .ok_or_else(unknown)?;
+    let container = crate::pod::container(pod, name).ok_or_else(unknown)?;
     let (kind, resource) = selector.resource.split_once('.').ok_or_else(unknown)?;
     let resources = container.resources.as_ref();
     let list = match kind {

@@ -31,6 +31,7 @@ fn spec(container: Value) -> Result<Value, SpecError> {
             host_ipc: false,
         },
         cgroup: Path::new("/a/b"),
+        visible_cgroups: &[],
         mounts: &[],
     })
 }

@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 use super::sandbox::{host_network, spec_says};
 use super::{Desired, Worker};
 use crate::image::{Image, Missing, hex};
-use crate::pod::{Wait, next_backoff_s, roles};
-use crate::shim::protocol::{ContainerRecord, PROCESSES};
+use crate::pod::{self, Wait, ephemeral, next_backoff_s};
+use crate::shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use crate::spec::{self, BindMount, Environment, Ingredients, Namespaces, Processes};
 
 /// How long the shim may take to show a container it has been told to start.
@@ -21,6 +21,8 @@ const SHOWN_WAIT_MAX: Duration = Duration::from_secs(5);
 const SECCOMP_DIR: &str = "seccomp";
 /// Where a container leaves its last words, unless it says otherwise.
 const TERMINATION_MESSAGE_PATH: &str = "/dev/termination-log";
+/// The reason of an ephemeral container that waits for the container that it targets.
+pub(super) const NO_TARGET: &str = "TargetNotRunning";
 
 /// Why a container cannot be started now.
 struct Obstacle {
@@ -37,13 +39,13 @@ impl Worker {
         attempt: u32,
         backoff_s: u32,
     ) {
-        let Some(container) = roles(&desired.pod)
-            .map(|(_, container)| container)
-            .find(|entry| entry.name == name)
-        else {
+        let Some(container) = pod::container(&desired.pod, name) else {
             return;
         };
-        match self.try_start(desired, container, attempt, backoff_s).await {
+        match self
+            .try_start(desired, &container, attempt, backoff_s)
+            .await
+        {
             Ok(()) => {
                 self.waits.remove(name);
             }
@@ -66,9 +68,8 @@ impl Worker {
                 .await;
         }
         if obstacle.reason == "ErrImagePull" {
-            let image = roles(&self.desired.borrow().pod)
-                .find(|(_, container)| container.name == name)
-                .and_then(|(_, container)| container.image.clone())
+            let image = pod::container(&self.desired.borrow().pod, name)
+                .and_then(|container| container.image.clone())
                 .unwrap_or_default();
             let message = format!("Back-off pulling image {image:?}");
             self.events.normal("BackOff", message).await;
@@ -171,6 +172,18 @@ impl Worker {
         }
     }
 
+    fn processes_of(&self, target: &str) -> Result<Processes, Obstacle> {
+        match pod::latest(&self.state.borrow().containers, target).map(|run| &run.phase) {
+            Some(Phase::Running { pid, .. }) => {
+                Ok(Processes::Pods(format!("/proc/{pid}/ns/pid").into()))
+            }
+            Some(Phase::Creating | Phase::Exited(_)) | None => Err(Obstacle {
+                reason: NO_TARGET,
+                message: format!("target container {target:?} is not running"),
+            }),
+        }
+    }
+
     /// Prepares the files of a run and makes its OCI spec.
     fn describe(
         &self,
@@ -243,6 +256,8 @@ impl Worker {
             } else if fs::symlink_metadata(&shared).is_ok() {
                 // A sandbox that an older agent made has none, whatever the spec says.
                 Processes::Pods(shared)
+            } else if let Some(target) = ephemeral::target(&desired.pod, &container.name) {
+                self.processes_of(target)?
             } else {
                 Processes::Own
             },
@@ -259,6 +274,7 @@ impl Worker {
             machine: &self.shared.machine,
             namespaces: &namespaces,
             cgroup: &cgroup,
+            visible_cgroups: &self.cgroups().visible_to(&record.id),
             mounts: &mounts,
         })
         .map_err(|error| unusable(&error))

@@ -46,6 +46,7 @@ impl Worker {
         }
         let message = match reason {
             StopReason::Leaving | StopReason::Done => format!("Stopping container {name}"),
+            StopReason::Resize => format!("Container {name} resize requires restart"),
             StopReason::Probe(kind) => format!(
                 "Container {name} failed {} probe, will be restarted",
                 kind.name().to_lowercase()
@@ -184,9 +185,8 @@ pub(super) fn termination_message(pod: &Pod, state: &ContainerState) -> Option<S
             .read_to_end(&mut bytes);
         message = String::from_utf8_lossy(&bytes).into_owned();
     }
-    let falls_back = roles(pod).any(|(_, container)| {
-        container.name == state.record.name
-            && container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError")
+    let falls_back = crate::pod::container(pod, &state.record.name).is_some_and(|container| {
+        container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError")
     });
     if message.is_empty() && falls_back && exit.code != 0 {
         return logs::last_words(&state.record.log_path).filter(|words| !words.is_empty());

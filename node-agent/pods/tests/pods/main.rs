@@ -1,5 +1,6 @@
 //! Real containers on a real node, as root.
 
+mod changes;
 mod node;
 mod streams;
 mod tokens;

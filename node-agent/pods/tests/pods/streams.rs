@@ -16,9 +16,18 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Runs `command` in the container `a` of the pod `p`, or attaches if it is empty. Closes the input,
 /// and returns all output and the exit code.
 async fn converse(node: &Node, command: &str, tty: bool) -> Result<(String, u8), String> {
+    converse_with(node, "a", command, tty).await
+}
+
+pub(crate) async fn converse_with(
+    node: &Node,
+    container: &str,
+    command: &str,
+    tty: bool,
+) -> Result<(String, u8), String> {
     let request = ProcessRequest {
         uid: "p-uid".to_owned(),
-        container: "a".to_owned(),
+        container: container.to_owned(),
         command: command.split_whitespace().map(str::to_owned).collect(),
         stdio: StdioOptions {
             stdin: true,

@@ -1,11 +1,13 @@
 //! Tables of pods and what the plan says of them.
 
+mod changes;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-use super::super::{ProbeFailure, ProbeKind, Verdict, Wait};
+use super::super::{ProbeFailure, ProbeKind, Sizes, Verdict, Wait};
 use super::*;
 use crate::shim::protocol::ContainerRecord;
 
@@ -24,6 +26,7 @@ struct Case {
     removed: bool,
     stopping: BTreeMap<String, i64>,
     verdicts: BTreeMap<String, Verdict>,
+    sizes: Sizes,
 }
 
 fn case(spec: serde_json::Value) -> Case {
@@ -37,6 +40,7 @@ fn case(spec: serde_json::Value) -> Case {
         removed: false,
         stopping: BTreeMap::new(),
         verdicts: BTreeMap::new(),
+        sizes: Sizes::default(),
     }
 }
 
@@ -131,6 +135,7 @@ impl Case {
             stopping: &self.stopping,
             verdicts: &self.verdicts,
             evicted: None,
+            sizes: &self.sizes,
         }
     }
 

@@ -82,6 +82,7 @@ fn of(
         stopping: &BTreeMap::new(),
         verdicts: &verdicts,
         evicted: None,
+        sizes: &crate::pod::Sizes::default(),
     };
     status(
         &view,
@@ -89,6 +90,8 @@ fn of(
             node_ips: &[IpAddr::from([198, 18, 0, 101])],
             pod_ips: &["10.244.1.2", "2001:db8:a:1::2"].map(|ip| ip.parse().unwrap()),
             previous: &PodStatus::default(),
+            resize_refusal: None,
+            resize_error: None,
             termination_message: &|_| Some("last words".to_owned()),
         },
     )
@@ -268,4 +271,16 @@ fn closed_readiness_gate_holds_ready_but_not_containers_ready() {
     gated["status"] = json!({"conditions": [{"type": "example.com/gate", "status": "True"}]});
     let status = of(gated, &[state("a", 0, running())], &[], &[]);
     assert_eq!(condition_of(&status, "Ready").0, "True");
+}
+
+#[test]
+fn ephemeral_container_lost_in_a_reboot_has_terminated() {
+    let mut pod = pod();
+    pod["spec"]["ephemeralContainers"] = json!([{"name": "e"}]);
+    let known = json!({"name": "e", "containerID": "fairlead://e", "state": {"running": {}}});
+    pod["status"] = json!({"ephemeralContainerStatuses": [known]});
+    let status = json!(of(pod, &[state("a", 0, running())], &[], &[]));
+    let state = &status["ephemeralContainerStatuses"][0]["state"];
+    assert_eq!(state["terminated"]["reason"], "ContainerStatusUnknown");
+    assert_eq!(status["phase"], "Running");
 }

@@ -1,0 +1,247 @@
+//! Allocating a pod's resources, and writing them to its cgroups.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
+
+use super::{Desired, Shared, Worker, has_ended};
+use crate::cgroup::{Limit, Limits};
+use crate::files::write_atomically;
+use crate::ledger::Refusal;
+use crate::pod::{Adjustment, Role, Sizes, desired_requests, roles};
+use crate::runtime::PodState;
+
+/// The pod's [`Sizes`], in its data directory. A pod without the file was never resized.
+const SIZES_FILE: &str = "sizes.json";
+/// The wait before a refused write is tried again.
+const RETRY: SignedDuration = SignedDuration::from_secs(1);
+
+/// What a worker knows about its pod's resources.
+pub(super) struct Resizing {
+    pub(super) sizes: Sizes,
+    /// What the file holds.
+    saved: Option<Sizes>,
+    /// What the pod's own cgroup has, if this agent wrote it.
+    written: Option<Limits>,
+    /// Why the desired resources are not allocated, and the generation that desired them.
+    refusal: Option<(Refusal, Option<i64>)>,
+    /// The write that keeps failing, and its first error.
+    failure: Option<(Adjustment, String)>,
+}
+
+impl Resizing {
+    pub(super) fn load(pod: &Pod, data_dir: &Path) -> Self {
+        let bytes = fs::read(data_dir.join(SIZES_FILE)).ok();
+        let saved: Option<Sizes> = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Self {
+            sizes: saved.clone().unwrap_or_else(|| Sizes::of(pod)),
+            saved,
+            written: None,
+            refusal: None,
+            failure: None,
+        }
+    }
+
+    pub(super) fn refusal(&self) -> Option<&Refusal> {
+        self.refusal.as_ref().map(|(refusal, _)| refusal)
+    }
+
+    pub(super) fn error(&self) -> Option<&str> {
+        self.failure.as_ref().map(|(_, error)| error.as_str())
+    }
+}
+
+impl Shared {
+    /// Enters a pod in the ledger. All pods are entered before any worker starts, so that no resize takes the
+    /// resources of a pod that is still being adopted.
+    pub(crate) fn reserve(&self, uid: &str, pod: &Pod) {
+        if !has_ended(pod) {
+            let sizes = Resizing::load(pod, &self.config.pod_data_dir(uid)).sizes;
+            self.ledger.hold(uid, &sizes.held(pod));
+        }
+    }
+}
+
+impl Worker {
+    /// The desired state with the allocated resources: containers and volumes must not see any others.
+    pub(super) fn as_allocated(&self, desired: &Desired) -> Desired {
+        Desired {
+            pod: self.resizing.sizes.as_allocated(&desired.pod),
+            ..desired.clone()
+        }
+    }
+
+    /// Brings the pod's allocation and its cgroups towards the spec. Returns when to try again.
+    pub(super) async fn resize(
+        &mut self,
+        desired: &Desired,
+        state: &PodState,
+    ) -> Option<Timestamp> {
+        if desired.leaving || self.has_finished {
+            self.resizing.refusal = None;
+            return None;
+        }
+        let is_allocated = self.allocate(desired, state).await;
+        let mut is_done = true;
+        if state.alive {
+            self.resizing.sizes.forget_ended(&state.containers);
+            // First the file: if the agent dies in between, the next one repeats the writes.
+            self.save_sizes();
+            is_done = self.adjust(&desired.pod, state).await;
+        }
+        let sizes = &self.resizing.sizes;
+        if sizes.resizing.is_some() {
+            self.shared
+                .ledger
+                .hold(&self.uid, &sizes.held(&desired.pod));
+        }
+        if is_allocated {
+            self.renew_volumes(desired);
+        }
+        if let Some(generation) = sizes.resizing.filter(|_| is_done && sizes.is_applied()) {
+            let message = summary(
+                "completed",
+                &sizes.as_allocated(&desired.pod),
+                generation,
+                None,
+            );
+            self.events.normal("ResizeCompleted", message).await;
+            self.resizing.sizes.resizing = None;
+        }
+        if state.alive {
+            self.save_sizes();
+        }
+        (!is_done).then(|| Timestamp::now() + RETRY)
+    }
+
+    /// Asks the ledger for what the spec desires. Returns whether the allocation has changed.
+    async fn allocate(&mut self, desired: &Desired, state: &PodState) -> bool {
+        let pod = &desired.pod;
+        let before = self.resizing.refusal.take();
+        if self.resizing.sizes.grants(pod) {
+            return false;
+        }
+        let generation = pod.metadata.generation;
+        let told = |verb, error| summary(verb, pod, generation.unwrap_or(0), error);
+        let Err(refusal) = self.shared.ledger.grow(&self.uid, &desired_requests(pod)) else {
+            self.resizing.sizes.allocate(pod, &state.containers);
+            self.resizing.failure = None;
+            self.events
+                .normal("ResizeStarted", told("started", None))
+                .await;
+            return true;
+        };
+        if before.is_none_or(|(_, before)| before != generation) {
+            let reason = match refusal.reason {
+                "Deferred" => "ResizeDeferred",
+                _ => "ResizeInfeasible",
+            };
+            let message = told(refusal.reason, Some(refusal.message.as_str()));
+            self.events.warning(reason, message).await;
+        }
+        self.resizing.refusal = Some((refusal, generation));
+        false
+    }
+
+    /// Makes the writes that are due, up to the first that fails. Returns whether none did.
+    async fn adjust(&mut self, pod: &Arc<Pod>, state: &PodState) -> bool {
+        let Resizing { sizes, written, .. } = &self.resizing;
+        for step in sizes.adjustments(pod, &state.containers, *written) {
+            let Err(error) = self.apply(&step).await else {
+                continue;
+            };
+            // The usage in the message changes all the time; the status need not follow it.
+            if self
+                .resizing
+                .failure
+                .as_ref()
+                .is_none_or(|(failed, _)| *failed != step)
+            {
+                let error = match &step {
+                    Adjustment::Pod(_) => format!("attempting to set pod {error}"),
+                    Adjustment::Container { name, .. } => {
+                        format!("attempting to set container {name:?} {error}")
+                    }
+                };
+                tracing::warn!(pod = self.name, error, "cannot set a limit");
+                let sizes = &self.resizing.sizes;
+                if let Some(generation) = sizes.resizing {
+                    let message =
+                        summary("error", &sizes.as_allocated(pod), generation, Some(&error));
+                    self.events.warning("ResizeError", message).await;
+                }
+                self.resizing.failure = Some((step, error));
+            }
+            return false;
+        }
+        self.resizing.failure = None;
+        true
+    }
+
+    async fn apply(&mut self, step: &Adjustment) -> io::Result<()> {
+        match step {
+            Adjustment::Container { name, id, limit } => {
+                self.write(Some(id.clone()), vec![*limit]).await?;
+                self.resizing.sizes.applied(name, limit.resource());
+            }
+            Adjustment::Pod(limits) => {
+                let before = self.resizing.written.take().map(Limits::parts);
+                let mut changed = limits.parts().to_vec();
+                changed.retain(|part| before.is_none_or(|before| !before.contains(part)));
+                match self.write(None, changed).await {
+                    Ok(()) => self.resizing.written = Some(*limits),
+                    // The runtime makes the pod's group with its first container.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Off the async threads, because the kernel reclaims memory before it accepts a lower limit.
+    async fn write(&self, container: Option<String>, limits: Vec<Limit>) -> io::Result<()> {
+        let groups = self.cgroups();
+        let set = move |limit| groups.set(container.as_deref(), limit);
+        tokio::task::spawn_blocking(move || limits.into_iter().try_for_each(set)).await?
+    }
+
+    fn save_sizes(&mut self) {
+        let path = self.data_dir().join(SIZES_FILE);
+        let Resizing { sizes, saved, .. } = &mut self.resizing;
+        if saved.as_ref() == Some(&*sizes) {
+            return;
+        }
+        let bytes = serde_json::to_vec(sizes).expect("sizes are plain data");
+        match write_atomically(&path, &bytes) {
+            Ok(()) => *saved = Some(sizes.clone()),
+            Err(error) => {
+                tracing::warn!(pod = self.name, %error, "cannot record the pod's resources")
+            }
+        }
+    }
+}
+
+/// The message of a resize's event, in a kubelet's form.
+fn summary(verb: &str, pod: &Pod, generation: i64, error: Option<&str>) -> String {
+    let mut summary = json!({});
+    for (key, is_main) in [("initContainers", false), ("containers", true)] {
+        let listed = roles(pod).filter(|(role, _)| (*role == Role::Main) == is_main);
+        let listed: Vec<Value> = listed
+            .map(|(_, one)| json!({"name": one.name, "resources": one.resources}))
+            .collect();
+        if !listed.is_empty() {
+            summary[key] = listed.into();
+        }
+    }
+    summary["generation"] = generation.into();
+    if let Some(error) = error {
+        summary["error"] = error.into();
+    }
+    format!("Pod resize {verb}: {summary}")
+}
