@@ -290,8 +290,9 @@ fn pods_are_scaled(cluster: &mut Cluster) -> Result<()> {
 
 fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
     const SECONDS: u64 = 2;
+    const PORT_RANGE: &str = "net.ipv4.ip_local_port_range";
     // Clients of their own, whose addresses have hashes of their own.
-    let clients: Vec<String> = (100..124).map(|host| format!("198.18.1.{host}")).collect();
+    let clients: Vec<String> = (100..140).map(|host| format!("198.18.1.{host}")).collect();
     let netns = cluster.netns(Host::Client)?;
     for client in &clients {
         netns.ip(&format!("addr add {client}/32 dev eth0"))?;
@@ -304,7 +305,9 @@ fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
     // Each asks from two ports, which are two flows.
     let (flows, from) = (clients.len() * 2, clients.join(","));
     let arguments = format!("{vip}:53 --flows {flows} --each 1 --from {from}");
-    let pods = |cluster: &Cluster| -> Result<BTreeSet<String>> {
+    // Each round has its own ports. With a port of an earlier round, a flow would follow that entry.
+    let pods = |cluster: &Cluster, ports: &str| -> Result<BTreeSet<String>> {
+        netns.sysctl(PORT_RANGE, ports)?;
         let report = cluster.datagrams(Host::Client, &arguments)?;
         check_nothing_lost(&report)?;
         let picks: BTreeSet<_> = report
@@ -319,9 +322,9 @@ fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
     };
     scale(cluster, 1)?;
     set_affinity(cluster, Some(600))?;
-    let only = pods(cluster)?;
+    let only = pods(cluster, "10000 19999")?;
     scale(cluster, 3)?;
-    let kept = pods(cluster)?;
+    let kept = pods(cluster, "20000 29999")?;
     ensure!(kept == only, "clients moved from {only:?} to {kept:?}");
     set_affinity(cluster, Some(SECONDS))?;
     // What ends the affinity is silence, which a packet that looks whether it has ended would break.
@@ -336,7 +339,8 @@ fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
             .with_context(|| format!("nobody was picked: {traces:#}"))?;
         Ok((!only.contains(pod)).then_some(()))
     })?;
-    let after = pods(cluster)?;
+    let after = pods(cluster, "30000 39999")?;
+    netns.sysctl(PORT_RANGE, "1024 65535")?;
     ensure!(
         after.len() == 3,
         "after {SECONDS} s of silence all clients are still at {after:?}"

@@ -1,11 +1,12 @@
 //! Connections that are kept through everything that happens to agents, backends and nodes: how many
 //! were reset, closed or left without an answer.
 
+use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{KeptTraffic, Scenario, Step, check_lives, hello_vip};
-use serde_json::json;
+use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, Spec, VIP_POOL, address};
 use testbed::traffic::End;
 use testbed::{Deadline, Progress};
@@ -67,6 +68,10 @@ fn backends_come_and_go(cluster: &mut Cluster) -> Result<()> {
 
     let kept = KeptTraffic::start(cluster)?;
     scale(cluster, 3)?;
+    cluster.wait_for(Deadline::seconds(60), "the end of three pods", || {
+        let listed = cluster.kubectl()?.ok("get pods -n hello -o name")?;
+        Ok((listed.lines().count() == 3).then_some(()))
+    })?;
     let report = kept.finish("6 backends became 3")?;
     let left = cluster.pods_of("hello", "app=hello")?;
     check_lives(&report, |connection| left.contains(&connection.pod))?;
@@ -156,16 +161,18 @@ fn pod_leaves(cluster: &mut Cluster) -> Result<()> {
     let kept = KeptTraffic::start(cluster)?;
     let begun = Instant::now();
     let pod = pods.first().context("the example has pods")?;
+    let server = cluster.pod_process(pod, Deadline::seconds(10))?;
+    let sockets = fs::read_to_string(format!("/proc/{}/net/tcp6", server.process.pid))?;
+    let ports: Vec<&str> = established(&sockets).map(|[_, peer]| peer).collect();
     let asked = begun.elapsed();
     kubectl.ok(&format!("delete pod {pod} -n hello --wait=false"))?;
+    wait_for_state(cluster, pod, &["draining", "drained"])?;
     // The one that takes its place is there, and so nothing new is for it.
     cluster.wait_published("hello", "hello", &Progress::quiet())?;
     check_gets_no_new_connection(cluster, pod)?;
-    cluster.wait_for(Deadline::seconds(30), "the end of its time", || {
-        let mut nodes = cluster.spec().node_hosts();
-        let is_over = nodes.all(|node| is_drained(cluster, node, pod).unwrap_or(false));
-        Ok(is_over.then_some(()))
-    })?;
+    wait_for_state(cluster, pod, &["drained"])?;
+    // A node reports that state before it has cleared the backend, so wait for the effect too.
+    let ended = wait_for_end(cluster, &ports);
     let report = kept.finish("a pod left, and goes on answering")?;
     check_lives(&report, |connection| connection.pod != *pod)?;
     let its_own = || report.connections.iter().filter(|one| one.pod == *pod);
@@ -178,16 +185,45 @@ fn pod_leaves(cluster: &mut Cluster) -> Result<()> {
             asked + DRAIN
         );
     }
-    Ok(())
+    ended
 }
 
-/// Whether a node has let go of a backend whose time to drain was over.
-fn is_drained(cluster: &Cluster, node: Host, pod: &str) -> Result<bool> {
-    let services = cluster.node_view(node, "services")?;
-    let services = services.as_array().into_iter().flatten();
-    let mut backends =
-        services.flat_map(|service| service["backends"].as_array().into_iter().flatten());
-    Ok(backends.any(|backend| backend["name"] == pod && backend["state"] == "drained"))
+/// The local and the remote port of each established socket in a table of proc_net(5).
+fn established(table: &str) -> impl Iterator<Item = [&str; 2]> {
+    table.lines().filter_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [_, local, remote, "01", ..] = fields[..] else {
+            return None;
+        };
+        Some([local.split_once(':')?.1, remote.split_once(':')?.1])
+    })
+}
+
+/// Waits until the client has no connection left at any of its `ports`.
+fn wait_for_end(cluster: &Cluster, ports: &[&str]) -> Result<()> {
+    cluster.wait_for(Deadline::seconds(30), "the end of its connections", || {
+        let sockets = cluster.exec(Host::Client, "cat", &["/proc/net/tcp"])?;
+        let is_open = established(&sockets).any(|[own, _]| ports.contains(&own));
+        Ok((!is_open).then_some(()))
+    })
+}
+
+/// Waits until every node shows a pod's backend in one of `states`.
+fn wait_for_state(cluster: &Cluster, pod: &str, states: &[&str]) -> Result<()> {
+    let is_wanted = |backend: &Value| {
+        backend["name"] == pod && states.iter().any(|state| backend["state"] == *state)
+    };
+    for node in cluster.spec().node_hosts() {
+        let what = format!("{pod} as one of {states:?} on {node}");
+        cluster.wait_for(Deadline::seconds(30), &what, || {
+            let services = cluster.node_view(node, "services")?;
+            let services = services.as_array().into_iter().flatten();
+            let mut backends =
+                services.flat_map(|service| service["backends"].as_array().into_iter().flatten());
+            Ok(backends.any(is_wanted).then_some(()))
+        })?;
+    }
+    Ok(())
 }
 
 /// Waits until new connections are answered again, every one of them. Kept ones send and are answered

@@ -433,8 +433,8 @@ fn default_way_out(cluster: &mut Cluster) -> Result<()> {
         made(&kubectl, "NatGateway", "everybody", &spec)?;
         seen_as(leads)?;
         let report =
-            cluster.traffic(Host::Client, &format!("{}:80 --requests 20", published.vip))?;
-        check_answers(&report, 20, 3)?;
+            cluster.traffic(Host::Client, &format!("{}:80 --requests 60", published.vip))?;
+        check_answers(&report, 60, 3)?;
         check_clients_own_address(&report)?;
         resolves(cluster, &pods[0])?;
         kubectl.ok("delete natgateway everybody")?;

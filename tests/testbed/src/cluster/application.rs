@@ -148,15 +148,19 @@ impl Cluster {
         self.wait_published("hello", "hello", progress)
     }
 
-    /// The names of the pods with these labels.
+    /// The names of the pods with these labels, except terminating ones.
     ///
     /// # Errors
     /// The API does not answer.
     pub fn pods_of(&self, namespace: &str, labels: &str) -> Result<Vec<String>> {
-        let names = self.kubectl()?.ok(&format!(
-            "get pods -n {namespace} -l {labels} -o jsonpath={{.items[*].metadata.name}}"
-        ))?;
-        Ok(names.split_whitespace().map(str::to_owned).collect())
+        let get = format!("get pods -n {namespace} -l {labels} -o json");
+        let list = self.kubectl()?.json(&get)?;
+        let pods = list["items"].as_array().context("a list has items")?;
+        let staying = pods
+            .iter()
+            .filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+        let names = staying.filter_map(|pod| pod["metadata"]["name"].as_str());
+        Ok(names.map(str::to_owned).collect())
     }
 
     /// Waits until a resource list is empty, such as `pods -n hello`.

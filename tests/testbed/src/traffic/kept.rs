@@ -109,12 +109,16 @@ impl Kept {
         });
         known.wait();
         let begun = Instant::now();
-        let ended = first.and_then(|mut connection| {
-            while !is_over.load(Ordering::Relaxed) {
+        let ended: Result<(), End> = first.and_then(|mut connection| {
+            loop {
                 thread::sleep(self.interval);
+                // The last request follows the end, so the report covers all that happened before it.
+                let is_last = is_over.load(Ordering::Relaxed);
                 kept.ask(&mut connection)?;
+                if is_last {
+                    return Ok(());
+                }
             }
-            Ok(())
         });
         kept.end = ended.err();
         if kept.end.is_some() {
@@ -235,7 +239,7 @@ mod tests {
         let report = kept(serve(2, Some(other))).run(until, io::sink());
         for connection in report.expect("a report").connections {
             // What closes with a request unread resets.
-            let is_ended = matches!(connection.end, None | Some(End::Closed | End::Reset));
+            let is_ended = matches!(connection.end, Some(End::Closed | End::Reset));
             assert!(is_ended && connection.answers == 2, "{connection:?}");
         }
     }
