@@ -23,6 +23,8 @@ use nix::{
 use serde_json::json;
 
 const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a query waits if the process may not listen yet.
+const ATTEMPT: Duration = Duration::from_millis(500);
 
 struct Node {
     folder: tempfile::TempDir,
@@ -31,8 +33,10 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        // Free for a moment ago; the process may share it with nobody but another of its kind.
-        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        // The process binds the port later, and for TCP too. At 127.0.0.1 another test's connection
+        // might hold it, so each test process has its own address. Process ids have 22 bits.
+        let own = Ipv4Addr::from_bits(0x7f40_0000 | std::process::id());
+        let socket = UdpSocket::bind((own, 0)).unwrap();
         Self {
             folder: tempfile::tempdir().unwrap(),
             address: socket.local_addr().unwrap(),
@@ -67,15 +71,15 @@ impl Node {
         Some(Pid::from_raw(peer.ok()?.pid()))
     }
 
-    fn exchange_udp(&self, message: &Message) -> Option<Message> {
-        self.exchange_udp_as(Ipv4Addr::LOCALHOST, message)
+    /// Asks a process that is known to listen.
+    fn exchange_udp(&self, message: &Message) -> Message {
+        let answer = self.try_udp(Ipv4Addr::LOCALHOST, message, PATIENCE);
+        answer.expect("an answer")
     }
 
-    fn exchange_udp_as(&self, client: Ipv4Addr, message: &Message) -> Option<Message> {
+    fn try_udp(&self, client: Ipv4Addr, message: &Message, wait: Duration) -> Option<Message> {
         let socket = UdpSocket::bind((client, 0)).unwrap();
-        socket
-            .set_read_timeout(Some(Duration::from_millis(500)))
-            .unwrap();
+        socket.set_read_timeout(Some(wait)).unwrap();
         socket
             .send_to(&message.to_vec().unwrap(), self.address)
             .unwrap();
@@ -120,7 +124,7 @@ impl Node {
     async fn wait_for(&self, name: &str, count: usize, code: ResponseCode) -> Message {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let answer = self.exchange_udp(&query(name));
+            let answer = self.try_udp(Ipv4Addr::LOCALHOST, &query(name), ATTEMPT);
             if let Some(answer) = &answer
                 && (answer.answers.len(), answer.response_code) == (count, code)
             {
@@ -245,7 +249,7 @@ async fn client_of_another_vpc_is_told_the_names_there() {
         let expected = format!("{WEB} 5 IN A {}", Ipv4Addr::from(expected));
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let answer = node.exchange_udp_as(tenant, &query(WEB));
+            let answer = node.try_udp(tenant, &query(WEB), ATTEMPT);
             let answers = answer.map(|answer| answer.answers).unwrap_or_default();
             if answers
                 .first()
@@ -281,7 +285,7 @@ async fn answer_too_large_for_a_datagram_is_whole_over_tcp() {
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     let mut large = query(MANY);
     large.edns = Some(Edns::new());
-    let cut = node.exchange_udp(&large).unwrap();
+    let cut = node.exchange_udp(&large);
     assert!(cut.truncation && cut.edns.is_some());
     let answers = node.exchange_tcp(&[large, query(WEB)]);
     let counts: Vec<_> = answers.iter().map(|answer| answer.answers.len()).collect();
@@ -313,7 +317,7 @@ async fn cut_answers_have_all_addresses_in_turn() {
     let mut told = BTreeSet::new();
     while told.len() < 300 {
         assert!(Instant::now() < deadline, "only {} were told", told.len());
-        let cut = node.exchange_udp(&query(MANY)).unwrap();
+        let cut = node.exchange_udp(&query(MANY));
         // 512 bytes: the header, the question and 16 for each.
         assert!(cut.truncation && cut.answers.len() == 29, "{cut:?}");
         told.extend(cut.answers.iter().map(ToString::to_string));

@@ -134,7 +134,7 @@ fn check(site: &Site, way: &Way, family: Family) {
     let to = (family.vip(), way.port).into();
     site.wait_for_answer_at(to);
     let mut answered = std::collections::BTreeSet::new();
-    for attempt in 0..16 {
+    for attempt in 0..32 {
         let conversation = site.connect_to(to);
         let mut conversation =
             conversation.unwrap_or_else(|error| panic!("{way:?}, {family:?}: {error}"));

@@ -13,6 +13,8 @@ use fairlead_dataplane_common::{
     ROUTE_UNREACHABLE, RouteEntry, RouteKey, SERVICE_DR, ServiceEntry, ServiceStats, maps,
     protocol,
 };
+use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
+use nix::unistd::Pid;
 
 /// The node whose programs run.
 pub const NODE_1: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 101);
@@ -105,6 +107,15 @@ pub fn is_root_missing() -> bool {
         println!("SKIP: needs root");
     }
     !is_root
+}
+
+/// Binds the calling thread to its current CPU. A test needs that if one packet leaves per-CPU state
+/// for the next.
+pub fn stay_on_one_cpu() {
+    let mut cpus = CpuSet::new();
+    cpus.set(sched_getcpu().expect("ask for the CPU"))
+        .expect("a CPU");
+    sched_setaffinity(Pid::from_raw(0), &cpus).expect("stay on the CPU");
 }
 
 impl World {

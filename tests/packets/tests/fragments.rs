@@ -4,8 +4,6 @@
 use std::net::Ipv4Addr;
 
 use fairlead_dataplane_common::{DropReason, mac, maps, protocol};
-use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
-use nix::unistd::Pid;
 use packet_tests::fragments::{join, join_v6, split, split_v6};
 use packet_tests::frame::{self, NETWORK, OVERHEAD, mend_ip};
 use packet_tests::{
@@ -250,7 +248,7 @@ fn more_packets_than_are_noted_cost_the_oldest_their_later_fragments_and_nobody_
         return;
     };
     // What is oldest is told apart by CPU until its share of the map is full.
-    stay_on_one_cpu();
+    packet_tests::stay_on_one_cpu();
     let of_packet = |number: u32| {
         let whole = frame_v6::udp((CLIENT_V6, 40_000), (VIP_V6, 53), &[0x5a; 1_200]);
         split_v6(&whole, number)
@@ -268,11 +266,4 @@ fn more_packets_than_are_noted_cost_the_oldest_their_later_fragments_and_nobody_
     for number in maps::FRAGMENTS_MAX / 2..=maps::FRAGMENTS_MAX {
         run(&mut world, XDP, &of_packet(number)[1..], Verdict::Transmit);
     }
-}
-
-fn stay_on_one_cpu() {
-    let mut cpus = CpuSet::new();
-    cpus.set(sched_getcpu().expect("ask for the CPU"))
-        .expect("a CPU");
-    sched_setaffinity(Pid::from_raw(0), &cpus).expect("stay on the CPU");
 }

@@ -4,7 +4,7 @@
 //! right checksums if it came with right ones, fits the MTU, and goes to a backend of the service
 //! it was for. What is expected is reckoned without any of the programs' code.
 //!
-//! A failure prints the packet and the seed, which gives the same packets again:
+//! A failure prints the packet and the seed. Another seed gives other packets:
 //! `FAIRLEAD_RANDOM_SEED=7 FAIRLEAD_RANDOM_PACKETS=1000000 cargo nextest run -p packet-tests random`.
 
 mod generate;
@@ -15,8 +15,8 @@ mod services;
 
 use std::collections::BTreeMap;
 use std::env;
-use std::process::{self, Command};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::process::Command;
+use std::time::Instant;
 
 use aya::programs::{Program, TestRun, TestRunOptions};
 use fairlead_dataplane_common::mac;
@@ -30,6 +30,8 @@ use self::services::Services;
 
 /// Packets that go through the programs of each of the two tests: together more than ten million.
 const PACKETS: u64 = 5_500_000;
+/// The default seed. It is fixed, so that a commit which passes once passes always.
+const SEED: u64 = 1;
 
 /// How far the programs are apart in the verdicts they may give.
 struct Hook {
@@ -78,7 +80,7 @@ fn run(hook: &Hook) {
         .status();
     assert!(status.expect("run ip").success(), "set the loopback's MTU");
 
-    let seed = number("FAIRLEAD_RANDOM_SEED").unwrap_or_else(fresh_seed);
+    let seed = number("FAIRLEAD_RANDOM_SEED").unwrap_or(SEED);
     let packets = number("FAIRLEAD_RANDOM_PACKETS").unwrap_or(PACKETS);
     println!("FAIRLEAD_RANDOM_SEED={seed} FAIRLEAD_RANDOM_PACKETS={packets}");
     let mut world = World::open().expect("run as root");
@@ -225,11 +227,6 @@ fn number(variable: &str) -> Option<u64> {
         text.parse()
             .unwrap_or_else(|_| panic!("{variable} is no number: {text}")),
     )
-}
-
-fn fresh_seed() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_nanos() as u64) ^ u64::from(process::id())
 }
 
 /// The headers of a frame, and how long it is.

@@ -21,6 +21,8 @@ const FAR: [IpAddr; 2] = [IpAddr::V4(POD_2), IpAddr::V6(POD_2_V6)];
 /// The pods of node 1, of which one has a neighbour, and whether frames reach node 2 as they are.
 fn world(is_adjacent: bool) -> Option<World> {
     let mut world = World::open()?;
+    // Each CPU has its own shortcuts.
+    packet_tests::stay_on_one_cpu();
     world.set_adjacent(1, is_adjacent);
     for (own, address) in OWN.into_iter().zip(NEIGHBOUR) {
         let key = |address: IpAddr| EndpointKey {

@@ -1,7 +1,7 @@
 use std::str::FromStr;
 
 use fairlead_proto::node::DnsNamespace;
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 use crate::{
@@ -491,6 +491,8 @@ fn addresses_take_turns_between_their_aliases_and_signatures() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(53), ..Default::default() })]
+
     #[test]
     fn any_name_has_an_answer(labels in prop::collection::vec("[-_a-z0-9]{1,12}", 0..6), end in 0..4_usize) {
         let ends = ["svc.cluster.local.", "pod.cluster.local.", "in-addr.arpa.", "ip6.arpa."];

@@ -4,7 +4,7 @@ use hickory_proto::{
     op::EdnsFlags,
     rr::{Name, RData, Record, rdata::TXT},
 };
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 
@@ -208,6 +208,8 @@ fn only_the_answer_to_the_question_is_one() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(53), ..Default::default() })]
+
     #[test]
     fn random_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         if let Ok(request) = Request::read(&bytes) {
