@@ -14,6 +14,15 @@ use crate::resource::{Column, Definition, Resource, ScalePaths, Subresource};
 pub static REPLICA_SET: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         short_names: vec!["rs".into()],
+        default: Box::new(default_replicas),
+        validate: Box::new(validate_replica_set),
+        ..replicated(builtin::<ReplicaSet>(), SELECTOR)
+    })
+});
+
+/// Adds what a ReplicaSet and a ReplicationController have in common. `selector` is the last column.
+pub(super) fn replicated(base: Definition, selector: Column) -> Definition {
+    Definition {
         categories: vec!["all".into()],
         subresources: vec![
             Subresource::Scale(ScalePaths::default()),
@@ -21,13 +30,11 @@ pub static REPLICA_SET: Builtin = Builtin::new(|| {
         ],
         generation: Some(generation::content),
         selectable_fields: vec![counter("status.replicas", "/status/replicas")],
-        columns: COLUMNS.to_vec(),
-        default: Box::new(default_replicas),
-        validate: Box::new(validate_replica_set),
+        columns: [COLUMNS, &[selector]].concat(),
         warnings: Box::new(workload_warnings),
-        ..builtin::<ReplicaSet>()
-    })
-});
+        ..base
+    }
+}
 
 const COLUMNS: &[Column] = &[
     NAME,
@@ -39,5 +46,4 @@ const COLUMNS: &[Column] = &[
     AGE,
     CONTAINERS,
     IMAGES,
-    SELECTOR,
 ];

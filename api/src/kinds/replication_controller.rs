@@ -5,52 +5,32 @@
 use k8s_openapi::api::core::v1::ReplicationController;
 use serde_json::{Value, json};
 
-use super::columns::{AGE, NAME, count, labels, number, wide};
+use super::columns::{labels, wide};
 use super::defaults::{object, set};
 use super::located::Located;
+use super::replica_set::replicated;
 use super::validation::metadata;
 use super::workload::{
-    CONTAINERS, IMAGES, TEMPLATE_NOT_SELECTED, default_template, inherit_template_labels,
-    long_running, workload_warnings,
+    TEMPLATE_NOT_SELECTED, default_template, inherit_template_labels, long_running,
 };
-use super::{Builtin, builtin, counter, status_rules};
-use crate::resource::{Column, Definition, Resource, ScalePaths, Subresource};
+use super::{Builtin, builtin, status_rules};
+use crate::names;
+use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
-use crate::{generation, names};
 
 /// The kind ReplicationController.
 pub static REPLICATION_CONTROLLER: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         short_names: vec!["rc".into()],
-        categories: vec!["all".into()],
-        subresources: vec![
-            Subresource::Scale(ScalePaths::default()),
-            Subresource::Status,
-        ],
-        generation: Some(generation::content),
         orphans_by_default: true,
-        selectable_fields: vec![counter("status.replicas", "/status/replicas")],
-        columns: COLUMNS.to_vec(),
         default: Box::new(default),
         prepare: Box::new(|new| set(new, "status", json!({"replicas": 0}))),
         validate: Box::new(validate),
-        warnings: Box::new(workload_warnings),
-        ..builtin::<ReplicationController>()
+        ..replicated(builtin::<ReplicationController>(), SELECTOR)
     })
 });
 
-const COLUMNS: &[Column] = &[
-    NAME,
-    count("Desired", |set, _| number(set, "/spec/replicas").into()),
-    count("Current", |set, _| number(set, "/status/replicas").into()),
-    count("Ready", |set, _| {
-        number(set, "/status/readyReplicas").into()
-    }),
-    AGE,
-    CONTAINERS,
-    IMAGES,
-    wide("Selector", |set, _| labels(set, "/spec/selector")),
-];
+const SELECTOR: Column = wide("Selector", |set, _| labels(set, "/spec/selector"));
 
 fn default(controller: &mut Value) {
     inherit_template_labels(controller);
@@ -85,20 +65,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     }
     if let Some(status) = status_rules::changed(new, old) {
         let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        errors.extend(status.none_negative(&["replicas", "observedGeneration"]));
-        errors.extend(status.none_negative(&parts));
-        errors.extend(status_rules::within(
-            &status,
-            &parts,
-            "replicas",
-            "status.replicas",
-        ));
-        errors.extend(status_rules::within(
-            &status,
-            &["availableReplicas"],
-            "readyReplicas",
-            "readyReplicas",
-        ));
+        errors.extend(status_rules::replicas(&status, &parts, "readyReplicas"));
     }
     errors
 }

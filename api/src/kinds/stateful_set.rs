@@ -140,20 +140,12 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
             "updatedReplicas",
             "availableReplicas",
         ];
-        errors.extend(status.none_negative(&["replicas", "observedGeneration", "collisionCount"]));
-        errors.extend(status.none_negative(&parts));
-        errors.extend(status_rules::within(
+        errors.extend(status_rules::replicas(
             &status,
             &parts,
-            "replicas",
-            "status.replicas",
-        ));
-        errors.extend(status_rules::within(
-            &status,
-            &["availableReplicas"],
-            "readyReplicas",
             "status.readyReplicas",
         ));
+        errors.extend(status.get("collisionCount").not_negative());
         errors.extend(status_rules::collision_count(new, old));
     }
     errors

@@ -25,13 +25,23 @@ pub(super) fn changed<'a>(new: &'a Value, old: Option<&Value>) -> Option<Located
     (old?["status"] != new["status"]).then(|| Located::root(new).get("status"))
 }
 
+/// Checks the counts of a workload's pods. `parts` count some of `replicas`; messages call `readyReplicas` `ready`.
+pub(super) fn replicas(status: &Located<'_>, parts: &[&str], ready: &str) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    errors.extend(status.none_negative(&["replicas", "observedGeneration"]));
+    errors.extend(status.none_negative(parts));
+    errors.extend(within(status, parts, "replicas", "status.replicas"));
+    errors.extend(within(
+        status,
+        &["availableReplicas"],
+        "readyReplicas",
+        ready,
+    ));
+    errors
+}
+
 /// Refuses each of the counts `parts` that exceeds the count `whole`. Messages call the latter `called`.
-pub(super) fn within(
-    status: &Located<'_>,
-    parts: &[&str],
-    whole: &str,
-    called: &str,
-) -> Vec<FieldError> {
+fn within(status: &Located<'_>, parts: &[&str], whole: &str, called: &str) -> Vec<FieldError> {
     let whole = status.get(whole).number().unwrap_or(0);
     let parts = parts.iter().map(|part| status.get(part));
     parts
