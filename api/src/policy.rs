@@ -60,12 +60,8 @@ pub enum Problem {
 }
 
 impl Expressions {
-    /// Compiles the `spec` of either kind of policy. `object` and `params` are `dyn`.
-    pub fn compile(spec: &Value) -> Self {
-        Self::compile_with(spec, declarations(spec))
-    }
-
-    fn compile_with(spec: &Value, base: Declarations) -> Self {
+    /// Compiles the `spec` of either kind of policy. `base` are its [`declarations`].
+    pub fn compile(spec: &Value, base: Declarations) -> Self {
         let items = |member: &'static str| {
             let items = spec[member].as_array().into_iter().flatten().enumerate();
             items.map(move |(index, item)| (format!("spec.{member}[{index}]"), item))

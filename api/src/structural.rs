@@ -11,7 +11,6 @@ mod constraints;
 mod defaults;
 mod formats;
 mod path;
-mod pattern;
 mod prune;
 mod publish;
 mod rules;
@@ -21,6 +20,7 @@ mod validate;
 
 use std::collections::BTreeMap;
 
+use fairlead_cel::Patterns;
 use serde_json::{Map, Value};
 
 pub(crate) use check::check;
@@ -29,7 +29,6 @@ pub use path::Path;
 pub(crate) use publish::{Dialect, publish};
 pub(crate) use rules::Rules;
 
-use self::pattern::Patterns;
 use crate::status::FieldError;
 
 /// How deep a schema or a custom object may nest, in levels of JSON. A stored object must stay within the
@@ -140,9 +139,14 @@ impl Structural {
     /// Compiles the schema of a whole object. It should have passed the validation of its definition; parts that
     /// would not pass are left out.
     pub fn compile(schema: &Value) -> Self {
+        Self::compile_with(schema, &Patterns::of_stored())
+    }
+
+    /// As [`Self::compile`], with the patterns of the whole definition.
+    pub(crate) fn compile_with(schema: &Value, patterns: &Patterns) -> Self {
         Self {
             is_resource: true,
-            ..Self::node(schema, &mut Patterns::default())
+            ..Self::node(schema, patterns)
         }
     }
 
@@ -181,9 +185,9 @@ impl Structural {
         items.iter().map(earlier).collect()
     }
 
-    fn node(schema: &Value, patterns: &mut Patterns) -> Self {
+    fn node(schema: &Value, patterns: &Patterns) -> Self {
         let flag = |name: &str| schema[name] == true;
-        let mut boxed = |schema: &Value| Box::new(Self::node(schema, patterns));
+        let boxed = |schema: &Value| Box::new(Self::node(schema, patterns));
         Self {
             kind: Kind::ALL
                 .into_iter()
@@ -191,8 +195,8 @@ impl Structural {
             // `additionalProperties: true` is a node too, and admits any value.
             nullable: flag("nullable") || schema.is_boolean(),
             default: schema.get("default").cloned(),
-            additional_properties: schema.get("additionalProperties").map(&mut boxed),
-            items: schema.get("items").map(&mut boxed),
+            additional_properties: schema.get("additionalProperties").map(boxed),
+            items: schema.get("items").map(boxed),
             properties: members(&schema["properties"])
                 .map(|(name, member)| (name.clone(), Self::node(member, patterns)))
                 .collect(),

@@ -57,7 +57,6 @@ pub(crate) fn program(
         used: BTreeSet::new(),
         issues: Vec::new(),
         depth: 0,
-        pattern_bytes: 0,
         mixed_literals: false,
     };
     let root = checker.check(tree);
@@ -81,8 +80,6 @@ struct Checker<'c> {
     used: BTreeSet<String>,
     issues: Vec<Issue>,
     depth: u16,
-    /// The memory of the regular expressions compiled so far.
-    pattern_bytes: usize,
     /// Whether a literal's items may differ in type, as the arguments of `format` do.
     mixed_literals: bool,
 }
@@ -150,10 +147,12 @@ impl Checker<'_> {
         let checked = match &tree.expr {
             Expr::Literal(literal) => literals::scalar(literal),
             Expr::Ident(name) => self.identifier(tree, name),
-            Expr::Select(select) => match self.qualified_name(tree).and_then(|n| type_name(&n)) {
-                Some(name) => name,
-                None => self.select(tree, &select.operand, &select.field, Access::Required),
-            },
+            Expr::Select(select) => {
+                match qualified_name(tree, &self.locals).and_then(|n| type_name(&n)) {
+                    Some(name) => name,
+                    None => self.select(tree, &select.operand, &select.field, Access::Required),
+                }
+            }
             Expr::Call(call) => self.call(tree, call),
             Expr::List(list) => self.list(list),
             Expr::Map(map) => self.map(map),
@@ -225,27 +224,6 @@ impl Checker<'_> {
         }
     }
 
-    /// `a.b.c` as a text, unless `a` is a macro's variable.
-    fn qualified_name(&self, tree: &IdedExpr) -> Option<String> {
-        let mut parts = Vec::new();
-        let mut tree = tree;
-        // No type or function has a longer name.
-        while parts.len() < 3 {
-            match &tree.expr {
-                Expr::Select(select) => {
-                    parts.insert(0, select.field.as_str());
-                    tree = &select.operand;
-                }
-                Expr::Ident(name) if self.locals.iter().all(|(local, _)| local != name) => {
-                    parts.insert(0, name.trim_start_matches('.'));
-                    return Some(parts.join("."));
-                }
-                _ => break,
-            }
-        }
-        None
-    }
-
     fn select(
         &mut self,
         at: &IdedExpr,
@@ -293,6 +271,27 @@ impl Checker<'_> {
         };
         member(operand, key, &ty, access, 1)
     }
+}
+
+/// `a.b.c` as a text, unless `a` is one of `locals`.
+fn qualified_name(tree: &IdedExpr, locals: &[(String, Shape)]) -> Option<String> {
+    let mut parts = Vec::new();
+    let mut tree = tree;
+    // No type or function has a longer name.
+    while parts.len() < 3 {
+        match &tree.expr {
+            Expr::Select(select) => {
+                parts.insert(0, select.field.as_str());
+                tree = &select.operand;
+            }
+            Expr::Ident(name) if locals.iter().all(|(local, _)| local != name) => {
+                parts.insert(0, name.trim_start_matches('.'));
+                return Some(parts.join("."));
+            }
+            _ => break,
+        }
+    }
+    None
 }
 
 /// The lookup of a member that has the type `ty`.

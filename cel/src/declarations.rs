@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
+    Patterns,
     library::access::AUTHORIZER,
     types::{Kind, Object, Type},
 };
@@ -10,11 +11,12 @@ use crate::{
 /// The variable whose members are a session's definitions.
 pub(crate) const DEFINITIONS: &str = "variables";
 
-/// The variables of an expression, with their types.
+/// The variables of an expression, with their types. Clones share their [`Patterns`].
 #[derive(Clone, Debug, Default)]
 pub struct Declarations {
     pub(crate) variables: BTreeMap<String, Type>,
     pub(crate) patch_literals: bool,
+    pub(crate) patterns: Patterns,
 }
 
 impl Declarations {
@@ -57,6 +59,13 @@ impl Declarations {
     #[must_use]
     pub fn patch_literals(mut self) -> Self {
         self.patch_literals = true;
+        self
+    }
+
+    /// Compiles literal regular expressions with those of the rest of an object.
+    #[must_use]
+    pub fn patterns(mut self, patterns: &Patterns) -> Self {
+        self.patterns = patterns.clone();
         self
     }
 

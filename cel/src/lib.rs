@@ -23,6 +23,7 @@ mod message;
 mod node;
 mod parse;
 mod pattern;
+mod patterns;
 mod program;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ pub use error::{CompileError, EvalError};
 pub use evaluate::Session;
 pub use message::message_line;
 pub use pattern::Pattern;
+pub use patterns::Patterns;
 pub use program::Program;
 pub use types::{Kind, Object, Order, Type, is_identifier};
 pub use variables::Variables;

@@ -1,14 +1,28 @@
 //! Regular expressions in RE2's syntax, which upstream uses.
 
-use regex_automata::{meta::Regex, util::syntax};
+mod alphabet;
+
+use std::{borrow::Cow, iter, ops::Range};
+
+use regex_automata::{Input, meta::Regex, nfa::thompson::WhichCaptures, util::syntax};
+use regex_syntax::hir::{Hir, HirKind};
+
+use self::alphabet::Alphabet;
 
 /// The size of one compiled automaton.
-const AUTOMATON_BYTES_MAX: usize = 4 << 20;
+pub(crate) const AUTOMATON_BYTES_MAX: usize = 4 << 20;
+/// Go's limit on the product of nested repetition counts. The cost of a search is charged by the length of the
+/// pattern's source, so a short source must not stand for a huge automaton.
+const COPIES_MAX: u32 = 1000;
+/// How often a pattern may say `\p` or `\P`. Parsing takes up to 6 KiB for each.
+const UNICODE_CLASSES_MAX: usize = 2000;
+const TOO_LARGE: &str = "expression too large";
 
 /// A compiled regular expression. Matching takes time linear in the text.
 #[derive(Debug)]
 pub struct Pattern {
-    pub(crate) regex: Regex,
+    regex: Regex,
+    alphabet: Option<Alphabet>,
     source: String,
 }
 
@@ -16,22 +30,36 @@ impl Pattern {
     /// Compiles a pattern.
     ///
     /// # Errors
-    /// It is malformed, or its automaton exceeds 4 MiB.
+    /// It is malformed, repeats a part more than 1,000 times, or its automaton exceeds 4 MiB.
     pub fn compile(source: &str) -> Result<Self, String> {
-        let built = Regex::builder()
-            .configure(Regex::config().nfa_size_limit(Some(AUTOMATON_BYTES_MAX)))
-            .syntax(syntax::Config::new().octal(true))
-            .build(&translate(source));
-        let regex = built.map_err(|error| {
-            let cause = error.syntax_error().map(ToString::to_string);
-            let cause = cause.as_deref().and_then(|text| text.lines().last());
-            let cause = cause.map_or("expression too large", |line| {
-                line.trim_start_matches("error: ")
-            });
-            format!("error parsing regexp: {cause}")
-        })?;
-        let source = source.to_owned();
-        Ok(Self { regex, source })
+        let tree = parse(source)?;
+        if !repeats_at_most(&tree, COPIES_MAX) {
+            return Err(refusal("invalid repeat count"));
+        }
+        Self::build(source, tree)
+    }
+
+    /// As [`Self::compile`], without the limit on repetitions.
+    pub(crate) fn compile_stored(source: &str) -> Result<Self, String> {
+        Self::build(source, parse(source)?)
+    }
+
+    fn build(source: &str, mut tree: Hir) -> Result<Self, String> {
+        let alphabet = Alphabet::of(&tree);
+        if let Some(alphabet) = &alphabet {
+            tree = alphabet.pattern(&tree);
+        }
+        // Nothing reads groups, and the one-pass engine serves only them.
+        let config = Regex::config()
+            .nfa_size_limit(Some(AUTOMATON_BYTES_MAX))
+            .which_captures(WhichCaptures::Implicit)
+            .onepass(false);
+        let built = Regex::builder().configure(config).build_from_hir(&tree);
+        Ok(Self {
+            regex: built.map_err(|_| refusal(TOO_LARGE))?,
+            alphabet,
+            source: source.to_owned(),
+        })
     }
 
     /// The pattern as it was written.
@@ -41,8 +69,61 @@ impl Pattern {
 
     /// Whether it matches any part of `text`.
     pub fn is_match(&self, text: &str) -> bool {
-        self.regex.is_match(text)
+        self.regex.is_match(&*self.readable(text))
     }
+
+    /// The positions of the matches in `text`. Each step makes one search.
+    pub(crate) fn find_all<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Range<usize>> + 'a {
+        let text = self.readable(text);
+        let mut last_end = None;
+        iter::from_fn(move || {
+            let search = |from: usize| {
+                let rest = (from <= text.len()).then(|| Input::new(&*text).range(from..))?;
+                self.regex.search(&rest)
+            };
+            let mut found = search(last_end.unwrap_or(0))?;
+            // An empty match directly behind another match does not count.
+            if Some(found.end()) == last_end {
+                found = search(found.end() + 1)?;
+            }
+            last_end = Some(found.end());
+            Some(found.range())
+        })
+    }
+
+    /// The memory of the automata.
+    pub(crate) fn bytes(&self) -> usize {
+        self.regex.memory_usage()
+    }
+
+    fn readable<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        (self.alphabet.as_ref()).map_or(text.into(), |alphabet| alphabet.text(text))
+    }
+}
+
+fn refusal(cause: &str) -> String {
+    format!("error parsing regexp: {cause}")
+}
+
+fn parse(source: &str) -> Result<Hir, String> {
+    if source.matches(r"\p").count() + source.matches(r"\P").count() > UNICODE_CLASSES_MAX {
+        return Err(refusal(TOO_LARGE));
+    }
+    syntax::parse_with(&translate(source), &syntax::Config::new().octal(true)).map_err(|error| {
+        let text = error.to_string();
+        let cause = text.lines().last().unwrap_or_default();
+        refusal(cause.trim_start_matches("error: "))
+    })
+}
+
+/// Source: `repeatIsValid` in Go's `regexp/syntax`. A repetition without an upper count counts by its lower one.
+fn repeats_at_most(tree: &Hir, copies_max: u32) -> bool {
+    let copies = match tree.kind() {
+        HirKind::Repetition(repetition) => repetition.max.unwrap_or(repetition.min).max(1),
+        _ => 1,
+    };
+    let mut parts = tree.kind().subs().iter();
+    copies <= copies_max && parts.all(|part| repeats_at_most(part, copies_max / copies))
 }
 
 /// Rewrites what RE2 reads differently: its `\d`, `\s`, `\w` and `\b` know only ASCII, it has
@@ -227,8 +308,46 @@ mod tests {
 
     #[test]
     fn malformed_or_huge_pattern_is_refused() {
-        for pattern in ["(", "[a", "\\", "(?=a)", r"(\pL{1000}){1000}"] {
+        let (long, classes) = (".{1000}".repeat(20), r"\pL".repeat(2001));
+        for pattern in ["(", "[a", "\\", "(?=a)", &long, &classes] {
             assert!(Pattern::compile(pattern).is_err(), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn repeated_unicode_classes_stay_small() {
+        // OpenShift's pattern for the host of a route.
+        let host = r"^([a-zA-Z0-9\p{S}\p{L}]((-?[a-zA-Z0-9\p{S}\p{L}]{0,62})?)|([a-zA-Z0-9\p{S}\p{L}](([a-zA-Z0-9-\p{S}\p{L}]{0,61}[a-zA-Z0-9\p{S}\p{L}])?)(\.)){1,}([a-zA-Z\p{L}]){2,63})$|^(([a-z0-9][-a-z0-9]{0,61}[a-z0-9]|[a-z0-9]{1,63})[\.]){0,}([a-z0-9][-a-z0-9]{0,61}[a-z0-9]|[a-z0-9]{1,63})$";
+        for (pattern, good, bad) in [
+            (r"^[\p{L}\p{N}]{0,256}$", "é٤".repeat(128), "é".repeat(257)),
+            (r"^\pL{1,1000}$", "名前".to_owned(), "名、".to_owned()),
+            (host, "bücher.example".to_owned(), "a¿.example".to_owned()),
+        ] {
+            let compiled = Pattern::compile(pattern).unwrap();
+            assert!(
+                compiled.is_match(&good) && !compiled.is_match(&bad),
+                "{pattern}"
+            );
+            assert!(
+                compiled.bytes() < 1 << 20,
+                "{pattern}: {}",
+                compiled.bytes()
+            );
+        }
+    }
+
+    #[test]
+    fn repetition_counts_multiply_up_to_a_thousand() {
+        for (pattern, is_valid) in [
+            ("(a{10}){100}", true),
+            ("(a{1000})*b{1000}", true),
+            ("(a{2,}){500}", true),
+            ("a{1001}", false),
+            ("(a{1,11}){100}", false),
+            ("((a{10}|b){10,}c){0,11}", false),
+        ] {
+            let expected = (!is_valid).then(|| refusal("invalid repeat count"));
+            assert_eq!(Pattern::compile(pattern).err(), expected, "{pattern}");
         }
     }
 }

@@ -92,7 +92,7 @@ fn validate(new: &Value, old: Option<&Value>, own_rules: OwnRules) -> Vec<FieldE
         &declarations,
     ));
 
-    let expressions = Expressions::compile(spec.value);
+    let expressions = Expressions::compile(spec.value, declarations);
     for (variable, (_, expression)) in spec
         .get("variables")
         .items()

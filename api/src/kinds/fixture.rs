@@ -63,3 +63,11 @@ impl<'a> Sample<'a> {
         decoded.value
     }
 }
+
+/// A pattern of its own for each `number`. It compiles to about 6 MiB, so six of them exceed an object's limit.
+pub(super) fn large_pattern(number: usize) -> String {
+    format!(
+        "{number}{}",
+        "[acegikmoqsuwyACEGIKMOQSUWY02468]{1000}".repeat(12)
+    )
+}

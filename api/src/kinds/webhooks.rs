@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use fairlead_cel::Declarations;
 use serde_json::Value;
 
 use super::admission_rules::{self, match_declarations, strings};
@@ -51,11 +52,11 @@ fn default(configuration: &mut Value, is_mutating: bool) {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    let mut names = BTreeSet::new();
+    let (mut names, declarations) = (BTreeSet::new(), match_declarations());
     for (index, webhook) in list(new, "/webhooks").iter().enumerate() {
         let (at, name) = (format!("webhooks[{index}]"), text(webhook, "/name"));
         errors.extend(fully_qualified(name, format!("{at}.name")));
-        errors.extend(settings(webhook, &at));
+        errors.extend(settings(webhook, &at, &declarations));
         errors.extend(review_versions(
             webhook,
             &format!("{at}.admissionReviewVersions"),
@@ -77,7 +78,7 @@ fn fully_qualified(name: &str, field: String) -> Option<FieldError> {
     Some(FieldError::invalid(field, name, &rule))
 }
 
-fn settings(webhook: &Value, at: &str) -> Vec<FieldError> {
+fn settings(webhook: &Value, at: &str, declarations: &Declarations) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (index, rule) in list(webhook, "/rules").iter().enumerate() {
         errors.extend(admission_rules::rule(rule, &format!("{at}.rules[{index}]")));
@@ -108,11 +109,7 @@ fn settings(webhook: &Value, at: &str) -> Vec<FieldError> {
         &webhook["clientConfig"],
         &format!("{at}.clientConfig"),
     ));
-    errors.extend(admission_rules::match_conditions(
-        webhook,
-        at,
-        &match_declarations(),
-    ));
+    errors.extend(admission_rules::match_conditions(webhook, at, declarations));
     errors
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use fairlead_cel::{Kind, Type};
+use fairlead_cel::{Kind, Patterns, Type};
 use serde_json::{Value, json};
 
 use super::{Expressions, Problem, declarations, parameter_resource};
@@ -22,7 +22,7 @@ type Known = HashMap<&'static str, Type>;
 /// The `typeChecking` of a ValidatingAdmissionPolicy with this `spec`. Its warnings do not affect admission.
 pub fn type_checking(spec: &Value, catalog: &Catalog) -> Value {
     let mut known = Known::new();
-    let mut base = declarations(spec);
+    let mut base = declarations(spec).patterns(&Patterns::of_stored());
     if let Some(resource) = parameter_resource(&spec["paramKind"], catalog) {
         base = base.variable("params", of_resource(resource, &mut known));
     }
@@ -38,7 +38,7 @@ pub fn type_checking(spec: &Value, catalog: &Catalog) -> Value {
             "{}/{}, Kind={}",
             resource.group, resource.version, resource.kind
         );
-        let validations = Expressions::compile_with(spec, declarations).validations;
+        let validations = Expressions::compile(spec, declarations).validations;
         for (index, validation) in validations.into_iter().enumerate() {
             for expression in [validation.condition]
                 .into_iter()

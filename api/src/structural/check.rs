@@ -2,9 +2,9 @@
 
 mod lists;
 
+use fairlead_cel::Patterns;
 use serde_json::{Value, json};
 
-use super::pattern::Patterns;
 use super::{
     DEPTH_MAX, Kind, Path, RESOURCE_MEMBERS, Structural, is_deeper_than, items, members, too_deep,
 };
@@ -53,18 +53,25 @@ struct Surroundings {
     no_defaults: &'static str,
 }
 
-#[derive(Default)]
 struct Checker {
     errors: Vec<FieldError>,
     patterns: Patterns,
 }
 
 /// Checks a normalised `openAPIV3Schema` at the path `field`, and compiles it if it is valid.
-pub(crate) fn check(schema: &Value, field: &str) -> Result<Structural, Vec<FieldError>> {
+pub(crate) fn check(
+    schema: &Value,
+    field: &str,
+    patterns: &Patterns,
+) -> Result<Structural, Vec<FieldError>> {
     if is_deeper_than(schema, DEPTH_MAX) {
         return Err(vec![too_deep(field)]);
     }
-    let (path, mut checker) = (Path::Root(field), Checker::default());
+    let path = Path::Root(field);
+    let mut checker = Checker {
+        errors: Vec::new(),
+        patterns: patterns.clone(),
+    };
     if schema["nullable"] == true {
         checker.forbid(&path, "nullable", "nullable cannot be true at the root");
     }
@@ -73,13 +80,10 @@ pub(crate) fn check(schema: &Value, field: &str) -> Result<Structural, Vec<Field
         checker.errors.sort_by_cached_key(FieldError::to_string);
         return Err(checker.errors);
     }
-    let compiled = Structural {
-        is_resource: true,
-        ..Structural::node(schema, &mut checker.patterns)
-    };
+    let compiled = Structural::compile_with(schema, patterns);
     compiled.check_defaults(&path, false, &mut checker.errors);
     if checker.errors.is_empty() {
-        checker.errors = super::rules::check(&compiled, &path);
+        checker.errors = super::rules::check(&compiled, &path, patterns);
     }
     if checker.errors.is_empty() {
         Ok(compiled)

@@ -2,9 +2,9 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
+use fairlead_cel::{Pattern, Patterns};
 use serde_json::{Number, Value};
 
-use super::pattern::{Pattern, Patterns};
 use super::{Path, Structural, formats, items, texts};
 use crate::status::FieldError;
 
@@ -47,7 +47,7 @@ struct Bound {
 }
 
 impl Constraints {
-    pub(super) fn compile(schema: &Value, patterns: &mut Patterns) -> Self {
+    pub(super) fn compile(schema: &Value, patterns: &Patterns) -> Self {
         let bound = |name: &str, exclusive: &str, side| {
             Some(Bound {
                 limit: schema[name].as_number()?.clone(),

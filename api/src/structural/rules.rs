@@ -11,7 +11,7 @@ mod typing;
 
 use std::collections::BTreeMap;
 
-use fairlead_cel::{Declarations, Kind, Program, Type};
+use fairlead_cel::{Declarations, Kind, Patterns, Program, Type};
 use serde_json::Value;
 
 pub(super) use self::check::check;
@@ -39,18 +39,21 @@ struct Rule {
 }
 
 impl Rules {
-    pub(crate) fn compile(schema: &Structural) -> Self {
+    pub(crate) fn compile(schema: &Structural, patterns: &Patterns) -> Self {
         let mut properties: BTreeMap<_, _> = (schema.properties.iter())
-            .map(|(name, property)| (name.clone(), Self::compile(property)))
+            .map(|(name, property)| (name.clone(), Self::compile(property, patterns)))
             .collect();
-        let members = schema.members().map(Self::compile);
+        let members = schema
+            .members()
+            .map(|members| Self::compile(members, patterns));
         let typed = Typed::of(
             schema,
             |name| properties.get(name)?.typed.as_ref(),
             members.as_ref().and_then(|members| members.typed.as_ref()),
         );
         properties.retain(|_, rules| !rules.is_empty());
-        let compile = |written| Rule::compile(written, typed.as_ref().map(|typed| &typed.ty));
+        let ty = typed.as_ref().map(|typed| &typed.ty);
+        let compile = |written| Rule::compile(written, ty, patterns);
         Self {
             own: schema.rules.iter().map(compile).collect(),
             typed,
@@ -77,13 +80,14 @@ impl Structural {
 }
 
 impl Rule {
-    fn compile(written: &Value, ty: Option<&Type>) -> Self {
+    fn compile(written: &Value, ty: Option<&Type>, patterns: &Patterns) -> Self {
         let own_type = ty.cloned().unwrap_or(Kind::Dyn.into());
         let old_type = match written["optionalOldSelf"] == true {
             true => Type::optional(own_type.clone()),
             false => own_type.clone(),
         };
         let declarations = Declarations::default()
+            .patterns(patterns)
             .variable("self", own_type)
             .variable("oldSelf", old_type.clone());
         let compile = |source: &str, result: Kind, [malformed, mistyped]: [&str; 2]| {

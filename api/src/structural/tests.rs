@@ -2,6 +2,10 @@ use serde_json::Value;
 
 use super::*;
 
+fn check(schema: &Value, field: &str) -> Result<Structural, Vec<FieldError>> {
+    super::check(schema, field, &Patterns::default())
+}
+
 fn yaml(text: &str) -> Value {
     crate::decode::yaml_value(text.as_bytes()).unwrap()
 }

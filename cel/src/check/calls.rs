@@ -1,22 +1,16 @@
 //! Operators and the calls of functions.
 
-use std::sync::Arc;
-
 use cel::{
     IdedExpr,
     common::ast::{CallExpr, Expr, LiteralValue},
 };
 
-use super::{Checked, Checker, estimate, unwrap_optional};
+use super::{Checked, Checker, estimate, qualified_name, unwrap_optional};
 use crate::{
     library::{self, time},
     node::{Access, Constant, Node},
-    pattern::Pattern,
     types::{DYN, Kind, Type},
 };
-
-/// The memory of all regular expressions that one expression contains.
-const PATTERN_BYTES_MAX: usize = 16 << 20;
 
 impl Checker<'_> {
     pub(super) fn call(&mut self, at: &IdedExpr, call: &CallExpr) -> Checked {
@@ -39,7 +33,8 @@ impl Checker<'_> {
             (None, _, arguments) => self.function(at, name, None, arguments),
             (Some(target), "or" | "orValue", [other]) => self.fallback(at, name, [target, other]),
             (Some(target), _, arguments) => {
-                let qualified = self.qualified_name(target).map(|q| format!("{q}.{name}"));
+                // As upstream, `ip.isCanonical` names the function even where `ip` is a variable.
+                let qualified = qualified_name(target, &[]).map(|q| format!("{q}.{name}"));
                 if let Some(name) = qualified.filter(|name| library::exists(name)) {
                     return self.function(at, &name, None, arguments);
                 }
@@ -120,7 +115,7 @@ impl Checker<'_> {
     }
 
     /// Refuses literal arguments that can never work, and compiles literal regular expressions.
-    fn prepare_literals(&mut self, name: &str, arguments: &mut [Node]) -> Result<(), String> {
+    fn prepare_literals(&self, name: &str, arguments: &mut [Node]) -> Result<(), String> {
         let invalid = || format!("invalid {name} argument");
         match (name, arguments) {
             ("duration", [Node::Constant(Constant::String(text))]) => {
@@ -133,16 +128,9 @@ impl Checker<'_> {
                 let Constant::String(source) = constant else {
                     return Ok(());
                 };
-                if self.pattern_bytes > PATTERN_BYTES_MAX {
-                    return Err("the regular expressions are too large".to_owned());
-                }
-                let pattern = Pattern::compile(source).map_err(|cause| {
-                    // A failure can take as long as the largest success.
-                    self.pattern_bytes += PATTERN_BYTES_MAX / 4;
-                    format!("{}: {cause}", invalid())
-                })?;
-                self.pattern_bytes += pattern.regex.memory_usage();
-                *constant = Constant::Pattern(Arc::new(pattern));
+                let pattern = self.declarations.patterns.compile(source);
+                let pattern = pattern.map_err(|cause| format!("{}: {cause}", invalid()))?;
+                *constant = Constant::Pattern(pattern);
                 Ok(())
             }
             _ => Ok(()),

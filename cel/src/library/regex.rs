@@ -20,8 +20,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         [Text(text), pattern] => Ok(Bool(prepare(meter, text, pattern)?.is_match(text))),
     ),
     overloads!("find", ".string string -> string", |meter| [Text(text), pattern] => {
-        let found = prepare(meter, text, pattern)?.regex.find(&**text);
-        Ok(Value::text(found.and_then(|found| text.get(found.range())).unwrap_or_default()))
+        let found = prepare(meter, text, pattern)?.find_all(text).next();
+        Ok(Value::text(found.and_then(|found| text.get(found)).unwrap_or_default()))
     }),
     overloads!(
         "findAll",
@@ -39,9 +39,7 @@ fn prepare(meter: &mut Meter<'_>, text: &str, pattern: &Value<'_>) -> Outcome<Ar
         Text(source) => {
             meter.charge(source.len() * SOURCE_BYTE_UNITS)?;
             let compiled = Pattern::compile(source);
-            let size = compiled
-                .as_ref()
-                .map(|pattern| pattern.regex.memory_usage());
+            let size = compiled.as_ref().map(Pattern::bytes);
             meter.charge(size.map_or(FAILURE_UNITS, |bytes| bytes / 100))?;
             Arc::new(compiled.map_err(failure)?)
         }
@@ -59,10 +57,10 @@ fn find_all<'a>(
 ) -> Outcome<Value<'a>> {
     let pattern = prepare(meter, text, pattern)?;
     let mut pieces = Vec::new();
-    for found in pattern.regex.find_iter(text).take(limit) {
+    for found in pattern.find_all(text).take(limit) {
         // In the worst case, each search reads the whole rest of the text.
-        meter.scan(1 + (text.len() - found.start()) / 1000)?;
-        pieces.extend(text.get(found.range()));
+        meter.scan(1 + (text.len() - found.start) / 1000)?;
+        pieces.extend(text.get(found));
     }
     strings::list_of(meter, pieces)
 }

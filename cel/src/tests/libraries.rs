@@ -21,6 +21,8 @@ fn strings_count_characters() {
         '%s %s'.format([['a', 1], {'k': null}]) == '["a", 1] {"k":null}'
         'a1b22'.find('[0-9]+') == '1' && 'a1b22'.findAll('[0-9]+') == ['1', '22']
         'a1b22'.findAll('[0-9]', 1) == ['1'] && 'web'.matches('^' + object.metadata.name + '$')
+        'abé'.findAll('b*') == ['', 'b', ''] && '1é名2'.find('\\pL+') == 'é名'
+        'a'.matches('(a{40}){40}' + '') ⇒ invalid repeat count
         'a'.substring(2) == '' ⇒ index out of range: 2
         'ab'.substring(2, 1) == '' ⇒ invalid substring range. start: 2, end: 1
         '%d'.format([dyn('a')]) == '' ⇒ error during formatting
@@ -80,6 +82,7 @@ fn urls_and_addresses_are_parsed() {
         ip('ff02::1').isLinkLocalMulticast() && ip('10.0.0.1').isGlobalUnicast() && ip('::').isUnspecified()
         !isIP('010.0.0.1') && !isIP('::ffff:1.2.3.4') && !isIP('fe80::1%eth0')
         ip.isCanonical('2001:db8::1') && !ip.isCanonical('2001:DB8::1')
+        ['::1'].all(ip, isIP(ip) && ip.isCanonical(ip) && ip.size() == 3)
         cidr('10.0.0.0/8').containsIP('10.1.2.3') && !cidr('0.0.0.0/0').containsIP(ip('::1'))
         cidr('10.0.0.0/8').containsCIDR('10.1.0.0/16') && !cidr('10.0.0.0/16').containsCIDR('10.0.0.0/8')
         string(cidr('10.1.2.3/8').masked()) == '10.0.0.0/8' && cidr('::1/128').ip() == ip('::1')

@@ -1,6 +1,9 @@
 use serde_json::{Value, json};
 
-use crate::kinds::{MUTATING_ADMISSION_POLICY, VALIDATING_ADMISSION_POLICY, fixture::Sample};
+use crate::kinds::{
+    MUTATING_ADMISSION_POLICY, VALIDATING_ADMISSION_POLICY,
+    fixture::{Sample, large_pattern},
+};
 
 fn constraints() -> Value {
     json!({"resourceRules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]}]})
@@ -155,4 +158,12 @@ fn invalid_mutating_policy_is_refused() {
     ] {
         mutating().refuses(json!({"spec": spec}), expected);
     }
+}
+
+#[test]
+fn expressions_of_a_policy_share_a_limit_on_patterns() {
+    let item = |number: usize| json!({"name": format!("n{number}"), "expression": format!("'a'.matches('{}')", large_pattern(number))});
+    let spec =
+        json!({"matchConditions": ([0, 1, 2].map(item)), "variables": ([3, 4, 5].map(item))});
+    validating().refuses(json!({"spec": spec}), "more than 32 MiB together");
 }

@@ -3,6 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
+use fairlead_cel::Patterns;
 use serde_json::Value;
 
 use super::{columns, deletion_key, is_established, versions};
@@ -44,9 +45,13 @@ pub fn resources(definition: &Value) -> Vec<Resource> {
     let Some(stored) = stored.filter(|_| is_established(definition) && !is_builtin) else {
         return Vec::new();
     };
+    let patterns = Patterns::of_stored();
     let compile = |version: &Value| Version {
         api_version: format!("{group}/{}", text(version, "/name")),
-        schema: Arc::new(Structural::compile(&version["schema"]["openAPIV3Schema"])),
+        schema: Arc::new(Structural::compile_with(
+            &version["schema"]["openAPIV3Schema"],
+            &patterns,
+        )),
         stamp: format!(
             "{:x}",
             digest(&[
@@ -68,7 +73,7 @@ pub fn resources(definition: &Value) -> Vec<Resource> {
             converter: Converter::Custom(Arc::clone(&kind)),
         };
         let described = describe(definition, &versions[index], storage);
-        Resource::new(enforce(described, &kind.versions[index]))
+        Resource::new(enforce(described, &kind.versions[index], patterns.clone()))
     };
     let mut resources = vec![define(stored, None)];
     for (index, version) in versions.iter().enumerate() {
@@ -145,7 +150,7 @@ fn describe(definition: &Value, version: &Value, storage: Storage) -> Definition
 }
 
 /// Adds the hooks that hold objects to the version's schema.
-fn enforce(definition: Definition, version: &Version) -> Definition {
+fn enforce(definition: Definition, version: &Version, patterns: Patterns) -> Definition {
     let [pruning, defaulting, validating] = [(); 3].map(|()| Arc::clone(&version.schema));
     let (api_version, subresources) =
         (version.api_version.clone(), definition.subresources.clone());
@@ -169,7 +174,7 @@ fn enforce(definition: Definition, version: &Version) -> Definition {
         }),
         validate: Box::new(move |new, old| {
             let mut errors = validate(&validating, &subresources, new, old);
-            let rules = rules.get_or_init(|| Rules::compile(&validating));
+            let rules = rules.get_or_init(|| Rules::compile(&validating, &patterns));
             errors.extend(rules.validate(&validating, new, old, &errors));
             errors
         }),

@@ -4,7 +4,7 @@ use super::*;
 use crate::catalog::Catalog;
 use crate::conversion::Conversion;
 use crate::decode::{self, FieldValidation};
-use crate::kinds::fixture::Sample;
+use crate::kinds::fixture::{Sample, large_pattern};
 
 fn version(name: &str, more: Value) -> Value {
     let spec = json!({"type": "object", "properties": {"size": {"type": "integer", "maximum": 5}}});
@@ -307,4 +307,53 @@ fn protobuf_unions_become_their_json_form() {
     );
     let again = decode::protobuf(&crate::encode::protobuf(&decoded.value).unwrap()).unwrap();
     assert_eq!(versions(&again), versions(&decoded.value));
+}
+
+fn with_texts(name: &str, texts: Value) -> Value {
+    version(
+        name,
+        json!({"schema": {"openAPIV3Schema": {"properties": texts}}}),
+    )
+}
+
+#[test]
+fn patterns_and_rules_of_all_versions_share_a_limit() {
+    let versions = [("v1", 0), ("v2", 3)].map(|(name, first)| {
+        let rule = json!({"rule": format!("self.matches('{}')", large_pattern(first + 2))});
+        with_texts(
+            name,
+            json!({
+                "a": {"type": "string", "pattern": large_pattern(first)},
+                "b": {"type": "string", "pattern": large_pattern(first + 1)},
+                "c": {"type": "string", "maxLength": 8, "x-kubernetes-validations": [rule]},
+            }),
+        )
+    });
+    sample("widgets", json!({})).refuses(
+        json!({"spec": {"versions": versions}}),
+        "more than 32 MiB together",
+    );
+}
+
+#[test]
+fn stored_pattern_beyond_the_limits_stays_in_force() {
+    let versions = json!([with_texts(
+        "v1",
+        json!({"a": {"type": "string", "pattern": "^a{1,2000}$"}})
+    )]);
+    let widgets = sample("widgets", json!({}));
+    widgets.refuses(
+        json!({"spec": {"versions": versions}}),
+        "invalid repeat count",
+    );
+    let mut stored = widgets.object;
+    stored["spec"]["versions"] = versions;
+    let served = resources(&settled(stored, &Catalog::default()));
+    let errors = (served[0].validate)(&json!({"metadata": {"name": "x"}, "a": "b"}), None);
+    assert!(
+        errors
+            .iter()
+            .any(|error| error.to_string().contains("should match")),
+        "{errors:?}"
+    );
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fairlead_cel::Patterns;
 use serde_json::Value;
 
 use super::columns::{self, simple_path};
@@ -43,7 +44,7 @@ pub(super) fn validate(versions: &[Value]) -> Vec<FieldError> {
             false => format!("spec.versions[{index}].{member}"),
         }
     });
-    let mut errors = Vec::new();
+    let (mut errors, patterns) = (Vec::new(), Patterns::default());
     for (index, version) in versions.iter().enumerate() {
         errors.extend(deprecation(
             version,
@@ -72,7 +73,7 @@ pub(super) fn validate(versions: &[Value]) -> Vec<FieldError> {
                 FieldError::invalid(field.as_str(), keyword, rule)
             }));
         }
-        match structural::check(schema, &field) {
+        match structural::check(schema, &field, &patterns) {
             Ok(schema) => errors.extend(selectable_fields(version, &schema, &selectable_at(index))),
             Err(found) => errors.extend(found),
         }

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use fairlead_cel::Patterns;
+
 use super::{Rule, Rules, field_path, typing::REQUEST_BYTES};
 use crate::status::FieldError;
 use crate::structural::{ListType, Path, Structural};
@@ -36,13 +38,17 @@ struct Checker {
 }
 
 /// Checks the rules of a valid schema at `path`.
-pub(in crate::structural) fn check(schema: &Structural, path: &Path<'_>) -> Vec<FieldError> {
+pub(in crate::structural) fn check(
+    schema: &Structural,
+    path: &Path<'_>,
+    patterns: &Patterns,
+) -> Vec<FieldError> {
     let root = Place {
         count_max: Some(1),
         unkeyed_list: None,
     };
     let mut checker = Checker::default();
-    checker.node(schema, &Rules::compile(schema), root, path);
+    checker.node(schema, &Rules::compile(schema, patterns), root, path);
     let Checker {
         mut errors,
         mut costs,

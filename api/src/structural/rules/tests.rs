@@ -1,8 +1,13 @@
+use fairlead_cel::Patterns;
 use serde_json::{Value, json};
 
 use super::Rules;
 use crate::status::FieldError;
-use crate::structural::check;
+use crate::structural::{self, Structural};
+
+fn check(schema: &Value, field: &str) -> Result<Structural, Vec<FieldError>> {
+    structural::check(schema, field, &Patterns::default())
+}
 
 fn yaml(text: &str) -> Value {
     crate::decode::yaml_value(text.as_bytes()).unwrap()
@@ -22,7 +27,7 @@ fn around(field: &str) -> Value {
 fn errors_in(schema: &Value, new: &Value, old: Option<&Value>) -> String {
     let schema = check(schema, "s").unwrap();
     let found = schema.validate(new, old);
-    told(Rules::compile(&schema).validate(&schema, new, old, &found))
+    told(Rules::compile(&schema, &Patterns::default()).validate(&schema, new, old, &found))
 }
 
 /// The errors for a change of the field from `old`, which is empty on create, to `new`.

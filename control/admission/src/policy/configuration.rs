@@ -4,6 +4,7 @@ use fairlead_api::{
     metadata,
     policy::{self, Expressions},
 };
+use fairlead_cel::Patterns;
 use fairlead_store::Entry;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -51,14 +52,12 @@ impl Policy {
     pub(super) fn compile(entry: &Entry) -> Option<Self> {
         decode(entry, |name, spec| {
             let reinvocation_policy = Option::deserialize(&spec["reinvocationPolicy"])?;
+            let declarations = policy::declarations(spec).patterns(&Patterns::of_stored());
             Ok(Self {
                 name,
                 matcher: Matcher::deserialize(&spec["matchConstraints"])?,
-                conditions: Conditions::compile(
-                    &spec["matchConditions"],
-                    &policy::declarations(spec),
-                ),
-                expressions: Expressions::compile(spec),
+                conditions: Conditions::compile(&spec["matchConditions"], &declarations),
+                expressions: Expressions::compile(spec, declarations),
                 param_kind: spec.get("paramKind").cloned(),
                 failure_policy: FailurePolicy::deserialize(&spec["failurePolicy"])?,
                 reinvocation_policy: reinvocation_policy.unwrap_or_default(),

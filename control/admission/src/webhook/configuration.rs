@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fairlead_api::{kinds::match_declarations, metadata};
+use fairlead_cel::{Declarations, Patterns};
 use fairlead_outbound::Target;
 use fairlead_store::Entry;
 use serde::Deserialize;
@@ -47,7 +48,10 @@ pub(super) fn compile(entry: &Entry) -> Vec<Webhook> {
     let compiled = serde_json::from_slice(&entry.value).and_then(|configuration: Value| {
         let webhooks = configuration["webhooks"].as_array().into_iter().flatten();
         let name = metadata::name(&configuration);
-        webhooks.map(|webhook| compile_one(name, webhook)).collect()
+        let declarations = match_declarations().patterns(&Patterns::of_stored());
+        webhooks
+            .map(|webhook| compile_one(name, webhook, &declarations))
+            .collect()
     });
     compiled.unwrap_or_else(|error| {
         tracing::error!(key = %entry.key, %error, "an undecodable webhook configuration is ignored");
@@ -55,7 +59,11 @@ pub(super) fn compile(entry: &Entry) -> Vec<Webhook> {
     })
 }
 
-fn compile_one(configuration: &str, webhook: &Value) -> Result<Webhook, serde_json::Error> {
+fn compile_one(
+    configuration: &str,
+    webhook: &Value,
+    declarations: &Declarations,
+) -> Result<Webhook, serde_json::Error> {
     let settings = Settings::deserialize(webhook)?;
     let target = Target::from_client_config(&webhook["clientConfig"]);
     Ok(Webhook {
@@ -63,7 +71,7 @@ fn compile_one(configuration: &str, webhook: &Value) -> Result<Webhook, serde_js
         name: settings.name,
         configuration: configuration.to_owned(),
         matcher: Matcher::deserialize(webhook)?,
-        conditions: Conditions::compile(&webhook["matchConditions"], &match_declarations()),
+        conditions: Conditions::compile(&webhook["matchConditions"], declarations),
         target: target.map_err(|error| format!("could not get REST client: {error}")),
         version: Version::preferred(&settings.admission_review_versions),
         timeout: Duration::from_secs(settings.timeout_seconds),
