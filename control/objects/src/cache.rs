@@ -95,6 +95,8 @@ impl Index {
 pub struct Table<K> {
     objects: OrdMap<ObjectName, Arc<K>>,
     by_controller: Index,
+    /// The namespaced objects without a controller.
+    orphans: OrdSet<ObjectName>,
 }
 
 impl<K> Default for Table<K> {
@@ -102,6 +104,7 @@ impl<K> Default for Table<K> {
         Self {
             objects: OrdMap::new(),
             by_controller: Index::default(),
+            orphans: OrdSet::new(),
         }
     }
 }
@@ -129,6 +132,18 @@ impl<K: Object> Table<K> {
     pub fn controlled_by<'a>(&'a self, uid: &str) -> impl Iterator<Item = &'a Arc<K>> {
         self.by_controller
             .names(uid)
+            .filter_map(|name| self.objects.get(name))
+    }
+
+    /// The objects of a namespace that have no controlling owner.
+    pub fn orphans_in<'a>(
+        &'a self,
+        namespace: &str,
+    ) -> impl Iterator<Item = &'a Arc<K>> + use<'a, K> {
+        let (first, namespace) = (ObjectName::new(namespace, ""), namespace.to_owned());
+        self.orphans
+            .range(first..)
+            .take_while(move |name| name.namespace == namespace)
             .filter_map(|name| self.objects.get(name))
     }
 
@@ -175,6 +190,14 @@ impl<K: Object> Table<K> {
         let (before, after) = (owner(&previous), owner(&object));
         self.by_controller
             .change(&name, before.as_deref(), after.as_deref());
+        match (
+            previous.is_some() && before.is_none(),
+            object.is_some() && after.is_none(),
+        ) {
+            (false, true) if name.namespace().is_some() => drop(self.orphans.insert(name)),
+            (true, false) => drop(self.orphans.remove(&name)),
+            (true | false, _) => {}
+        }
         previous
     }
 }

@@ -25,6 +25,8 @@ struct Shared {
     registry: Registry,
     cache: RwLock<Cache>,
     revision: watch::Sender<Revision>,
+    /// Whether the observer knows only a part of a list.
+    is_listing: watch::Sender<bool>,
 }
 
 impl Informer {
@@ -35,6 +37,7 @@ impl Informer {
             registry,
             cache: RwLock::new(Cache::default()),
             revision: watch::Sender::new(Revision(0)),
+            is_listing: watch::Sender::new(true),
         };
         Self {
             shared: Arc::new(shared),
@@ -58,6 +61,14 @@ impl Informer {
         let _ = seen.wait_for(|at| *at >= revision).await;
     }
 
+    /// Waits until the observer has been told all of the latest list. A list comes in the order of keys, so state
+    /// that is built from a part of it is one that the cluster never had.
+    pub async fn listed(&self) {
+        let mut is_listing = self.shared.is_listing.subscribe();
+        // The sender lives as long as `self`.
+        let _ = is_listing.wait_for(|is_listing| !is_listing).await;
+    }
+
     /// Lists, then watches until the store closes, telling `observe` of every change after the cache holds it.
     /// When the watch falls off the store's window, it lists again: what changed meanwhile is seen as one change an
     /// object. When a kind comes or goes, so do its objects.
@@ -66,7 +77,7 @@ impl Informer {
         let mut catalog = self.shared.registry.catalog();
         loop {
             let previous = std::mem::replace(&mut catalog, kinds.borrow_and_update().clone());
-            let listed = self.list(&previous, &catalog, &mut observe);
+            let listed = self.listing(|| self.list(&previous, &catalog, &mut observe));
             let mut watch = match self.shared.store.watch(PREFIX, listed) {
                 Ok(watch) => watch,
                 Err(cause) => {
@@ -81,7 +92,7 @@ impl Informer {
                     _ = kinds.changed() => {
                         let Ok(snapshot) = self.shared.store.snapshot_at(watch.revision()) else { break };
                         let previous = std::mem::replace(&mut catalog, kinds.borrow_and_update().clone());
-                        self.change_kinds(&previous, &catalog, &snapshot, &mut observe);
+                        self.listing(|| self.change_kinds(&previous, &catalog, &snapshot, &mut observe));
                         continue;
                     }
                     next = watch.next() => next,
@@ -96,6 +107,13 @@ impl Informer {
                 }
             }
         }
+    }
+
+    fn listing<T>(&self, list: impl FnOnce() -> T) -> T {
+        self.shared.is_listing.send_replace(true);
+        let listed = list();
+        self.shared.is_listing.send_replace(false);
+        listed
     }
 
     /// Replaces the content of the cache, which was filled with the kinds of `previous`.
