@@ -111,6 +111,7 @@ async fn work<C: Controller>(
 ) {
     loop {
         let name = queue.next().await;
+        context.informer.listed().await;
         let span = info_span!("reconcile", controller = C::NAME, object = %name);
         async {
             match controller.reconcile(&context, &name).await {

@@ -53,8 +53,13 @@ async fn apply(pass: &mut Pass<'_>, cron_job: &CronJob, plan: &Plan) -> Result<(
         return Ok(());
     }
     pass.record(&plan.events).await;
-    pass.delete::<Job>(&plan.delete).await?;
-    pass.create(plan.create.as_slice()).await
+    pass.delete::<Job>(&plan.replace).await?;
+    pass.create(plan.create.as_slice()).await?;
+    match pass.delete::<Job>(&plan.delete).await {
+        // An event tells of it. The delay after a failed pass would make the next Job late.
+        Err(WriteError::Refused(_)) => Ok(()),
+        deleted => deleted,
+    }
 }
 
 fn wording(deed: &Deed<'_>) -> String {

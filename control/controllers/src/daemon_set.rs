@@ -4,11 +4,6 @@ mod back_off;
 mod placement;
 mod plan;
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
-
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
 use jiff::Timestamp;
 use k8s_openapi::api::{
@@ -23,13 +18,13 @@ use self::{
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,
-    workload::Pass,
+    workload::{Memory, Pass},
 };
 
 /// The controller of DaemonSets.
 #[derive(Default)]
 pub(crate) struct DaemonSetController {
-    back_offs: Mutex<HashMap<ObjectName, BackOff>>,
+    back_offs: Memory<BackOff>,
 }
 
 impl Controller for DaemonSetController {
@@ -66,23 +61,16 @@ impl Controller for DaemonSetController {
 
     async fn reconcile(&self, context: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
         let cache = context.cache();
-        let mut back_off = self.back_offs().remove(name).unwrap_or_default();
         let Some(set) = cache.daemon_sets.get(name).map(AsRef::as_ref) else {
+            self.back_offs.forget(name);
             return Ok(Outcome::default());
         };
-        let plan = plan(set, &cache, &mut back_off, Timestamp::now());
-        self.back_offs().insert(name.clone(), back_off);
+        let plan = self.back_offs.with(set, |back_off| {
+            plan(set, &cache, back_off, Timestamp::now())
+        });
         let mut pass = Pass::new(context, set, "daemonset-controller");
         let result = apply(&mut pass, set, &plan).await;
         pass.finish(result, plan.alarm).await
-    }
-}
-
-impl DaemonSetController {
-    fn back_offs(&self) -> MutexGuard<'_, HashMap<ObjectName, BackOff>> {
-        self.back_offs
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -99,6 +87,7 @@ async fn apply(pass: &mut Pass<'_>, set: &DaemonSet, plan: &Plan) -> Result<(), 
     }
     pass.record(&plan.events).await;
     pass.claim::<Pod>(&plan.claims).await?;
-    pass.delete::<Pod>(&plan.delete).await?;
-    pass.create(&plan.create).await
+    let deleted = pass.delete::<Pod>(&plan.delete).await;
+    pass.create(&plan.create).await?;
+    plan.history.delete_pruned(pass).await.and(deleted)
 }

@@ -1,6 +1,7 @@
 //! PodDisruptionBudgets: how many evictions each allows now. The API server spends that number.
 
 mod plan;
+mod target;
 
 use fairlead_api::{metadata, resource::Subresource};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
@@ -16,6 +17,7 @@ use k8s_openapi::{
 use serde_json::Value;
 
 use self::plan::{Scale, covers, plan};
+pub(crate) use self::target::{StaleTargets, TARGET, mark};
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,

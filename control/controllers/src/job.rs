@@ -12,6 +12,7 @@ mod ledger;
 mod plan;
 mod pods;
 mod policy;
+mod streak;
 
 use fairlead_api::kinds;
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
@@ -22,15 +23,21 @@ use k8s_openapi::api::{
 };
 
 pub(crate) use self::cleanup::JobPodCleanup;
-use self::plan::{Plan, plan};
+use self::{
+    plan::{Plan, plan},
+    streak::Streak,
+};
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,
-    workload::Pass,
+    workload::{Memory, Pass},
 };
 
 /// The controller of Jobs.
-pub(crate) struct JobController;
+#[derive(Default)]
+pub(crate) struct JobController {
+    streaks: Memory<Streak>,
+}
 
 impl Controller for JobController {
     const NAME: &'static str = "job";
@@ -47,14 +54,13 @@ impl Controller for JobController {
     async fn reconcile(&self, context: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
         let cache = context.cache();
         let Some(job) = cache.jobs.get(name).map(AsRef::as_ref) else {
+            self.streaks.forget(name);
             return Ok(Outcome::default());
         };
-        let pods: Vec<&Pod> = cache
-            .pods
-            .in_namespace(&name.namespace)
-            .map(AsRef::as_ref)
-            .collect();
-        let plan = plan(job, &pods, Timestamp::now());
+        let pods = claim::candidates(job, &cache.pods);
+        let plan = self
+            .streaks
+            .with(job, |streak| plan(job, &pods, streak, Timestamp::now()));
         let mut pass = Pass::new(context, job, "job-controller");
         let result = apply(&mut pass, job, &plan).await;
         pass.finish(result, plan.alarm).await
@@ -97,9 +103,9 @@ async fn apply(pass: &mut Pass<'_>, job: &Job, plan: &Plan) -> Result<(), WriteE
         return Ok(());
     }
     pass.record(&plan.events).await;
-    pass.claim::<Pod>(&plan.claims).await?;
-    for orphan in &plan.claims.adopt {
-        pass.update(orphan, pods::track).await?;
+    pass.claim_with(&plan.claims, pods::track).await?;
+    for pod in &plan.track {
+        pass.update(pod, pods::track).await?;
     }
     for pod in &plan.untrack {
         pass.update(pod, pods::untrack).await?;

@@ -205,6 +205,7 @@ impl NodeLifecycle {
         now: Timestamp,
         outcome: &mut Outcome,
     ) -> Result<(), WriteError> {
+        let mut result = Ok(());
         for pod in cache
             .pods_on(&node.object_name().name)
             .filter(|pod| pod_state::is_active(pod))
@@ -212,31 +213,48 @@ impl NodeLifecycle {
             match eviction::judge(node, pod, now) {
                 Eviction::Stays => {}
                 Eviction::In(wait) => outcome.again_after(wait),
-                Eviction::Now => {
-                    let name = pod.object_name();
-                    info!(pod = %name, node = %node.object_name(), "evicting: a taint is not tolerated");
-                    let recorder = context
-                        .recorder
-                        .speaking_as("taint-eviction-controller", None);
-                    let message = format!("Marking for deletion Pod {name}");
-                    let about = About::object(&**pod);
-                    recorder
-                        .record(&about, EventType::Normal, "TaintManagerEviction", message)
-                        .await;
-                    let written = context
-                        .writer
-                        .delete(&kinds::POD, &name, Some(pod.uid()), Grace::Pod)
-                        .await?;
-                    outcome.wrote(written);
-                }
+                Eviction::Now => match evict_pod(context, pod, now).await {
+                    Ok(written) => outcome.wrote(written),
+                    Err(WriteError::Missing(_)) => {}
+                    // The other pods leave all the same.
+                    Err(cause) => result = Err(cause),
+                },
             }
         }
-        Ok(())
+        result
     }
 
     fn renewals(&self) -> std::sync::MutexGuard<'_, HashMap<String, Renewal>> {
         self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn evict_pod(
+    context: &Context,
+    pod: &Pod,
+    now: Timestamp,
+) -> Result<Option<fairlead_api::Revision>, WriteError> {
+    let (name, uid) = (pod.object_name(), Some(pod.uid()));
+    info!(pod = %name, node = pod_state::node(pod), "evicting: a taint is not tolerated");
+    let recorder = context
+        .recorder
+        .speaking_as("taint-eviction-controller", None);
+    let message = format!("Marking for deletion Pod {name}");
+    recorder
+        .record(
+            &About::object(pod),
+            EventType::Normal,
+            "TaintManagerEviction",
+            message,
+        )
+        .await;
+    let why = "Taint manager: deleting due to NoExecute taint";
+    let mark = |pod: &mut Pod| crate::disruption::mark(pod, "DeletionByTaintManager", why, now);
+    context.writer.update_uncounted(&name, uid, mark).await?;
+    context
+        .writer
+        .delete(&kinds::POD, &name, uid, Grace::Pod)
+        .await
 }
 
 /// Nobody can say whether a pod of a silent node serves: no new traffic should go there.

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
-use fairlead_api::kinds;
+use fairlead_api::{Revision, kinds};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -11,7 +11,7 @@ use tracing::info;
 
 use crate::{
     controller::{Context, Controller, Outcome, everything},
-    pod_state,
+    disruption, pod_state,
 };
 
 const LOOK_AGAIN: Duration = Duration::from_secs(20);
@@ -63,31 +63,60 @@ impl Controller for PodGarbageCollector {
             .unwrap_or_else(std::sync::PoisonError::into_inner) = missing;
         let mut outcome = Outcome::default();
         outcome.again_after(LOOK_AGAIN);
-        for (name, uid) in doomed {
-            info!(pod = %name, "removing a pod that nobody else will");
-            let written = context
-                .writer
-                .delete(&kinds::POD, &name, Some(&uid), Grace::Immediate)
-                .await?;
-            outcome.wrote(written);
+        let mut failure = None;
+        for pod in doomed {
+            match remove(context, &cache, pod).await {
+                Ok(written) => outcome.wrote(written),
+                Err(WriteError::Missing(_)) => {}
+                // The other pods go all the same.
+                Err(cause) => failure = Some(cause),
+            }
         }
-        Ok(outcome)
+        failure.map_or(Ok(outcome), Err)
     }
 }
 
-fn plan(
+async fn remove(
+    context: &Context,
     cache: &Cache,
+    pod: &Pod,
+) -> Result<Option<Revision>, WriteError> {
+    let (writer, name, uid) = (&context.writer, pod.object_name(), Some(pod.uid()));
+    info!(pod = %name, "removing a pod that nobody else will");
+    let fail = |pod: &mut Pod| fail(pod, cache, Timestamp::now());
+    writer.update_uncounted(&name, uid, fail).await?;
+    writer
+        .delete(&kinds::POD, &name, uid, Grace::Immediate)
+        .await
+}
+
+/// Gives a pod the end that no node will report. A Job reads it before the pod goes.
+fn fail(pod: &mut Pod, cache: &Cache, now: Timestamp) {
+    if pod_state::has_ended(pod) {
+        return;
+    }
+    pod.status.get_or_insert_default().phase = Some("Failed".to_owned());
+    if pod_state::node(pod).is_some_and(|node| is_missing(cache, node)) {
+        disruption::mark(pod, "DeletionByPodGC", "PodGC: node no longer exists", now);
+    }
+}
+
+fn is_missing(cache: &Cache, node: &str) -> bool {
+    cache.nodes.get(&ObjectName::cluster(node)).is_none()
+}
+
+fn plan<'a>(
+    cache: &'a Cache,
     missing: &mut HashMap<String, Timestamp>,
     ended_max: usize,
     now: Timestamp,
-) -> Vec<(ObjectName, String)> {
-    let is_missing = |node: &str| cache.nodes.get(&ObjectName::cluster(node)).is_none();
-    missing.retain(|node, _| is_missing(node));
+) -> Vec<&'a Pod> {
+    missing.retain(|node, _| is_missing(cache, node));
     let mut doomed: Vec<&Pod> = Vec::new();
     let mut ended: Vec<&Pod> = Vec::new();
     for pod in cache.pods.iter() {
         match pod_state::node(pod) {
-            Some(node) if is_missing(node) => {
+            Some(node) if is_missing(cache, node) => {
                 let since = *missing.entry(node.to_owned()).or_insert(now);
                 if now.duration_since(since) >= QUARANTINE {
                     doomed.push(pod);
@@ -102,9 +131,6 @@ fn plan(
     let excess = ended.len().saturating_sub(ended_max);
     doomed.extend(ended.into_iter().take(excess));
     doomed
-        .into_iter()
-        .map(|pod| (pod.object_name(), pod.uid().to_owned()))
-        .collect()
 }
 
 #[cfg(test)]
@@ -133,8 +159,11 @@ mod tests {
         let cache = Cache::with([node], pods);
         let mut missing = HashMap::new();
         let start = Timestamp::UNIX_EPOCH;
-        let names = |doomed: Vec<(ObjectName, String)>| -> Vec<String> {
-            doomed.into_iter().map(|(name, _)| name.name).collect()
+        let names = |doomed: Vec<&Pod>| -> Vec<String> {
+            doomed
+                .into_iter()
+                .map(|pod| pod.object_name().name)
+                .collect()
         };
         assert_eq!(
             names(plan(&cache, &mut missing, 2, start)),
@@ -144,5 +173,20 @@ mod tests {
             names(plan(&cache, &mut missing, 1, start + QUARANTINE)),
             ["lost", "old"]
         );
+    }
+
+    #[test]
+    fn running_pod_of_a_missing_node_fails_as_disrupted() {
+        for (node, phase, expected) in [
+            (Some("n2"), "Running", ("Failed", Some("DeletionByPodGC"))),
+            (Some("n2"), "Succeeded", ("Succeeded", None)),
+            (None, "Pending", ("Failed", None)),
+        ] {
+            let mut pod = pod("a", node, phase);
+            fail(&mut pod, &Cache::default(), Timestamp::UNIX_EPOCH);
+            let target = pod_state::condition(&pod, disruption::TARGET);
+            let reason = target.and_then(|target| target.reason.as_deref());
+            assert_eq!((pod_state::phase(&pod), reason), expected);
+        }
     }
 }

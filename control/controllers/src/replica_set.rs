@@ -51,12 +51,7 @@ pub(crate) async fn keep_replicas(
     set: &ReplicaSet,
     cache: &Cache,
 ) -> (ReplicaSetStatus, Result<(), WriteError>) {
-    let namespace = set.object_name().namespace;
-    let pods: Vec<&Pod> = cache
-        .pods
-        .in_namespace(&namespace)
-        .map(AsRef::as_ref)
-        .collect();
+    let pods = claim::candidates(set, &cache.pods);
     let plan = plan(set, &pods, Timestamp::now());
     pass.outcome.again = plan.again;
     if let Err(cause) = pass.claim::<Pod>(&plan.claims).await {

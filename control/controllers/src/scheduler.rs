@@ -168,9 +168,11 @@ impl Scheduler {
                 .await
                 .expect("the semaphore is never closed");
             let (name, cycle) = self.queue.next().await;
+            self.context.informer.listed().await;
             let cache = self.context.cache();
-            let pod = cache.pods.get(&name).filter(|pod| wants_node(pod)).cloned();
-            let Some(pod) = pod else { continue };
+            let Some(pod) = unplaced(&self.state, &cache, &name) else {
+                continue;
+            };
             let supply = Supply::of(&cache, &pod);
             match self.state.place(&pod, supply.as_ref(), &cache.namespaces) {
                 Ok(node) => {
@@ -288,6 +290,12 @@ impl Scheduler {
             )
             .await;
     }
+}
+
+/// The pod, if it still needs a decision. While its binding is being written, it looks unbound in the cache.
+fn unplaced(state: &State, cache: &Cache, name: &ObjectName) -> Option<Arc<Pod>> {
+    let pod = cache.pods.get(name)?;
+    (wants_node(pod) && !state.is_placed(pod.uid())).then(|| pod.clone())
 }
 
 fn parked(pod: &Pod) -> Parked {

@@ -72,9 +72,10 @@ async fn apply(pass: &mut Pass<'_>, set: &StatefulSet, plan: &Plan) -> Result<()
         };
         pass.update(volume_claim, hand_over).await?;
     }
-    pass.delete::<Pod>(&plan.delete).await?;
+    let deleted = pass.delete::<Pod>(&plan.delete).await;
     pass.create(&plan.volume_claims).await?;
-    pass.create(&plan.create).await
+    pass.create(&plan.create).await?;
+    plan.history.delete_pruned(pass).await.and(deleted)
 }
 
 fn wording(deed: &Deed<'_>) -> String {

@@ -4,6 +4,7 @@ pub(crate) mod amount;
 #[cfg(test)]
 pub(crate) mod fixture;
 pub(crate) mod history;
+mod memory;
 mod pass;
 
 use fairlead_objects::{EventType, Object, ObjectName};
@@ -13,7 +14,10 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-pub(crate) use self::pass::{Deed, Pass};
+pub(crate) use self::{
+    memory::Memory,
+    pass::{Deed, Pass},
+};
 use crate::{pod_state, replica_set::claim};
 
 /// How many pods one pass creates or deletes at most.

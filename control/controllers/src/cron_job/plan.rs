@@ -26,7 +26,10 @@ const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 pub(super) struct Plan {
     pub(super) status: CronJobStatus,
     pub(super) events: Vec<News>,
+    /// Finished Jobs beyond the history limits.
     pub(super) delete: Vec<Identity>,
+    /// Running Jobs that must be deleted before the next one is created.
+    pub(super) replace: Vec<Identity>,
     pub(super) create: Option<Job>,
     pub(super) alarm: Alarm,
 }
@@ -101,7 +104,7 @@ pub(super) fn plan(cron_job: &CronJob, jobs: &[&Job], now: Timestamp) -> Plan {
                 .push(news(EventType::Normal, "JobAlreadyActive", message));
         } else {
             if policy == Some("Replace") {
-                plan.delete.extend(active.drain(..).map(identity));
+                plan.replace.extend(active.drain(..).map(identity));
             }
             plan.create = Some(job);
         }
@@ -252,7 +255,7 @@ mod tests {
             let plan = check(json!({"spec": spec}), &[job("old", 360, "Running")]);
             let reasons: String = plan.events.iter().map(|event| event.1.as_str()).collect();
             assert_eq!(
-                (plan.create.is_some(), plan.delete.len(), reasons.as_str()),
+                (plan.create.is_some(), plan.replace.len(), reasons.as_str()),
                 (starts, deleted, reason),
                 "{spec}"
             );
@@ -273,7 +276,7 @@ mod tests {
             (Some("web-29453768"), Alarm(Some(ago(-120))))
         );
         let second = check(spec, &[made]);
-        assert!(second.create.is_none() && second.delete.is_empty());
+        assert!(second.create.is_none() && second.replace.is_empty());
         assert_eq!(second.status.last_schedule_time, Some(Time(ago(120))));
         assert_eq!(second.status.active.unwrap().len(), 1);
     }

@@ -66,11 +66,7 @@ struct Planner<'a> {
 /// Compares a set with the nodes, and with the pods and revisions of its namespace.
 pub(super) fn plan(set: &DaemonSet, cache: &Cache, back_off: &mut BackOff, now: Timestamp) -> Plan {
     let namespace = set.object_name().namespace;
-    let pods: Vec<&Pod> = cache
-        .pods
-        .in_namespace(&namespace)
-        .map(AsRef::as_ref)
-        .collect();
+    let pods = claim::candidates(set, &cache.pods);
     let (mut owned, claims) = claim::sort(set, &pods, |_| true);
     owned.sort_by_key(|pod| (pod_state::node(pod).is_none(), created(*pod)));
     let revisions: Vec<_> = cache

@@ -17,6 +17,7 @@ use super::{
     ledger::Ledger,
     pods::{self, Failures},
     policy::{self, Action},
+    streak::Streak,
 };
 use crate::{
     pod_state,
@@ -39,6 +40,8 @@ pub(super) struct Plan {
     pub(super) status: Option<JobStatus>,
     pub(super) events: Vec<News>,
     pub(super) claims: Claims,
+    /// Pods that lost their finalizer as surplus, were not deleted, and are needed again.
+    pub(super) track: Vec<Identity>,
     pub(super) untrack: Vec<Identity>,
     pub(super) delete: Vec<Identity>,
     pub(super) create: Vec<Pod>,
@@ -55,13 +58,15 @@ struct Planner<'a> {
     active: Vec<&'a Pod>,
     /// How many pods are stopping, or will be.
     stopping: usize,
+    /// When the delay after the latest failure ends.
+    retry_at: Option<Timestamp>,
     ledger: Ledger<'a>,
     status: JobStatus,
     plan: Plan,
 }
 
-/// Compares a Job with the pods of its namespace.
-pub(super) fn plan(job: &Job, pods: &[&Pod], now: Timestamp) -> Plan {
+/// Compares a Job with its pods and the orphans of its namespace.
+pub(super) fn plan(job: &Job, pods: &[&Pod], streak: &mut Streak, now: Timestamp) -> Plan {
     let mut plan = Plan::default();
     let Some(spec) = &job.spec else { return plan };
     if let Some(end) = finished(job) {
@@ -78,6 +83,7 @@ pub(super) fn plan(job: &Job, pods: &[&Pod], now: Timestamp) -> Plan {
     }
     let (owned, claims) = claim::sort(job, pods, pod_state::is_active);
     let status = job.status.clone().unwrap_or_default();
+    streak.observe(spec, &owned);
     let planner = Planner {
         job,
         spec,
@@ -88,6 +94,7 @@ pub(super) fn plan(job: &Job, pods: &[&Pod], now: Timestamp) -> Plan {
             .filter(|pod| pod_state::is_active(pod))
             .collect(),
         stopping: owned.iter().filter(|pod| pods::is_stopping(pod)).count(),
+        retry_at: streak.retry_at(),
         ledger: Ledger::new(spec, &status, &owned),
         owned,
         status,
@@ -311,6 +318,15 @@ impl Planner<'_> {
         };
         let wanted = usize::try_from(wanted).unwrap_or(0);
         self.remove_surplus(wanted);
+        let is_untracked =
+            |pod: &&Pod| !pods::is_tracked(pod) && claim::any_controller(*pod).is_some();
+        self.plan.track = self
+            .active
+            .iter()
+            .copied()
+            .filter(is_untracked)
+            .map(identity)
+            .collect();
         let waited_for = if pods::replaces_only_failed(self.spec) {
             self.stopping
         } else {
@@ -350,28 +366,10 @@ impl Planner<'_> {
 
     /// Whether the failures since the last success still delay new pods.
     fn is_backing_off(&mut self) -> bool {
-        if self.spec.backoff_limit_per_index.is_some() {
-            return false;
-        }
-        let owned = || self.owned.iter().copied();
-        let last_success = owned()
-            .filter(|pod| pods::has_succeeded(pod))
-            .map(pods::ended_at)
-            .max();
-        let failed: Vec<&Pod> = owned()
-            .filter(|pod| {
-                pod_state::phase(pod) == "Failed"
-                    && (pods::is_tracked(pod) || !pod.is_terminating())
-            })
-            .filter(|pod| Some(pods::ended_at(pod)) > last_success)
-            .collect();
-        let last = failed.iter().max_by_key(|pod| pods::ended_at(pod));
-        last.is_some_and(|last| {
-            !self
-                .plan
-                .alarm
-                .is_due(pods::retry_at(last, count(failed.len())), self.now)
-        })
+        let retry_at = self
+            .retry_at
+            .filter(|_| self.spec.backoff_limit_per_index.is_none());
+        retry_at.is_some_and(|time| !self.plan.alarm.is_due(time, self.now))
     }
 
     /// Starts the lowest `missing` indexes that have neither a result nor a pod.
@@ -398,9 +396,10 @@ impl Planner<'_> {
                 let failures =
                     predecessor.map_or_else(Failures::default, |pod| failures_with(self.spec, pod));
                 if predecessor.is_none_or(|pod| {
-                    self.plan
-                        .alarm
-                        .is_due(pods::retry_at(pod, failures.total()), self.now)
+                    self.plan.alarm.is_due(
+                        pods::retry_at(pods::ended_at(pod), failures.total()),
+                        self.now,
+                    )
                 }) {
                     let failures = self.spec.backoff_limit_per_index.map(|_| failures);
                     self.plan

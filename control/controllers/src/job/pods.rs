@@ -114,16 +114,30 @@ pub(super) fn ended_at(pod: &Pod) -> Timestamp {
             .as_ref()
     });
     let unready = pod_state::condition(pod, "Ready").filter(|ready| ready.status == "False");
-    let end = ends
+    let stopped = ends
         .max()
-        .or_else(|| unready?.last_transition_time.as_ref());
-    end.map_or_else(|| created(pod), |time| time.0)
+        .filter(|_| pod_state::has_ended(pod) && !containers(pod).any(is_running));
+    let end = stopped.or_else(|| unready?.last_transition_time.as_ref());
+    let deleted = pod.metadata.deletion_timestamp.as_ref().map(|deadline| {
+        let grace_s = pod.metadata.deletion_grace_period_seconds.unwrap_or(0);
+        after(deadline.0, grace_s.saturating_neg())
+    });
+    end.map(|time| time.0)
+        .or(deleted)
+        .unwrap_or_else(|| created(pod))
 }
 
-/// When the next pod may start, if `last` was the last of so many `failures` in a row.
-pub(super) fn retry_at(last: &Pod, failures: i32) -> Timestamp {
+fn is_running(container: &ContainerStatus) -> bool {
+    container
+        .state
+        .as_ref()
+        .is_some_and(|state| state.running.is_some())
+}
+
+/// When the next pod may start, if the last of so many `failures` in a row was at the time `last`.
+pub(super) fn retry_at(last: Timestamp, failures: i32) -> Timestamp {
     after(
-        ended_at(last),
+        last,
         (BACK_OFF_S_MIN << (failures.clamp(1, 16) - 1)).min(BACK_OFF_S_MAX),
     )
 }

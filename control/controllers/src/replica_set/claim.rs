@@ -67,6 +67,20 @@ pub(crate) struct Claims {
     pub(crate) release: Vec<Identity>,
 }
 
+/// The objects of its namespace that `owner` controls or might adopt.
+pub(crate) fn candidates<'a, K: Object>(
+    owner: &'a impl Object,
+    objects: &'a Table<K>,
+) -> Vec<&'a K> {
+    let namespace = &owner.metadata().namespace;
+    let controlled = objects.controlled_by(owner.uid());
+    controlled
+        .filter(|object| object.metadata().namespace == *namespace)
+        .chain(objects.orphans_in(namespace.as_deref().unwrap_or_default()))
+        .map(AsRef::as_ref)
+        .collect()
+}
+
 /// The objects that are `owner`'s once the returned claims are carried out. It adopts an orphan only if
 /// `is_wanted`. An empty selector adopts nothing and releases nothing.
 pub(crate) fn sort<'a, K: Object>(
@@ -193,5 +207,43 @@ pub(crate) fn release(metadata: &mut ObjectMeta, uid: &str) {
         if owners.is_empty() {
             metadata.owner_references = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairlead_objects::Cache;
+    use serde_json::json;
+
+    use super::*;
+    use crate::workload::fixture::{pod, workload};
+
+    #[test]
+    fn candidates_are_own_pods_and_orphans_of_the_namespace() {
+        let orphan = || json!({"metadata": {"ownerReferences": null}});
+        let far = || json!({"metadata": {"namespace": "zoo"}});
+        let other =
+            json!({"apiVersion": "v1", "kind": "Any", "name": "x", "uid": "x", "controller": true});
+        let foreign = || json!({"metadata": {"ownerReferences": [other]}});
+        let mut pods = Cache::with(
+            [],
+            [
+                pod("own", &[]),
+                pod("orphan", &[orphan()]),
+                pod("far", &[far()]),
+                pod("far-orphan", &[far(), orphan()]),
+                pod("adopted", &[orphan()]),
+                pod("released", &[foreign()]),
+            ],
+        )
+        .pods;
+        for changed in [pod("adopted", &[foreign()]), pod("released", &[orphan()])] {
+            pods.set(changed.object_name(), Some(Arc::new(changed)));
+        }
+        let set: ReplicaSet = workload(&[]);
+        let found = candidates(&set, &pods).into_iter().map(|pod| pod.uid());
+        assert_eq!(Vec::from_iter(found), ["own", "orphan", "released"]);
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Plan {
     pub(super) again: Option<Duration>,
 }
 
-/// Compares a set with the pods of its namespace.
+/// Compares a set with its pods and the orphans of its namespace.
 pub(super) fn plan(set: &ReplicaSet, pods: &[&Pod], now: Timestamp) -> Plan {
     let (owned, claims) = claim::sort(set, pods, pod_state::is_active);
     let mut plan = Plan {

@@ -81,6 +81,10 @@ impl Cluster {
         }
     }
 
+    pub(super) fn is_placed(&self, uid: &str) -> bool {
+        self.places.contains_key(uid)
+    }
+
     /// The node that a pod has made room on.
     pub(super) fn nominated(&self, uid: &str) -> Option<&NodeInfo> {
         self.nodes.get(&self.nominees.get(uid)?.0)

@@ -2,6 +2,8 @@
 //!
 //! Source: the plugin `DefaultPreemption` of kube-scheduler, for the order of victims and of nodes.
 
+mod search;
+
 use std::cmp::Reverse;
 
 use fairlead_api::selector::LabelSelector;
@@ -9,14 +11,15 @@ use fairlead_objects::{Object, ObjectName};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 
+use self::search::Search;
 use super::{
     cluster::{Applicant, Cluster},
     node_info::{NodeInfo, Resident},
 };
-use crate::pod_state;
+use crate::{disruption, pod_state};
 
 /// The type and the reason of the condition that marks a victim.
-pub(super) const CONDITION: (&str, &str) = ("DisruptionTarget", "PreemptionByScheduler");
+pub(super) const CONDITION: (&str, &str) = (disruption::TARGET, "PreemptionByScheduler");
 
 /// The search ends after this many possible nodes, if one of them breaks no budget.
 const CANDIDATES_MAX: usize = 100;
@@ -112,12 +115,17 @@ pub(super) fn plan(
     if policy != Some("PreemptLowerPriority") {
         return None;
     }
+    let search = Search {
+        applicant,
+        budgets,
+        passes_all: &|cluster, info| cluster.filter(applicant)(info).is_empty(),
+    };
     let nominated = cluster
         .nominated(applicant.pod.uid())
         .filter(|info| lower(info, applicant).any(|resident| resident.standing.is_preempted));
     // Unless the node has become useless, a second set of victims would be one too many.
     if let Some(node) = nominated.map(NodeInfo::name)
-        && let Some(awaited) = on_node(cluster, applicant, budgets, node)
+        && let Some(awaited) = search.on_node(cluster, node)
     {
         let victims = Vec::new();
         return Some(Preemption { victims, ..awaited });
@@ -127,7 +135,7 @@ pub(super) fn plan(
     let nodes: Vec<String> = nodes.map(NodeInfo::name).collect();
     let mut candidates: Vec<Preemption> = Vec::new();
     for node in nodes {
-        candidates.extend(on_node(cluster, applicant, budgets, node));
+        candidates.extend(search.on_node(cluster, node));
         if candidates.len() >= CANDIDATES_MAX && candidates.iter().any(|one| one.violations == 0) {
             break;
         }
@@ -142,72 +150,6 @@ fn lower<'a>(
     let priority = applicant.resident.standing.priority;
     info.residents()
         .filter(move |resident| resident.standing.priority < priority)
-}
-
-/// Takes all pods of lower priority off the node, then puts back each one that leaves enough room.
-fn on_node(
-    cluster: &mut Cluster,
-    applicant: &Applicant<'_>,
-    budgets: &[Budget],
-    node: String,
-) -> Option<Preemption> {
-    let mut removed: Vec<Resident> = lower(cluster.nodes.get(&node)?, applicant)
-        .cloned()
-        .collect();
-    removed.sort_by(|one, other| one.standing.rank().cmp(&other.standing.rank()));
-    let fits = |cluster: &Cluster| {
-        let info = cluster.nodes.get(&node);
-        info.is_some_and(|info| cluster.filter(applicant)(info).is_empty())
-    };
-    for resident in &removed {
-        cluster.remove(&resident.standing.uid);
-    }
-    let is_possible = fits(cluster);
-    let (mut victims, mut violations) = (Vec::new(), 0);
-    if is_possible {
-        for (resident, is_protected) in in_order_of_reprieve(&removed, budgets) {
-            cluster.set(&resident.standing.uid, &node, resident.clone());
-            if !fits(cluster) {
-                cluster.remove(&resident.standing.uid);
-                victims.push(resident.standing.clone());
-                violations += usize::from(is_protected);
-            }
-        }
-    }
-    for resident in removed {
-        cluster.set(&resident.standing.uid.clone(), &node, resident);
-    }
-    victims.sort_by(|one, other| one.rank().cmp(&other.rank()));
-    is_possible.then_some(Preemption {
-        node,
-        victims,
-        violations,
-    })
-}
-
-/// The pods that a budget protects come first, and those that are leaving anyway come last.
-fn in_order_of_reprieve<'a>(
-    residents: &'a [Resident],
-    budgets: &[Budget],
-) -> Vec<(&'a Resident, bool)> {
-    let mut left: Vec<i64> = budgets.iter().map(|budget| budget.allowed).collect();
-    let mut ordered = Vec::new();
-    for resident in residents {
-        let peer = &resident.peer;
-        let mut is_protected = false;
-        for (budget, left) in budgets.iter().zip(&mut left) {
-            if !peer.is_terminating
-                && budget.namespace == peer.namespace
-                && budget.selector.matches(&peer.labels)
-            {
-                *left -= 1;
-                is_protected |= *left < 0;
-            }
-        }
-        ordered.push((resident, is_protected));
-    }
-    ordered.sort_by_key(|(resident, is_protected)| (!is_protected, resident.peer.is_terminating));
-    ordered
 }
 
 #[cfg(test)]

@@ -39,6 +39,11 @@ impl State {
         self.inner().remove(uid);
     }
 
+    /// Whether a pod counts on a node.
+    pub(super) fn is_placed(&self, uid: &str) -> bool {
+        self.inner().is_placed(uid)
+    }
+
     /// Reserves room for a pod on a node, or ends the reservation. Returns whether one has ended.
     pub(super) fn nominate(&self, pod: &Pod, node: Option<&str>) -> bool {
         self.inner().nominate(pod, node)
@@ -180,6 +185,19 @@ mod tests {
         assert!(super::super::requests::has_shrunk(&bound("2"), &bound("1")));
         state.set_pod(&bound("1"));
         assert_eq!(place().as_deref(), Ok("n1"));
+    }
+
+    #[test]
+    fn pod_is_not_placed_again_while_its_binding_is_written() {
+        let (state, pod) = (three(), pod("a", "2", json!({})));
+        let cache = Cache::with([], [pod.clone()]);
+        let is_due = || crate::scheduler::unplaced(&state, &cache, &pod.object_name()).is_some();
+        assert!(is_due());
+        state.place(&pod, None, &Table::default()).unwrap();
+        assert!(!is_due());
+        // The write has failed.
+        state.remove_pod("a");
+        assert!(is_due());
     }
 
     #[test]

@@ -3,14 +3,14 @@
 use fairlead_api::{kinds, selector::LabelSelector};
 use fairlead_objects::{About, Cache, EventType, Grace, Object, WriteError};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::Pod;
 use tracing::warn;
 
 use super::{
     NAME,
     preemption::{Budget, CONDITION, Preemption, Standing},
 };
-use crate::{controller::Context, pod_state};
+use crate::{controller::Context, disruption};
 
 /// The PodDisruptionBudgets of all namespaces.
 pub(super) fn budgets(cache: &Cache) -> Vec<Budget> {
@@ -44,19 +44,11 @@ pub(super) async fn evict(context: &Context, preemptor: &Pod, plan: &Preemption)
 
 async fn evict_one(context: &Context, victim: &Standing, message: &str) -> Result<(), WriteError> {
     let (writer, uid) = (&context.writer, Some(victim.uid.as_str()));
-    let condition = PodCondition {
-        type_: CONDITION.0.to_owned(),
-        status: "True".to_owned(),
-        reason: Some(CONDITION.1.to_owned()),
-        message: Some(format!(
-            "{NAME}: preempting to accommodate a higher priority pod"
-        )),
-        ..PodCondition::default()
-    };
+    let why = format!("{NAME}: preempting to accommodate a higher priority pod");
     let mut about = None;
     let mark = |pod: &mut Pod| {
         about = Some(About::object(&*pod));
-        pod_state::set_condition(pod, condition.clone(), Timestamp::now());
+        disruption::mark(pod, CONDITION.1, &why, Timestamp::now());
     };
     writer.update_uncounted(&victim.name, uid, mark).await?;
     let deleted = writer

@@ -63,11 +63,7 @@ struct Planner<'a> {
 /// Compares a set with the pods, revisions and volume claims of its namespace.
 pub(super) fn plan(set: &StatefulSet, cache: &Cache, now: Timestamp) -> Plan {
     let (spec, namespace) = (&set.spec, set.object_name().namespace);
-    let pods: Vec<&Pod> = cache
-        .pods
-        .in_namespace(&namespace)
-        .map(AsRef::as_ref)
-        .collect();
+    let pods = claim::candidates(set, &cache.pods);
     let (owned, mut claims) = claim::sort(set, &pods, |pod| replica::ordinal(set, pod).is_some());
     let misnamed = owned
         .iter()
@@ -307,25 +303,39 @@ impl Planner<'_> {
             .rev()
             .map(|ordinal| (ordinal, self.pods.get(&ordinal).copied()))
             .collect();
-        let unhealthy = count(
-            pods.iter()
-                .filter(|(_, pod)| !pod.is_some_and(|pod| self.is_healthy(pod)))
-                .count(),
-        );
-        let mut room = limit.map_or(1, |limit| limit - unhealthy);
+        let is_outdated = |planner: &Self, pod: &Pod| {
+            !pod.is_terminating() && label(pod, REVISION_LABEL) != Some(&planner.newest)
+        };
+        let (mut unavailable, mut being_replaced) = (0, 0);
+        for (_, pod) in &pods {
+            if !pod.is_some_and(|pod| self.is_healthy(pod)) {
+                unavailable += 1;
+                being_replaced += i32::from(!pod.is_some_and(|pod| is_outdated(self, pod)));
+            }
+        }
         for (_, pod) in pods
             .into_iter()
             .take_while(|(ordinal, _)| *ordinal >= partition)
         {
-            let is_healthy = pod.is_some_and(|pod| self.is_healthy(pod));
-            let outdated = pod.filter(|pod| label(*pod, REVISION_LABEL) != Some(&self.newest));
-            // Replacing a pod that is down already takes no room.
-            if let Some(pod) = outdated.filter(|_| room > 0 || !is_healthy) {
-                self.delete(pod);
-                room -= i32::from(is_healthy);
-            }
-            if limit.is_none() && (outdated.is_some() || !is_healthy) {
-                return;
+            match (pod.filter(|pod| is_outdated(self, pod)), limit) {
+                (Some(pod), None) => return self.delete(pod),
+                (None, None) if !pod.is_some_and(|pod| self.is_healthy(pod)) => return,
+                (Some(pod), Some(limit)) => {
+                    // A pod that serves nobody waits only for other replacements, so an update can mend a set
+                    // whose pods are all broken.
+                    let is_ready = pod_state::is_ready(pod);
+                    let ahead = if is_ready {
+                        unavailable
+                    } else {
+                        being_replaced
+                    };
+                    if ahead < limit {
+                        self.delete(pod);
+                        unavailable += i32::from(is_ready);
+                        being_replaced += 1;
+                    }
+                }
+                (None, _) => {}
             }
         }
     }

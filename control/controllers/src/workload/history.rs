@@ -145,7 +145,7 @@ impl History {
         self.prune = unused.skip(kept).map(identity).collect();
     }
 
-    /// Makes the writes.
+    /// Makes the writes that the pods and the status depend on.
     pub(crate) async fn apply(&self, pass: &mut Pass<'_>) -> Result<(), WriteError> {
         let writer = &pass.context.writer;
         pass.claim::<ControllerRevision>(&self.claims).await?;
@@ -160,6 +160,12 @@ impl History {
                 pass.update(&identity(&self.newest), renumber).await?;
             }
         }
+        Ok(())
+    }
+
+    /// Deletes the revisions beyond the limit.
+    pub(crate) async fn delete_pruned(&self, pass: &mut Pass<'_>) -> Result<(), WriteError> {
+        let writer = &pass.context.writer;
         for (name, uid) in &self.prune {
             pass.outcome.wrote(
                 writer

@@ -96,10 +96,22 @@ impl<'a> Pass<'a> {
 
     /// Takes over orphans, and lets go of objects that are no longer selected.
     pub(crate) async fn claim<K: Object>(&mut self, claims: &Claims) -> Result<(), WriteError> {
+        self.claim_with(claims, |_: &mut K| {}).await
+    }
+
+    /// As [`claim`](Self::claim). The write that adopts an object also makes the change `on_adoption`.
+    pub(crate) async fn claim_with<K: Object>(
+        &mut self,
+        claims: &Claims,
+        on_adoption: fn(&mut K),
+    ) -> Result<(), WriteError> {
         let owner = self.owner.clone();
         for orphan in &claims.adopt {
             self.update(orphan, |object: &mut K| {
-                claim::adopt(object.metadata_mut(), &owner)
+                if claim::any_controller(&*object).is_none() {
+                    claim::adopt(object.metadata_mut(), &owner);
+                    on_adoption(object);
+                }
             })
             .await?;
         }
@@ -149,11 +161,12 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Deletes objects, pods with their grace period.
+    /// Deletes objects, pods with their grace period. If admission refuses one, the others still go.
     pub(crate) async fn delete<K: Object>(
         &mut self,
         objects: &[Identity],
     ) -> Result<(), WriteError> {
+        let mut result = Ok(());
         for (name, uid) in objects {
             let written = self
                 .context
@@ -162,9 +175,12 @@ impl<'a> Pass<'a> {
                 .await;
             self.report("Delete", K::KIND, &name.name, written.as_ref().err())
                 .await;
-            self.outcome.wrote(written?);
+            match written {
+                Err(cause @ WriteError::Refused(_)) => result = Err(cause),
+                written => self.outcome.wrote(written?),
+            }
         }
-        Ok(())
+        result
     }
 
     pub(crate) async fn record(&self, events: &[News]) {

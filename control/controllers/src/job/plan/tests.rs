@@ -10,9 +10,13 @@ const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 
 fn check(spec: Value, status: Value, pods: &[Pod]) -> Plan {
+    check_after(&mut Streak::default(), spec, status, pods)
+}
+
+fn check_after(streak: &mut Streak, spec: Value, status: Value, pods: &[Pod]) -> Plan {
     let defaults = json!({"spec": {"parallelism": 2, "completions": 3, "backoffLimit": 6}, "status": {"startTime": ago(300)}});
     let job: Job = workload(&[defaults, json!({"spec": spec, "status": status})]);
-    plan(&job, &Vec::from_iter(pods), now())
+    plan(&job, &Vec::from_iter(pods), streak, now())
 }
 
 /// A pod that has not been counted.
@@ -76,7 +80,7 @@ fn pods_follow_parallelism_and_the_work_left() {
         "b",
         &[
             terminating(),
-            json!({"metadata": {"deletionGracePeriodSeconds": 0}}),
+            json!({"metadata": {"deletionTimestamp": ago(30), "deletionGracePeriodSeconds": 0}}),
         ],
     );
     for (what, spec, old, pods, expected) in [
@@ -308,6 +312,41 @@ fn delay_doubles_with_each_failure_since_a_success() {
     );
     let with_success = [&failed[..], &[pod("c", &[exited(0, 50)])]].concat();
     assert_eq!(check(json!({}), json!({}), &with_success).create.len(), 2);
+}
+
+#[test]
+fn deleted_pods_delay_the_next_even_when_they_are_gone() {
+    let deleted = |seconds_ago: i64| {
+        let initialised =
+            json!({"name": "i", "state": {"terminated": {"exitCode": 0, "finishedAt": ago(150)}}});
+        json!({
+            "metadata": {"deletionTimestamp": ago(seconds_ago - 30), "deletionGracePeriodSeconds": 30},
+            "status": {"initContainerStatuses": [initialised]},
+        })
+    };
+    let mut streak = Streak::default();
+    for (pods, expected) in [
+        (vec![fixture::pod("surplus", &[deleted(1)])], (2, None)),
+        (vec![pod("a", &[deleted(4)])], (0, Some(ago(-6)))),
+        (vec![], (0, Some(ago(-6)))),
+        (vec![pod("b", &[deleted(2)])], (0, Some(ago(-18)))),
+        (vec![pod("c", &[exited(0, 1)])], (2, None)),
+    ] {
+        let plan = check_after(&mut streak, json!({}), json!({}), &pods);
+        assert_eq!((plan.create.len(), plan.alarm.0), expected);
+    }
+}
+
+#[test]
+fn surplus_pod_that_is_needed_again_is_tracked_again() {
+    let survivor = [fixture::pod("a", &[])];
+    assert_eq!(names(&check(json!({}), json!({}), &survivor).track), ["a"]);
+    for spec in [
+        json!({"suspend": true}),
+        json!({"activeDeadlineSeconds": 1}),
+    ] {
+        assert_eq!(check(spec, json!({}), &survivor).track, []);
+    }
 }
 
 #[test]

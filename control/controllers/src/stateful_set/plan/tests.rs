@@ -63,6 +63,10 @@ fn pods_start_stop_and_change_in_order() {
         rolling(json!({"partition": 2})),
         rolling(json!({"maxUnavailable": 2})),
     );
+    let mut parallel_two = two.clone();
+    parallel_two["podManagementPolicy"] = "Parallel".into();
+    let mut too_young = parallel_two.clone();
+    too_young["minReadySeconds"] = 500.into();
     let on_delete = json!({"updateStrategy": {"type": "OnDelete"}});
     let from_one = json!({"ordinals": {"start": 1}});
     let huge = json!({"replicas": i32::MAX});
@@ -89,6 +93,12 @@ fn pods_start_stop_and_change_in_order() {
         (&parallel, "OoN", "-1"),
         (&partition, "OON", ""),
         (&two, "OOO", "-2 -1"),
+        (&parallel_two, "ooo", "-2 -1"),
+        (&parallel_two, "oon", "-1"),
+        (&parallel_two, "onT", ""),
+        (&parallel_two, "ooO", "-1 -0"),
+        (&parallel_two, "OOn", "-1"),
+        (&too_young, "OOO", ""),
         (&on_delete, "OOO", ""),
     ] {
         let plan = check(spec.clone(), states);
