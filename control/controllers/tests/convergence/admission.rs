@@ -5,13 +5,14 @@ use std::{convert::Infallible, sync::Arc};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use fairlead_api::{
     k8s_openapi::api::{
-        apps::v1::Deployment,
+        apps::v1::{DaemonSet, Deployment, StatefulSet},
+        batch::v1::{CronJob, Job},
         core::v1::{ConfigMap, Event, Namespace, Pod, ServiceAccount},
     },
     kinds::{self, MUTATING_WEBHOOK_CONFIGURATION},
     ownership::Manager,
 };
-use fairlead_objects::{Grace, ObjectName};
+use fairlead_objects::{Grace, Object, ObjectName};
 use fairlead_pki::{Authority, Clients, Usage};
 use fairlead_registry::{Author, Context, Subject};
 use http_body_util::{BodyExt, Full};
@@ -26,7 +27,10 @@ use serde_json::{Value, json};
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{Cluster, deployment, web, within};
+use crate::{
+    Cluster, deployment, web, within,
+    workloads::{job, workload},
+};
 
 /// Returns the members of the answer to an `AdmissionRequest`; `None` never answers.
 type Answer = fn(&Value) -> Option<Value>;
@@ -252,4 +256,64 @@ async fn refused_deletion_keeps_the_namespace_and_says_why() {
             .then_some(())
     };
     cluster.until("the namespace is gone", is_gone).await;
+}
+
+#[tokio::test]
+async fn refused_deletion_stops_no_creation() {
+    let cluster = Cluster::start().await;
+    let protect: Answer = |request| match request["name"].as_str() {
+        Some("web-2" | "old") => deny(request),
+        _ => Some(json!({"allowed": true})),
+    };
+    cluster.webhook("DELETE", "*", protect).await;
+    let count = |wanted: usize| (cluster.list::<Pod>().len() == wanted).then_some(());
+
+    let set = workload(json!({"replicas": 3, "podManagementPolicy": "Parallel"}));
+    cluster.create::<StatefulSet>(set).await;
+    cluster.until("three pods", || count(3)).await;
+    let moved = json!({"spec": {"replicas": 1, "ordinals": {"start": 5}}});
+    cluster.patch::<StatefulSet>(&web(), moved).await;
+    let has_moved = || {
+        let names = cluster
+            .list::<Pod>()
+            .into_iter()
+            .map(|pod| pod.object_name().name);
+        names.eq(["web-2", "web-5"]).then_some(())
+    };
+    cluster
+        .until("only the protected pod stays", has_moved)
+        .await;
+
+    // The DaemonSet adopts a pod that has no node, and tries to delete it.
+    let daemons = workload(
+        json!({"selector": {"matchLabels": {"app": "daemon"}}, "template": {"metadata": {"labels": {"app": "daemon"}}}}),
+    );
+    let mut old = daemons["spec"]["template"].clone();
+    let named = json!({"metadata": {"name": "old", "namespace": "default"}});
+    json_patch::merge(&mut old, &named);
+    old["spec"]["schedulerName"] = "none".into();
+    cluster.create::<Pod>(old).await;
+    cluster.node("n1", "10").await;
+    cluster.create::<DaemonSet>(daemons).await;
+    cluster.until("the node has its pod", || count(4)).await;
+
+    let template = json!({"spec": job(json!({"suspend": true}))["spec"]});
+    let mut cron_job = workload(
+        json!({"schedule": "@yearly", "suspend": true, "successfulJobsHistoryLimit": 0, "jobTemplate": template}),
+    );
+    cron_job["status"] = json!({"lastScheduleTime": "2000-01-01T00:00:00Z"});
+    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "web", "controller": true, "uid": cluster.create::<CronJob>(cron_job).await.uid()});
+    let mut old = job(json!({"managedBy": "example.com/none"}));
+    old["metadata"] = json!({"name": "old", "namespace": "default", "ownerReferences": [owner]});
+    let old = cluster.create::<Job>(old).await.object_name();
+    let complete = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    cluster.patch::<Job>(&old, complete).await;
+    cluster
+        .patch::<CronJob>(&web(), json!({"spec": {"suspend": false}}))
+        .await;
+    cluster
+        .until("the next Job", || {
+            (cluster.list::<Job>().len() >= 2).then_some(())
+        })
+        .await;
 }

@@ -10,16 +10,16 @@ use fairlead_api::k8s_openapi::api::{
 use fairlead_objects::{Grace, Object, ObjectName};
 use serde_json::{Value, json};
 
-use crate::{Cluster, deployment, web};
+use crate::{Cluster, deployment, web, within};
 
 /// `default/web`, with a selector and a template like those of [`deployment`].
-fn workload(spec: Value) -> Value {
+pub(crate) fn workload(spec: Value) -> Value {
     let mut object = deployment(1, "web:1");
     json_patch::merge(&mut object["spec"], &spec);
     object
 }
 
-fn job(spec: Value) -> Value {
+pub(crate) fn job(spec: Value) -> Value {
     let mut job =
         workload(json!({"selector": null, "template": {"spec": {"restartPolicy": "Never"}}}));
     json_patch::merge(&mut job["spec"], &spec);
@@ -52,15 +52,6 @@ impl Cluster {
         };
         self.until_with_agents(&format!("{} has {expected}", K::KIND), reached)
             .await
-    }
-
-    async fn patch<K: Object>(&self, name: &ObjectName, patch: Value) {
-        let change = |object: &mut K| {
-            let mut value = json!(object);
-            json_patch::merge(&mut value, &patch);
-            *object = serde_json::from_value(value).unwrap();
-        };
-        self.writer.update(name, None, change).await.unwrap();
     }
 
     async fn delete<K: Object>(&self) {
@@ -168,6 +159,37 @@ async fn job_counts_each_pod_once_and_expires() {
         })
         .await;
     assert_eq!(cluster.list::<Pod>(), []);
+}
+
+#[tokio::test]
+async fn job_adopts_and_tracks_a_pod_in_one_write() {
+    let cluster = Cluster::start().await;
+    let job = job(json!({"manualSelector": true, "selector": {"matchLabels": {"app": "web"}}}));
+    let mut orphan = job["spec"]["template"].clone();
+    json_patch::merge(
+        &mut orphan,
+        &json!({"metadata": {"name": "a", "namespace": "default"}}),
+    );
+    cluster.create::<Pod>(orphan).await;
+    let store = cluster.writer.store();
+    let mut watch = store
+        .watch("/registry/core/pods/", store.snapshot().revision())
+        .unwrap();
+    cluster.create::<Job>(job).await;
+    let adopted = async {
+        loop {
+            let entry = watch.next().await.unwrap().current.clone().unwrap();
+            let pod: Pod = serde_json::from_slice(&entry.value).unwrap();
+            if pod.metadata.owner_references.is_some() {
+                return pod;
+            }
+        }
+    };
+    let finalizers = within("the adoption", adopted).await.metadata.finalizers;
+    assert_eq!(
+        json!(finalizers),
+        json!(["batch.kubernetes.io/job-tracking"])
+    );
 }
 
 #[tokio::test]
