@@ -3,6 +3,7 @@
 //! Each need is looked for first, so that a second run changes nothing. What cannot be installed
 //! is reported with what to do about it, after everything else has been tried.
 
+mod client_go;
 mod clients;
 mod debian;
 pub(crate) mod kernels;
@@ -101,7 +102,7 @@ const NEEDS_OF_KERNELS: [Need; 2] = [
 ];
 
 /// The tools that only the tests of clients and packages need.
-const NEEDS_OF_TESTS: [Need; 4] = [
+const NEEDS_OF_TESTS: [Need; 5] = [
     Need {
         name: "helm 4",
         purpose: "installs a chart, in target/tools/bin/helm",
@@ -113,6 +114,12 @@ const NEEDS_OF_TESTS: [Need; 4] = [
         purpose: "Kubernetes' library for Python, in target/tools/python",
         find: clients::find_python_client,
         install: clients::install_python_client,
+    },
+    Need {
+        name: "client-go program",
+        purpose: "uses Kubernetes' library for Go, in target/tools/bin/client-go",
+        find: client_go::find,
+        install: client_go::install,
     },
     Need {
         name: "debootstrap",

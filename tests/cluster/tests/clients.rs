@@ -1,4 +1,4 @@
-//! helm, an operator built on kube-rs, and the Python client, through a follower.
+//! helm, an operator built on kube-rs, the Python client and client-go, through a follower.
 
 use std::fs;
 use std::process::Command;
@@ -32,6 +32,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "python_client_reads_watches_and_executes",
         check: python,
+    },
+    Step {
+        name: "client_go_informs_applies_elects_and_discovers",
+        check: client_go,
     },
     Step {
         name: "second_replica_takes_over_the_lease",
@@ -152,6 +156,11 @@ fn python(cluster: &mut Cluster) -> Result<()> {
     let mut python = Command::new(String::from_utf8(program)?);
     python.env("PYTHONPATH", cluster.workspace().python_packages());
     run(cluster, python.arg("client.py")).map(drop)
+}
+
+fn client_go(cluster: &mut Cluster) -> Result<()> {
+    let mut program = Command::new(cluster.workspace().tools().join("client-go"));
+    run(cluster, program.env("KUBE_FEATURE_WatchListClient", "true")).map(drop)
 }
 
 fn take_over(cluster: &mut Cluster) -> Result<()> {
