@@ -17,10 +17,12 @@ mod layout;
 mod managers;
 mod merge;
 mod tracker;
+mod versions;
 
 pub use configuration::Configuration;
 pub use managers::Manager;
 pub use tracker::Tracker;
+pub use versions::{Question, Versions};
 
 #[cfg(test)]
 mod tests;

@@ -6,11 +6,16 @@ use super::field_set::FieldSet;
 use super::managers::Managers;
 use crate::status::Status;
 
-/// Answers 409 if one of `others` owns a path in `overwritten`.
-pub(super) fn check(others: &Managers, overwritten: &FieldSet) -> Result<(), Status> {
+/// Answers 409 if one of `others` owns an overwritten path. `overwritten` returns those of an API version.
+pub(super) fn check<'a>(
+    others: &Managers,
+    overwritten: impl Fn(&str) -> &'a FieldSet,
+) -> Result<(), Status> {
     let mut conflicts = Vec::new();
     for entry in &others.0 {
-        let paths = overwritten.leaves_in(&entry.fields).paths();
+        let paths = overwritten(&entry.api_version)
+            .leaves_in(&entry.fields)
+            .paths();
         if !paths.is_empty() {
             conflicts.push((entry.to_string(), paths));
         }

@@ -48,6 +48,9 @@ enum FieldsType {
     FieldsV1,
 }
 
+/// Manager, operation, subresource and API version. An apply replaces the previous one in any version, so it has none.
+type Identity<'a> = (&'a str, Operation, &'a str, &'a str);
+
 /// The fields that one manager owns through one operation.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -55,7 +58,7 @@ pub(super) struct Entry {
     #[serde(default)]
     manager: String,
     operation: Operation,
-    api_version: String,
+    pub(super) api_version: String,
     /// RFC 3339 in UTC, so the texts sort by time.
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
@@ -85,8 +88,12 @@ impl Entry {
         }
     }
 
-    fn identity(&self) -> (&str, Operation, &str) {
-        (&self.manager, self.operation, &self.subresource)
+    fn identity(&self) -> Identity<'_> {
+        let version = match self.operation {
+            Operation::Apply => "",
+            Operation::Update => &self.api_version,
+        };
+        (&self.manager, self.operation, &self.subresource, version)
     }
 }
 
@@ -104,7 +111,7 @@ impl fmt::Display for Entry {
     }
 }
 
-/// All entries of one object. No two have the same manager, operation and subresource.
+/// All entries of one object. No two have the same [`Identity`].
 #[derive(Default)]
 pub(super) struct Managers(pub(super) Vec<Entry>);
 
@@ -131,16 +138,17 @@ impl Managers {
         entries.iter().all(is_valid).then_some(Self(entries))
     }
 
-    /// Removes a manager's `Apply` entry and returns its fields.
-    pub(super) fn take_applied(&mut self, manager: Manager<'_>) -> FieldSet {
-        self.take((manager.name, Operation::Apply, manager.subresource))
+    /// Removes a manager's `Apply` entry and returns it.
+    pub(super) fn take_applied(&mut self, manager: Manager<'_>) -> Option<Entry> {
+        self.take((manager.name, Operation::Apply, manager.subresource, ""))
     }
 
     /// Adds an entry. It absorbs the fields of an earlier entry with the same identity.
     pub(super) fn add(&mut self, mut entry: Entry) {
         if !entry.fields.is_empty() {
-            let earlier = self.take(entry.identity());
-            entry.fields.extend(earlier);
+            if let Some(earlier) = self.take(entry.identity()) {
+                entry.fields.extend(earlier.fields);
+            }
             self.0.push(entry);
         }
     }
@@ -174,11 +182,12 @@ impl Managers {
         (json.len() <= SIZE_BYTES_MAX).then_some(json)
     }
 
-    fn take(&mut self, identity: (&str, Operation, &str)) -> FieldSet {
-        let index = self.0.iter().position(|entry| entry.identity() == identity);
-        index
-            .map(|index| self.0.remove(index).fields)
-            .unwrap_or_default()
+    fn take(&mut self, identity: Identity<'_>) -> Option<Entry> {
+        let index = self
+            .0
+            .iter()
+            .position(|entry| entry.identity() == identity)?;
+        Some(self.0.remove(index))
     }
 
     fn sort(&mut self) {
@@ -195,7 +204,12 @@ impl Managers {
         if self.0.len() - first <= UPDATERS_MAX {
             return;
         }
-        let mut fields = self.take((ANCIENT, Operation::Update, ""));
+        let earlier = self.0[first..]
+            .iter()
+            .position(|entry| entry.manager == ANCIENT);
+        let mut fields = earlier
+            .map(|index| self.0.remove(first + index).fields)
+            .unwrap_or_default();
         let last = self.0.len() - UPDATERS_MAX;
         for entry in self.0.drain(first..last) {
             fields.extend(entry.fields);

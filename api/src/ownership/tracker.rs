@@ -1,6 +1,6 @@
 //! The steps by which one write changes the owners of an object's fields.
 
-use std::mem;
+use std::{borrow::Cow, mem};
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -10,6 +10,7 @@ use super::configuration::Configuration;
 use super::field_set::FieldSet;
 use super::layout::Layout;
 use super::managers::{DEPTH_MAX, Entry, Manager, Managers, Operation, SIZE_BYTES_MAX};
+use super::versions::Versions;
 use super::{conflict, last_applied, merge};
 use crate::metadata;
 use crate::resource::Resource;
@@ -29,6 +30,9 @@ pub struct Tracker<'a> {
     has_new_owners: bool,
     applied: Option<Applied<'a>>,
     changes: Changes,
+    versions: Option<&'a Versions>,
+    /// The changes in each version that an entry uses and that has other paths.
+    other_changes: Vec<(String, Changes)>,
 }
 
 struct Applied<'a> {
@@ -56,7 +60,15 @@ impl<'a> Tracker<'a> {
             has_new_owners: false,
             applied: None,
             changes: Changes::default(),
+            versions: None,
+            other_changes: Vec::new(),
         })
+    }
+
+    /// Lets the tracker convert paths. Without `versions`, it reads all entries as if they had the write's version.
+    #[must_use]
+    pub fn across(self, versions: Option<&'a Versions>) -> Self {
+        Self { versions, ..self }
     }
 
     /// Begins a create, update or patch, and takes `managedFields` out of its object. A well-formed list
@@ -90,11 +102,26 @@ impl<'a> Tracker<'a> {
         let layout = Layout::of(self.resource);
         let mut merged = current.cloned().unwrap_or_default();
         merge::merge(layout, &mut merged, &configuration.object);
-        if fields != previous {
+        let is_same = |entry: &Entry| {
+            entry.fields == fields && entry.api_version == self.resource.api_version()
+        };
+        if previous
+            .as_ref()
+            .map_or(!fields.is_empty(), |entry| !is_same(entry))
+        {
             self.has_new_owners = true;
-            let others = self.managers.0.iter().map(|entry| &entry.fields);
-            let owners: Vec<_> = others.chain([&fields]).collect();
-            merge::prune(layout, &mut merged, &previous, &owners);
+            if let Some(previous) = &previous {
+                let previous = self.own_paths(previous, &merged);
+                let others = Vec::from_iter(
+                    self.managers
+                        .0
+                        .iter()
+                        .map(|entry| self.own_paths(entry, &merged)),
+                );
+                let owners: Vec<&FieldSet> =
+                    others.iter().map(|it| &**it).chain([&fields]).collect();
+                merge::prune(layout, &mut merged, &previous, &owners);
+            }
         }
         self.applied = Some(Applied {
             configuration,
@@ -114,6 +141,9 @@ impl<'a> Tracker<'a> {
         if !self.managers.0.is_empty() || (current.is_none() && self.applied.is_none()) {
             self.changes = Changes::between(self.resource, current, next);
         }
+        if let Some(current) = current {
+            self.compare_other_versions(current, next);
+        }
         let Some(applied) = &self.applied else {
             return Ok(());
         };
@@ -128,7 +158,10 @@ impl<'a> Tracker<'a> {
             {
                 overwritten.cut(&overwritten.leaves_in(&own));
             }
-            conflict::check(&self.managers, &overwritten)?;
+            conflict::check(&self.managers, |version| {
+                self.changes_in(version)
+                    .map_or(&overwritten, |changes| &changes.written)
+            })?;
         }
         if is_kubectl {
             // This follows the comparison because kubectl finds its old entries by the annotation's owner.
@@ -148,9 +181,14 @@ impl<'a> Tracker<'a> {
             (false, true) => Changes::default(),
             (false, false) => return Ok(None),
         };
-        for entry in &mut self.managers.0 {
-            changes.cut_from(&mut entry.fields);
+        let mut entries = mem::take(&mut self.managers.0);
+        for entry in &mut entries {
+            let converted = self
+                .changes_in(&entry.api_version)
+                .filter(|_| has_new_values);
+            converted.unwrap_or(&changes).cut_from(&mut entry.fields);
         }
+        self.managers.0 = entries;
         let Some(applied) = self.applied.take() else {
             self.record_update(self.manager, changes.written);
             return Ok(Some(self.managers.encode().unwrap_or_default()));
@@ -163,6 +201,38 @@ impl<'a> Tracker<'a> {
             );
             Status::new(413, "RequestEntityTooLarge", message)
         })
+    }
+
+    fn compare_other_versions(&mut self, current: &Value, next: &Value) {
+        let Some(versions) = self.versions else {
+            return;
+        };
+        for entry in &self.managers.0 {
+            if let Some(other) = versions.other(self.resource, &entry.api_version)
+                && self.changes_in(&entry.api_version).is_none()
+                && let Some(changes) = versions.changes(self.resource, other, current, next)
+            {
+                self.other_changes
+                    .push((entry.api_version.clone(), changes));
+            }
+        }
+    }
+
+    fn changes_in(&self, api_version: &str) -> Option<&Changes> {
+        let found = self
+            .other_changes
+            .iter()
+            .find(|(version, _)| version == api_version);
+        found.map(|(_, changes)| changes)
+    }
+
+    /// An entry's fields as paths of `object`, which has the write's version.
+    fn own_paths<'e>(&self, entry: &'e Entry, object: &Value) -> Cow<'e, FieldSet> {
+        let translated = self.versions.and_then(|versions| {
+            let other = versions.other(self.resource, &entry.api_version)?;
+            versions.translate(self.resource, other, object, &entry.fields)
+        });
+        translated.map_or(Cow::Borrowed(&entry.fields), Cow::Owned)
     }
 
     /// The control plane writes spec and status at once. Its entries look as if it had used `/status`.

@@ -2,9 +2,10 @@
 
 mod options;
 
+use fairlead_admission::convert;
 use fairlead_api::{
     metadata, object,
-    ownership::{Configuration, Manager},
+    ownership::{Configuration, Manager, Versions},
     resource::Resource,
     status::Status,
 };
@@ -242,26 +243,50 @@ async fn decide(
     intent: Intent<'_>,
 ) -> Result<Decision, Status> {
     let (chain, request, subject) = (&api.admission, options.admission, context.subject);
+    let versions = Versions::new(api.registry.catalog());
     match intent {
-        Intent::Update(part, proposal) => {
+        Intent::Update(part, mut proposal) => {
             // No request body becomes such a part: the handler has computed the object itself.
             if matches!(part, Part::Any | Part::AnyUncounted) {
                 context.author = Author::ControlPlane;
             }
             let current = current.ok_or_else(|| subject.not_found())?;
-            let draft = Draft::update(&context, part, &current, proposal.value)?;
+            let draft = loop {
+                // Only a custom kind's webhook can cause another round.
+                let proposed = match subject.resource.custom() {
+                    Some(_) => proposal.value.clone(),
+                    None => proposal.value.take(),
+                };
+                let draft =
+                    Draft::update_across(&context, Some(&versions), part, &current, proposed);
+                let Some(question) = versions.take_question() else {
+                    break draft?;
+                };
+                // A failed webhook must not block a write that needs it only for the record of owners.
+                let converted = convert(&api.outbound, question.conversion()).await;
+                versions.answer(question, converted.unwrap_or_default().pop());
+            };
             let mut decision = chain.write(&context, request, draft).await?;
             decision.warnings.splice(..0, proposal.warnings);
             Ok(decision)
         }
         Intent::Apply(part, configuration) => {
-            let draft = Draft::apply(
-                &context,
-                part,
-                current.as_ref(),
-                configuration,
-                options.force,
-            )?;
+            let (current, force) = (current.as_ref(), options.force);
+            let draft = loop {
+                let draft = Draft::apply(
+                    &context,
+                    Some(&versions),
+                    part,
+                    current,
+                    configuration,
+                    force,
+                );
+                let Some(question) = versions.take_question() else {
+                    break draft?;
+                };
+                let converted = convert(&api.outbound, question.conversion()).await?.pop();
+                versions.answer(question, converted);
+            };
             chain.write(&context, request, draft).await
         }
         Intent::Delete(deletion) => {

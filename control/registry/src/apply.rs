@@ -3,7 +3,7 @@
 use fairlead_api::{
     decode::{self, FieldValidation},
     metadata,
-    ownership::Configuration,
+    ownership::{Configuration, Versions},
     status::Status,
 };
 use serde_json::Value;
@@ -19,13 +19,14 @@ impl<'a> Draft<'a> {
     /// Otherwise the errors of a create or an update.
     pub fn apply(
         context: &Context<'a>,
+        versions: Option<&'a Versions>,
         part: Part,
         current: Option<&'a Value>,
         configuration: &'a Configuration,
         force: bool,
     ) -> Result<Self, Status> {
         check_preconditions(context, current, configuration.object())?;
-        let mut tracker = context.tracker()?;
+        let mut tracker = context.tracker()?.across(versions);
         let merged = tracker.apply(current, configuration, force);
         let mut decoded = decode::value(context.subject.resource, merged, FieldValidation::Strict)?;
         let mut draft = match current {

@@ -114,7 +114,7 @@ fn patches_merge_or_are_refused_as_the_clients_fault() {
         let mut change = object(generator);
         let applied = Configuration::new(resource, change.clone()).and_then(|configuration| {
             let client = fixture::client(resource);
-            let draft = Draft::apply(&client, Part::Main, Some(&old), &configuration, true)?;
+            let draft = Draft::apply(&client, None, Part::Main, Some(&old), &configuration, true)?;
             draft.decide(&client).map(drop)
         });
         generator.add_directives(&mut change);

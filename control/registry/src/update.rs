@@ -2,7 +2,7 @@
 
 use fairlead_api::{
     generation, metadata,
-    ownership::Tracker,
+    ownership::{Tracker, Versions},
     resource::{Resource, Section},
     status::{FieldError, Status},
 };
@@ -68,9 +68,23 @@ impl<'a> Draft<'a> {
         context: &Context<'a>,
         part: Part,
         current: &'a Value,
+        proposed: Value,
+    ) -> Result<Self, Status> {
+        Self::update_across(context, None, part, current, proposed)
+    }
+
+    /// As [`update`](Self::update). With `versions`, it also takes fields from the managers of other API versions.
+    ///
+    /// # Errors
+    /// `Conflict` if `proposed` has another uid.
+    pub fn update_across(
+        context: &Context<'a>,
+        versions: Option<&'a Versions>,
+        part: Part,
+        current: &'a Value,
         mut proposed: Value,
     ) -> Result<Self, Status> {
-        let mut tracker = context.tracker()?;
+        let mut tracker = context.tracker()?.across(versions);
         tracker.update(&mut proposed);
         begin(context, tracker, part, current, proposed)
     }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     backend::{Backend, Secured},
     custom_resources::{DEFINITION, define, listed},
-    fixture::{Client, Server},
+    fixture::{Answer, Client, Server},
 };
 
 const V1: &str = "/apis/example.com/v1/namespaces/default/widgets";
@@ -314,4 +314,111 @@ async fn autoscaler_of_v1_is_stored_as_v2() {
         9
     );
     assert_eq!(after["metadata"]["annotations"], Value::Null);
+}
+
+/// Applies `fields` in the version of `path`. Further parameters may follow the name in `manager`.
+async fn apply(
+    client: &Client,
+    (path, kind): (&str, &str),
+    manager: &str,
+    mut fields: Value,
+) -> Answer {
+    let api_version: Vec<&str> = path.split('/').skip(2).take(2).collect();
+    fields["apiVersion"] = api_version.join("/").into();
+    fields["kind"] = kind.into();
+    let headers = [("content-type", "application/apply-patch+yaml")];
+    let path = format!("{path}/a?fieldManager={manager}");
+    client
+        .send("PATCH", &path, &headers, &fields.to_string())
+        .await
+}
+
+fn managers(object: &Value) -> Vec<&str> {
+    let entries = object["metadata"]["managedFields"].as_array().unwrap();
+    entries
+        .iter()
+        .map(|entry| entry["manager"].as_str().unwrap())
+        .collect()
+}
+
+#[tokio::test]
+async fn renamed_field_has_one_owner_in_all_versions() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let _webhook = Renaming::define(&client).await;
+    let (v1, v2) = ((V1, "Widget"), (V2, "Widget"));
+    apply(&client, v1, "old", json!({"host": "a"}))
+        .await
+        .expect(201);
+    let conflict = apply(&client, v2, "new", json!({"server": "b"}))
+        .await
+        .expect(409);
+    assert_eq!(conflict["details"]["causes"][0]["field"], ".host");
+
+    // A manager that drops a shared field leaves it to the owner in the other version.
+    apply(&client, v2, "new", json!({"server": "a"}))
+        .await
+        .expect(200);
+    assert_eq!(
+        apply(&client, v2, "new", json!({})).await.expect(200)["server"],
+        "a"
+    );
+    // The last owner removes it, although it has changed its version.
+    assert_eq!(
+        apply(&client, v2, "old", json!({})).await.expect(200)["server"],
+        Value::Null
+    );
+
+    apply(&client, v1, "old", json!({"host": "a"}))
+        .await
+        .expect(200);
+    let path = format!("{V2}/a?fieldManager=editor");
+    let patched = client
+        .patch(&path, "merge", &json!({"server": "c"}))
+        .await
+        .expect(200);
+    assert_eq!(managers(&patched), ["editor"]);
+}
+
+#[tokio::test]
+async fn autoscalers_target_has_one_owner_in_both_versions() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let [v1, v2] = ["v1", "v2"].map(|version| {
+        format!("/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers")
+    });
+    let [v1, v2] = [&v1, &v2].map(|path| (path.as_str(), "HorizontalPodAutoscaler"));
+    let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"});
+    let cpu = json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}});
+    let spec = json!({"spec": {"scaleTargetRef": target, "maxReplicas": 3, "metrics": [cpu]}});
+    apply(&client, v2, "chart", spec).await.expect(201);
+    let lower = json!({"spec": {"targetCPUUtilizationPercentage": 40}});
+    let conflict = apply(&client, v1, "tuner", lower.clone()).await.expect(409);
+    assert_eq!(conflict["details"]["causes"][0]["field"], ".spec.metrics");
+    let forced = apply(&client, v1, "tuner&force=true", lower)
+        .await
+        .expect(200);
+    assert!(
+        !forced["metadata"]["managedFields"]
+            .to_string()
+            .contains("f:metrics"),
+        "{forced}"
+    );
+}
+
+#[tokio::test]
+async fn events_note_and_message_are_one_field() {
+    const CORE: &str = "/api/v1/namespaces/default/events";
+    let server = Server::start().await;
+    let client = server.admin();
+    let event = json!({"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}, "message": "a"});
+    client
+        .post(&format!("{CORE}?fieldManager=core"), &event)
+        .await
+        .expect(201);
+    let events = ("/apis/events.k8s.io/v1/namespaces/default/events", "Event");
+    let conflict = apply(&client, events, "other", json!({"note": "b"}))
+        .await
+        .expect(409);
+    assert_eq!(conflict["details"]["causes"][0]["field"], ".message");
 }
