@@ -165,7 +165,7 @@ pub(crate) fn describe<B>(catalog: &Catalog, request: &http::Request<B>) -> Stri
                     |it: &Subresource| it.needs_node() || matches!(it, Subresource::Proxy(_));
                 verb = match verb {
                     _ if below.is_some_and(connects) => "CONNECT",
-                    "GET" if query.flag("watch") == Ok(Some(true)) => "WATCH",
+                    "GET" if path.is_watch(&query) == Ok(true) => "WATCH",
                     "GET" if path.name.is_none() => "LIST",
                     "PATCH" if is_apply => "APPLY",
                     other => other,

@@ -57,6 +57,8 @@ pub(crate) struct ObjectPath<'a> {
     pub(crate) subresource: Option<&'a str>,
     /// Whether the path goes on behind the subresource, as a proxy's or an aggregated API's may.
     pub(crate) has_tail: bool,
+    /// Whether `watch/` precedes it, which is the old way to ask for a watch.
+    pub(crate) has_watch_prefix: bool,
 }
 
 impl<'a> Target<'a> {
@@ -70,7 +72,11 @@ impl<'a> Target<'a> {
             },
             _ => return Self::Path(path),
         };
-        let rest: Vec<&str> = segments.collect();
+        let mut rest: Vec<&str> = segments.collect();
+        let has_watch_prefix = matches!(rest[..], ["watch", _, ..]);
+        if has_watch_prefix {
+            rest.remove(0);
+        }
         let (Some(version), false) = (version, rest.is_empty()) else {
             return Self::Path(path);
         };
@@ -91,6 +97,7 @@ impl<'a> Target<'a> {
             name: own.get(1).copied(),
             subresource: own.get(2).copied(),
             has_tail: own.len() > 3,
+            has_watch_prefix,
         })
     }
 }
@@ -111,12 +118,14 @@ impl Target<'_> {
 impl ObjectPath<'_> {
     /// The resource that this path names.
     pub(crate) fn resource<'c>(&self, catalog: &'c Catalog) -> Option<&'c Resource> {
-        catalog.by_path(self.group, self.version, self.plural)
+        let resource = catalog.by_path(self.group, self.version, self.plural);
+        resource.filter(|_| !(self.has_watch_prefix && self.subresource.is_some()))
     }
 
-    /// Whether the query asks for a watch. A subresource has none, and a proxy's query is the pod's.
+    /// Whether the path or the query asks for a watch. A subresource has none, and a proxy's query is the pod's.
     pub(crate) fn is_watch(&self, query: &Query) -> Result<bool, Status> {
-        Ok(self.subresource.is_none() && query.flag("watch")?.unwrap_or(false))
+        Ok(self.subresource.is_none()
+            && (self.has_watch_prefix || query.flag("watch")?.unwrap_or(false)))
     }
 
     /// The verb in the words of Kubernetes' authorisation.
@@ -181,6 +190,7 @@ mod tests {
                 name,
                 subresource,
                 has_tail: false,
+                has_watch_prefix: false,
             };
             assert_eq!(object(path), expected, "{path}");
         }

@@ -208,6 +208,9 @@ async fn of_resource(
     watch: bool,
 ) -> Result<Response, Status> {
     encoding::check(request, resource, watch)?;
+    if path.has_watch_prefix && !matches!(request.method, Method::GET | Method::HEAD) {
+        return Err(Status::method_not_allowed());
+    }
     if let Some(question) = resource.review {
         return review::review(api, request, resource, question, path).await;
     }

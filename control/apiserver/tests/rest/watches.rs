@@ -175,6 +175,30 @@ async fn one_object_is_watched_by_its_name() {
 }
 
 #[tokio::test]
+async fn legacy_paths_watch_and_do_nothing_else() {
+    const LEGACY: &str = "/api/v1/watch/namespaces/default/configmaps";
+    let server = Server::start().await;
+    let client = server.admin();
+    let before = create(&client, "a", "x").await;
+    create(&client, "b", "x").await;
+    for path in [
+        LEGACY.to_owned(),
+        format!("{LEGACY}/b"),
+        "/api/v1/watch/configmaps".to_owned(),
+    ] {
+        let mut watch = client
+            .watch(&format!("{path}?resourceVersion={before}"))
+            .await;
+        assert_eq!(watch.next_named().await, event("ADDED", "b"), "{path}");
+    }
+    client.delete(&format!("{LEGACY}/b")).await.expect(405);
+    client
+        .get("/api/v1/watch/namespaces/default/status")
+        .await
+        .expect(404);
+}
+
+#[tokio::test]
 async fn version_that_is_forgotten_is_told_in_the_stream() {
     let setting = Setting {
         limits: Limits {
