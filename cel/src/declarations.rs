@@ -17,6 +17,7 @@ pub struct Declarations {
     pub(crate) variables: BTreeMap<String, Type>,
     pub(crate) patch_literals: bool,
     pub(crate) patterns: Patterns,
+    pub(crate) bindings: bool,
 }
 
 impl Declarations {
@@ -66,6 +67,13 @@ impl Declarations {
     #[must_use]
     pub fn patterns(mut self, patterns: &Patterns) -> Self {
         self.patterns = patterns.clone();
+        self
+    }
+
+    /// Allows the macro `cel.bind(name, value, body)`, which only the selectors of devices have.
+    #[must_use]
+    pub fn bindings(mut self) -> Self {
+        self.bindings = true;
         self
     }
 

@@ -7,7 +7,7 @@ mod typed;
 
 use serde_json::{Value as Json, json};
 
-use crate::{Budget, Program, Variables};
+use crate::{Budget, Declarations, Program, Variables};
 
 fn object() -> Json {
     json!({
@@ -44,4 +44,13 @@ fn check_with(run: impl Fn(&str) -> Result<Json, String>, table: &str) {
 #[track_caller]
 fn check(table: &str) {
     check_with(run, table);
+}
+
+#[test]
+fn bind_names_a_value_only_where_it_is_allowed() {
+    let source = "[1, 2].all(n, cel.bind(twice, n * 2, twice > n))";
+    check(&format!("{source} ⇒ undeclared reference"));
+    let program = Program::compile_with(source, &Declarations::default().bindings()).unwrap();
+    let value = program.evaluate(&Variables::new(), &mut Budget::for_request());
+    assert_eq!(value.unwrap(), json!(true));
 }

@@ -6,7 +6,7 @@ use cel::{IdedExpr, common::ast::Expr};
 
 use super::{Checked, Checker, Shape, estimate, unwrap_optional};
 use crate::{
-    node::{Fold, Loop, Node},
+    node::{Access, Constant, Entry, Fold, Loop, Member, Node},
     types::{DYN, Kind, Type},
 };
 
@@ -30,6 +30,12 @@ impl Checker<'_> {
             ("transformMapEntry", 3 | 4) => (Fold::MapEntries, 2),
             ("optMap" | "optFlatMap", 2) => {
                 return Some(self.map_optional(name == "optFlatMap", target, arguments));
+            }
+            ("bind", 3)
+                if self.declarations.bindings
+                    && matches!(&target.expr, Expr::Ident(name) if name == "cel") =>
+            {
+                return Some(self.binding(arguments));
             }
             _ => return None,
         };
@@ -122,6 +128,32 @@ impl Checker<'_> {
             self.refuse(tree, format!("duplicate variable name: {name}"));
         }
         self.locals.push((name.clone(), shape));
+    }
+
+    /// `cel.bind(name, value, body)` runs as `[value].map(name, body)[0]`.
+    fn binding(&mut self, arguments: &[IdedExpr]) -> Checked {
+        let value = self.check(&arguments[1]);
+        let outer = self.locals.len();
+        self.bind(&arguments[0], value.shape, outer);
+        let body = self.check(&arguments[2]);
+        self.locals.truncate(outer);
+        let (ty, cost) = (body.ty().clone(), estimate::sum([value.cost, body.cost, 1]));
+        let visit = Loop {
+            fold: Fold::List,
+            range: Node::List(vec![Entry {
+                value: value.node,
+                optional: false,
+            }]),
+            pairs: false,
+            filter: None,
+            body: body.node,
+        };
+        let only = Member {
+            operand: Node::Loop(Box::new(visit)),
+            key: Node::Constant(Constant::Int(0)),
+            access: Access::Required,
+        };
+        Checked::new(Node::Member(Box::new(only)), ty, cost)
     }
 
     fn map_optional(&mut self, flat: bool, target: &IdedExpr, arguments: &[IdedExpr]) -> Checked {
