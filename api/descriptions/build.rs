@@ -45,6 +45,7 @@ fn main() -> io::Result<()> {
         node::v1: RuntimeClass,
         policy::v1: Eviction PodDisruptionBudget,
         rbac::v1: ClusterRole ClusterRoleBinding Role RoleBinding,
+        resource::v1: DeviceClass ResourceClaim ResourceClaimTemplate ResourceSlice,
         scheduling::v1: PriorityClass,
         storage::v1: CSIDriver CSINode CSIStorageCapacity StorageClass VolumeAttachment VolumeAttributesClass,
     };

@@ -20,6 +20,7 @@ pub mod csi_storage_capacity;
 pub mod custom_resource_definition;
 pub mod daemon_set;
 pub mod deployment;
+pub mod device_class;
 pub mod endpoint_slice;
 pub mod endpoints;
 pub mod event;
@@ -51,7 +52,10 @@ pub mod priority_class;
 pub mod priority_level_configuration;
 pub mod replica_set;
 pub mod replication_controller;
+pub mod resource_claim;
+pub mod resource_claim_template;
 pub mod resource_quota;
+pub mod resource_slice;
 pub mod role;
 pub mod role_binding;
 pub mod runtime_class;
@@ -78,6 +82,7 @@ mod client_config;
 mod columns;
 mod data;
 mod defaults;
+mod device;
 #[cfg(test)]
 mod fixture;
 mod located;
@@ -153,6 +158,7 @@ pub fn plain(group: &str, version: &str, kind: &str, plural: &str, schema: Schem
         status_keeps: &[],
         status_on_create: false,
         update_needs_revision: false,
+        update_creates: false,
         answers_delete_with_object: false,
         generation: None,
         orphans_by_default: false,

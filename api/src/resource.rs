@@ -7,7 +7,7 @@ mod column;
 mod errors;
 mod subresource;
 
-use std::{borrow::Cow, fmt, ops::Deref, sync::Arc};
+use std::{borrow::Cow, collections::HashSet, fmt, ops::Deref, sync::Arc};
 
 use serde_json::Value;
 
@@ -70,6 +70,8 @@ pub struct Definition {
     pub status_on_create: bool,
     /// Whether a `PUT` must name the `resourceVersion` that it replaces.
     pub update_needs_revision: bool,
+    /// Whether a `PUT` creates an object that is missing.
+    pub update_creates: bool,
     /// Whether the answer to a removal is the object's last state. Otherwise it is a `Status`.
     pub answers_delete_with_object: bool,
     /// Whether a change increments `metadata.generation`; `None` if the kind has no generation.
@@ -180,6 +182,16 @@ impl Resource {
     /// The first handle to a definition.
     pub fn new(definition: Definition) -> Self {
         Self(Arc::new(definition))
+    }
+
+    /// Those of a write's `errors` that the stored object `old` does not have, so a new check never blocks an
+    /// older object. A custom kind keeps all of them: its own hook spares unchanged values.
+    pub fn new_errors(&self, mut errors: Vec<FieldError>, old: Option<&Value>) -> Vec<FieldError> {
+        if let Some(old) = old.filter(|_| !errors.is_empty() && self.custom().is_none()) {
+            let stored: HashSet<_> = (self.validate)(old, None).into_iter().collect();
+            errors.retain(|error| !stored.contains(error));
+        }
+        errors
     }
 
     /// Whether its objects have the Rust type `K`.

@@ -56,7 +56,9 @@ impl Status {
 
     /// 422 for a kind that is not in the table (`DeleteOptions`, `ListOptions`).
     pub fn invalid_kind(group: &str, kind: &str, name: &str, errors: Vec<FieldError>) -> Self {
-        let told: Vec<String> = errors.iter().map(FieldError::to_string).collect();
+        let mut told: Vec<String> = errors.iter().map(FieldError::to_string).collect();
+        let mut seen = std::collections::HashSet::new();
+        told.retain(|error| seen.insert(error.clone()));
         let told = match told.as_slice() {
             [one] => one.clone(),
             several => format!("[{}]", several.join(", ")),

@@ -7,7 +7,7 @@ const LABEL_RULE: &str = "a lowercase RFC 1123 label must consist of lower case 
 const SUBDOMAIN_RULE: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 const DNS_1035_RULE: &str = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
 const QUALIFIED_PART_RULE: &str = "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
-const QUALIFIED_RULE: &str = "a qualified name must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]') with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')";
+const QUALIFIED_RULE: &str = "a valid label key must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]') with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')";
 const LABEL_VALUE_RULE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 const CONFIG_KEY_RULE: &str = "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')";
 const ENV_NAME_RULE: &str = "a valid environment variable name must consist only of printable ASCII characters other than '='";
@@ -17,16 +17,26 @@ const PORT_NAME_SPELLING_RULE: &str =
 /// A label of RFC 1123: what namespaces and containers are named.
 pub fn dns_1123_label(name: &str) -> Option<String> {
     if name.len() > 63 {
-        return Some(too_long(63));
+        return Some(too_long_characters(63));
     }
-    (!is_label(name, |b| b.is_ascii_lowercase() || b.is_ascii_digit()))
-        .then(|| LABEL_RULE.to_owned())
+    if is_label(name, |b| b.is_ascii_lowercase() || b.is_ascii_digit()) {
+        return None;
+    }
+    let is_subdomain = dns_1123_subdomain(name).is_none();
+    Some(
+        if is_subdomain {
+            "must not contain dots"
+        } else {
+            LABEL_RULE
+        }
+        .to_owned(),
+    )
 }
 
 /// A subdomain of RFC 1123: what most objects are named.
 pub fn dns_1123_subdomain(name: &str) -> Option<String> {
     if name.len() > 253 {
-        return Some(too_long(253));
+        return Some(too_long_characters(253));
     }
     let fits = name
         .split('.')
@@ -37,7 +47,7 @@ pub fn dns_1123_subdomain(name: &str) -> Option<String> {
 /// A label of RFC 1035: what Services are named.
 pub fn dns_1035_label(name: &str) -> Option<String> {
     if name.len() > 63 {
-        return Some(too_long(63));
+        return Some(too_long_characters(63));
     }
     (!is_label(name, |b| b.is_ascii_lowercase())).then(|| DNS_1035_RULE.to_owned())
 }
@@ -51,6 +61,8 @@ pub fn qualified_name(key: &str) -> Vec<String> {
         Some((prefix, name)) => {
             if prefix.is_empty() {
                 broken.push("prefix part must be non-empty".to_owned());
+            } else if prefix.len() > 253 {
+                broken.push(format!("prefix part {}", too_long(253)));
             } else if let Some(rule) = dns_1123_subdomain(prefix) {
                 broken.push(format!("prefix part {rule}"));
             }
@@ -88,7 +100,7 @@ pub fn label_value(value: &str) -> Option<String> {
 /// A key of a ConfigMap or a Secret.
 pub fn config_key(key: &str) -> Option<String> {
     if key.len() > 253 {
-        return Some(too_long(253));
+        return Some(too_long_characters(253));
     }
     let spelled = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_');
     if key.is_empty() || !key.bytes().all(spelled) {

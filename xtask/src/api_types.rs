@@ -35,7 +35,7 @@ const OTHER_ROOTS: [&str; 3] = [
 ];
 
 /// The packages of k8s.io/api whose kinds the table holds, served or not.
-const PACKAGES: [&str; 19] = [
+const PACKAGES: [&str; 20] = [
     "admissionregistration/v1",
     "apps/v1",
     "authentication/v1",
@@ -53,6 +53,7 @@ const PACKAGES: [&str; 19] = [
     "node/v1",
     "policy/v1",
     "rbac/v1",
+    "resource/v1",
     "scheduling/v1",
     "storage/v1",
 ];

@@ -54,6 +54,7 @@ type OwnRules = fn(&Located<'_>, &Expressions) -> Vec<FieldError>;
 
 fn either(base: Definition, size: Column, own_rules: OwnRules) -> Definition {
     Definition {
+        update_needs_revision: true,
         categories: vec!["api-extensions".into()],
         generation: Some(generation::content),
         columns: vec![NAME, size, PARAM_KIND, AGE],

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::names;
 use crate::status::FieldError;
@@ -33,10 +33,10 @@ pub(super) fn validate(
             if let Some(rule) = names::config_key(key) {
                 errors.push(FieldError::invalid(field.as_str(), key.as_str(), &rule));
             }
-            let earlier = members[..position]
+            let later = members[position + 1..]
                 .iter()
                 .find(|(other, _)| new[*other].get(key).is_some());
-            if let Some((other, _)) = earlier {
+            if let Some((other, _)) = later {
                 let rule = format!("duplicate of key present in {other}");
                 errors.push(FieldError::invalid(field, key.as_str(), &rule));
             }
@@ -44,7 +44,13 @@ pub(super) fn validate(
         }
     }
     if bytes > BYTES_MAX {
-        errors.push(FieldError::too_long("", BYTES_MAX));
+        // Upstream names no field if several share the limit.
+        let field = if let [(only, _)] = members {
+            only
+        } else {
+            "[]"
+        };
+        errors.push(FieldError::too_long(field, BYTES_MAX));
     }
     if let Some(old) = old.filter(|old| old["immutable"] == true) {
         errors.extend(stays(new, old, members));
@@ -82,6 +88,13 @@ pub(super) fn required_keys(secret: &Value) -> Vec<FieldError> {
         "kubernetes.io/tls" => &["tls.crt", "tls.key"],
         "kubernetes.io/dockerconfigjson" => &[".dockerconfigjson"],
         "kubernetes.io/dockercfg" => &[".dockercfg"],
+        "kubernetes.io/basic-auth"
+            if ["username", "password"]
+                .iter()
+                .all(|key| secret["data"][key].is_null()) =>
+        {
+            &["username", "password"]
+        }
         "kubernetes.io/ssh-auth" => &["ssh-privatekey"],
         _ => &[],
     };
@@ -92,11 +105,11 @@ pub(super) fn required_keys(secret: &Value) -> Vec<FieldError> {
             None => errors.push(FieldError::required(format!("data[{key}]"), "")),
             Some(encoded) if key.contains("docker") => {
                 let decoded = STANDARD.decode(encoded).unwrap_or_default();
-                if serde_json::from_slice::<Value>(&decoded).is_err() {
+                if serde_json::from_slice::<Option<Map<String, Value>>>(&decoded).is_err() {
                     errors.push(FieldError::invalid(
                         format!("data[{key}]"),
                         "<secret contents redacted>",
-                        "invalid character in JSON",
+                        "must be a JSON object",
                     ));
                 }
             }
@@ -126,7 +139,7 @@ mod tests {
         check(
             json!({ "data": { "a": "1" }, "binaryData": { "a": "MQ==" } }),
             None,
-            &[r#"binaryData[a]: Invalid value: "a": duplicate of key present in data"#],
+            &[r#"data[a]: Invalid value: "a": duplicate of key present in binaryData"#],
         );
         check(
             json!({ "data": { "..": "1" } }),
@@ -151,7 +164,7 @@ mod tests {
 
     #[test]
     fn too_much_data_is_refused_by_its_own_size_not_that_of_base64() {
-        const REFUSED: &str = ": Too long: may not be more than 1048576 bytes";
+        const REFUSED: &str = "[]: Too long: may not be more than 1048576 bytes";
         for (bytes, expect) in [
             (900_000, &[][..]),
             (BYTES_MAX, &[]),

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, first_three, list, text};
 use super::defaults::{items, set};
-use super::validation::{immutable, label_map, metadata, one_of, port, special_ip};
+use super::located::Located;
+use super::validation::{immutable, ip, label_map, metadata, one_of, port, special_ip};
 use super::{Builtin, builtin};
 use crate::balancing::weights_of_slice;
 use crate::generation;
@@ -26,6 +27,9 @@ pub static ENDPOINT_SLICE: Builtin = Builtin::new(|| {
         ..builtin::<EndpointSlice>()
     })
 });
+
+const ENDPOINTS_MAX: usize = 1000;
+const ADDRESSES_MAX: usize = 100;
 
 const COLUMNS: &[Column] = &[
     NAME,
@@ -75,19 +79,20 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         "addressType",
         &["FQDN", "IPv4", "IPv6"],
     ));
-    for (position, endpoint) in list(new, "/endpoints").iter().enumerate() {
-        let at = format!("endpoints[{position}].addresses");
-        let addresses = list(endpoint, "/addresses");
-        if addresses.is_empty() {
-            errors.push(FieldError::required(
-                at.as_str(),
-                "must contain at least 1 address",
-            ));
-        }
-        for (position, given) in addresses.iter().enumerate() {
-            let given = given.as_str().unwrap_or_default();
-            errors.extend(address(given, kind, &format!("{at}[{position}]")));
-        }
+    let endpoints = Located::root(new).get("endpoints");
+    errors.extend(endpoints.items_at_most(ENDPOINTS_MAX));
+    for endpoint in endpoints.items() {
+        let addresses = endpoint.get("addresses");
+        errors.extend(addresses.not_empty("must contain at least 1 address"));
+        errors.extend(addresses.items_at_most(ADDRESSES_MAX));
+        errors.extend(
+            addresses
+                .items()
+                .iter()
+                .filter_map(|given| address(given, kind, &addresses.path)),
+        );
+        errors.extend(endpoint.get("nodeName").follows(names::dns_1123_subdomain));
+        errors.extend(endpoint.get("hostname").follows(names::dns_1123_label));
     }
     let mut names_seen = BTreeSet::new();
     for (position, declared) in list(new, "/ports").iter().enumerate() {
@@ -117,16 +122,36 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
-fn address(given: &str, kind: &str, field: &str) -> Option<FieldError> {
-    let rule = match (kind, given.parse::<IpAddr>()) {
-        ("IPv4", Ok(IpAddr::V4(_))) | ("IPv6", Ok(IpAddr::V6(_))) => {
-            return special_ip(given, field);
-        }
-        ("IPv4", _) => "must be a valid IPv4 address".to_owned(),
-        ("IPv6", _) => "must be a valid IPv6 address".to_owned(),
-        _ => names::dns_1123_subdomain(given)?,
+/// Upstream reports an address of the other family at `list_path`.
+fn address(given: &Located<'_>, kind: &str, list_path: &str) -> Option<FieldError> {
+    let text = given.text();
+    if !matches!(kind, "IPv4" | "IPv6") {
+        let name = text.strip_suffix('.').unwrap_or(text);
+        let rule = names::dns_1123_subdomain(name).or_else(|| {
+            (!name.contains('.')).then(|| {
+                "should be a domain with at least two segments separated by dots".to_owned()
+            })
+        })?;
+        return Some(given.invalid(&rule));
+    }
+    let Some(parsed) = text
+        .parse::<IpAddr>()
+        .ok()
+        .filter(|_| ip(text, "").is_none())
+    else {
+        return ip(text, &given.path);
     };
-    Some(FieldError::invalid(field, given, &rule))
+    if parsed.is_ipv4() != (kind == "IPv4") {
+        return Some(
+            given
+                .called(list_path)
+                .invalid(&format!("must be an {kind} address")),
+        );
+    }
+    if parsed.to_string() != text {
+        return Some(given.invalid(&format!("must be in canonical form (\"{parsed}\")")));
+    }
+    special_ip(text, &given.path)
 }
 
 #[cfg(test)]
@@ -145,7 +170,7 @@ mod tests {
             let errors = validate(&slice, None);
             errors.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
-        let at = "endpoints[0].addresses[0]: Invalid value:";
+        let at = "endpoints[0].addresses";
         for (kind, address, expect) in [
             ("IPv4", "192.0.2.1", None),
             ("IPv6", "2001:db8::1", None),
@@ -153,20 +178,22 @@ mod tests {
             (
                 "IPv4",
                 "2001:db8::1",
-                Some(r#""2001:db8::1": must be a valid IPv4 address"#),
+                Some(r#": Invalid value: "2001:db8::1": must be an IPv4 address"#),
             ),
             (
                 "IPv6",
                 "192.0.2.1",
-                Some(r#""192.0.2.1": must be a valid IPv6 address"#),
+                Some(r#": Invalid value: "192.0.2.1": must be an IPv6 address"#),
             ),
             (
                 "IPv4",
                 "127.0.0.1",
-                Some(r#""127.0.0.1": may not be in the loopback range (127.0.0.0/8, ::1/128)"#),
+                Some(
+                    r#"[0]: Invalid value: "127.0.0.1": may not be in the loopback range (127.0.0.0/8, ::1/128)"#,
+                ),
             ),
         ] {
-            let expect: Vec<String> = expect.iter().map(|rule| format!("{at} {rule}")).collect();
+            let expect: Vec<String> = expect.iter().map(|rule| format!("{at}{rule}")).collect();
             assert_eq!(told(kind, address), expect, "{kind} {address}");
         }
     }

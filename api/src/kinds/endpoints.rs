@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, first_three, list, number, or_none, text};
 use super::defaults::{items, set};
-use super::validation::{ip, metadata, port, special_ip};
+use super::located::Located;
+use super::validation::{PROTOCOLS, ip, metadata, port, special_ip};
 use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
@@ -18,6 +19,7 @@ pub static ENDPOINTS: Builtin = Builtin::new(|| {
         columns: COLUMNS.to_vec(),
         default: Box::new(default),
         validate: Box::new(validate),
+        update_creates: true,
         ..builtin::<Endpoints>()
     })
 });
@@ -61,24 +63,28 @@ fn default(endpoints: &mut Value) {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    for (position, subset) in list(new, "/subsets").iter().enumerate() {
-        let at = format!("subsets[{position}]");
-        for key in ["addresses", "notReadyAddresses"] {
-            for (position, address) in list(subset, &format!("/{key}")).iter().enumerate() {
-                let field = format!("{at}.{key}[{position}].ip");
-                let given = text(address, "/ip");
-                let error = ip(given, &field).or_else(|| special_ip(given, &field));
-                errors.extend(error);
-            }
+    for subset in Located::root(new).get("subsets").items() {
+        let mut addresses = subset.get("addresses").items();
+        addresses.extend(subset.get("notReadyAddresses").items());
+        if addresses.is_empty() {
+            errors.push(subset.required("must specify `addresses` or `notReadyAddresses`"));
         }
-        let ports = list(subset, "/ports");
-        for (position, declared) in ports.iter().enumerate() {
-            if ports.len() > 1 && text(declared, "/name").is_empty() {
-                let field = format!("{at}.ports[{position}].name");
-                errors.push(FieldError::required(field, ""));
-            }
-            let field = format!("{at}.ports[{position}].port");
-            errors.extend(port(number(declared, "/port"), &field));
+        for address in addresses {
+            let given = address.get("ip");
+            errors.extend(
+                ip(given.text(), &given.path).or_else(|| special_ip(given.text(), &given.path)),
+            );
+            errors.extend(address.get("hostname").optional_name(names::dns_1123_label));
+            errors.extend(address.get("nodeName").follows(names::dns_1123_subdomain));
+        }
+        let ports = subset.get("ports").items();
+        for declared in &ports {
+            let (name, number) = (declared.get("name"), declared.get("port"));
+            errors.extend(name.not_empty("").filter(|_| ports.len() > 1));
+            errors.extend(name.optional_name(names::dns_1123_label));
+            errors.extend(port(number.number().unwrap_or(0), &number.path));
+            errors.extend(declared.get("protocol").one_of(PROTOCOLS));
+            errors.extend(declared.get("appProtocol").follows(names::qualified_name));
         }
     }
     errors

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::Event;
 use serde_json::Value;
 
 use super::columns::{NAME, column, number, only_wide, text, wide};
+use super::located::Located;
 use super::validation::metadata;
 use super::{Builtin, builtin, field};
 use crate::names;
@@ -35,6 +36,7 @@ pub static EVENT: Builtin = Builtin::new(|| {
         ],
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
+        update_creates: true,
         ..builtin::<Event>()
     })
 });
@@ -86,17 +88,57 @@ fn source(event: &Value) -> String {
     }
 }
 
+/// An event is often named after an object whose own name is no subdomain, such as a ClusterRole.
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    let about = text(new, "/involvedObject/namespace");
-    let own = text(new, "/metadata/namespace");
+    let mut errors = metadata(new, old, names::path_segment);
+    errors.extend(content(new, "reportingComponent"));
+    errors
+}
+
+/// The rules of both groups for an event in this group's form. They differ in what errors call the controller.
+///
+/// Source: `legacyValidateEvent` in `k8s.io/kubernetes/pkg/apis/core/validation`.
+pub(super) fn content(event: &Value, controller_field: &str) -> Vec<FieldError> {
+    let event = Located::root(event);
+    let (about, own) = (
+        event.get("involvedObject.namespace"),
+        event.get("metadata.namespace").text(),
+    );
+    let is_new_style = event.get("eventTime").is_set();
     // Events about objects of the cluster scope are kept in the default namespace.
-    if own != about && !(about.is_empty() && matches!(own, "default" | "kube-system")) {
+    let is_in_place = match about.text() {
+        "" => matches!(own, "" | "default") || (is_new_style && own == "kube-system"),
+        about => is_new_style || about == own,
+    };
+    let mut errors = Vec::new();
+    if !is_in_place {
         errors.push(FieldError::invalid(
-            "involvedObject.namespace",
-            about,
+            &about.path,
+            about.text(),
             "does not match event.namespace",
         ));
+    }
+    if !is_new_style {
+        return errors;
+    }
+    let controller = event.get("reportingComponent").called(controller_field);
+    errors.extend(controller.not_empty(""));
+    errors.extend(controller.follows_even_if_absent(names::qualified_name));
+    for (name, bytes_max) in [
+        ("reportingInstance", 128),
+        ("action", 128),
+        ("reason", 128),
+        ("message", 1024),
+    ] {
+        let given = event.get(name);
+        errors.extend(given.not_empty("").filter(|_| name != "message"));
+        if given.len() > bytes_max {
+            errors.push(FieldError::invalid(
+                name,
+                "",
+                &format!("can have at most {bytes_max} characters"),
+            ));
+        }
     }
     errors
 }

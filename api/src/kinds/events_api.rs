@@ -4,7 +4,8 @@
 
 use serde_json::{Value, json};
 
-use super::validation::{IMMUTABLE, broken_rules};
+use super::event::content;
+use super::validation::{IMMUTABLE, metadata};
 use super::{Builtin, EVENT, field, untyped};
 use crate::conversion::{Converter, Storage};
 use crate::json::{number, text};
@@ -37,6 +38,7 @@ pub static EVENTS_API: Builtin = Builtin::new(|| {
         ],
         columns: Column::of_stored(&EVENT, to_stored),
         validate: Box::new(|new, old| validate(&stored(new), old.map(stored).as_ref())),
+        update_creates: true,
         ..untyped("events.k8s.io", "v1", "Event", "events")
     })
 });
@@ -101,7 +103,8 @@ fn stored(event: &Value) -> Value {
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut errors = (EVENT.validate)(new, old);
+    let mut errors = content(new, shown("reportingComponent"));
+    errors.extend(metadata(new, old, names::dns_1123_subdomain));
     if new["series"].is_object() && old.is_none_or(|old| old["series"] != new["series"]) {
         if number(new, "/series/count") < 2 {
             errors.push(FieldError::invalid(
@@ -126,40 +129,8 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
 
 fn validate_new(event: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for name in [
-        "eventTime",
-        "reportingComponent",
-        "reportingInstance",
-        "action",
-        "reason",
-    ] {
-        if event[name].is_null() {
-            errors.push(FieldError::required(shown(name), ""));
-        }
-    }
-    if let Some(controller) = event["reportingComponent"].as_str() {
-        errors.extend(broken_rules(
-            "reportingController",
-            controller,
-            names::qualified_name(controller),
-        ));
-    }
-    for (name, bytes_max) in [
-        ("reportingInstance", 128),
-        ("action", 128),
-        ("reason", 128),
-        ("message", 1024),
-    ] {
-        if event[name]
-            .as_str()
-            .is_some_and(|text| text.len() > bytes_max)
-        {
-            errors.push(FieldError::invalid(
-                name,
-                "",
-                &format!("can have at most {bytes_max} characters"),
-            ));
-        }
+    if event["eventTime"].is_null() {
+        errors.push(FieldError::required("eventTime", ""));
     }
     let kind = text(event, "/type");
     if !matches!(kind, "Normal" | "Warning") {

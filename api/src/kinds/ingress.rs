@@ -205,7 +205,7 @@ fn backend(backend: &Located<'_>) -> Vec<FieldError> {
         ]
         .concat(),
         (false, true) => {
-            let mut errors = service.get("name").required_name(names::dns_1035_label);
+            let mut errors = service.get("name").required_name(names::dns_1123_label);
             let (name, number) = (service.get("port.name"), service.get("port.number"));
             match (name.is_empty(), number.number().unwrap_or(0)) {
                 (true, 0) => errors.push(backend.required("port name or number is required")),

@@ -4,6 +4,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, text};
+use super::located::Located;
 use super::validation::{metadata, not_negative};
 use super::{Builtin, builtin};
 use crate::names;
@@ -15,6 +16,8 @@ pub static LEASE: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
+        update_creates: true,
+        update_needs_revision: true,
         ..builtin::<Lease>()
     })
 });
@@ -42,5 +45,16 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         "/spec/leaseTransitions",
         "spec.leaseTransitions",
     ));
+    let spec = Located::root(new).get("spec");
+    let strategy = spec.get("strategy").called("spec.strategy.strategy");
+    if strategy.text().contains('/') {
+        errors.extend(strategy.follows(names::qualified_name));
+    } else {
+        errors.extend(strategy.one_of(&["OldestEmulationVersion"]));
+    }
+    let preferred = spec.get("preferredHolder");
+    if !preferred.is_empty() && strategy.is_empty() {
+        errors.push(preferred.forbidden("may only be specified if `strategy` is defined"));
+    }
     errors
 }

@@ -24,6 +24,7 @@ pub static LIMIT_RANGE: Builtin = Builtin::new(|| {
         default: Box::new(default),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
+        update_creates: true,
         ..builtin::<LimitRange>()
     })
 });

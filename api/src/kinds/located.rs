@@ -67,6 +67,15 @@ impl<'a> Located<'a> {
             .collect()
     }
 
+    /// Those of these members that are present, with their keys.
+    pub(super) fn set_members(
+        &self,
+        keys: &'static [&'static str],
+    ) -> impl Iterator<Item = (&'static str, Self)> + use<'_, 'a> {
+        let present = keys.iter().filter(|key| !self.value[**key].is_null());
+        present.map(|key| (*key, self.get(key)))
+    }
+
     pub(super) fn is_set(&self) -> bool {
         !self.value.is_null()
     }
@@ -142,6 +151,12 @@ impl<'a> Located<'a> {
             .then(|| self.invalid(&format!("must be less than or equal to {max}{rule}")))
     }
 
+    /// Refuses a number outside `min..=max`.
+    pub(super) fn between(&self, min: i64, max: i64) -> Option<FieldError> {
+        (!(min..=max).contains(&self.number()?))
+            .then(|| self.invalid(&format!("must be between {min} and {max}, inclusive")))
+    }
+
     /// Refuses a list of more than `max` items.
     pub(super) fn items_at_most(&self, max: usize) -> Option<FieldError> {
         (self.len() > max).then(|| FieldError::too_many(&self.path, self.len(), max))
@@ -166,6 +181,14 @@ impl<'a> Located<'a> {
             Some(text) => broken_rules(&self.path, text, rule(text)),
             None => Vec::new(),
         }
+    }
+
+    /// As [`follows`](Self::follows), but an absent text counts as empty.
+    pub(super) fn follows_even_if_absent<R: IntoIterator<Item = String>>(
+        &self,
+        rule: fn(&str) -> R,
+    ) -> Vec<FieldError> {
+        broken_rules(&self.path, self.text(), rule(self.text()))
     }
 
     /// As [`follows`](Self::follows), but an empty text counts as absent.

@@ -3,10 +3,12 @@
 use k8s_openapi::api::core::v1::Namespace;
 use serde_json::{Value, json};
 
-use super::columns::{AGE, NAME, column, text};
+use super::columns::{AGE, NAME, column, list, text};
 use super::defaults::{object, set};
+use super::located::Located;
 use super::network::world::{self, World};
-use super::validation::{immutable, metadata};
+use super::status_rules;
+use super::validation::{FINALIZER_RULE, immutable, is_qualified_finalizer, metadata};
 use super::{Builtin, builtin, field};
 use crate::names;
 use crate::network::{SUBNET_LABEL, VPC_LABEL};
@@ -68,11 +70,40 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         immutable(new, old?, &pointer, &format!("metadata.labels[{label}]"))
     });
     errors.extend(fixed.into_iter().flatten());
+    let finalizers = Located::root(new).get("spec.finalizers");
+    for name in finalizers.items() {
+        // Only the errors of `/finalize` have an index.
+        let name = if old.is_some() {
+            name
+        } else {
+            name.called(&finalizers.path)
+        };
+        errors.extend(name.follows(names::qualified_name));
+        if !is_qualified_finalizer(name.text()) {
+            errors.push(name.invalid(FINALIZER_RULE));
+        }
+    }
+    if let Some(status) = status_rules::changed(new, old) {
+        let (expected, deletion) = match crate::metadata::is_terminating(new) {
+            true => ("Terminating", "not empty"),
+            false => ("Active", "empty"),
+        };
+        let phase = status.get("phase").called("status.Phase");
+        if phase.text() != expected {
+            errors.push(phase.invalid(&format!(
+                "may only be '{expected}' if `deletionTimestamp` is {deletion}"
+            )));
+        }
+    }
     errors
 }
 
 fn prepare(namespace: &mut Value) {
-    namespace["spec"]["finalizers"] = json!([FINALIZER]);
+    let mut finalizers = list(namespace, "/spec/finalizers").to_vec();
+    if !finalizers.iter().any(|name| name == FINALIZER) {
+        finalizers.push(FINALIZER.into());
+    }
+    namespace["spec"]["finalizers"] = finalizers.into();
 }
 
 /// Only `/finalize` changes `spec.finalizers`.

@@ -101,7 +101,7 @@ mod tests {
         check(
             port(json!({ "port": 80, "endPort": 79 })),
             &[&format!(
-                "{at}.endPort: Invalid value: 79: must be greater than or equal to `port`"
+                "{at}.endPort: Invalid value: 80: must be greater than or equal to `port`"
             )],
         );
         check(
@@ -120,7 +120,7 @@ mod tests {
             port(json!({ "port": 0, "protocol": "ICMP" })),
             &[
                 &format!(
-                    "{at}.protocol: Unsupported value: \"ICMP\": supported values: \"SCTP\", \"TCP\", \"UDP\""
+                    "{at}.protocol: Unsupported value: \"ICMP\": supported values: \"TCP\", \"UDP\", \"SCTP\""
                 ),
                 &format!("{at}.port: Invalid value: 0: must be between 1 and 65535, inclusive"),
             ],
@@ -171,7 +171,7 @@ mod tests {
         check(
             json!({ "policyTypes": ["Ingres"] }),
             &[
-                r#"spec.policyTypes[0]: Unsupported value: "Ingres": supported values: "Egress", "Ingress""#,
+                r#"spec.policyTypes[0]: Unsupported value: "Ingres": supported values: "Ingress", "Egress""#,
             ],
         );
         check(

@@ -1,12 +1,14 @@
 //! A machine that runs pods.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::Node;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, or_none, text, wide};
 use super::defaults::set;
 use super::located::Located;
-use super::validation::{metadata, one_of, quantities};
+use super::validation::{TAINT_EFFECTS, is_one_per_family, metadata, strict_cidr};
 use super::{Builtin, builtin, flag};
 use crate::names;
 use crate::resource::{Column, Definition, Proxied, Resource, Subresource};
@@ -108,22 +110,42 @@ fn default(node: &mut Value) {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    for (position, taint) in list(new, "/spec/taints").iter().enumerate() {
-        let at = format!("spec.taints[{position}]");
-        for rule in names::qualified_name(text(taint, "/key")) {
-            let key = text(taint, "/key");
-            errors.push(FieldError::invalid(format!("{at}.key"), key, &rule));
+    let node = Located::root(new);
+    let mut seen = BTreeSet::new();
+    // Upstream's errors put the taints below `metadata`.
+    for taint in node.get("spec.taints").called("metadata.taints").items() {
+        let (key, effect) = (taint.get("key"), taint.get("effect"));
+        errors.extend(key.follows(names::qualified_name));
+        errors.extend(taint.get("value").follows(names::label_value));
+        errors.extend(
+            effect
+                .not_empty("")
+                .or_else(|| effect.one_of(TAINT_EFFECTS)),
+        );
+        if !seen.insert((key.text(), effect.text())) {
+            let mut error = taint.duplicate();
+            error.message += ": taints must be unique by key and effect pair";
+            errors.push(error);
         }
-        errors.extend(one_of(
-            taint,
-            "/effect",
-            &format!("{at}.effect"),
-            &["NoSchedule", "PreferNoSchedule", "NoExecute"],
-        ));
     }
-    for key in ["capacity", "allocatable"] {
-        let (pointer, field) = (format!("/status/{key}"), format!("status.{key}"));
-        errors.extend(quantities(new, &pointer, &field));
+    for (_, amounts) in node.get("status").set_members(&["capacity", "allocatable"]) {
+        for (name, amount) in amounts.entries() {
+            errors.extend(
+                amount
+                    .called(format!("{}.{name}", amounts.path))
+                    .not_negative(),
+            );
+        }
+    }
+    let ranges = node.get("spec.podCIDRs");
+    let items = ranges.items();
+    errors.extend(
+        items
+            .iter()
+            .filter_map(|range| strict_cidr(range.text(), &range.path)),
+    );
+    if !is_one_per_family(&Vec::from_iter(items.iter().map(Located::text))) {
+        errors.push(ranges.invalid("may specify no more than one CIDR for each IP family"));
     }
     for (key, called) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
         let before = old.map(|old| Located::root(old).get("spec").get(key));

@@ -3,25 +3,31 @@
 mod columns;
 mod containers;
 mod defaults;
+mod environment;
 mod ephemeral;
+mod gates;
 mod lifecycle;
+mod network;
 mod placement;
+mod probes;
 mod resize;
 mod section;
 mod security;
+mod status;
 mod support;
 mod tokens;
 mod validation;
+mod volumes;
+mod warnings;
 
 use k8s_openapi::api::core::v1::Pod;
 
 pub(super) use defaults::pod_spec as default_pod_spec;
-pub(super) use placement::{
-    node_selector as validate_node_selector, placement as validate_placement,
-};
+pub(super) use placement::node_selector as validate_node_selector;
 pub use section::Section;
-pub(super) use support::{refusals as refused_pod_fields, warnings as pod_warnings};
+pub(super) use support::refusals as refused_pod_fields;
 pub(super) use validation::{pod_spec as validate_pod_spec, tolerations as validate_tolerations};
+pub(super) use warnings::of_spec as pod_warnings;
 
 use super::{Builtin, builtin, field, flag};
 use crate::generation;

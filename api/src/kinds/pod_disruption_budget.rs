@@ -25,6 +25,7 @@ pub static POD_DISRUPTION_BUDGET: Builtin = Builtin::new(|| {
         default: Box::new(|budget| _ = object(budget, "spec")),
         prepare: Box::new(|new| set(new, "status", Value::from_iter(COUNTS.map(|key| (key, 0))))),
         validate: Box::new(validate),
+        update_needs_revision: true,
         ..builtin::<PodDisruptionBudget>()
     })
 });

@@ -46,6 +46,7 @@ pub(super) fn mutating(base: Definition) -> Resource {
 
 fn either(base: Definition, own_rules: fn(&Located<'_>) -> Vec<FieldError>) -> Resource {
     Resource::new(Definition {
+        update_needs_revision: true,
         categories: vec!["api-extensions".into()],
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),

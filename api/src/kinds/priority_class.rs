@@ -71,7 +71,13 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         "preemptionPolicy",
         &policies,
     ));
-    errors.extend(immutable_fields(new, old, &["value", "preemptionPolicy"]));
+    if old.is_some_and(|old| old["value"] != new["value"]) {
+        errors.push(FieldError::forbidden(
+            "value",
+            "may not be changed in an update.",
+        ));
+    }
+    errors.extend(immutable_fields(new, old, &["preemptionPolicy"]));
     errors
 }
 

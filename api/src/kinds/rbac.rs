@@ -44,6 +44,7 @@ const BINDING_COLUMNS: &[Column] = &[
 pub(super) fn role(base: Definition) -> Resource {
     let scope = base.scope;
     Resource::new(Definition {
+        update_creates: true,
         columns: ROLE_COLUMNS.to_vec(),
         validate: Box::new(move |new, old| validate_role(new, old, scope)),
         ..base
@@ -54,6 +55,7 @@ pub(super) fn role(base: Definition) -> Resource {
 pub(super) fn binding(base: Definition) -> Resource {
     let scope = base.scope;
     Resource::new(Definition {
+        update_creates: true,
         columns: BINDING_COLUMNS.to_vec(),
         default: Box::new(default_groups),
         validate: Box::new(move |new, old| validate_binding(new, old, scope)),

@@ -11,9 +11,9 @@ use super::located::Located;
 use super::replica_set::replicated;
 use super::validation::metadata;
 use super::workload::{
-    TEMPLATE_NOT_SELECTED, default_template, inherit_template_labels, long_running,
+    TEMPLATE_NOT_SELECTED, default_template, inherit_template_labels, long_running, replica_counts,
 };
-use super::{Builtin, builtin, status_rules};
+use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
@@ -63,9 +63,6 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     } else {
         errors.push(template.required(""));
     }
-    if let Some(status) = status_rules::changed(new, old) {
-        let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        errors.extend(status_rules::replicas(&status, &parts, "readyReplicas"));
-    }
+    errors.extend(replica_counts(new, old, "fullyLabeledReplicas"));
     errors
 }

@@ -22,6 +22,8 @@ pub static RUNTIME_CLASS: Builtin = Builtin::new(|| {
         warnings: Box::new(|class| Vec::from_iter(missing_handler(text(class, "/handler")))),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
+        update_creates: true,
+        update_needs_revision: true,
         ..builtin::<RuntimeClass>()
     })
 });

@@ -38,6 +38,7 @@ pub static SERVICE: Builtin = Builtin::new(|| {
         admit: Box::new(admit),
         claims: Box::new(|service| Claim::of_service(service).iter().map(Claim::key).collect()),
         answers_delete_with_object: true,
+        update_creates: true,
         ..builtin::<Service>()
     })
 });
@@ -103,6 +104,11 @@ fn default(service: &mut Value) {
     };
     set(spec, "type", "ClusterIP");
     set(spec, "sessionAffinity", "None");
+    if spec["sessionAffinity"] == "None"
+        && let Some(members) = spec.as_object_mut()
+    {
+        members.shift_remove("sessionAffinityConfig");
+    }
     if spec["sessionAffinity"] == "ClientIP" {
         set(spec, "sessionAffinityConfig", json!({}));
         let config = &mut spec["sessionAffinityConfig"];
@@ -139,6 +145,11 @@ fn default(service: &mut Value) {
     }
     if let Some(status) = object(service, "status") {
         set(status, "loadBalancer", json!({}));
+        for point in items(&mut status["loadBalancer"], "ingress") {
+            if !text(point, "/ip").is_empty() {
+                set(point, "ipMode", "VIP");
+            }
+        }
     }
 }
 

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ipnetwork::IpNetwork;
 use serde_json::Value;
 
 use super::columns::{list, text};
+use super::located::Located;
 use crate::metadata::ANNOTATIONS_BYTES_MAX;
-use crate::quantity::{self, Quantity};
 use crate::status::FieldError;
 use crate::{names, schema};
 
@@ -17,6 +18,10 @@ pub(super) const IMMUTABLE: &str = "field is immutable";
 pub(super) const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
 pub(super) const IP_RULE: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 pub(super) const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
+pub(super) const FINALIZER_RULE: &str =
+    "name is neither a standard finalizer name nor is it fully qualified";
+pub(super) const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];
+pub(super) const TAINT_EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// [`generic_metadata`] for a built-in kind, whose finalizers must be qualified.
 pub(super) fn metadata(
@@ -25,10 +30,17 @@ pub(super) fn metadata(
     name_rule: fn(&str) -> Option<String>,
 ) -> Vec<FieldError> {
     let mut errors = generic_metadata(object, old, name_rule);
-    for name in crate::metadata::finalizers(object) {
+    for (position, name) in list(object, "/metadata/finalizers")
+        .iter()
+        .filter_map(Value::as_str)
+        .enumerate()
+    {
         if !is_qualified_finalizer(name) {
-            let rule = "name is neither a standard finalizer name nor is it fully qualified";
-            errors.push(FieldError::invalid("metadata.finalizers", name, rule));
+            errors.push(FieldError::invalid(
+                format!("metadata.finalizers[{position}]"),
+                name,
+                FINALIZER_RULE,
+            ));
         }
     }
     errors
@@ -54,6 +66,20 @@ pub(crate) fn generic_metadata(
     name_rule: fn(&str) -> Option<String>,
 ) -> Vec<FieldError> {
     let mut errors = Vec::new();
+    let prefix = text(object, "/metadata/generateName");
+    if !prefix.is_empty() {
+        // A suffix follows, so a prefix may end with a dash.
+        let completed = prefix.strip_suffix('-').filter(|rest| !rest.is_empty());
+        let completed = completed.map_or_else(
+            || prefix.to_owned(),
+            |rest| format!("{}a", &rest[..rest.floor_char_boundary(rest.len() - 1)]),
+        );
+        errors.extend(broken_rules(
+            "metadata.generateName",
+            prefix,
+            name_rule(&completed).filter(|_| old.is_none()),
+        ));
+    }
     let name = text(object, "/metadata/name");
     if name.is_empty() {
         errors.push(FieldError::required(
@@ -64,7 +90,7 @@ pub(crate) fn generic_metadata(
         errors.push(FieldError::invalid("metadata.name", name, &rule));
     }
     errors.extend(labels(object, "/metadata/labels", "metadata.labels"));
-    errors.extend(annotations(object));
+    errors.extend(annotations(object, "metadata.annotations"));
     errors.extend(finalizers_and_owners(object));
     if let Some(old) = old {
         for key in ["name", "namespace", "uid"] {
@@ -91,7 +117,8 @@ pub(super) fn labels(object: &Value, pointer: &str, field: &str) -> Vec<FieldErr
     errors
 }
 
-fn annotations(object: &Value) -> Vec<FieldError> {
+/// Checks `metadata.annotations` of an object or a template. Errors call them `field`.
+pub(super) fn annotations(object: &Value, field: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut bytes = 0;
     let members = object
@@ -100,19 +127,12 @@ fn annotations(object: &Value) -> Vec<FieldError> {
     for (key, value) in members.into_iter().flatten() {
         // Upper case is allowed in the prefix of annotations only.
         for rule in names::qualified_name(&key.to_lowercase()) {
-            errors.push(FieldError::invalid(
-                "metadata.annotations",
-                key.as_str(),
-                &rule,
-            ));
+            errors.push(FieldError::invalid(field, key.as_str(), &rule));
         }
         bytes += key.len() + value.as_str().map_or(0, str::len);
     }
     if bytes > ANNOTATIONS_BYTES_MAX {
-        errors.push(FieldError::too_long(
-            "metadata.annotations",
-            ANNOTATIONS_BYTES_MAX,
-        ));
+        errors.push(FieldError::too_long(field, ANNOTATIONS_BYTES_MAX));
     }
     errors
 }
@@ -124,6 +144,14 @@ fn finalizers_and_owners(object: &Value) -> Vec<FieldError> {
         for rule in names::qualified_name(name) {
             errors.push(FieldError::invalid("metadata.finalizers", name, &rule));
         }
+    }
+    let finalizers = list(object, "/metadata/finalizers");
+    if ["orphan", "foregroundDeletion"]
+        .iter()
+        .all(|name| finalizers.iter().any(|given| given == name))
+    {
+        let rule = "finalizer orphan and foregroundDeletion cannot be both set";
+        errors.push(FieldError::invalid("metadata.finalizers", finalizers, rule));
     }
     let owners = list(object, "/metadata/ownerReferences");
     for owner in owners {
@@ -140,11 +168,18 @@ fn finalizers_and_owners(object: &Value) -> Vec<FieldError> {
         }
     }
     let controllers = owners.iter().filter(|owner| owner["controller"] == true);
-    if controllers.count() > 1 {
+    let mut names =
+        controllers.map(|owner| format!("{}/{}", text(owner, "/kind"), text(owner, "/name")));
+    let first = names.next().unwrap_or_default();
+    // One error is enough, and each would repeat the whole list.
+    if let Some(other) = names.next() {
+        let rule = format!(
+            r#"Only one reference can have Controller set to true. Found "true" in references for {first} and {other}"#
+        );
         errors.push(FieldError::invalid(
             "metadata.ownerReferences",
-            owners.to_vec(),
-            "Only one reference can have Controller set to true",
+            owners,
+            &rule,
         ));
     }
     errors
@@ -174,8 +209,39 @@ pub(super) fn not_negative(object: &Value, pointer: &str, field: &str) -> Option
 
 /// Refuses text that is no IP address.
 pub(super) fn ip(given: &str, field: &str) -> Option<FieldError> {
-    let is_address = given.parse::<IpAddr>().is_ok();
-    (!is_address).then(|| FieldError::invalid(field, given, IP_RULE))
+    let rule = match given.parse::<IpAddr>() {
+        Ok(address) if address.to_canonical() == address => return None,
+        Ok(_) => "must not be an IPv4-mapped IPv6 address",
+        Err(_) if is_zero_padded(given) => "must not have leading 0s",
+        Err(_) => IP_RULE,
+    };
+    Some(FieldError::invalid(field, given, rule))
+}
+
+/// Whether text that is no address would be one without the zeros before its numbers.
+fn is_zero_padded(given: &str) -> bool {
+    given.split('.').count() == 4 && given.split('.').all(|part| part.parse::<u8>().is_ok())
+}
+
+/// Whether no two of these addresses or ranges are of the same family.
+pub(super) fn is_one_per_family(given: &[&str]) -> bool {
+    let v6_count = given.iter().filter(|text| text.contains(':')).count();
+    v6_count <= 1 && given.len() - v6_count <= 1
+}
+
+/// As [`cidr`], but the range must be spelled by its first address.
+pub(super) fn strict_cidr(given: &str, field: &str) -> Option<FieldError> {
+    cidr(given, field).or_else(|| {
+        let range: IpNetwork = given.parse().ok()?;
+        let rule = if range.ip().to_canonical() != range.ip() {
+            "must not have an IPv4-mapped IPv6 address"
+        } else if range.ip() != range.network() {
+            "must not have bits set beyond the prefix length"
+        } else {
+            return None;
+        };
+        Some(FieldError::invalid(field, given, rule))
+    })
 }
 
 /// Refuses text that is no range of addresses.
@@ -205,7 +271,7 @@ pub(super) fn special_ip(given: &str, field: &str) -> Option<FieldError> {
         ),
     };
     let rule = if address.is_unspecified() {
-        format!("may not be unspecified ({given:?})")
+        format!("may not be unspecified ({given})")
     } else if address.is_loopback() {
         "may not be in the loopback range (127.0.0.0/8, ::1/128)".to_owned()
     } else if is_link_local {
@@ -248,26 +314,6 @@ pub(super) fn one_of(
         .then(|| FieldError::not_supported(field, given, supported))
 }
 
-/// Checks a map of resource names to quantities, none negative.
-pub(super) fn quantities(object: &Value, pointer: &str, field: &str) -> Vec<FieldError> {
-    let members = object.pointer(pointer).and_then(Value::as_object);
-    let mut errors = Vec::new();
-    for (name, value) in members.into_iter().flatten() {
-        let field = format!("{field}[{name}]");
-        for rule in names::qualified_name(name) {
-            errors.push(FieldError::invalid(field.as_str(), name.as_str(), &rule));
-        }
-        match Quantity::from_json(value) {
-            Err(_) => errors.push(FieldError::invalid(field, value.clone(), quantity::RULE)),
-            Ok(amount) if amount.is_negative() => {
-                errors.push(FieldError::invalid(field, value.clone(), NOT_NEGATIVE));
-            }
-            Ok(_) => {}
-        }
-    }
-    errors
-}
-
 /// Checks a label selector object; answers it parsed when it is sound.
 pub(super) fn label_selector(
     object: &Value,
@@ -284,13 +330,6 @@ pub(super) fn label_selector(
     let expressions = list(object, &format!("{pointer}/matchExpressions"));
     for (position, expression) in expressions.iter().enumerate() {
         let at = format!("{field}.matchExpressions[{position}]");
-        for rule in names::qualified_name(text(expression, "/key")) {
-            errors.push(FieldError::invalid(
-                format!("{at}.key"),
-                text(expression, "/key"),
-                &rule,
-            ));
-        }
         let has_values = !list(expression, "/values").is_empty();
         let operator = text(expression, "/operator");
         match operator {
@@ -308,6 +347,15 @@ pub(super) fn label_selector(
                 operator,
                 "not a valid selector operator",
             )),
+        }
+        let expression = Located::root(expression).called(at);
+        errors.extend(
+            expression
+                .get("key")
+                .follows_even_if_absent(names::qualified_name),
+        );
+        for value in expression.get("values").items() {
+            errors.extend(value.follows(names::label_value));
         }
     }
     if errors.len() > before {
@@ -408,7 +456,7 @@ mod tests {
             None,
             &[
                 r#"metadata.labels: Invalid value: "a b": a valid label must be an empty string"#,
-                r#"metadata.finalizers: Invalid value: "mine": name is neither a standard finalizer"#,
+                r#"metadata.finalizers[0]: Invalid value: "mine": name is neither a standard finalizer"#,
             ],
         );
         check(

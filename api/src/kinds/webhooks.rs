@@ -27,6 +27,7 @@ const COLUMNS: &[Column] = &[
 /// Completes the definition of either kind. Only mutating webhooks have a `reinvocationPolicy`.
 pub(super) fn configuration(base: Definition, is_mutating: bool) -> Resource {
     Resource::new(Definition {
+        update_needs_revision: true,
         categories: vec!["api-extensions".into()],
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),

@@ -5,10 +5,9 @@ use serde_json::{Value, json};
 use super::columns::{containers, number, selector, text, wide};
 use super::defaults::{object, set};
 use super::located::Located;
-use super::pod::{
-    default_pod_spec, pod_warnings, refused_pod_fields, validate_placement, validate_pod_spec,
-};
-use super::validation::{immutable, label_map, labels, metadata, not_negative, one_of};
+use super::pod::{default_pod_spec, pod_warnings, refused_pod_fields, validate_pod_spec};
+use super::status_rules;
+use super::validation::{annotations, immutable, label_map, labels, metadata, not_negative};
 use crate::names;
 use crate::resource::Column;
 use crate::status::FieldError;
@@ -73,12 +72,16 @@ pub(super) fn default_deployment(deployment: &mut Value) {
 
 /// A ReplicaSet.
 pub(super) fn validate_replica_set(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    validate_replicas(new, old, "replica set")
+    let mut errors = validate_replicas(new, old);
+    errors.extend(replica_counts(new, old, "fullyLabeledReplicas"));
+    errors
 }
 
 /// A Deployment.
 pub(super) fn validate_deployment(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut errors = validate_replicas(new, old, "deployment");
+    let mut errors = validate_replicas(new, old);
+    errors.extend(replica_counts(new, old, "updatedReplicas"));
+    errors.extend(status_rules::collision_count(new, old));
     let spec = &new["spec"];
     errors.extend(strategy(spec));
     errors.extend(not_negative(
@@ -102,14 +105,25 @@ pub(super) fn workload_warnings(workload: &Value) -> Vec<String> {
     pod_warnings(&workload["spec"]["template"]["spec"], "spec.template.spec")
 }
 
-/// What is the same for all that keep replicas: `kind` is how messages call it.
-fn validate_replicas(new: &Value, old: Option<&Value>, kind: &str) -> Vec<FieldError> {
+/// Checks the counts in a status that an update changes. `own_part` is the one that differs between kinds.
+pub(super) fn replica_counts(new: &Value, old: Option<&Value>, own_part: &str) -> Vec<FieldError> {
+    let Some(status) = status_rules::changed(new, old) else {
+        return Vec::new();
+    };
+    let parts = [own_part, "readyReplicas", "availableReplicas"];
+    let mut errors = status_rules::replicas(&status, &parts, "readyReplicas");
+    errors.extend(status.none_negative(&["unavailableReplicas", "terminatingReplicas"]));
+    errors
+}
+
+/// The rules that Deployments and ReplicaSets share. Upstream's messages call both a deployment.
+fn validate_replicas(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
     for key in ["replicas", "minReadySeconds"] {
         let (pointer, field) = (format!("/spec/{key}"), format!("spec.{key}"));
         errors.extend(not_negative(new, &pointer, &field));
     }
-    errors.extend(selects_template(new, Some(kind)));
+    errors.extend(selects_template(new, Some("deployment")));
     if let Some(old) = old {
         errors.extend(immutable(new, old, "/spec/selector", "spec.selector"));
     }
@@ -122,19 +136,21 @@ fn validate_replicas(new: &Value, old: Option<&Value>, kind: &str) -> Vec<FieldE
 pub(super) fn selects_template(workload: &Value, kind: Option<&str>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let given = Located::root(workload).get("spec.selector");
-    if !given.is_set() {
-        errors.push(given.required(""));
-    } else if let Some(selector) = given.selector(&mut errors) {
-        let template = label_map(workload, "/spec/template/metadata/labels");
-        if let (true, Some(kind)) = (selector.is_empty(), kind) {
-            errors.push(given.invalid(&format!("empty selector is invalid for {kind}")));
-        } else if !selector.matches(&template) {
-            errors.push(FieldError::invalid(
-                "spec.template.metadata.labels",
-                json!(template),
-                TEMPLATE_NOT_SELECTED,
-            ));
+    errors.extend((!given.is_set()).then(|| given.required("")));
+    let selector = given.selector(&mut errors);
+    let labels = Located::root(workload).get("spec.template.metadata.labels");
+    let is_selected = match selector {
+        Some(selector) => {
+            if let (true, Some(kind)) = (selector.is_empty(), kind) {
+                errors.push(given.invalid(&format!("empty selector is invalid for {kind}")));
+            }
+            selector.matches(&label_map(labels.value, ""))
         }
+        // An absent selector selects nothing, and a malformed one has its own errors.
+        None => given.is_set(),
+    };
+    if !is_selected {
+        errors.push(labels.invalid(TEMPLATE_NOT_SELECTED));
     }
     errors
 }
@@ -167,10 +183,10 @@ pub(super) fn long_running(template: &Value, old: Option<&Value>, kind: &str) ->
 /// Checks a pod template whose path is `at`.
 pub(super) fn validate_template(new: &Value, old: Option<&Value>, at: &str) -> Vec<FieldError> {
     let mut errors = labels(new, "/metadata/labels", &format!("{at}.labels"));
+    errors.extend(annotations(new, &format!("{at}.annotations")));
     let (spec, old_spec) = (&new["spec"], old.map(|old| &old["spec"]));
     let at = format!("{at}.spec");
-    errors.extend(validate_pod_spec(spec, old_spec, &at));
-    errors.extend(validate_placement(spec, old_spec, &at));
+    errors.extend(validate_pod_spec(spec, &at));
     errors.extend(refused_pod_fields(spec, old_spec, &at));
     if !crate::json::list(spec, "/ephemeralContainers").is_empty() {
         errors.push(FieldError::forbidden(
@@ -184,12 +200,17 @@ pub(super) fn validate_template(new: &Value, old: Option<&Value>, at: &str) -> V
 fn strategy(spec: &Value) -> Vec<FieldError> {
     let at = "spec.strategy";
     let mut errors = Vec::new();
-    errors.extend(one_of(
-        spec,
-        "/strategy/type",
-        &format!("{at}.type"),
-        &["Recreate", "RollingUpdate"],
-    ));
+    const TYPES: &[&str] = &["Recreate", "RollingUpdate"];
+    if spec["strategy"]["type"]
+        .as_str()
+        .is_some_and(|given| !TYPES.contains(&given))
+    {
+        return vec![FieldError::not_supported(
+            at,
+            spec["strategy"].clone(),
+            TYPES,
+        )];
+    }
     let Some(rolling) = spec.pointer("/strategy/rollingUpdate") else {
         return errors;
     };
@@ -291,6 +312,7 @@ mod tests {
             |d| d["spec"]["selector"] = Value::Null,
             &[
                 "spec.selector: Required value",
+                r#"spec.template.metadata.labels: Invalid value: {"app":"web"}: `selector` does not match template `labels`"#,
                 "spec.selector: Invalid value: null: field is immutable",
             ],
         );

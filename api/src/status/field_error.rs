@@ -3,7 +3,7 @@ use std::fmt;
 use serde_json::{Value, json};
 
 /// One thing wrong with one field, as in a `StatusCause`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FieldError {
     /// `FieldValueRequired`, `FieldValueInvalid`, `FieldValueNotSupported`, `FieldValueForbidden`,
     /// `FieldValueDuplicate`.
@@ -70,7 +70,8 @@ impl FieldError {
 
     /// A value longer than allowed.
     pub fn too_long(field: impl Into<String>, bytes_max: usize) -> Self {
-        let message = format!("Too long: may not be more than {bytes_max} bytes");
+        let unit = if bytes_max == 1 { "byte" } else { "bytes" };
+        let message = format!("Too long: may not be more than {bytes_max} {unit}");
         Self::new("FieldValueTooLong", field, message)
     }
 

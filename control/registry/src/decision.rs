@@ -131,10 +131,11 @@ impl<'a> Context<'a> {
             name,
         } = self.subject;
         if is_replaced || matches!(self.author, Author::Client { .. }) {
-            errors.extend(match old {
+            let found = match old {
                 Some((old, Part::Section(section))) => section.validate(new, old),
                 _ => (resource.validate)(new, old.map(|(old, _)| old)),
-            });
+            };
+            errors.extend(resource.new_errors(found, old.map(|(old, _)| old)));
             if !errors.is_empty() {
                 return Err(resource.invalid(name, errors));
             }

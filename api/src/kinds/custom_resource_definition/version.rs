@@ -26,6 +26,10 @@ const NOT_AT_ROOT_WITH_STATUS: [&str; 9] = [
     "minProperties",
     "x-kubernetes-map-type",
 ];
+const ROOT_RULE: &str = "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum \
+    MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs \
+    Example XPreserveUnknownFields XValidations] fields are allowed at the root of the schema if the status \
+    subresource is enabled";
 
 pub(super) fn validate(versions: &[Value]) -> Vec<FieldError> {
     let [schema_at, subresources_at, columns_at, selectable_at] = [
@@ -63,15 +67,12 @@ pub(super) fn validate(versions: &[Value]) -> Vec<FieldError> {
             continue;
         };
         let field = format!("{}.openAPIV3Schema", schema_at(index));
-        if version["subresources"]["status"].is_object() {
-            let found = NOT_AT_ROOT_WITH_STATUS
-                .into_iter()
-                .filter(|name| schema.get(name).is_some());
-            errors.extend(found.map(|keyword| {
-                let rule =
-                    "is not allowed at the root of the schema if the status subresource is enabled";
-                FieldError::invalid(field.as_str(), keyword, rule)
-            }));
+        if version["subresources"]["status"].is_object()
+            && NOT_AT_ROOT_WITH_STATUS
+                .iter()
+                .any(|name| schema.get(name).is_some())
+        {
+            errors.push(FieldError::invalid(&field, schema.clone(), ROOT_RULE));
         }
         match structural::check(schema, &field, &patterns) {
             Ok(schema) => errors.extend(selectable_fields(version, &schema, &selectable_at(index))),

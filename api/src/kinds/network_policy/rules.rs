@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use crate::kinds::columns::{list, text};
 use crate::kinds::defaults::{items, set};
-use crate::kinds::validation::{cidr, label_selector, one_of, port, port_or_name};
+use crate::kinds::validation::{label_selector, one_of, port, port_or_name, strict_cidr};
 use crate::status::FieldError;
 
 const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
-const POLICY_TYPES: &[&str] = &["Egress", "Ingress"];
+const POLICY_TYPES: &[&str] = &["Ingress", "Egress"];
 
 /// Fills in the directions and protocols of a policy's `spec`.
 pub(crate) fn default(spec: &mut Value) {
@@ -76,7 +76,7 @@ fn policy_port(given: &Value, at: &str) -> Vec<FieldError> {
         given,
         "/protocol",
         &format!("{at}.protocol"),
-        &["SCTP", "TCP", "UDP"],
+        &["TCP", "UDP", "SCTP"],
     ));
     let number = given.get("port").filter(|port| !port.is_null());
     errors.extend(
@@ -92,7 +92,8 @@ fn policy_port(given: &Value, at: &str) -> Vec<FieldError> {
             Some(None) => errors.push(refuse("may not be specified when `port` is non-numeric")),
             Some(Some(first)) => {
                 if end < first {
-                    errors.push(refuse("must be greater than or equal to `port`"));
+                    let rule = "must be greater than or equal to `port`";
+                    errors.push(FieldError::invalid(&field, first, rule));
                 }
                 errors.extend(port(end, &field));
             }
@@ -134,7 +135,7 @@ fn ip_block(block: &Value, at: &str) -> Vec<FieldError> {
     if whole.is_empty() {
         return vec![FieldError::required(field, "")];
     }
-    if let Some(error) = cidr(whole, &field) {
+    if let Some(error) = strict_cidr(whole, &field) {
         return vec![error];
     }
     let Ok(whole) = whole.parse::<IpNetwork>() else {
@@ -144,7 +145,7 @@ fn ip_block(block: &Value, at: &str) -> Vec<FieldError> {
     for (position, except) in list(block, "/except").iter().enumerate() {
         let except = except.as_str().unwrap_or_default();
         let field = format!("{at}.except[{position}]");
-        errors.extend(cidr(except, &field));
+        errors.extend(strict_cidr(except, &field));
         if let Ok(part) = except.parse::<IpNetwork>()
             && (!whole.contains(part.ip()) || whole.prefix() >= part.prefix())
         {

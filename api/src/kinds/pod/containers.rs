@@ -1,265 +1,164 @@
-//! Source: `validateContainers` in `k8s.io/kubernetes/pkg/apis/core/validation`.
+//! Source: `validateContainers` and `validateInitContainers` in `k8s.io/kubernetes/pkg/apis/core/validation`.
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
-use super::security;
-use crate::kinds::columns::{list, number, text};
-use crate::kinds::validation::{not_negative, one_of, port, port_or_name, quantities};
+use super::{environment, ephemeral, probes, security, volumes};
+use crate::kinds::located::Located;
+use crate::kinds::resource_names::{allows_overcommit, amounts, container_name, resource_list};
+use crate::kinds::validation::{PROTOCOLS, port};
 use crate::names;
 use crate::quantity::Quantity;
 use crate::status::FieldError;
 
-const HANDLERS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
+/// All containers of `spec`, which may mount `volumes`.
+pub(super) fn of_pod(spec: &Located<'_>, volumes: &BTreeSet<&str>) -> Vec<FieldError> {
+    let grace_s = spec.value["terminationGracePeriodSeconds"].as_i64();
+    let main = spec.get("containers");
+    let mut errors = Vec::from_iter(main.not_empty(""));
+    let (mut names_seen, mut host_ports_seen) = (BTreeSet::new(), BTreeSet::new());
+    for (containers, is_init) in [(main, false), (spec.get("initContainers"), true)] {
+        for given in containers.items() {
+            errors.extend(container(&given, volumes));
+            let name = given.get("name");
+            if !name.is_empty() && !names_seen.insert(name.text()) {
+                errors.push(name.duplicate());
+            }
+            let policy = given.get("restartPolicy");
+            if is_init && policy.text() != "Always" {
+                let why = "may not be set for init containers without restartPolicy=Always";
+                errors.extend(
+                    given
+                        .set_members(&probes::MEMBERS)
+                        .map(|(_, it)| it.forbidden(why)),
+                );
+            } else {
+                errors.extend(probes::of_container(&given, grace_s));
+            }
+            errors.extend(policy.one_of(&["Always", "Never", "OnFailure"]));
+            if is_init {
+                // Init containers run one after the other, so they can share a port.
+                host_ports_seen.clear();
+            }
+            errors.extend(host_ports(&given, &mut host_ports_seen));
+        }
+    }
+    errors.extend(ephemeral::validate(
+        spec.value,
+        &spec.path,
+        volumes,
+        &names_seen,
+    ));
+    errors
+}
 
-/// One container at path `at`, in a pod with these volumes.
-pub(super) fn container(container: &Value, at: &str, volumes: &BTreeSet<&str>) -> Vec<FieldError> {
+/// The rules that hold for every type of container.
+pub(super) fn container(container: &Located<'_>, volumes: &BTreeSet<&str>) -> Vec<FieldError> {
+    let mut errors = container.get("name").required_name(names::dns_1123_label);
+    errors.extend(container.get("image").required_name(|image| {
+        (image.trim() != image).then(|| "must not have leading or trailing whitespace".to_owned())
+    }));
+    let policy = container.get("terminationMessagePolicy");
+    errors.extend(policy.one_of(&["File", "FallbackToLogsOnError"]));
+    errors.extend(ports(&container.get("ports")));
+    errors.extend(environment::of_container(container));
+    errors.extend(volumes::mounts(&container.get("volumeMounts"), volumes));
+    errors.extend(
+        container
+            .get("imagePullPolicy")
+            .one_of(&["Always", "IfNotPresent", "Never"]),
+    );
+    errors.extend(resources(&container.get("resources")));
+    errors.extend(security::of_container(&container.get("securityContext")));
+    errors
+}
+
+fn ports(ports: &Located<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let name = text(container, "/name");
-    if name.is_empty() {
-        errors.push(FieldError::required(format!("{at}.name"), ""));
-    } else if let Some(rule) = names::dns_1123_label(name) {
-        errors.push(FieldError::invalid(format!("{at}.name"), name, &rule));
-    }
-    let image = text(container, "/image");
-    if image.is_empty() {
-        errors.push(FieldError::required(format!("{at}.image"), ""));
-    } else if image.trim() != image {
-        errors.push(FieldError::invalid(
-            format!("{at}.image"),
-            image,
-            "must not have leading or trailing whitespace",
-        ));
-    }
-    errors.extend(one_of(
-        container,
-        "/imagePullPolicy",
-        &format!("{at}.imagePullPolicy"),
-        &["Always", "IfNotPresent", "Never"],
-    ));
-    errors.extend(one_of(
-        container,
-        "/restartPolicy",
-        &format!("{at}.restartPolicy"),
-        &["Always", "OnFailure", "Never"],
-    ));
-    errors.extend(ports(container, at));
-    errors.extend(environment(container, at));
-    errors.extend(mounts(container, at, volumes));
-    errors.extend(resources(container, at));
-    errors.extend(security::seccomp_profile(
-        &container["securityContext"],
-        &format!("{at}.securityContext"),
-    ));
-    for key in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        if let Some(probe) = container.get(key) {
-            errors.extend(self::probe(probe, &format!("{at}.{key}"), key));
+    let mut seen = BTreeSet::new();
+    for declared in ports.items() {
+        let name = declared.get("name");
+        if !name.is_empty() {
+            let broken = name.follows(names::port_name);
+            if broken.is_empty() && !seen.insert(name.text()) {
+                errors.push(name.duplicate());
+            }
+            errors.extend(broken);
         }
-    }
-    for hook in ["postStart", "preStop"] {
-        if let Some(action) = container.pointer(&format!("/lifecycle/{hook}")) {
-            errors.extend(handler(action, &format!("{at}.lifecycle.{hook}")));
+        let (own, host) = (declared.get("containerPort"), declared.get("hostPort"));
+        match own.number().unwrap_or(0) {
+            0 => errors.push(own.required("")),
+            number => errors.extend(port(number, &own.path)),
         }
+        if let Some(number) = host.number().filter(|number| *number != 0) {
+            errors.extend(port(number, &host.path));
+        }
+        errors.extend(declared.get("protocol").one_of(PROTOCOLS));
     }
     errors
 }
 
-fn ports(container: &Value, at: &str) -> Vec<FieldError> {
+fn host_ports(container: &Located<'_>, seen: &mut BTreeSet<String>) -> Vec<FieldError> {
+    let repeated = |declared: Located<'_>| {
+        let host = declared.get("hostPort");
+        let number = host.number().filter(|number| *number != 0)?;
+        let [protocol, address] = ["protocol", "hostIP"].map(|key| declared.get(key).text());
+        let key = format!("{protocol}/{address}/{number}");
+        (!seen.insert(key.clone())).then(|| FieldError::duplicate(host.path, key))
+    };
+    container
+        .get("ports")
+        .items()
+        .into_iter()
+        .filter_map(repeated)
+        .collect()
+}
+
+/// Source: `validateResourceRequirements`.
+fn resources(resources: &Located<'_>) -> Vec<FieldError> {
+    if resources.is_empty() {
+        return Vec::new();
+    }
+    let (limits, requests) = (resources.get("limits"), resources.get("requests"));
     let mut errors = Vec::new();
-    let mut seen = BTreeSet::new();
-    for (position, declared) in list(container, "/ports").iter().enumerate() {
-        let at = format!("{at}.ports[{position}]");
-        let name = text(declared, "/name");
-        if !name.is_empty() {
-            let broken = names::port_name(name);
-            if let Some(rule) = broken.first() {
-                errors.push(FieldError::invalid(format!("{at}.name"), name, rule));
-            } else if !seen.insert(name) {
-                errors.push(FieldError::duplicate(format!("{at}.name"), name));
+    let (mut has_huge_pages, mut has_cpu_or_memory) = (false, false);
+    for list in [&limits, &requests] {
+        errors.extend(resource_list(list.value, &list.path, container_name));
+        for (name, amount) in amounts(list.value) {
+            has_cpu_or_memory |= matches!(name, "cpu" | "memory");
+            let Some(page) = name.strip_prefix("hugepages-") else {
+                continue;
+            };
+            has_huge_pages = true;
+            let page_bytes = Quantity::parse(page).map_or(0, Quantity::value);
+            if page_bytes <= 0 || amount.value() % page_bytes != 0 {
+                let rule = format!("{amount} is not positive integer multiple of {name}");
+                let field = format!("{}[{name}]", list.path);
+                errors.push(FieldError::invalid(field, amount.to_string(), &rule));
             }
         }
-        match number(declared, "/containerPort") {
-            0 => errors.push(FieldError::required(format!("{at}.containerPort"), "")),
-            given => errors.extend(port(given, &format!("{at}.containerPort"))),
-        }
-        if let Some(given) = declared["hostPort"].as_i64().filter(|given| *given != 0) {
-            errors.extend(port(given, &format!("{at}.hostPort")));
-        }
-        errors.extend(one_of(
-            declared,
-            "/protocol",
-            &format!("{at}.protocol"),
-            &["SCTP", "TCP", "UDP"],
-        ));
     }
-    errors
-}
-
-fn environment(container: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    for (position, variable) in list(container, "/env").iter().enumerate() {
-        let at = format!("{at}.env[{position}]");
-        let name = text(variable, "/name");
-        if name.is_empty() {
-            errors.push(FieldError::required(format!("{at}.name"), ""));
-        } else if let Some(rule) = names::environment_variable(name) {
-            errors.push(FieldError::invalid(format!("{at}.name"), name, &rule));
-        }
-        let Some(source) = variable.get("valueFrom") else {
-            continue;
+    for (name, asked) in amounts(requests.value) {
+        let rule = match Quantity::from_json(&limits.value[name]) {
+            Ok(limit) if asked != limit && !allows_overcommit(name) => {
+                format!("must be equal to {name} limit of {limit}")
+            }
+            Ok(limit) if asked > limit => {
+                format!("must be less than or equal to {name} limit of {limit}")
+            }
+            Err(_) if !allows_overcommit(name) => {
+                errors.push(limits.required("Limit must be set for non overcommitable resources"));
+                continue;
+            }
+            Ok(_) | Err(_) => continue,
         };
-        if !text(variable, "/value").is_empty() {
-            errors.push(FieldError::invalid(
-                format!("{at}.valueFrom"),
-                "",
-                "may not be specified when `value` is not empty",
-            ));
-        }
-        if source.as_object().is_none_or(|members| members.len() != 1) {
-            errors.push(FieldError::invalid(
-                format!("{at}.valueFrom"),
-                "",
-                "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`",
-            ));
-        }
-    }
-    errors
-}
-
-fn mounts(container: &Value, at: &str, volumes: &BTreeSet<&str>) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    let mut seen = BTreeSet::new();
-    for (position, mount) in list(container, "/volumeMounts").iter().enumerate() {
-        let at = format!("{at}.volumeMounts[{position}]");
-        let name = text(mount, "/name");
-        if name.is_empty() {
-            errors.push(FieldError::required(format!("{at}.name"), ""));
-        } else if !volumes.contains(name) {
-            errors.push(FieldError::not_found(format!("{at}.name"), name));
-        }
-        let path = text(mount, "/mountPath");
-        if path.is_empty() {
-            errors.push(FieldError::required(format!("{at}.mountPath"), ""));
-        } else if !seen.insert(path) {
-            errors.push(FieldError::invalid(
-                format!("{at}.mountPath"),
-                path,
-                "must be unique",
-            ));
-        }
-        for key in ["subPath", "subPathExpr"] {
-            let below = text(mount, &format!("/{key}"));
-            errors.extend(security::path_below(below, &format!("{at}.{key}")));
-        }
-        if !text(mount, "/subPath").is_empty() && !text(mount, "/subPathExpr").is_empty() {
-            errors.push(FieldError::invalid(
-                format!("{at}.subPathExpr"),
-                text(mount, "/subPathExpr"),
-                "subPathExpr and subPath are mutually exclusive",
-            ));
-        }
-        errors.extend(one_of(
-            mount,
-            "/recursiveReadOnly",
-            &format!("{at}.recursiveReadOnly"),
-            &["Disabled", "Enabled", "IfPossible"],
-        ));
-    }
-    errors
-}
-
-fn resources(container: &Value, at: &str) -> Vec<FieldError> {
-    let at = format!("{at}.resources");
-    let mut errors = Vec::new();
-    for key in ["limits", "requests"] {
-        errors.extend(quantities(
-            container,
-            &format!("/resources/{key}"),
-            &format!("{at}.{key}"),
-        ));
-    }
-    let of = |key: &str| container.pointer(&format!("/resources/{key}"))?.as_object();
-    for (name, requested) in of("requests").into_iter().flatten() {
-        let Some(limit) = of("limits").and_then(|limits| limits.get(name)) else {
-            continue;
-        };
-        let (Ok(asked), Ok(allowed)) = (Quantity::from_json(requested), Quantity::from_json(limit))
-        else {
-            continue;
-        };
-        if asked > allowed {
-            errors.push(FieldError::invalid(
-                format!("{at}.requests"),
-                asked.to_string(),
-                &format!("must be less than or equal to {name} limit of {allowed}"),
-            ));
-        }
-    }
-    errors
-}
-
-fn probe(probe: &Value, at: &str, kind: &str) -> Vec<FieldError> {
-    let mut errors = handler(probe, at);
-    for key in [
-        "initialDelaySeconds",
-        "timeoutSeconds",
-        "periodSeconds",
-        "successThreshold",
-        "failureThreshold",
-    ] {
-        errors.extend(not_negative(
-            probe,
-            &format!("/{key}"),
-            &format!("{at}.{key}"),
-        ));
-    }
-    let successes = number(probe, "/successThreshold");
-    if kind != "readinessProbe" && successes > 1 {
         errors.push(FieldError::invalid(
-            format!("{at}.successThreshold"),
-            successes,
-            "must be 1",
+            &requests.path,
+            asked.to_string(),
+            &rule,
         ));
     }
-    errors
-}
-
-/// What a probe or a hook does: exactly one thing.
-fn handler(action: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    let given: Vec<&str> = HANDLERS
-        .into_iter()
-        .filter(|key| action.get(key).is_some())
-        .collect();
-    let known = !given.is_empty() || action.get("sleep").is_some();
-    if !known {
-        errors.push(FieldError::required(at, "must specify a handler type"));
-    }
-    for extra in given.iter().skip(1) {
-        errors.push(FieldError::forbidden(
-            format!("{at}.{extra}"),
-            "may not specify more than 1 handler type",
-        ));
-    }
-    if let Some(exec) = action.get("exec")
-        && list(exec, "/command").is_empty()
-    {
-        errors.push(FieldError::required(format!("{at}.exec.command"), ""));
-    }
-    if let Some(get) = action.get("httpGet") {
-        errors.extend(port_or_name(&get["port"], &format!("{at}.httpGet.port")));
-        errors.extend(one_of(
-            get,
-            "/scheme",
-            &format!("{at}.httpGet.scheme"),
-            &["HTTP", "HTTPS"],
-        ));
-    }
-    for key in ["tcpSocket", "grpc"] {
-        if let Some(target) = action.get(key) {
-            errors.extend(port_or_name(&target["port"], &format!("{at}.{key}.port")));
-        }
+    if has_huge_pages && !has_cpu_or_memory {
+        errors.push(resources.forbidden("HugePages require cpu or memory"));
     }
     errors
 }

@@ -19,8 +19,22 @@ pub(super) fn pod(pod: &mut Value) {
     set(spec, "enableServiceLinks", true);
     set(spec, "serviceAccountName", "default");
     set(spec, "serviceAccount", "default");
+    if spec["terminationGracePeriodSeconds"]
+        .as_i64()
+        .is_some_and(i64::is_negative)
+    {
+        spec["terminationGracePeriodSeconds"] = 1.into();
+    }
+    let host_network = spec["hostNetwork"] == true;
     for list in ["containers", "initContainers"] {
-        items(spec, list).for_each(requests_from_limits);
+        for container in items(spec, list) {
+            requests_from_limits(container);
+            for port in items(container, "ports") {
+                if host_network && let Some(number) = port["containerPort"].as_i64() {
+                    set_number(port, "hostPort", number);
+                }
+            }
+        }
     }
     if let Some(status) = object(pod, "status") {
         set(status, "phase", "Pending");
@@ -36,23 +50,15 @@ pub(in crate::kinds) fn pod_spec(spec: &mut Value) {
     set(spec, "securityContext", json!({}));
     service_account(spec);
 
-    let host_network = spec["hostNetwork"] == true;
     for list in CONTAINER_LISTS {
         for container in items(spec, list) {
             container_defaults(container);
             for port in items(container, "ports") {
                 set(port, "protocol", "TCP");
-                if host_network && let Some(number) = port["containerPort"].as_i64() {
-                    set_number(port, "hostPort", number);
-                }
             }
         }
     }
     items(spec, "volumes").for_each(volume);
-    for constraint in items(spec, "topologySpreadConstraints") {
-        set(constraint, "nodeAffinityPolicy", "Honor");
-        set(constraint, "nodeTaintsPolicy", "Ignore");
-    }
 }
 
 /// `serviceAccount` is the old name of `serviceAccountName`; both are served.

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::containers;
 use crate::json::{list, text};
+use crate::kinds::located::Located;
 use crate::status::FieldError;
 
 pub(super) const LIST: &str = "ephemeralContainers";
@@ -23,7 +24,10 @@ pub(super) fn validate(
     let mut seen = BTreeSet::new();
     for (position, container) in list(spec, POINTER).iter().enumerate() {
         let at = format!("{at}.{LIST}[{position}]");
-        errors.extend(containers::container(container, &at, volumes));
+        errors.extend(containers::container(
+            &Located::root(container).called(&at),
+            volumes,
+        ));
         let name = text(container, "/name");
         if others.contains(name) || !seen.insert(name) {
             errors.push(FieldError::duplicate(format!("{at}.name"), name));

@@ -1,7 +1,8 @@
 //! A pod's first status and its graceful deletion.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::gates::is_gated;
 use crate::kinds::columns::text;
 use crate::kinds::defaults::set;
 use crate::qos::QosClass;
@@ -9,10 +10,20 @@ use crate::qos::QosClass;
 /// The grace period of a pod that names none.
 pub(super) const GRACE_SECONDS: i64 = 30;
 
-/// Adds the QoS class to the status, which the defaults have created.
+/// Completes the status, which the defaults have created.
 pub(super) fn prepare(pod: &mut Value) {
     let class = QosClass::of_json(pod).name();
     set(&mut pod["status"], "qosClass", class);
+    if is_gated(&pod["spec"]) {
+        let condition = json!({
+            "type": "PodScheduled",
+            "status": "False",
+            "reason": "SchedulingGated",
+            "message": "Scheduling is blocked due to non-empty scheduling gates",
+            "lastTransitionTime": pod["metadata"]["creationTimestamp"],
+        });
+        set(&mut pod["status"], "conditions", json!([condition]));
+    }
 }
 
 /// A pod needs time to stop only if it is bound to a node and has not ended.

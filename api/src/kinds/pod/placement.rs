@@ -6,7 +6,8 @@
 use serde_json::Value;
 
 use crate::kinds::columns::{list, text};
-use crate::kinds::validation::{label_selector, one_of};
+use crate::kinds::located::Located;
+use crate::kinds::validation::{broken_rules, label_selector, one_of};
 use crate::names;
 use crate::status::FieldError;
 
@@ -14,17 +15,8 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const POSITIVE: &str = "must be greater than zero";
 
-/// Checks what the spec of a pod at `at` says about nodes and other pods, unless `old`, the spec that it replaces,
-/// says the same: objects that were stored before there were these checks can still be changed.
-pub(in crate::kinds) fn placement(spec: &Value, old: Option<&Value>, at: &str) -> Vec<FieldError> {
-    let is_as_before = |old: &Value| {
-        ["affinity", "topologySpreadConstraints"]
-            .iter()
-            .all(|field| old.get(field) == spec.get(field))
-    };
-    if old.is_some_and(is_as_before) {
-        return Vec::new();
-    }
+/// Checks what the spec of a pod at `at` says about nodes and other pods.
+pub(super) fn placement(spec: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = node_affinity(&spec["affinity"]["nodeAffinity"], at);
     for kind in ["podAffinity", "podAntiAffinity"] {
         let affinity = &spec["affinity"][kind];
@@ -62,7 +54,11 @@ fn node_affinity(affinity: &Value, at: &str) -> Vec<FieldError> {
     for (position, term) in list(affinity, &format!("/{PREFERRED}")).iter().enumerate() {
         let at = format!("{at}.{PREFERRED}[{position}]");
         errors.extend(weight(term, &at));
-        errors.extend(node_term(&term["preference"], &format!("{at}.preference")));
+        errors.extend(node_term(
+            &term["preference"],
+            &format!("{at}.preference"),
+            false,
+        ));
     }
     errors
 }
@@ -79,76 +75,95 @@ pub(in crate::kinds) fn node_selector(selector: &Value, at: &str) -> Vec<FieldEr
     }
     let terms = terms.iter().enumerate();
     terms
-        .flat_map(|(position, term)| node_term(term, &format!("{at}[{position}]")))
+        .flat_map(|(position, term)| node_term(term, &format!("{at}[{position}]"), true))
         .collect()
 }
 
-fn node_term(term: &Value, at: &str) -> Vec<FieldError> {
+/// Only a required term must have values that a label can have.
+fn node_term(term: &Value, at: &str, is_required: bool) -> Vec<FieldError> {
+    const UNKNOWN: &str = "not a valid selector operator";
+    let term = Located::root(term).called(at);
     let mut errors = Vec::new();
-    for key in ["matchExpressions", "matchFields"] {
-        for (position, requirement) in list(term, &format!("/{key}")).iter().enumerate() {
-            let at = format!("{at}.{key}[{position}]");
-            let values = list(requirement, "/values").len();
-            let wanted = match text(requirement, "/operator") {
-                "In" | "NotIn" if values == 0 => {
-                    Some("must be specified when `operator` is 'In' or 'NotIn'")
-                }
-                "Gt" | "Lt" if values != 1 => {
-                    Some("must be specified single value when `operator` is 'Lt' or 'Gt'")
-                }
-                "Exists" | "DoesNotExist" if values > 0 => {
-                    let why = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-                    errors.push(FieldError::forbidden(format!("{at}.values"), why));
-                    None
-                }
-                "In" | "NotIn" | "Gt" | "Lt" | "Exists" | "DoesNotExist" => None,
-                operator => {
-                    let rule = "not a valid selector operator";
-                    errors.push(FieldError::invalid(
-                        format!("{at}.operator"),
-                        operator,
-                        rule,
-                    ));
-                    None
-                }
-            };
-            errors.extend(wanted.map(|hint| FieldError::required(format!("{at}.values"), hint)));
+    for requirement in term.get("matchExpressions").items() {
+        let (operator, values) = (requirement.get("operator"), requirement.get("values"));
+        errors.extend(match operator.text() {
+            "In" | "NotIn" => {
+                values.not_empty("must be specified when `operator` is 'In' or 'NotIn'")
+            }
+            "Gt" | "Lt" => (values.len() != 1).then(|| {
+                values.required("must be specified single value when `operator` is 'Lt' or 'Gt'")
+            }),
+            "Exists" | "DoesNotExist" => (!values.is_empty()).then(|| {
+                values
+                    .forbidden("may not be specified when `operator` is 'Exists' or 'DoesNotExist'")
+            }),
+            _ => Some(operator.invalid(UNKNOWN)),
+        });
+        errors.extend(requirement.get("key").follows(names::qualified_name));
+        for value in values.items().iter().filter(|_| is_required) {
+            errors.extend(value.follows(names::label_value));
+        }
+    }
+    for requirement in term.get("matchFields").items() {
+        let [key, operator, values] = ["key", "operator", "values"].map(|key| requirement.get(key));
+        if !matches!(operator.text(), "In" | "NotIn") {
+            errors.push(operator.invalid(UNKNOWN));
+        } else if values.len() != 1 {
+            let hint =
+                "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
+            errors.push(values.required(hint));
+        }
+        if key.text() == "metadata.name" {
+            errors.extend(
+                values
+                    .items()
+                    .iter()
+                    .flat_map(|name| name.follows(names::dns_1123_subdomain)),
+            );
+        } else {
+            errors.push(key.invalid("not a valid field selector key"));
         }
     }
     errors
 }
 
 fn pod_term(term: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = topology_key(term, at);
+    let mut errors = Vec::new();
     for selector in ["labelSelector", "namespaceSelector"] {
         let field = format!("{at}.{selector}");
         label_selector(term, &format!("/{selector}"), &field, &mut errors);
     }
-    for (position, namespace) in list(term, "/namespaces").iter().enumerate() {
-        let namespace = namespace.as_str().unwrap_or_default();
-        if let Some(rule) = names::dns_1123_label(namespace) {
-            let field = format!("{at}.namespaces[{position}]");
-            errors.push(FieldError::invalid(field, namespace, &rule));
-        }
+    let term = Located::root(term).called(at);
+    for namespace in term.get("namespaces").items() {
+        errors.extend(
+            namespace
+                .called(format!("{at}.namespace"))
+                .follows(names::dns_1123_label),
+        );
     }
     errors.extend(label_keys(
-        term,
+        term.value,
         at,
         &["matchLabelKeys", "mismatchLabelKeys"],
     ));
+    for key in term.get("matchLabelKeys").items() {
+        if list(term.value, "/mismatchLabelKeys").contains(key.value) {
+            errors.push(key.invalid("exists in both matchLabelKeys and mismatchLabelKeys"));
+        }
+    }
+    errors.extend(topology_key(term.value, at));
+    errors.extend(
+        term.get("topologyKey")
+            .follows_even_if_absent(names::qualified_name),
+    );
     errors
 }
 
-fn topology_key(holder: &Value, at: &str) -> Vec<FieldError> {
-    let key = text(holder, "/topologyKey");
-    let field = format!("{at}.topologyKey");
-    if key.is_empty() {
-        return vec![FieldError::required(field, "can not be empty")];
-    }
-    let rules = names::qualified_name(key).into_iter();
-    rules
-        .map(|rule| FieldError::invalid(field.as_str(), key, &rule))
-        .collect()
+fn topology_key(holder: &Value, at: &str) -> Option<FieldError> {
+    Located::root(holder)
+        .called(at)
+        .get("topologyKey")
+        .not_empty("can not be empty")
 }
 
 /// Keys whose values are taken from the pod only add to a selector that there is.
@@ -159,6 +174,14 @@ fn label_keys(holder: &Value, at: &str, fields: &[&str]) -> Vec<FieldError> {
         if !keys.is_empty() && !holder["labelSelector"].is_object() {
             let why = "must not be specified when labelSelector is not set";
             errors.push(FieldError::forbidden(format!("{at}.{field}"), why));
+            continue;
+        }
+        for (position, key) in keys.iter().filter_map(Value::as_str).enumerate() {
+            errors.extend(broken_rules(
+                &format!("{at}.{field}[{position}]"),
+                key,
+                names::qualified_name(key),
+            ));
         }
     }
     errors
@@ -178,16 +201,22 @@ fn spread(spec: &Value, at: &str) -> Vec<FieldError> {
         errors.extend(positive("maxSkew"));
         errors.extend(topology_key(constraint, &at));
         let action = text(constraint, "/whenUnsatisfiable");
-        if action.is_empty() {
-            errors.push(FieldError::required(format!("{at}.whenUnsatisfiable"), ""));
+        const ACTIONS: &[&str] = &["DoNotSchedule", "ScheduleAnyway"];
+        if !ACTIONS.contains(&action) {
+            errors.push(FieldError::not_supported(
+                format!("{at}.whenUnsatisfiable"),
+                action,
+                ACTIONS,
+            ));
         }
-        for (field, supported) in [
-            ("whenUnsatisfiable", ["DoNotSchedule", "ScheduleAnyway"]),
-            ("nodeAffinityPolicy", ["Honor", "Ignore"]),
-            ("nodeTaintsPolicy", ["Honor", "Ignore"]),
-        ] {
+        for field in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
             let path = format!("{at}.{field}");
-            errors.extend(one_of(constraint, &format!("/{field}"), &path, &supported));
+            errors.extend(one_of(
+                constraint,
+                &format!("/{field}"),
+                &path,
+                &["Honor", "Ignore"],
+            ));
         }
         if !constraint["minDomains"].is_null() {
             errors.extend(positive("minDomains"));
@@ -208,7 +237,7 @@ fn spread(spec: &Value, at: &str) -> Vec<FieldError> {
                 .iter()
                 .all(|field| other[field] == constraint[field])
         };
-        if constraints[..position].iter().any(is_same) {
+        if constraints[position + 1..].iter().any(is_same) {
             let pair = format!("{{{}, {action}}}", text(constraint, "/topologyKey"));
             errors.push(FieldError::duplicate(
                 format!("{at}.{{topologyKey, whenUnsatisfiable}}"),
@@ -229,8 +258,7 @@ mod tests {
     use super::*;
 
     fn check(spec: Value, expect: &[&str]) {
-        let errors = placement(&spec, None, "spec");
-        assert_eq!(placement(&spec, Some(&spec), "spec"), []);
+        let errors = placement(&spec, "spec");
         let told: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(told, expect);
     }
@@ -247,14 +275,13 @@ mod tests {
             &[],
         );
         check(
-            term(json!({"labelSelector": {}, "namespaces": ["No"], "matchLabelKeys": ["a"]})),
-            &[
-                &format!("{AT}.topologyKey: Required value: can not be empty"),
-                &format!(
-                    "{AT}.namespaces[0]: Invalid value: \"No\": {}",
-                    names::dns_1123_label("No").expect("a rule")
-                ),
-            ],
+            term(
+                json!({"topologyKey": "zone", "labelSelector": {}, "namespaces": ["No"], "matchLabelKeys": ["a"]}),
+            ),
+            &[&format!(
+                "{AT}.namespace: Invalid value: \"No\": {}",
+                names::dns_1123_label("No").expect("a rule")
+            )],
         );
         check(
             term(json!({"topologyKey": "zone", "matchLabelKeys": ["a"]})),
@@ -272,7 +299,7 @@ mod tests {
         check(
             json!({"topologySpreadConstraints": [constraint, constraint]}),
             &[
-                r#"spec.topologySpreadConstraints[1].{topologyKey, whenUnsatisfiable}: Duplicate value: "{zone, DoNotSchedule}""#,
+                r#"spec.topologySpreadConstraints[0].{topologyKey, whenUnsatisfiable}: Duplicate value: "{zone, DoNotSchedule}""#,
             ],
         );
         check(

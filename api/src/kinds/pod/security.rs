@@ -3,98 +3,113 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
-use crate::kinds::columns::{list, text};
-use crate::kinds::validation::one_of;
+use super::volumes::descending_path;
+use crate::kinds::located::Located;
 use crate::status::FieldError;
 
+const ID_MAX: i64 = i32::MAX as i64;
 const SYSCTL_SIZE_MAX: usize = 253;
 const SYSCTL_RULE: &str = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
-/// What a pod's spec says of the rights of all its containers.
-pub(super) fn of_pod(spec: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    let is_set = |key: &str| spec[key] == true;
-    if is_set("hostPID") && is_set("shareProcessNamespace") {
+/// Checks the security context that all containers of a pod share.
+pub(super) fn of_pod(spec: &Located<'_>) -> Vec<FieldError> {
+    let context = spec.get("securityContext");
+    let mut errors = shared(&context);
+    let groups = context.get("supplementalGroups").items();
+    errors.extend(groups.iter().filter_map(|group| group.between(0, ID_MAX)));
+    if spec.value["hostPID"] == true && spec.value["shareProcessNamespace"] == true {
+        let rule = "ShareProcessNamespace and HostPID cannot both be enabled";
         errors.push(FieldError::invalid(
-            format!("{at}.shareProcessNamespace"),
+            context.get("shareProcessNamespace").path,
             true,
-            "ShareProcessNamespace and HostPID cannot both be enabled",
+            rule,
         ));
     }
-    let context = &spec["securityContext"];
-    let at = format!("{at}.securityContext");
-    errors.extend(one_of(
-        context,
-        "/supplementalGroupsPolicy",
-        &format!("{at}.supplementalGroupsPolicy"),
-        &["Merge", "Strict"],
-    ));
-    errors.extend(seccomp_profile(context, &at));
     let mut seen = BTreeSet::new();
-    for (position, sysctl) in list(context, "/sysctls").iter().enumerate() {
-        let at = format!("{at}.sysctls[{position}].name");
-        let name = text(sysctl, "/name");
-        let is_of_network = name.starts_with("net.") || name.starts_with("net/");
-        if name.is_empty() {
-            errors.push(FieldError::required(at, ""));
-        } else if !is_sysctl_name(name) {
-            errors.push(FieldError::invalid(at, name, SYSCTL_RULE));
-        } else if !seen.insert(name) {
-            errors.push(FieldError::duplicate(at, name));
-        } else if is_of_network && is_set("hostNetwork") {
-            let rule = "may not be set when 'hostNetwork' is true";
-            errors.push(FieldError::invalid(at, name, rule));
+    for sysctl in context.get("sysctls").items() {
+        let name = sysctl.get("name");
+        let broken =
+            name.required_name(|name| (!is_sysctl_name(name)).then(|| SYSCTL_RULE.to_owned()));
+        if broken.is_empty() && !seen.insert(name.text()) {
+            errors.push(name.duplicate());
+        }
+        errors.extend(broken);
+        if let Some(flag) = host_flag(name.text()).filter(|flag| spec.value[flag] == true) {
+            errors.push(name.invalid(&format!("may not be specified when '{flag}' is true")));
+        }
+    }
+    errors.extend(
+        context
+            .get("fsGroupChangePolicy")
+            .one_of(&["Always", "OnRootMismatch"]),
+    );
+    errors.extend(
+        context
+            .get("supplementalGroupsPolicy")
+            .one_of(&["Merge", "Strict"]),
+    );
+    errors
+}
+
+/// Checks a container's own security context.
+pub(super) fn of_container(context: &Located<'_>) -> Vec<FieldError> {
+    let mut errors = shared(context);
+    if context.value["allowPrivilegeEscalation"] == false {
+        let added = context.get("capabilities.add").items();
+        for (escalates, what) in [
+            (context.value["privileged"] == true, "`privileged` to true"),
+            (
+                added.iter().any(|it| it.text() == "CAP_SYS_ADMIN"),
+                "`capabilities.Add` CAP_SYS_ADMIN",
+            ),
+        ] {
+            if escalates {
+                errors.push(context.invalid(&format!(
+                    "cannot set `allowPrivilegeEscalation` to false and {what}"
+                )));
+            }
         }
     }
     errors
 }
 
-/// What is asked to confine system calls, in the security context of a pod or of a container.
-pub(super) fn seccomp_profile(context: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    let Some(profile) = context.get("seccompProfile").filter(|one| one.is_object()) else {
-        return errors;
-    };
-    let at = format!("{at}.seccompProfile");
-    let kind = text(profile, "/type");
-    if kind.is_empty() {
-        let hint = "type is required when seccompProfile is set";
-        errors.push(FieldError::required(format!("{at}.type"), hint));
-    }
-    errors.extend(one_of(
-        profile,
-        "/type",
-        &format!("{at}.type"),
-        &["Localhost", "RuntimeDefault", "Unconfined"],
-    ));
-    let path = text(profile, "/localhostProfile");
-    let at = format!("{at}.localhostProfile");
-    if kind != "Localhost" {
-        if !path.is_empty() {
-            let rule = "can only be set when seccomp type is Localhost";
-            errors.push(FieldError::invalid(at, path, rule));
+/// The members that pods and containers both have.
+fn shared(context: &Located<'_>) -> Vec<FieldError> {
+    let ids = context.set_members(&["fsGroup", "runAsUser", "runAsGroup"]);
+    let mut errors: Vec<_> = ids.filter_map(|(_, id)| id.between(0, ID_MAX)).collect();
+    for (key, profile) in context.set_members(&["seccompProfile", "appArmorProfile"]) {
+        let (kind, path) = (profile.get("type"), profile.get("localhostProfile"));
+        let missing = kind.not_empty(&format!("type is required when {key} is set"));
+        errors.extend(
+            missing.or_else(|| kind.one_of(&["Localhost", "RuntimeDefault", "Unconfined"])),
+        );
+        let called = if key == "seccompProfile" {
+            "seccomp"
+        } else {
+            "AppArmor"
+        };
+        if kind.text() == "Localhost" {
+            errors.extend(path.not_empty(&format!("must be set when {called} type is Localhost")));
+            errors.extend(path.follows(descending_path));
+        } else if !path.is_empty() {
+            errors.push(path.invalid(&format!("can only be set when {called} type is Localhost")));
         }
-    } else if path.is_empty() {
-        let hint = "must be set when seccomp type is Localhost";
-        errors.push(FieldError::required(at, hint));
-    } else {
-        errors.extend(path_below(path, &at));
     }
     errors
 }
 
-/// A path that stays below the place it is in.
-pub(super) fn path_below(path: &str, field: &str) -> Option<FieldError> {
-    let rule = if path.starts_with('/') {
-        "must be a relative path"
-    } else if path.split('/').any(|step| step == "..") {
-        "must not contain '..'"
+/// The field by which a pod would share the sysctl's namespace with its node.
+fn host_flag(sysctl: &str) -> Option<&'static str> {
+    let name = sysctl.replace('/', ".");
+    let of_ipc = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
+    if name.starts_with("net.") {
+        Some("hostNetwork")
     } else {
-        return None;
-    };
-    Some(FieldError::invalid(field, path, rule))
+        of_ipc
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+            .then_some("hostIPC")
+    }
 }
 
 fn is_sysctl_name(name: &str) -> bool {
@@ -113,12 +128,12 @@ fn is_sysctl_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     fn told(spec: Value) -> Vec<String> {
-        let errors = of_pod(&spec, "spec");
+        let errors = of_pod(&Located::root(&spec).called("spec"));
         errors.iter().map(ToString::to_string).collect()
     }
 
@@ -144,7 +159,8 @@ mod tests {
             "securityContext": { "sysctls": [{ "name": "net.ipv4.ip_forward", "value": "1" }] },
         });
         assert!(
-            super::tests::told(of_node)[0].ends_with("may not be set when 'hostNetwork' is true")
+            super::tests::told(of_node)[0]
+                .ends_with("may not be specified when 'hostNetwork' is true")
         );
     }
 

@@ -3,34 +3,19 @@
 use serde_json::Value;
 
 use crate::kinds::columns::{list, text};
+use crate::kinds::located::Located;
 use crate::status::FieldError;
 
 const LIFETIME_S_MIN: i64 = 600;
 const LIFETIME_S_MAX: i64 = 1 << 32;
 
-/// Checks the lifetime and the path of each token. `at` is the path of `spec`.
-pub(super) fn terms(spec: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    for (volume, position, token) in sources(spec) {
-        let projected = format!("{at}.volumes[{volume}].projected");
-        let rule = match token["expirationSeconds"].as_i64() {
-            Some(..LIFETIME_S_MIN) => Some("may not specify a duration less than 10 minutes"),
-            Some(LIFETIME_S_MIN..=LIFETIME_S_MAX) | None => None,
-            Some(_) => Some("may not specify a duration larger than 2^32 seconds"),
-        };
-        errors.extend(rule.map(|rule| {
-            let field =
-                format!("{projected}.sources[{position}].serviceAccountToken.expirationSeconds");
-            FieldError::invalid(field, token["expirationSeconds"].clone(), rule)
-        }));
-        let (path, field) = (text(token, "/path"), format!("{projected}.path"));
-        if path.is_empty() {
-            errors.push(FieldError::required(field, ""));
-        } else if let Some(rule) = broken_path_rule(path) {
-            errors.push(FieldError::invalid(field, path, rule));
-        }
-    }
-    errors
+/// Checks a token's `expirationSeconds`.
+pub(super) fn lifetime(seconds: &Located<'_>) -> Option<FieldError> {
+    Some(seconds.invalid(match seconds.number()? {
+        ..LIFETIME_S_MIN => "may not specify a duration less than 10 minutes",
+        LIFETIME_S_MIN..=LIFETIME_S_MAX => return None,
+        _ => "may not specify a duration larger than 2^32 seconds",
+    }))
 }
 
 /// A pod's tokens need an account. A template's do not, because admission names one for its pods.
@@ -58,21 +43,12 @@ fn sources(spec: &Value) -> impl Iterator<Item = (usize, usize, &Value)> {
     })
 }
 
-fn broken_path_rule(path: &str) -> Option<&'static str> {
-    if path.starts_with('/') {
-        Some("must be a relative path")
-    } else if path.split('/').any(|part| part == "..") {
-        Some("must not contain '..'")
-    } else {
-        path.starts_with("..").then_some("must not start with '..'")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::kinds::pod::volumes;
 
     #[test]
     fn token_needs_a_local_path_a_lifetime_and_an_account() {
@@ -87,8 +63,9 @@ mod tests {
         ] {
             let token = json!({"path": path, "expirationSeconds": lifetime_s});
             let sources = json!([{"serviceAccountToken": token}]);
-            let spec = json!({"volumes": [{"projected": {"sources": sources}}]});
-            let errors = terms(&spec, "spec");
+            let spec = json!({"volumes": [{"name": "v", "projected": {"sources": sources}}]});
+            let mut errors = Vec::new();
+            volumes::of_pod(&Located::root(&spec).get("volumes"), &mut errors);
             assert_eq!(errors.len(), usize::from(!expected.is_empty()), "{path}");
             assert!(errors.iter().all(|error| error.message.ends_with(expected)));
             assert_eq!(account(&spec).len(), 1);

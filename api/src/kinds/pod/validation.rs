@@ -1,18 +1,19 @@
 //! Source: `ValidatePod` and `ValidatePodUpdate` in `k8s.io/kubernetes/pkg/apis/core/validation`.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use super::placement::placement;
-use super::{containers, ephemeral, resize, security, support, tokens};
+use super::{containers, gates, network, resize, security, status, support, tokens, volumes};
 use crate::balancing::weight_of_pod;
-use crate::kinds::columns::{list, text};
+use crate::kinds::columns::list;
+use crate::kinds::located::Located;
 use crate::kinds::runtime_class::HANDLER_ANNOTATION;
-use crate::kinds::validation::{label_map, labels, metadata, not_negative, one_of};
+use crate::kinds::status_rules;
+use crate::kinds::validation::{TAINT_EFFECTS, label_map, labels, metadata};
 use crate::names;
 use crate::status::FieldError;
 
+const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 const MUTABLE: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
 /// A pod; on update, all but a few fields of its spec must stay.
@@ -33,14 +34,32 @@ pub(super) fn pod(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
 pub(super) fn content(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
     let old_spec = old.map(|old| &old["spec"]);
-    errors.extend(pod_spec(&new["spec"], old_spec, "spec"));
-    errors.extend(placement(&new["spec"], old_spec, "spec"));
+    let spec = Located::root(new).get("spec");
+    errors.extend(pod_spec(spec.value, "spec"));
     errors.extend(support::refusals(&new["spec"], old_spec, "spec"));
     errors.extend(tokens::account(&new["spec"]));
     errors.extend(deadline(&new["spec"], old_spec));
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(weight_of_pod(Some(&annotations)).1);
+    if let Some(cost) = annotations.get(DELETION_COST)
+        && (cost.parse::<i32>().is_err() || cost.starts_with('+'))
+    {
+        let field = format!("metadata.annotations[{DELETION_COST}]");
+        errors.push(FieldError::invalid(
+            field,
+            cost.as_str(),
+            "must be a 32bit integer",
+        ));
+    }
+    if old.is_none() && gates::is_gated(spec.value) && !spec.get("nodeName").is_empty() {
+        let why = "cannot be set until all schedulingGates have been cleared";
+        errors.push(FieldError::forbidden("spec.nodeName", why));
+    }
     if let Some(old) = old {
+        errors.extend(gates::update(&spec, &old["spec"]));
+        if let Some(changed) = status_rules::changed(new, Some(old)) {
+            errors.extend(status::update(&changed, old));
+        }
         // A write to `/status` can change annotations, and no plugin restores this one there.
         if new["metadata"]["annotations"][HANDLER_ANNOTATION]
             != old["metadata"]["annotations"][HANDLER_ANNOTATION]
@@ -55,98 +74,85 @@ pub(super) fn content(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
-/// The spec of a pod or of a template; `at` is its path. What was wrong in the `old` one already may stay: objects
-/// that were stored before there was a check can still be changed.
-pub(in crate::kinds) fn pod_spec(spec: &Value, old: Option<&Value>, at: &str) -> Vec<FieldError> {
-    let mut errors = all_of_spec(spec, at);
-    if !errors.is_empty()
-        && let Some(old) = old
-    {
-        let before = all_of_spec(old, at);
-        errors.retain(|error| !before.contains(error));
-    }
-    errors
-}
-
-fn all_of_spec(spec: &Value, at: &str) -> Vec<FieldError> {
-    let field = |name: &str| format!("{at}.{name}");
-    let mut errors = volumes(spec, &field("volumes"));
-    let volumes: BTreeSet<&str> = list(spec, "/volumes")
-        .iter()
-        .map(|volume| text(volume, "/name"))
-        .collect();
-
-    if list(spec, "/containers").is_empty() {
-        errors.push(FieldError::required(field("containers"), ""));
-    }
-    let mut seen = BTreeSet::new();
-    for key in ["initContainers", "containers"] {
-        let at = field(key);
-        for (position, container) in list(spec, &format!("/{key}")).iter().enumerate() {
-            let at = format!("{at}[{position}]");
-            errors.extend(containers::container(container, &at, &volumes));
-            let name = text(container, "/name");
-            if !name.is_empty() && !seen.insert(name) {
-                errors.push(FieldError::duplicate(format!("{at}.name"), name));
-            }
-        }
-    }
-
-    errors.extend(ephemeral::validate(spec, at, &volumes, &seen));
-    errors.extend(resize::policies(spec, at));
-    errors.extend(security::of_pod(spec, at));
-    errors.extend(tokens::terms(spec, at));
-    errors.extend(one_of(
-        spec,
-        "/restartPolicy",
-        &field("restartPolicy"),
-        &["Always", "OnFailure", "Never"],
+/// The spec of a pod or of a template; `at` is its path.
+pub(in crate::kinds) fn pod_spec(spec: &Value, at: &str) -> Vec<FieldError> {
+    let spec = Located::root(spec).called(at);
+    let mut errors = Vec::new();
+    let volumes = volumes::of_pod(&spec.get("volumes"), &mut errors);
+    errors.extend(containers::of_pod(&spec, &volumes));
+    errors.extend(resize::policies(spec.value, at));
+    errors.extend(
+        spec.get("restartPolicy")
+            .one_of(&["Always", "OnFailure", "Never"]),
+    );
+    errors.extend(network::of_pod(&spec));
+    errors.extend(labels(
+        spec.value,
+        "/nodeSelector",
+        &format!("{at}.nodeSelector"),
     ));
-    errors.extend(one_of(
-        spec,
-        "/dnsPolicy",
-        &field("dnsPolicy"),
-        &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"],
-    ));
-    errors.extend(not_negative(
-        spec,
-        "/terminationGracePeriodSeconds",
-        &field("terminationGracePeriodSeconds"),
-    ));
-    errors.extend(labels(spec, "/nodeSelector", &field("nodeSelector")));
-    for (key, rule) in [
-        ("nodeName", names::dns_1123_subdomain as fn(&str) -> _),
-        ("serviceAccountName", names::dns_1123_subdomain),
-        ("hostname", names::dns_1123_label),
-        ("subdomain", names::dns_1123_label),
-        ("hostnameOverride", names::dns_1123_subdomain),
-    ] {
-        let name = text(spec, &format!("/{key}"));
-        if let (false, Some(rule)) = (name.is_empty(), rule(name)) {
-            errors.push(FieldError::invalid(field(key), name, &rule));
-        }
+    errors.extend(security::of_pod(&spec));
+    errors.extend(placement(spec.value, at));
+    for gate in spec.get("readinessGates").items() {
+        errors.extend(gate.get("conditionType").follows(names::qualified_name));
     }
-    errors.extend(tolerations(spec, at));
+    errors.extend(gates::of_pod(&spec));
+    for (_, name) in spec.set_members(&[
+        "serviceAccountName",
+        "nodeName",
+        "priorityClassName",
+        "runtimeClassName",
+    ]) {
+        errors.extend(name.optional_name(names::dns_1123_subdomain));
+    }
+    errors.extend(
+        spec.get("activeDeadlineSeconds")
+            .between(1, i32::MAX.into()),
+    );
+    errors.extend(tolerations(spec.value, at));
+    errors.extend(
+        spec.get("preemptionPolicy")
+            .one_of(&["PreemptLowerPriority", "Never"]),
+    );
     errors
 }
 
 /// Checks the member `tolerations` of `spec`, whose path is `at`.
 pub(in crate::kinds) fn tolerations(spec: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for (position, toleration) in list(spec, "/tolerations").iter().enumerate() {
-        let at = format!("{at}.tolerations[{position}]");
-        errors.extend(one_of(
-            toleration,
-            "/operator",
-            &format!("{at}.operator"),
-            &["Equal", "Exists", "Lt", "Gt"],
-        ));
-        errors.extend(one_of(
-            toleration,
-            "/effect",
-            &format!("{at}.effect"),
-            &["NoSchedule", "PreferNoSchedule", "NoExecute"],
-        ));
+    for toleration in Located::root(spec).called(at).get("tolerations").items() {
+        let [key, operator, value, effect] =
+            ["key", "operator", "value", "effect"].map(|key| toleration.get(key));
+        if !key.is_empty() {
+            errors.extend(key.follows(names::qualified_name));
+        } else if operator.text() != "Exists" {
+            let rule = r#"operator must be Exists when `key` is empty, which means "match all values and all keys""#;
+            errors.push(FieldError::invalid(&operator.path, operator.text(), rule));
+        }
+        if toleration.value["tolerationSeconds"].is_number() && effect.text() != "NoExecute" {
+            let rule = "effect must be 'NoExecute' when `tolerationSeconds` is set";
+            errors.push(FieldError::invalid(&effect.path, effect.text(), rule));
+        }
+        match operator.text() {
+            "" | "Equal" => errors.extend(value.called(&operator.path).follows(names::label_value)),
+            "Exists" if value.is_empty() => {}
+            "Exists" => errors.push(
+                value
+                    .called(&operator.path)
+                    .invalid("value must be empty when `operator` is 'Exists'"),
+            ),
+            "Lt" | "Gt" => errors.extend(value.follows_even_if_absent(|text| {
+                let is_canonical = text
+                    .parse::<i64>()
+                    .is_ok_and(|number| number.to_string() == text);
+                (!is_canonical)
+                    .then(|| "must be a valid decimal integer in canonical form".to_owned())
+            })),
+            _ => errors.push(operator.unsupported(&["Equal", "Exists"])),
+        }
+        if !effect.is_empty() {
+            errors.extend(effect.one_of(TAINT_EFFECTS));
+        }
     }
     errors
 }
@@ -160,57 +166,10 @@ fn deadline(new: &Value, old: Option<&Value>) -> Option<FieldError> {
         let rule = "must not update from a positive integer to nil value";
         return before.map(|_| FieldError::invalid(FIELD, Value::Null, rule));
     };
-    let least = i64::from(old.is_none());
-    if !(least..=i64::from(i32::MAX)).contains(&given) {
-        let rule = format!("must be between {least} and {}, inclusive", i32::MAX);
-        return Some(FieldError::invalid(FIELD, given, &rule));
-    }
     let rule = "must be less than or equal to previous value";
     before
         .filter(|before| *before < given)
         .map(|_| FieldError::invalid(FIELD, given, rule))
-}
-
-fn volumes(spec: &Value, at: &str) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    let mut seen = BTreeSet::new();
-    for (position, volume) in list(spec, "/volumes").iter().enumerate() {
-        let at = format!("{at}[{position}]");
-        let name = text(volume, "/name");
-        if name.is_empty() {
-            errors.push(FieldError::required(format!("{at}.name"), ""));
-        } else if let Some(rule) = names::dns_1123_label(name) {
-            errors.push(FieldError::invalid(format!("{at}.name"), name, &rule));
-        } else if !seen.insert(name) {
-            errors.push(FieldError::duplicate(format!("{at}.name"), name));
-        }
-        let members = volume.as_object().into_iter().flatten();
-        let mut sources = members.filter(|(key, _)| *key != "name");
-        if sources.next().is_none() {
-            errors.push(FieldError::required(&at, "must specify a volume type"));
-        }
-        for (source, _) in sources {
-            errors.push(FieldError::forbidden(
-                format!("{at}.{source}"),
-                "may not specify more than 1 volume type",
-            ));
-        }
-        for (source, required) in [
-            ("secret", "secretName"),
-            ("configMap", "name"),
-            ("hostPath", "path"),
-            ("persistentVolumeClaim", "claimName"),
-        ] {
-            let given = volume.get(source);
-            if given.is_some_and(|source| text(source, &format!("/{required}")).is_empty()) {
-                errors.push(FieldError::required(
-                    format!("{at}.{source}.{required}"),
-                    "",
-                ));
-            }
-        }
-    }
-    errors
 }
 
 fn update(new: &Value, old: &Value) -> Vec<FieldError> {
@@ -225,33 +184,39 @@ fn update(new: &Value, old: &Value) -> Vec<FieldError> {
             return errors;
         }
     }
-    let kept = list(old, "/tolerations")
-        .iter()
-        .all(|toleration| list(new, "/tolerations").contains(toleration));
+    let is_same = |a: &Value, b: &Value| {
+        let text = |it: &Value, key| it[key].as_str().unwrap_or_default().to_owned();
+        ["key", "operator", "value", "effect"]
+            .into_iter()
+            .all(|key| text(a, key) == text(b, key))
+    };
+    let kept = list(old, "/tolerations").iter().all(|before| {
+        list(new, "/tolerations")
+            .iter()
+            .any(|after| is_same(before, after))
+    });
     if !kept {
         errors.push(FieldError::forbidden(
             "spec.tolerations",
             "existing toleration can not be modified except its tolerationSeconds",
         ));
     }
-    if without_mutable(new) != without_mutable(old) {
+    let is_gated = gates::is_gated(old);
+    if without_mutable(new, is_gated) != without_mutable(old, is_gated) {
         errors.push(FieldError::forbidden("spec", MUTABLE));
     }
     errors
 }
 
 /// A spec without what an update may change, and without members that say nothing.
-fn without_mutable(spec: &Value) -> Value {
+fn without_mutable(spec: &Value, is_gated: bool) -> Value {
     let mut spec = spec.clone();
-    let negative = spec["terminationGracePeriodSeconds"]
-        .as_i64()
-        .is_some_and(|grace| grace < 0);
+    if is_gated {
+        gates::remove_demands(&mut spec);
+    }
     if let Some(members) = spec.as_object_mut() {
         for key in ["activeDeadlineSeconds", "tolerations", "schedulingGates"] {
             members.remove(key);
-        }
-        if negative {
-            members.insert("terminationGracePeriodSeconds".to_owned(), 1.into());
         }
         members.retain(|_, value| !value.as_array().is_some_and(Vec::is_empty));
     }

@@ -97,9 +97,14 @@ pub(super) fn cluster_ips(spec: &Value) -> Vec<FieldError> {
         }
     }
     if text(spec, "/ipFamilyPolicy") == "SingleStack" {
-        for (count, key) in [(plural.len(), "clusterIPs"), (families.len(), "ipFamilies")] {
+        for (count, key) in [
+            (plural.len(), "cluster IPs"),
+            (families.len(), "IP families"),
+        ] {
             if count > 1 {
-                let rule = format!("may not be 'SingleStack' when multiple '{key}' are specified");
+                let rule = format!(
+                    "must be 'RequireDualStack' or 'PreferDualStack' when multiple {key} are specified"
+                );
                 errors.push(FieldError::invalid(POLICY, "SingleStack", &rule));
             }
         }
@@ -239,7 +244,7 @@ mod tests {
             (
                 json!({ "ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "SingleStack" }),
                 vec![
-                    r#"spec.ipFamilyPolicy: Invalid value: "SingleStack": may not be 'SingleStack' when multiple 'ipFamilies' are specified"#,
+                    r#"spec.ipFamilyPolicy: Invalid value: "SingleStack": must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified"#,
                 ],
             ),
         ] {

@@ -49,7 +49,7 @@ pub(super) fn choose(
         errors.push(FieldError::invalid(
             POLICY,
             policy.as_str(),
-            "may not be 'SingleStack' when multiple 'clusterIPs' are specified",
+            "must be 'RequireDualStack' or 'PreferDualStack' when multiple cluster IPs are specified",
         ));
     }
     let is_headless = text(new, "clusterIP") == "None";
@@ -187,7 +187,7 @@ mod tests {
                 BOTH,
                 json!({ "clusterIP": "10.96.0.9", "clusterIPs": ["10.96.0.9", "2001:db8::1"] }),
                 Err(
-                    r#"spec.ipFamilyPolicy: Invalid value: "SingleStack": may not be 'SingleStack' when multiple 'clusterIPs' are specified"#,
+                    r#"spec.ipFamilyPolicy: Invalid value: "SingleStack": must be 'RequireDualStack' or 'PreferDualStack' when multiple cluster IPs are specified"#,
                 ),
             ),
         ] {

@@ -2,14 +2,17 @@
 //! `k8s.io/kubernetes/pkg/apis/core/validation`.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
 use super::addresses;
 use crate::balancing::Balancing;
 use crate::kinds::columns::{list, number, text};
+use crate::kinds::located::Located;
+use crate::kinds::status_rules;
 use crate::kinds::validation::{
-    IMMUTABLE, cidr, ip, label_map, labels, metadata, one_of, port, port_or_name, special_ip,
+    IMMUTABLE, ip, label_map, labels, metadata, one_of, port, port_or_name, special_ip, strict_cidr,
 };
 use crate::names;
 use crate::status::FieldError;
@@ -22,7 +25,7 @@ const AFFINITY_SECONDS_MAX: i64 = 86_400;
 
 /// A Service; on update its addresses must stay.
 pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut errors = metadata(new, old, names::dns_1035_label);
+    let mut errors = metadata(new, old, names::dns_1123_label);
     let spec = &new["spec"];
     let kind = text(spec, "/type");
     let headless = is_headless(spec);
@@ -51,7 +54,7 @@ pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         ("internalTrafficPolicy", &["Cluster", "Local"]),
         (
             "trafficDistribution",
-            &["PreferClose", "PreferSameNode", "PreferSameZone"],
+            &["PreferClose", "PreferSameZone", "PreferSameNode"],
         ),
     ] {
         let (pointer, field) = (format!("/{key}"), format!("spec.{key}"));
@@ -65,6 +68,9 @@ pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors.extend(external_traffic(spec));
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(Balancing::of_service(Some(&annotations)).1);
+    if let Some(status) = status_rules::changed(new, old) {
+        errors.extend(ingress(&status.get("loadBalancer.ingress"), kind));
+    }
     if let Some(old) = old {
         errors.extend(addresses::update(spec, &old["spec"]));
         errors.extend(load_balancer_class_update(spec, &old["spec"]));
@@ -73,21 +79,67 @@ pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
-/// What is valid, and not done.
+/// Names the valid fields that have no effect.
 pub(super) fn warnings(new: &Value) -> Vec<String> {
-    let spec = &new["spec"];
-    if is_headless(spec) || text(spec, "/type") == "ExternalName" {
-        return Vec::new();
+    let spec = Located::root(new).get("spec");
+    let is_alias = spec.get("type").text() == "ExternalName";
+    let has = |key| !spec.get(key).is_empty();
+    let headless = is_headless(spec.value);
+    let ignored = [
+        (
+            headless && has("loadBalancerIP"),
+            "spec.loadBalancerIP is ignored for headless services",
+        ),
+        (
+            headless && has("externalIPs"),
+            "spec.externalIPs is ignored for headless services",
+        ),
+        (
+            headless && spec.get("sessionAffinity").text() == "ClientIP",
+            "spec.SessionAffinity is ignored for headless services",
+        ),
+        (
+            is_alias && has("externalIPs"),
+            r#"spec.externalIPs is ignored when spec.type is "ExternalName""#,
+        ),
+        (
+            !is_alias && has("externalName"),
+            r#"spec.externalName is ignored when spec.type is not "ExternalName""#,
+        ),
+    ];
+    let ignored = ignored.into_iter().filter(|(applies, _)| *applies);
+    let mut warnings: Vec<_> = ignored.map(|(_, warning)| warning.to_owned()).collect();
+    for declared in spec.get("ports").items() {
+        if declared.value["protocol"] == "SCTP" && !headless && !is_alias {
+            let at = declared.path;
+            warnings.push(format!(
+                "{at}.protocol: SCTP is not balanced: nobody answers at this port"
+            ));
+        }
     }
-    let ports = list(spec, "/ports").iter().enumerate();
-    let unbalanced = ports.filter(|(_, declared)| text(declared, "/protocol") == "SCTP");
-    unbalanced
-        .map(|(position, _)| {
-            format!(
-                "spec.ports[{position}].protocol: SCTP is not balanced: nobody answers at this port"
-            )
-        })
-        .collect()
+    warnings
+}
+
+/// Source: `ValidateLoadBalancerStatus`.
+fn ingress(points: &Located<'_>, service_type: &str) -> Vec<FieldError> {
+    if service_type != "LoadBalancer" && !points.is_empty() {
+        return vec![points.forbidden("may only be used when `spec.type` is 'LoadBalancer'")];
+    }
+    let mut errors = Vec::new();
+    for point in points.items() {
+        let [address, mode, host] = ["ip", "ipMode", "hostname"].map(|key| point.get(key));
+        if !address.is_empty() {
+            errors.extend(ip(address.text(), &address.path));
+            errors.extend(mode.one_of(&["Proxy", "VIP"]));
+        } else if mode.is_set() {
+            errors.push(mode.forbidden("may not be specified when `ip` is not set"));
+        }
+        errors.extend(host.optional_name(names::dns_1123_subdomain));
+        if host.text().parse::<IpAddr>().is_ok() {
+            errors.push(host.invalid("must be a DNS name, not an IP address"));
+        }
+    }
+    errors
 }
 
 fn is_headless(spec: &Value) -> bool {
@@ -117,7 +169,8 @@ fn external_name(spec: &Value) -> Vec<FieldError> {
             ));
         }
     }
-    let name = text(spec, "/externalName").trim_end_matches('.');
+    let name = text(spec, "/externalName");
+    let name = name.strip_suffix('.').unwrap_or(name);
     if name.is_empty() {
         errors.push(FieldError::required("spec.externalName", ""));
     } else if let Some(rule) = names::dns_1123_subdomain(name) {
@@ -177,7 +230,7 @@ fn ports(spec: &Value) -> Vec<FieldError> {
         if !numbers_seen.insert((number_of, protocol)) {
             errors.push(FieldError::duplicate(
                 at,
-                json!({ "protocol": protocol, "port": number_of }),
+                json!({"Name": "", "Protocol": protocol, "AppProtocol": null, "Port": number_of, "TargetPort": 0, "NodePort": 0}),
             ));
         }
     }
@@ -186,11 +239,6 @@ fn ports(spec: &Value) -> Vec<FieldError> {
 
 fn session_affinity(spec: &Value) -> Option<FieldError> {
     let config = &spec["sessionAffinityConfig"];
-    if text(spec, "/sessionAffinity") != "ClientIP" {
-        let why = "must not be set when session affinity is None";
-        return (!config.is_null())
-            .then(|| FieldError::forbidden("spec.sessionAffinityConfig", why));
-    }
     let seconds = config.pointer("/clientIP/timeoutSeconds")?.as_i64()?;
     let fits = (1..=AFFINITY_SECONDS_MAX).contains(&seconds);
     (!fits).then(|| {
@@ -235,17 +283,17 @@ fn source_ranges(service: &Value) -> Vec<FieldError> {
         (&annotation, ranges.filter(|_| !is_empty).collect())
     } else {
         let ranges = given.iter().enumerate().map(|(position, range)| {
-            let field = format!("spec.loadBalancerSourceRanges[{position}]");
+            let field = format!("spec.LoadBalancerSourceRanges[{position}]");
             (field, range.as_str().unwrap_or_default().trim())
         });
-        ("spec.loadBalancerSourceRanges", ranges.collect())
+        ("spec.LoadBalancerSourceRanges", ranges.collect())
     };
     let mut errors = Vec::new();
     if text(spec, "/type") != "LoadBalancer" {
         errors.push(FieldError::forbidden(field, LOAD_BALANCER_ONLY));
     }
     for (field, range) in ranges {
-        errors.extend(cidr(range, &field));
+        errors.extend(strict_cidr(range, &field));
     }
     errors
 }
@@ -297,7 +345,7 @@ fn health_check_update(new: &Value, old: &Value) -> Option<FieldError> {
     if before.is_null() || after.is_null() || before == after {
         return None;
     }
-    Some(FieldError::invalid(field, after.clone(), IMMUTABLE))
+    Some(FieldError::forbidden(field, IMMUTABLE))
 }
 
 fn external_traffic(spec: &Value) -> Vec<FieldError> {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::Checker;
+use crate::status::FieldError;
 use crate::structural::{Path, texts};
 
 const MAP_TYPE: &str = "x-kubernetes-map-type";
@@ -48,7 +49,10 @@ impl Checker {
         };
         if item[keyword] != "atomic" {
             let rule = format!("must be atomic as item of a list with {LIST_TYPE}=set");
-            self.refuse(item, path, keyword, &rule);
+            // Upstream shows the list type, even for an object.
+            let shown = item[LIST_TYPE].clone();
+            self.errors
+                .push(FieldError::invalid(path.child(keyword), shown, &rule));
         }
     }
 

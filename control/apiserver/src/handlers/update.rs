@@ -6,6 +6,7 @@ use fairlead_registry::{Part, Subject};
 use http::StatusCode;
 
 use crate::{
+    access,
     api::Api,
     body,
     request::Request,
@@ -13,7 +14,7 @@ use crate::{
     write::{self, Proposal},
 };
 
-/// Replaces an object, or its part, by the request's body.
+/// Replaces an object, or its part, by the request's body. Some kinds create a missing object.
 pub(crate) async fn update(
     api: &Api,
     request: &Request,
@@ -40,6 +41,24 @@ pub(crate) async fn update(
             warnings: decoded.warnings.clone(),
         })
     })
-    .await?;
-    written.respond(presentation, StatusCode::OK, subject.resource)
+    .await;
+    // An object that names a uid is meant to replace one that is gone.
+    let may_create = part == Part::Main
+        && subject.resource.update_creates
+        && metadata::text(&decoded.value, "uid").is_none();
+    if may_create
+        && written
+            .as_ref()
+            .is_err_and(|status| *status == subject.not_found())
+    {
+        access::check_create(api, &request.user, subject)?;
+        let mut object = decoded.value;
+        metadata::set(&mut object, "name", Some(subject.name.into()));
+        metadata::set(&mut object, "resourceVersion", None);
+        let mut written =
+            write::create(api, subject.resource, subject.namespace, object, options).await?;
+        written.warnings.splice(..0, decoded.warnings);
+        return written.respond(presentation, StatusCode::CREATED, subject.resource);
+    }
+    written?.respond(presentation, StatusCode::OK, subject.resource)
 }

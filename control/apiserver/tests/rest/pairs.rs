@@ -8,15 +8,17 @@ use http::header::WARNING;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::custom_resources::listed;
 use crate::fixture::{Answer, Client, Server};
 
 const FILES: &[&str] = &[
     // Before the LimitRange of `core.yaml` exists, which would complete their resources.
-    include_str!("pairs/pods.yaml"),
     include_str!("pairs/core.yaml"),
+    include_str!("pairs/pods.yaml"),
     include_str!("pairs/workloads.yaml"),
     include_str!("pairs/batch.yaml"),
     include_str!("pairs/storage.yaml"),
+    include_str!("pairs/devices.yaml"),
     include_str!("pairs/networking.yaml"),
     include_str!("pairs/server.yaml"),
     include_str!("pairs/policies.yaml"),
@@ -361,4 +363,37 @@ async fn component_statuses_can_only_be_read() {
         .delete(&format!("{PATH}/scheduler"))
         .await
         .expect(405);
+}
+
+#[tokio::test]
+async fn put_creates_only_the_kinds_that_allow_it() {
+    const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases/x";
+    let server = Server::start().await;
+    let client = server.admin();
+    let object = json!({"metadata": {"name": "x"}});
+    client
+        .put("/api/v1/namespaces/default/configmaps/x", &object)
+        .await
+        .expect(404);
+    let created = client.put(LEASE, &object).await.expect(201);
+    // A Lease is never replaced blindly, and a deleted one does not come back.
+    client.put(LEASE, &object).await.expect(422);
+    client.delete(LEASE).await.expect(200);
+    client.put(LEASE, &created).await.expect(404);
+}
+
+#[tokio::test]
+async fn resource_slices_are_selected_by_node_and_driver() {
+    const PATH: &str = "/apis/resource.k8s.io/v1/resourceslices";
+    let server = Server::start().await;
+    let client = server.admin();
+    for node in ["a", "b"] {
+        let spec = json!({"driver": "d.io", "nodeName": node, "pool": {"name": node, "resourceSliceCount": 1}});
+        client
+            .post(PATH, &json!({"metadata": {"name": node}, "spec": spec}))
+            .await
+            .expect(201);
+    }
+    let selected = format!("{PATH}?fieldSelector=spec.nodeName=b,spec.driver=d.io");
+    assert_eq!(listed(&client, &selected).await, json!(["b"]));
 }

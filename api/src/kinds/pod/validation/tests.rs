@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::kinds::POD;
 
 fn sound() -> Value {
     json!({
@@ -170,7 +171,10 @@ fn pod_stored_before_a_check_can_still_be_changed() {
     assert_eq!(pod(&stored, None).len(), 2);
     let mut labelled = stored.clone();
     labelled["metadata"]["labels"] = json!({ "team": "shop" });
-    assert_eq!(pod(&labelled, Some(&stored)), []);
+    let errors = |new: &Value| POD.new_errors(pod(new, Some(&stored)), Some(&stored));
+    assert_eq!(errors(&labelled), []);
+    labelled["metadata"]["labels"] = json!({ "team": "a shop" });
+    assert_eq!(errors(&labelled).len(), 1);
 }
 
 #[test]

@@ -2,17 +2,25 @@
 - path: /api/v1/namespaces
   created: {spec: {finalizers: [kubernetes]}, status: {phase: Active}}
   invalid:
-    - [{metadata: {name: a.b}}, 'metadata.name: Invalid value: "a.b"']
+    - [{metadata: {name: a.b}}, 'metadata.name: Invalid value: "a.b": must not contain dots']
     - [{metadata: {labels: {a: "b c"}}}, 'metadata.labels: Invalid value: "b c": a valid label must be']
-    - [{metadata: {finalizers: [mine]}}, 'metadata.finalizers: Invalid value: "mine": name is neither a standard finalizer']
+    - [{metadata: {finalizers: [mine]}}, 'metadata.finalizers[0]: Invalid value: "mine": name is neither a standard finalizer']
+    - [{metadata: {generateName: A_-}}, 'metadata.generateName: Invalid value: "A_-"']
+    - [{metadata: {name: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}}, 'metadata.name: Invalid value: "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa": must be no more than 63 characters']
+    - [{metadata: {finalizers: [orphan, foregroundDeletion]}}, 'metadata.finalizers: Invalid value: ["orphan","foregroundDeletion"]: finalizer orphan and foregroundDeletion cannot be both set']
+    - [{spec: {finalizers: [mine]}}, 'spec.finalizers: Invalid value: "mine": name is neither']
   status: {conditions: [{type: Custom, status: "True"}]}
+  refused_statuses:
+    - [{phase: Terminating}, 'status.Phase: Invalid value: "Terminating": may only be ''Active'' if `deletionTimestamp` is empty']
   row: [Active]
   outlives_deletion: true
 
 - path: /api/v1/nodes
   object: {spec: {podCIDR: 10.244.1.0/24, podCIDRs: [10.244.1.0/24]}}
   invalid:
-    - [{spec: {taints: [{key: a, effect: Never}]}}, 'spec.taints[0].effect: Unsupported value: "Never"']
+    - [{spec: {taints: [{key: a, effect: Never}]}}, 'metadata.taints[0].effect: Unsupported value: "Never"']
+    - [{spec: {taints: [{key: a, effect: NoSchedule}, {key: a, effect: NoSchedule}]}}, 'metadata.taints[1]: Duplicate value']
+    - [{spec: {podCIDRs: [10.244.1.1/24]}}, 'spec.podCIDRs[0]: Invalid value: "10.244.1.1/24": must not have bits set beyond the prefix length']
   refused_changes:
     - [{spec: {podCIDR: 10.244.2.0/24, podCIDRs: [10.244.2.0/24]}}, 'spec.podCIDRs: Forbidden: node updates may not change podCIDR except from "" to valid']
   status: {capacity: {cpu: "2"}}
@@ -22,7 +30,7 @@
   object: {data: {a: b}, immutable: true}
   invalid:
     - [{data: {"a b": c}}, 'data[a b]: Invalid value: "a b": a valid config key must consist of']
-    - [{binaryData: {a: YQ==}}, 'binaryData[a]: Invalid value: "a": duplicate of key present in data']
+    - [{binaryData: {a: YQ==}}, 'data[a]: Invalid value: "a": duplicate of key present in binaryData']
   refused_changes:
     - [{data: {a: c}}, 'data: Forbidden: field is immutable when `immutable` is set']
     - [{immutable: false}, 'immutable: Forbidden: field is immutable when `immutable` is set']
@@ -32,6 +40,7 @@
   object: {stringData: {a: b}}
   created: {type: Opaque, data: {a: Yg==}}
   invalid:
+    - [{type: kubernetes.io/basic-auth}, 'data[username]: Required value']
     - [{type: kubernetes.io/tls}, 'data[tls.crt]: Required value']
   refused_changes:
     - [{type: other}, 'type: Invalid value: "other": field is immutable']
@@ -63,7 +72,9 @@
   row: [a, b, <none>]
 
 - path: /api/v1/namespaces/default/events
-  object: {involvedObject: {kind: Pod, namespace: default, name: a}, reason: Tested}
+  object: {metadata: {name: "system:a.1"}, involvedObject: {kind: Pod, namespace: default, name: a}, reason: Tested}
+  invalid:
+    - [{eventTime: "2026-01-01T00:00:00.000000Z"}, 'reportingComponent: Required value']
   changes: [{count: 2}]
 
 - path: /api/v1/namespaces/default/limitranges
@@ -84,6 +95,7 @@
 - path: /apis/coordination.k8s.io/v1/namespaces/default/leases
   object: {spec: {holderIdentity: me}}
   invalid:
+    - [{spec: {preferredHolder: you}}, 'spec.preferredHolder: Forbidden: may only be specified if `strategy` is defined']
     - [{spec: {leaseDurationSeconds: 0}}, 'spec.leaseDurationSeconds: Invalid value: 0: must be greater than 0']
   row: [me]
   changes: [{spec: {renewTime: "2026-01-01T00:00:00.123456Z"}}]
@@ -94,7 +106,7 @@
   invalid:
     - [{value: 2000000000}, 'value: Forbidden: maximum allowed value of a user defined priority is 1000000000']
   refused_changes:
-    - [{value: 6}, 'value: Invalid value: 6: field is immutable']
+    - [{value: 6}, 'value: Forbidden: may not be changed in an update.']
 
 - path: /apis/node.k8s.io/v1/runtimeclasses
   object: {handler: a}

@@ -1,25 +1,31 @@
 # See ../pairs.rs for the meaning of the keys.
 - path: /api/v1/namespaces/default/services
-  object: {spec: {type: LoadBalancer, clusterIP: 10.96.0.50, ports: [{port: 80}]}}
+  object: {metadata: {name: 1st}, spec: {type: LoadBalancer, clusterIP: 10.96.0.50, ports: [{port: 80}]}}
   created: {spec: {clusterIPs: [10.96.0.50], ports: [{protocol: TCP, targetPort: 80}]}}
   invalid:
     - [{spec: {ports: [{port: 70000}]}}, 'spec.ports[0].port: Invalid value: 70000: must be between 1 and 65535, inclusive']
+    - [{spec: {loadBalancerSourceRanges: [10.0.0.1/8]}}, 'spec.LoadBalancerSourceRanges[0]: Invalid value: "10.0.0.1/8": must not have bits set beyond the prefix length']
+    - [{spec: {externalIPs: ["::ffff:192.0.2.1"]}}, 'spec.externalIPs[0]: Invalid value: "::ffff:192.0.2.1": must not be an IPv4-mapped IPv6 address']
     - [{spec: {ports: null}}, 'spec.ports: Required value']
   refused_changes:
     - [{spec: {clusterIP: 10.96.0.51, clusterIPs: [10.96.0.51]}}, 'spec.clusterIP']
   status: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}
+  refused_statuses:
+    - [{loadBalancer: {ingress: [{hostname: 192.0.2.1}]}}, 'status.loadBalancer.ingress[0].hostname: Invalid value: "192.0.2.1": must be a DNS name, not an IP address']
   changes: [{spec: {selector: {a: b}}}]
 
 - path: /api/v1/namespaces/default/endpoints
   object: {subsets: [{addresses: [{ip: 10.0.0.1}], ports: [{port: 80}]}]}
   created: {subsets: [{ports: [{protocol: TCP}]}]}
   invalid:
+    - [{subsets: [{ports: [{port: 80}]}]}, 'subsets[0]: Required value: must specify `addresses` or `notReadyAddresses`']
     - [{subsets: [{addresses: [{ip: 127.0.0.1}]}]}, 'subsets[0].addresses[0].ip: Invalid value: "127.0.0.1": may not be in the loopback range']
   row: ["10.0.0.1:80"]
 
 - path: /apis/discovery.k8s.io/v1/namespaces/default/endpointslices
   object: {addressType: IPv4}
   invalid:
+    - [{endpoints: [{addresses: ["2001:db8::1"]}]}, 'endpoints[0].addresses: Invalid value: "2001:db8::1": must be an IPv4 address']
     - [{addressType: IPv5}, 'addressType: Unsupported value: "IPv5"']
   refused_changes:
     - [{addressType: IPv6}, 'addressType: Invalid value: "IPv6": field is immutable']
@@ -28,6 +34,7 @@
   object: {spec: {podSelector: {}}}
   created: {spec: {policyTypes: [Ingress]}}
   invalid:
+    - [{spec: {podSelector: {matchExpressions: [{key: a, operator: In, values: ["b c"]}]}}}, 'spec.podSelector.matchExpressions[0].values[0]: Invalid value: "b c"']
     - [{spec: {policyTypes: [Sideways]}}, 'spec.policyTypes[0]: Unsupported value: "Sideways"']
 
 - path: /apis/networking.k8s.io/v1/ingressclasses

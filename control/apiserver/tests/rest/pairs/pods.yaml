@@ -59,3 +59,68 @@
     - name: resize
       refused:
         - [{spec: {containers: [{name: a, resources: {requests: {cpu: "2"}}}]}}, 'spec: Forbidden: Pod running on node without support for resize']
+
+- path: /api/v1/namespaces/default/pods
+  object: {metadata: {name: checked}, spec: {containers: [{name: a, image: b}], terminationGracePeriodSeconds: -5}}
+  created: {spec: {terminationGracePeriodSeconds: 1}}
+  warning: negative values are invalid and will be treated as 1
+  invalid:
+    - [{spec: {containers: [{name: a.b, image: b}]}}, 'spec.containers[0].name: Invalid value: "a.b": must not contain dots']
+    - [{spec: {initContainers: [{name: a, image: b}]}}, 'spec.initContainers[0].name: Duplicate value: "a"']
+    - [{spec: {initContainers: [{name: i, image: b, readinessProbe: {tcpSocket: {port: 1}}}]}}, 'spec.initContainers[0].readinessProbe: Forbidden: may not be set for init containers without restartPolicy=Always']
+    - [{spec: {containers: [{name: a, image: b, terminationMessagePolicy: Log}]}}, 'spec.containers[0].terminationMessagePolicy: Unsupported value: "Log": supported values: "File", "FallbackToLogsOnError"']
+    - [{spec: {containers: [{name: a, image: b, ports: [{containerPort: 1, hostPort: 5}, {containerPort: 2, hostPort: 5}]}]}}, 'spec.containers[0].ports[1].hostPort: Duplicate value: "TCP//5"']
+    - [{spec: {containers: [{name: a, image: b, env: [{name: A, valueFrom: {fieldRef: {fieldPath: spec.x}}}]}]}}, 'spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Invalid value: "spec.x": error converting fieldPath: field label not supported: spec.x']
+    - [{spec: {containers: [{name: a, image: b, env: [{name: A, valueFrom: {fieldRef: {fieldPath: metadata.labels}}}]}]}}, 'spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Unsupported value: "metadata.labels": supported values: "metadata.name"']
+    - [{spec: {containers: [{name: a, image: b, env: [{name: A, valueFrom: {resourceFieldRef: {resource: limits.cpu, divisor: 1Mi}}}]}]}}, 'spec.containers[0].env[0].valueFrom.resourceFieldRef.divisor: Invalid value: "limits.cpu": only divisor''s values 1m and 1 are supported with the cpu resource']
+    - [{spec: {containers: [{name: a, image: b, env: [{name: A, valueFrom: {secretKeyRef: {name: s}}}]}]}}, 'spec.containers[0].env[0].valueFrom.secretKeyRef.key: Required value']
+    - [{spec: {containers: [{name: a, image: b, env: [{name: A, valueFrom: {secretKeyRef: {key: k}}}]}]}}, 'spec.containers[0].env[0].valueFrom.secretKeyRef.name: Invalid value: "": a lowercase RFC 1123 subdomain']
+    - [{spec: {containers: [{name: a, image: b, envFrom: [{prefix: A}]}]}}, 'spec.containers[0].envFrom: Invalid value: "": must specify one of: `configMapRef` or `secretRef`']
+    - [{spec: {containers: [{name: a, image: b, volumeMounts: [{name: v, mountPath: /v, subPath: /a}]}]}}, 'spec.containers[0].volumeMounts.subPath: Invalid value: "/a": must be a relative path']
+    - [{spec: {containers: [{name: a, image: b, volumeMounts: [{name: v, mountPath: /v, recursiveReadOnly: Enabled}]}]}}, 'spec.containers[0].volumeMounts.recursiveReadOnly: Forbidden: may only be specified when readOnly is true']
+    - [{spec: {containers: [{name: a, image: b, resources: {limits: {gpu: 1}}}]}}, 'spec.containers[0].resources.limits[gpu]: Invalid value: "gpu": must be a standard resource for containers']
+    - [{spec: {containers: [{name: a, image: b, resources: {requests: {a.io/gpu: 1}}}]}}, 'spec.containers[0].resources.limits: Required value: Limit must be set for non overcommitable resources']
+    - [{spec: {containers: [{name: a, image: b, resources: {limits: {cpu: 1, hugepages-2Mi: 3Mi}}}]}}, 'spec.containers[0].resources.limits[hugepages-2Mi]: Invalid value: "3Mi": 3Mi is not positive integer multiple of hugepages-2Mi']
+    - [{spec: {containers: [{name: a, image: b, lifecycle: {preStop: {sleep: {seconds: 31}}}}]}}, 'spec.containers[0].lifecycle.preStop.sleep: Invalid value: 31: must be non-negative and less than terminationGracePeriodSeconds']
+    - [{spec: {containers: [{name: a, image: b, readinessProbe: {httpGet: {port: 1, httpHeaders: [{name: "a:"}]}}}]}}, 'spec.containers[0].readinessProbe.httpGet.httpHeaders: Invalid value: "a:": a valid HTTP header']
+    - [{spec: {containers: [{name: a, image: b, readinessProbe: {tcpSocket: {port: 1}, terminationGracePeriodSeconds: 1}}]}}, 'spec.containers[0].readinessProbe.terminationGracePeriodSeconds: Invalid value: 1: must not be set for readinessProbes']
+    - [{spec: {containers: [{name: a, image: b, securityContext: {runAsUser: -1}}]}}, 'spec.containers[0].securityContext.runAsUser: Invalid value: -1: must be between 0 and 2147483647, inclusive']
+    - [{spec: {containers: [{name: a, image: b, securityContext: {privileged: true, allowPrivilegeEscalation: false}}]}}, 'spec.containers[0].securityContext: Invalid value: {"allowPrivilegeEscalation":false,"privileged":true}: cannot set `allowPrivilegeEscalation` to false']
+    - [{spec: {volumes: [{name: v, configMap: {name: c, defaultMode: 644}}]}}, 'spec.volumes[0].configMap.defaultMode: Invalid value: 644: must be a number between 0 and 0777 (octal), both inclusive']
+    - [{spec: {volumes: [{name: v, configMap: {name: c}, emptyDir: {}}]}}, 'spec.volumes[0].configMap: Forbidden: may not specify more than 1 volume type']
+    - [{spec: {volumes: [{name: v, secret: {secretName: s, items: [{key: k, path: ../a}]}}]}}, 'spec.volumes[0].secret.items[0].path: Invalid value: "../a": must not contain ''..''']
+    - [{spec: {volumes: [{name: v, hostPath: {path: /a, type: Folder}}]}}, 'spec.volumes[0].hostPath.type: Unsupported value: "Folder"']
+    - [{spec: {volumes: [{name: v, downwardAPI: {items: [{path: a}]}}]}}, 'spec.volumes[0].downwardAPI: Required value: one of fieldRef and resourceFieldRef is required']
+    - [{spec: {volumes: [{name: v, projected: {sources: [{secret: {name: s, items: [{key: a, path: p}, {key: b, path: p}]}}]}}]}}, 'spec.volumes[0].projected: Invalid value: "s": conflicting duplicate paths']
+    - [{spec: {dnsPolicy: None}}, 'spec.dnsConfig: Required value: must provide `dnsConfig` when `dnsPolicy` is None']
+    - [{spec: {dnsConfig: {nameservers: [010.0.0.1]}}}, 'spec.dnsConfig.nameservers[0]: Invalid value: "010.0.0.1": must not have leading 0s']
+    - [{spec: {dnsConfig: {searches: [_a.b., A]}}}, 'spec.dnsConfig.searches[1]: Invalid value: "A"']
+    - [{spec: {hostAliases: [{ip: a}]}}, 'spec.hostAliases[0].ip: Invalid value: "a": must be a valid IP address']
+    - [{spec: {hostNetwork: true, containers: [{name: a, image: b, ports: [{containerPort: 1, hostPort: 2}]}]}}, 'spec.containers[0].ports[0].hostPort: Invalid value: 2: must match `containerPort` when `hostNetwork` is true']
+    - [{spec: {tolerations: [{value: a}]}}, 'spec.tolerations[0].operator: Invalid value: "": operator must be Exists when `key` is empty']
+    - [{spec: {tolerations: [{key: a, operator: Exists, value: b}]}}, 'spec.tolerations[0].operator: Invalid value: "b": value must be empty when `operator` is ''Exists''']
+    - [{spec: {tolerations: [{key: a, tolerationSeconds: 1}]}}, 'spec.tolerations[0].effect: Invalid value: "": effect must be ''NoExecute'' when `tolerationSeconds` is set']
+    - [{spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchFields: [{key: a, operator: In, values: [b]}]}]}}}}}, 'spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchFields[0].key: Invalid value: "a": not a valid field selector key']
+    - [{spec: {nodeName: a, schedulingGates: [{name: a}]}}, 'spec.nodeName: Forbidden: cannot be set until all schedulingGates have been cleared']
+  status: {podIPs: [{ip: 10.0.0.1}]}
+  refused_statuses:
+    - [{podIPs: [{ip: 10.0.0.1}, {ip: 10.0.0.2}]}, 'status.podIPs: Invalid value: [{"ip":"10.0.0.1"},{"ip":"10.0.0.2"}]: may specify no more than one IP']
+    - [{qosClass: Guaranteed}, 'status.qosClass: Invalid value: "Guaranteed": field is immutable']
+
+- path: /api/v1/namespaces/default/pods
+  object:
+    metadata: {name: gated}
+    spec:
+      containers: [{name: a, image: b}]
+      schedulingGates: [{name: a}]
+      nodeSelector: {a: b}
+      tolerations: [{operator: Exists, effect: NoExecute, tolerationSeconds: 5}]
+  created: {status: {conditions: [{type: PodScheduled, reason: SchedulingGated}]}}
+  refused_changes:
+    - [{spec: {schedulingGates: [{name: b}]}}, 'spec.schedulingGates[0].name: Forbidden: only deletion is allowed, but found new scheduling gate ''b''']
+    - [{spec: {nodeSelector: {a: c}}}, 'spec.nodeSelector: Invalid value: {"a":"c"}: only additions to spec.nodeSelector are allowed']
+  status: {message: hello}
+  changes:
+    - {spec: {tolerations: [{operator: Exists, effect: NoExecute, tolerationSeconds: 9}]}}
+    - {spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: a, operator: Exists}]}]}}}}}
+    - {spec: {nodeSelector: {c: d}, schedulingGates: null}}

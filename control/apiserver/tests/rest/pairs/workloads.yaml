@@ -14,6 +14,8 @@
       - {spec: {template: {spec: {restartPolicy: Never}}}}
       - 'spec.template.spec.restartPolicy: Unsupported value: "Never": supported values: "Always"'
     - [{spec: {strategy: {rollingUpdate: {maxUnavailable: 101%}}}}, 'spec.strategy.rollingUpdate.maxUnavailable: Invalid value: "101%": must not be greater than 100%']
+    - [{spec: {strategy: {type: Slow}}}, 'spec.strategy: Unsupported value: {"type":"Slow"}: supported values: "Recreate", "RollingUpdate"']
+    - [{spec: {template: {metadata: {annotations: {"a b": c}}}}}, 'spec.template.annotations: Invalid value: "a b"']
     - [{spec: {minReadySeconds: 700}}, 'spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds']
   refused_changes:
     - &new_selector
@@ -31,6 +33,8 @@
     - [{spec: {template: {spec: {activeDeadlineSeconds: 1}}}}, 'spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported']
   refused_changes: [*new_selector]
   status: {replicas: 1}
+  refused_statuses:
+    - [{readyReplicas: 2}, 'status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas']
   row: [1, 1, 0, c, i, app=a]
 
 - path: /api/v1/namespaces/default/replicationcontrollers

@@ -1,0 +1,80 @@
+//! A request for devices, and the devices that were allocated for it.
+
+mod status;
+
+use serde_json::{Value, json};
+
+use super::columns::{AGE, NAME, column, list};
+use super::defaults::{object, set};
+use super::device::{self, requests};
+use super::located::Located;
+use super::validation::{immutable_in_go, metadata};
+use super::{ALL_METADATA, Builtin, status_rules};
+use crate::names;
+use crate::resource::{Admission, Definition, Resource, Subresource};
+use crate::state::Record;
+use crate::status::{FieldError, Status};
+
+/// The kind ResourceClaim.
+pub static RESOURCE_CLAIM: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        columns: vec![NAME, column("State", |claim, _| state(claim).into()), AGE],
+        default: Box::new(|claim| {
+            object(claim, "spec")
+                .into_iter()
+                .for_each(requests::default)
+        }),
+        prepare: Box::new(|claim| set(claim, "status", json!({}))),
+        validate: Box::new(validate),
+        admit: Box::new(admit),
+        ..device::kind("ResourceClaim", "resourceclaims")
+    })
+});
+
+fn state(claim: &Value) -> String {
+    let is_deleted = crate::metadata::is_terminating(claim);
+    let is_allocated = claim["status"]["allocation"].is_object();
+    let states = [
+        (is_deleted, "deleted"),
+        (!is_deleted && !is_allocated, "pending"),
+        (is_allocated, "allocated"),
+        (!list(claim, "/status/reservedFor").is_empty(), "reserved"),
+    ];
+    Vec::from_iter(
+        states
+            .into_iter()
+            .filter_map(|(holds, word)| holds.then_some(word)),
+    )
+    .join(",")
+}
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_subdomain);
+    let Some(before) = old else {
+        errors.extend(requests::validate(&Located::root(new).get("spec.devices")));
+        return errors;
+    };
+    errors.extend(immutable_in_go(new, old, &["spec"]));
+    if status_rules::changed(new, old).is_some() {
+        errors.extend(status::validate(new, before));
+    }
+    errors
+}
+
+fn admit(write: &Admission<'_>, new: &mut Value) -> Result<Vec<Record>, Status> {
+    requests::admit(write, &new["spec"])?;
+    status::forget_released_devices(new);
+    let granted = |claim: &Value| {
+        let mut results = list(claim, "/status/allocation/devices/results").iter();
+        results.position(|result| result["adminAccess"] == true)
+    };
+    if let (Some(index), None) = (granted(new), write.old.and_then(granted)) {
+        requests::admin_access(
+            write,
+            &format!("status.allocation.devices.results[{index}].adminAccess"),
+        )?;
+    }
+    Ok(Vec::new())
+}

@@ -1,0 +1,243 @@
+//! A part of the devices that a driver offers.
+//!
+//! Source: `ValidateResourceSlice` in `k8s.io/kubernetes/pkg/apis/resource/validation`.
+
+mod capacity;
+
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, text};
+use super::defaults::{items, object, set};
+use super::device::{self, ITEMS_MAX, TAINT_EFFECTS, attribute_name, each, pool_name, repeated};
+use super::located::Located;
+use super::pod::validate_node_selector;
+use super::validation::{broken_rules, immutable_fields, metadata};
+use super::volume::driver_name;
+use super::{Builtin, field};
+use crate::resource::{Column, Definition, Resource, Scope};
+use crate::status::FieldError;
+use crate::{generation, names};
+
+/// The kind ResourceSlice.
+pub static RESOURCE_SLICE: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        scope: Scope::Cluster,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        selectable_fields: vec![
+            field("spec.nodeName", "/spec/nodeName"),
+            field("spec.driver", "/spec/driver"),
+            field("spec.pool.name", "/spec/pool/name"),
+        ],
+        default: Box::new(|slice| _ = object(slice, "spec")),
+        prepare: Box::new(date_taints),
+        validate: Box::new(validate),
+        ..device::kind("ResourceSlice", "resourceslices")
+    })
+});
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Node", |slice, _| text(slice, "/spec/nodeName").into()),
+    column("Driver", |slice, _| text(slice, "/spec/driver").into()),
+    column("Pool", |slice, _| text(slice, "/spec/pool/name").into()),
+    AGE,
+];
+
+const DEVICES_MAX: usize = 128;
+/// The limit if any device has taints or consumes counters.
+const RICH_DEVICES_MAX: usize = 64;
+const COUNTER_SETS_MAX: usize = 8;
+const CONSUMPTIONS_MAX: usize = 2;
+const TAINTS_MAX: usize = 16;
+const VALUE_BYTES_MAX: usize = 64;
+/// The ways to say which nodes reach the devices. A device cannot use the last one.
+const NODE_FIELDS: [&str; 4] = [
+    "nodeName",
+    "nodeSelector",
+    "allNodes",
+    "perDeviceNodeSelection",
+];
+
+fn date_taints(slice: &mut Value) {
+    let now = slice["metadata"]["creationTimestamp"].clone();
+    for device in items(&mut slice["spec"], "devices") {
+        items(device, "taints").for_each(|taint| set(taint, "timeAdded", now.clone()));
+    }
+}
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_subdomain);
+    let spec = Located::root(new).get("spec");
+    errors.extend(driver_name(&spec.get("driver")));
+    errors.extend(pool(&spec.get("pool")));
+    errors.extend(immutable_fields(
+        new,
+        old,
+        &["spec.pool.name", "spec.driver", "spec.nodeName"],
+    ));
+    let rule = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
+    errors.extend(nodes(&spec, rule, ", but multiple fields are set"));
+    let terms = spec.get("nodeSelector.nodeSelectorTerms");
+    if terms.len() > 1 {
+        errors.push(terms.invalid("must have exactly one node selector term"));
+    }
+    let (devices, counter_sets) = (spec.get("devices"), spec.get("sharedCounters"));
+    if devices.is_set() && counter_sets.is_set() {
+        errors.push(FieldError::invalid(
+            "spec",
+            "",
+            "only one of `sharedCounters` or `devices` is allowed",
+        ));
+    }
+    let is_rich = |device: &Located<'_>| {
+        device
+            .set_members(&["taints", "consumesCounters"])
+            .next()
+            .is_some()
+    };
+    let max = if devices.items().iter().any(is_rich) {
+        RICH_DEVICES_MAX
+    } else {
+        DEVICES_MAX
+    };
+    let has_own_nodes = spec.value["perDeviceNodeSelection"] == true;
+    errors.extend(each(&devices, max, |one| {
+        offered_device(one, has_own_nodes)
+    }));
+    errors.extend(repeated(&devices, "name"));
+    errors.extend(counters(&counter_sets, COUNTER_SETS_MAX, "name"));
+    errors
+}
+
+fn pool(pool: &Located<'_>) -> Vec<FieldError> {
+    let mut errors = pool_name(&pool.get("name"));
+    for (key, min, rule) in [
+        ("resourceSliceCount", 1, "must be greater than zero"),
+        ("generation", 0, "must be greater than or equal to zero"),
+    ] {
+        let given = pool.get(key);
+        let number = given.number().unwrap_or(0);
+        errors.extend((number < min).then(|| FieldError::invalid(given.path, number, rule)));
+    }
+    errors
+}
+
+/// A slice or a device must name its nodes in one way. `several` follows `rule` if it uses more.
+fn nodes(holder: &Located<'_>, rule: &str, several: &str) -> Vec<FieldError> {
+    let (mut errors, mut used) = (Vec::new(), Vec::new());
+    for (key, given) in holder.set_members(&NODE_FIELDS) {
+        if given.value == "" {
+            errors.push(given.invalid("must be either unset or set to a non-empty string"));
+        } else if given.value == false {
+            errors.push(given.invalid("must be either unset or set to true"));
+        } else {
+            used.push(format!("`{key}`"));
+            errors.extend(match key {
+                "nodeSelector" => validate_node_selector(given.value, &given.path),
+                _ => given.follows(names::dns_1123_subdomain),
+            });
+        }
+    }
+    match used.len() {
+        0 => errors.push(holder.required(rule)),
+        1 => {}
+        _ => {
+            let shown = format!("{{{}}}", used.join(", "));
+            errors.push(FieldError::invalid(
+                &holder.path,
+                shown,
+                &format!("{rule}{several}"),
+            ));
+        }
+    }
+    errors
+}
+
+fn offered_device(device: &Located<'_>, has_own_nodes: bool) -> Vec<FieldError> {
+    let mut errors = device.get("name").follows(names::dns_1123_label);
+    let (attributes, capacities) = (device.get("attributes"), device.get("capacity"));
+    let count = attributes.len() + capacities.len();
+    if count > ITEMS_MAX {
+        let rule =
+            format!("the total number of attributes and capacities must not exceed {ITEMS_MAX}");
+        errors.push(FieldError::invalid(&device.path, count, &rule));
+    }
+    for (name, value) in attributes.entries() {
+        errors.extend(attribute_name(name, &attributes.path));
+        errors.extend(attribute(&value));
+    }
+    for (name, value) in capacities.entries() {
+        errors.extend(attribute_name(name, &capacities.path));
+        errors.extend(capacity::validate(
+            &value,
+            device.value["allowMultipleAllocations"] == true,
+        ));
+    }
+    errors.extend(each(&device.get("taints"), TAINTS_MAX, |taint| {
+        let mut errors = taint.get("key").follows(names::qualified_name);
+        errors.extend(taint.get("value").follows(names::label_value));
+        let effect = taint.get("effect");
+        errors.extend(
+            effect
+                .not_empty("")
+                .or_else(|| effect.one_of(TAINT_EFFECTS)),
+        );
+        errors
+    }));
+    errors.extend(counters(
+        &device.get("consumesCounters"),
+        CONSUMPTIONS_MAX,
+        "counterSet",
+    ));
+    const WHEN: &str = "`perDeviceNodeSelection` is set to true in the ResourceSlice spec";
+    if has_own_nodes {
+        let rule = format!(
+            "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when {WHEN}"
+        );
+        errors.extend(nodes(device, &rule, ""));
+    } else if device.set_members(&NODE_FIELDS).next().is_some() {
+        let rule = format!("`nodeName`, `nodeSelector` and `allNodes` can only be set if {WHEN}");
+        errors.push(FieldError::invalid(&device.path, Value::Null, &rule));
+    }
+    errors.extend(device::binding_conditions(device));
+    errors
+}
+
+fn attribute(attribute: &Located<'_>) -> Vec<FieldError> {
+    const ONE: &str = "exactly one value must be specified";
+    let mut errors = attribute.get("version").follows(|version| {
+        let rule = "must be a string compatible with semver.org spec 2.0.0";
+        semver::Version::parse(version)
+            .err()
+            .map(|_| rule.to_owned())
+    });
+    let texts = attribute.set_members(&["string", "version"]);
+    errors.extend(texts.filter_map(|(_, text)| text.bytes_at_most(VALUE_BYTES_MAX)));
+    match attribute.len() {
+        0 => errors.push(FieldError::invalid(&attribute.path, "", ONE)),
+        1 => {}
+        _ => errors.push(attribute.invalid(ONE)),
+    }
+    errors
+}
+
+/// A list of at most `max` sets of counters, each of which is named by its member `key`.
+fn counters(sets: &Located<'_>, max: usize, key: &str) -> Vec<FieldError> {
+    let mut errors = each(sets, max, |one| {
+        let mut errors = one.get(key).required_name(names::dns_1123_label);
+        let counters = one.get("counters");
+        errors.extend(counters.not_empty(""));
+        errors.extend(counters.items_at_most(ITEMS_MAX));
+        for (name, _) in counters.entries() {
+            errors.extend(broken_rules(
+                &counters.path,
+                name,
+                names::dns_1123_label(name),
+            ));
+        }
+        errors
+    });
+    errors.extend(repeated(sets, key));
+    errors
+}
