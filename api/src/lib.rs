@@ -10,6 +10,7 @@ pub mod balancing;
 pub mod catalog;
 pub mod claims;
 pub mod cluster_dns;
+pub mod continuation;
 pub mod conversion;
 pub mod cron;
 pub mod decode;

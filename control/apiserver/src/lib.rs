@@ -14,7 +14,6 @@ mod audit;
 mod body;
 mod catalog;
 mod config;
-mod continuation;
 mod discovery;
 mod document;
 mod encoding;

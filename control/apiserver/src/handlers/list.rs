@@ -1,6 +1,8 @@
 use std::borrow::Cow;
 
-use fairlead_api::{Revision, resource::Resource, status::Status, table};
+use fairlead_api::{
+    Revision, continuation::Continuation, resource::Resource, status::Status, table,
+};
 use fairlead_registry::key_prefix;
 use fairlead_store::{Entry, RevisionError, Snapshot};
 use http::StatusCode;
@@ -9,7 +11,6 @@ use serde_json::{Map, Value, json};
 use crate::{
     accept::Form,
     api::Api,
-    continuation::Continuation,
     request::Request,
     response::{self, Presentation, Response},
     revision::{self, Freshness},

@@ -1,25 +1,30 @@
+//! The `continue` token of a list.
+
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use fairlead_api::{Revision, status::Status};
 use serde::{Deserialize, Serialize};
+
+use crate::{Revision, status::Status};
 
 /// Where the next page of a list begins: the revision all its pages are read at, and the last key
 /// that was given out. Opaque to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Continuation {
+pub struct Continuation {
     /// `None` in a token that replaces an expired one: the rest of the list as it is now.
     #[serde(rename = "rv")]
-    pub(crate) revision: Option<Revision>,
-    pub(crate) after: String,
+    pub revision: Option<Revision>,
+    /// The store's key of the previous page's last object.
+    pub after: String,
 }
 
 impl Continuation {
-    pub(crate) fn encode(&self) -> String {
+    /// The token.
+    pub fn encode(&self) -> String {
         let json = serde_json::to_vec(self).expect("two plain fields always serialise");
         BASE64_URL_SAFE_NO_PAD.encode(json)
     }
 
     /// Reads a token back. `prefix` keeps a token of one list from reading another.
-    pub(crate) fn decode(token: &str, prefix: &str) -> Result<Self, Status> {
+    pub fn decode(token: &str, prefix: &str) -> Result<Self, Status> {
         BASE64_URL_SAFE_NO_PAD
             .decode(token)
             .ok()
