@@ -13,6 +13,12 @@ pub use protobuf::protobuf;
 use crate::own_keys;
 use crate::resource::Resource;
 use crate::status::Status;
+use crate::structural::is_deeper_than;
+
+/// An answer names this many unknown fields, and as many duplicate ones. Upstream also stops at 100.
+pub(crate) const REPORTED_FIELDS_MAX: usize = 100;
+/// The JSON parser stops at 128 levels, and lists, tables and reviews wrap an object in further ones.
+const DEPTH_MAX: usize = 120;
 
 /// What to do about fields a type does not have, and fields given twice: the `fieldValidation`
 /// parameter.
@@ -124,6 +130,10 @@ fn complete(
     require_kind(resource, &mut value)?;
     let (value, unknown) =
         normalize::object(resource, &value).map_err(|why| cannot_be_handled(resource, &why))?;
+    if is_deeper_than(&value, DEPTH_MAX) {
+        let why = format!("an object may be nested at most {DEPTH_MAX} levels deep");
+        return Err(cannot_be_handled(resource, &why));
+    }
     let complaints: Vec<String> = unknown
         .iter()
         .map(|path| format!("unknown field \"{path}\""))
@@ -144,7 +154,7 @@ fn complete(
         FieldValidation::Warn => complaints,
         FieldValidation::Strict | FieldValidation::Ignore => Vec::new(),
     };
-    warnings.extend(own_keys::warnings(&value));
+    warnings.extend(own_keys::warnings(&value).take(REPORTED_FIELDS_MAX));
     Ok(Decoded { value, warnings })
 }
 
@@ -201,7 +211,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::kinds::{DEPLOYMENT, POD};
+    use crate::kinds::{CONTROLLER_REVISION, CUSTOM_RESOURCE_DEFINITION, DEPLOYMENT, POD};
 
     fn refused(resource: &Resource, body: &str) -> String {
         let error = json(resource, body.as_bytes(), FieldValidation::Strict);
@@ -264,5 +274,47 @@ mod tests {
         let body = b"kind: Pod\nspec:\n  containers:\n  - name: a\n    image: b\n";
         let decoded = yaml(&POD, body, FieldValidation::Strict).expect("decoded");
         assert_eq!(decoded.value["spec"]["containers"][0]["image"], "b");
+    }
+
+    #[test]
+    fn long_key_above_many_faults_gives_a_short_answer() {
+        let (key, faults) = ("k".repeat(1 << 20), [r#"{"a":1,"a":1}"#; 5_000].join(","));
+        let schema =
+            |name: &str| format!(r#"{{"properties":{{"{name}":{{"allOf":[{faults}]}}}}}}"#);
+        let body = |name: &str| {
+            format!(
+                r#"{{"spec":{{"versions":[{{"schema":{{"openAPIV3Schema":{}}}}}]}}}}"#,
+                schema(name)
+            )
+        };
+        let explicit_key = body("KEY").replace(r#""KEY":"#, &format!("? {key} : "));
+        let kind = &CUSTOM_RESOURCE_DEFINITION;
+        for decoded in [
+            json(kind, body(&key).as_bytes(), FieldValidation::Warn),
+            yaml(kind, explicit_key.as_bytes(), FieldValidation::Warn),
+        ] {
+            let warnings = decoded.expect("decoded").warnings;
+            assert_eq!(warnings.len(), 2 * REPORTED_FIELDS_MAX);
+            assert!(warnings.iter().all(|warning| warning.len() < 1024));
+            assert!(warnings[199].ends_with(r#"kkk....allOf[99].a""#));
+        }
+    }
+
+    #[test]
+    fn object_too_deep_to_be_read_back_is_refused() {
+        let revision = |levels| {
+            let body = format!("data: {}{}", "[".repeat(levels), "]".repeat(levels));
+            yaml(
+                &CONTROLLER_REVISION,
+                body.as_bytes(),
+                FieldValidation::Strict,
+            )
+        };
+        let list = json!({"items": [revision(DEPTH_MAX - 1).expect("decoded").value]});
+        serde_json::from_str::<Value>(&list.to_string()).expect("readable");
+        for levels in [DEPTH_MAX, 127] {
+            let refused = revision(levels).expect_err("too deep");
+            assert!(refused.message.ends_with("at most 120 levels deep"));
+        }
     }
 }

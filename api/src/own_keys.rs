@@ -55,6 +55,10 @@ pub(crate) fn warnings(object: &Value) -> impl Iterator<Item = String> {
 }
 
 fn nearest(key: &str, known: &[&'static str]) -> Option<&'static str> {
+    // The comparison's time and memory grow with the key, and a key this long resembles none.
+    if key.len() > 128 {
+        return None;
+    }
     let likeness = |one: &str| {
         strsim::normalized_damerau_levenshtein(&key[PREFIX.len()..], &one[PREFIX.len()..])
     };

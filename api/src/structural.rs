@@ -26,6 +26,7 @@ use serde_json::{Map, Value};
 pub(crate) use check::check;
 pub use constraints::Constraints;
 pub use path::Path;
+pub(crate) use path::shortened;
 pub(crate) use publish::{Dialect, publish};
 pub(crate) use rules::Rules;
 

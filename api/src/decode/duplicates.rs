@@ -1,40 +1,30 @@
-use std::cell::RefCell;
 use std::fmt;
-use std::rc::Rc;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Number, Value, map::Entry};
+
+use crate::structural::Path;
 
 /// Parses JSON and lists the paths of the members that were given more than once (the last one
 /// counts), which `serde_json::Value` alone would hide.
 pub(super) fn parse(body: &[u8]) -> Result<(Value, Vec<String>), serde_json::Error> {
-    let duplicates = Rc::new(RefCell::new(Vec::new()));
+    let mut duplicates = Vec::new();
     let mut deserializer = serde_json::Deserializer::from_slice(body);
     let value = Seed {
-        path: String::new(),
-        duplicates: Rc::clone(&duplicates),
+        path: Path::Root(""),
+        duplicates: &mut duplicates,
     }
     .deserialize(&mut deserializer)?;
     deserializer.end()?;
-    let duplicates = duplicates.take();
     Ok((value, duplicates))
 }
 
-struct Seed {
-    path: String,
-    duplicates: Rc<RefCell<Vec<String>>>,
+struct Seed<'a> {
+    path: Path<'a>,
+    duplicates: &'a mut Vec<String>,
 }
 
-impl Seed {
-    fn below(&self, path: String) -> Self {
-        Self {
-            path,
-            duplicates: Rc::clone(&self.duplicates),
-        }
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Seed {
+impl<'de> DeserializeSeed<'de> for Seed<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -42,7 +32,7 @@ impl<'de> DeserializeSeed<'de> for Seed {
     }
 }
 
-impl<'de> Visitor<'de> for Seed {
+impl<'de> Visitor<'de> for Seed<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -76,7 +66,10 @@ impl<'de> Visitor<'de> for Seed {
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
         loop {
-            let seed = self.below(format!("{}[{}]", self.path, items.len()));
+            let seed = Seed {
+                path: Path::Index(&self.path, items.len()),
+                duplicates: self.duplicates,
+            };
             match access.next_element_seed(seed)? {
                 Some(item) => items.push(item),
                 None => return Ok(Value::Array(items)),
@@ -87,14 +80,17 @@ impl<'de> Visitor<'de> for Seed {
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let mut members = Map::new();
         while let Some(key) = access.next_key::<String>()? {
-            let path = if self.path.is_empty() {
-                key.clone()
-            } else {
-                format!("{}.{key}", self.path)
-            };
-            let value = access.next_value_seed(self.below(path.clone()))?;
-            if members.insert(key, value).is_some() {
-                self.duplicates.borrow_mut().push(path);
+            let path = Path::Field(&self.path, &key);
+            let value = access.next_value_seed(Seed {
+                path,
+                duplicates: self.duplicates,
+            })?;
+            match members.entry(key) {
+                Entry::Vacant(entry) => _ = entry.insert(value),
+                Entry::Occupied(mut entry) => {
+                    Path::Field(&self.path, entry.key()).report(self.duplicates);
+                    entry.insert(value);
+                }
             }
         }
         Ok(Value::Object(members))

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::resource::{Resource, Schema};
 use crate::schema;
+use crate::structural::Path;
 
 /// Returns the normalised object and the paths of its unknown fields. `Err` describes a field of a wrong type.
 pub(super) fn object(resource: &Resource, given: &Value) -> Result<(Value, Vec<String>), String> {
@@ -28,26 +29,22 @@ pub(super) fn object(resource: &Resource, given: &Value) -> Result<(Value, Vec<S
             let mut value = normalize()?;
             value["metadata"] = json!(metadata.unwrap_or_default());
             let mut unknown = Vec::new();
-            find_dropped(given, &value, "", &mut unknown);
+            find_dropped(given, &value, &Path::Root(""), &mut unknown);
             Ok((value, unknown))
         }
     }
 }
 
-fn find_dropped(given: &Value, kept: &Value, path: &str, dropped: &mut Vec<String>) {
+fn find_dropped(given: &Value, kept: &Value, path: &Path<'_>, dropped: &mut Vec<String>) {
     for (index, item) in given.as_array().into_iter().flatten().enumerate() {
-        find_dropped(item, &kept[index], &format!("{path}[{index}]"), dropped);
+        find_dropped(item, &kept[index], &Path::Index(path, index), dropped);
     }
     for (key, member) in given.as_object().into_iter().flatten() {
-        let path = if path.is_empty() {
-            key.clone()
-        } else {
-            format!("{path}.{key}")
-        };
+        let path = Path::Field(path, key);
         match kept.get(key) {
             Some(kept) => find_dropped(member, kept, &path, dropped),
             None if member.is_null() => {}
-            None => dropped.push(path),
+            None => path.report(dropped),
         }
     }
 }

@@ -10,7 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use granit_parser::{Event, Options, Parser, ScalarStyle, ScanError, Tag};
 use serde_json::{Map, Number, Value};
 
-/// How deep values may be nested, aliases followed: as deep as in a JSON body.
+use crate::structural::{Path, shortened};
+
+/// How deep values may be nested. An alias, a merge key and a key that is a collection each add a level.
 const DEPTH_MAX: usize = 128;
 /// What all aliases together may stand for, in bytes of JSON. No object may be larger.
 const ALIASED_BYTES_MAX: usize = 3 * 1024 * 1024;
@@ -62,7 +64,7 @@ fn read(body: &[u8]) -> Result<(Value, Document<'_>), String> {
     let end = document.events.len();
     for at in starts.into_iter().filter(|at| *at < end) {
         let mut next = at;
-        let value = document.value(&mut next)?;
+        let value = document.value(&mut next, &Path::Root(""))?;
         if value.is_null() {
             continue;
         }
@@ -82,8 +84,8 @@ fn told(error: &ScanError) -> String {
 struct Document<'a> {
     events: Vec<(Event<'a>, usize)>,
     anchors: HashMap<usize, usize>,
-    /// The keys and indices that lead to the value being built.
-    path: Vec<String>,
+    /// The number of values that are being built.
+    depth: usize,
     /// Where the aliases being followed lead to.
     followed: Vec<usize>,
     aliased_bytes: usize,
@@ -93,50 +95,54 @@ struct Document<'a> {
 
 impl<'a> Document<'a> {
     /// The value that begins at `at`, which is moved behind it.
-    fn value(&mut self, at: &mut usize) -> Result<Value, String> {
-        let begin = *at;
-        if self.path.len() + self.followed.len() > DEPTH_MAX {
-            return Err(self.error(begin, "values are nested too deeply"));
+    fn value(&mut self, at: &mut usize, path: &Path<'_>) -> Result<Value, String> {
+        if self.depth > DEPTH_MAX {
+            return Err(self.error(*at, "values are nested too deeply"));
         }
-        let event = self.events[begin].0.clone();
+        if !self.followed.is_empty() {
+            self.aliased_bytes += match &self.events[*at].0 {
+                Event::Scalar(text, ..) => text.len() + 2,
+                Event::Alias(_) => 0,
+                _ => 2,
+            };
+            if self.aliased_bytes > ALIASED_BYTES_MAX {
+                return Err(self.error(*at, "document contains excessive aliasing"));
+            }
+        }
+        self.depth += 1;
+        let value = self.build(at, path);
+        self.depth -= 1;
+        value
+    }
+
+    fn build(&mut self, at: &mut usize, path: &Path<'_>) -> Result<Value, String> {
+        let begin = *at;
         *at += 1;
-        let value = match event {
-            Event::Alias(anchor) => return self.follow(anchor, begin),
+        Ok(match &self.events[begin].0 {
+            &Event::Alias(anchor) => self.follow(anchor, begin, path)?,
             Event::Scalar(text, style, _, tag) => {
-                scalar(&text, style, tag.as_deref()).map_err(|why| self.error(begin, &why))?
+                scalar(text, *style, tag.as_deref()).map_err(|why| self.error(begin, &why))?
             }
             Event::SequenceStart(..) => {
                 let mut items = Vec::new();
                 while !matches!(self.events[*at].0, Event::SequenceEnd) {
-                    self.path.push(format!("[{}]", items.len()));
-                    items.push(self.value(at)?);
-                    self.path.pop();
+                    items.push(self.value(at, &Path::Index(path, items.len()))?);
                 }
                 *at += 1;
                 Value::Array(items)
             }
-            Event::MappingStart(..) => Value::Object(self.mapping(at)?),
+            Event::MappingStart(..) => Value::Object(self.mapping(at, path)?),
             other => unreachable!("{other:?} begins no value"),
-        };
-        if !self.followed.is_empty() {
-            self.aliased_bytes += match &value {
-                Value::String(text) => text.len() + 2,
-                _ => 2,
-            };
-            if self.aliased_bytes > ALIASED_BYTES_MAX {
-                return Err(self.error(begin, "document contains excessive aliasing"));
-            }
-        }
-        Ok(value)
+        })
     }
 
-    fn follow(&mut self, anchor: usize, alias: usize) -> Result<Value, String> {
+    fn follow(&mut self, anchor: usize, alias: usize, path: &Path<'_>) -> Result<Value, String> {
         let mut target = self.anchors[&anchor];
         if self.followed.contains(&target) || self.encloses(target, alias) {
             return Err(self.error(alias, "the value of an anchor contains itself"));
         }
         self.followed.push(target);
-        let value = self.value(&mut target);
+        let value = self.value(&mut target, path);
         self.followed.pop();
         value
     }
@@ -157,31 +163,31 @@ impl<'a> Document<'a> {
         true
     }
 
-    fn mapping(&mut self, at: &mut usize) -> Result<Map<String, Value>, String> {
+    fn mapping(&mut self, at: &mut usize, path: &Path<'_>) -> Result<Map<String, Value>, String> {
         let mut members = Map::new();
         let mut merged = HashSet::new();
         while !matches!(self.events[*at].0, Event::MappingEnd) {
             let begin = *at;
             if is_merge(&self.events[begin].0) {
                 *at += 1;
-                for (key, value) in self.merged(at)? {
+                for (key, value) in self.merged(at, path)? {
                     merged.insert(key.clone());
                     members.insert(key, value);
                 }
                 continue;
             }
-            let key = self.value(at)?;
+            let key = self.value(at, path)?;
             let key = key_text(key).map_err(|why| self.error(begin, &why))?;
-            self.path.push(key.clone());
-            let value = self.value(at)?;
+            let below = Path::Field(path, &key);
+            let value = self.value(at, &below)?;
             if self.followed.is_empty() && members.contains_key(&key) && !merged.remove(&key) {
-                let path = self.path.join(".").replace(".[", "[");
-                self.duplicates.push(path);
-                let line = self.events[begin].1;
-                self.repeated_keys
-                    .push(format!("line {line}: key {key:?} already set in map"));
+                below.report(&mut self.duplicates);
+                if self.repeated_keys.len() < self.duplicates.len() {
+                    let (line, key) = (self.events[begin].1, shortened(&key));
+                    self.repeated_keys
+                        .push(format!("line {line}: key {key:?} already set in map"));
+                }
             }
-            self.path.pop();
             members.insert(key, value);
         }
         *at += 1;
@@ -189,11 +195,11 @@ impl<'a> Document<'a> {
     }
 
     /// What a merge key's value adds: a mapping, or several of which the first one counts.
-    fn merged(&mut self, at: &mut usize) -> Result<Map<String, Value>, String> {
+    fn merged(&mut self, at: &mut usize, path: &Path<'_>) -> Result<Map<String, Value>, String> {
         const WANTED: &str = "map merge requires map or sequence of maps as the value";
         let begin = *at;
         let is_list = matches!(self.events[begin].0, Event::SequenceStart(..));
-        let maps = match self.value(at)? {
+        let maps = match self.value(at, path)? {
             Value::Object(members) => return Ok(members),
             Value::Array(maps) if is_list => maps,
             _ => return Err(self.error(begin, WANTED)),
@@ -440,5 +446,21 @@ mod tests {
         refused(&"[".repeat(100_000), "yaml: line 1");
         refused("a: &a [1, *a]", "contains itself");
         refused("a: *nobody", "unknown anchor");
+    }
+
+    #[test]
+    fn merge_keys_count_as_levels() {
+        let (open, close) = ("{<<: ".repeat(200), "}".repeat(200));
+        let mut chain = "- &a0 {}\n".to_owned();
+        for level in 1..120 {
+            chain.push_str(&format!("- &a{level} {open}*a{}{close}\n", level - 1));
+        }
+        refused(&chain, "nested too deeply");
+    }
+
+    #[test]
+    fn aliased_number_counts_with_all_its_digits() {
+        let text = format!("[&a {}{}]", "0".repeat(100_000), ", *a".repeat(40));
+        refused(&text, "excessive aliasing");
     }
 }

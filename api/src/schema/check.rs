@@ -4,11 +4,12 @@ use serde_json::Value;
 
 use super::{Scalar, Shape, Type, type_named};
 use crate::quantity::{self, Quantity};
+use crate::structural::Path;
 
 /// What is wrong with an object as its type sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Paths of fields the type does not have, as `spec.containers[0].imagee`.
+    /// Paths of the first fields that the type does not have, as `spec.containers[0].imagee`.
     pub unknown: Vec<String>,
     /// The first value of the wrong type.
     pub wrong_type: Option<TypeError>,
@@ -55,7 +56,7 @@ pub fn check(kind: &Type, object: &Value) -> Findings {
         findings: Findings::default(),
         owner: kind.short_name(),
     };
-    walk.structure(kind, object, "", "");
+    walk.structure(kind, object, &Path::Root(""), &Path::Root(""));
     walk.findings
 }
 
@@ -66,7 +67,7 @@ struct Walk {
 
 impl Walk {
     /// `path` has list indices, for people; `go_path` has none, as Go's decoder tells it.
-    fn structure(&mut self, kind: &Type, value: &Value, path: &str, go_path: &str) {
+    fn structure(&mut self, kind: &Type, value: &Value, path: &Path<'_>, go_path: &Path<'_>) {
         if let Some(field) = kind.variant(value) {
             return self.value(&field.shape, value, path, go_path);
         }
@@ -75,19 +76,19 @@ impl Walk {
             return self.mismatch(value, go_path, expected);
         };
         for (key, member) in members {
-            let path = join(path, key);
+            let path = Path::Field(path, key);
             match kind.field(key) {
-                None => self.findings.unknown.push(path),
+                None => path.report(&mut self.findings.unknown),
                 Some(field) => {
                     let outer = std::mem::replace(&mut self.owner, kind.short_name());
-                    self.value(&field.shape, member, &path, &join(go_path, key));
+                    self.value(&field.shape, member, &path, &Path::Field(go_path, key));
                     self.owner = outer;
                 }
             }
         }
     }
 
-    fn value(&mut self, shape: &Shape, value: &Value, path: &str, go_path: &str) {
+    fn value(&mut self, shape: &Shape, value: &Value, path: &Path<'_>, go_path: &Path<'_>) {
         if value.is_null() {
             return;
         }
@@ -98,12 +99,12 @@ impl Walk {
             }
             (Shape::List(inner), Value::Array(items)) => {
                 for (position, item) in items.iter().enumerate() {
-                    self.value(inner, item, &format!("{path}[{position}]"), go_path);
+                    self.value(inner, item, &Path::Index(path, position), go_path);
                 }
             }
             (Shape::Map(inner), Value::Object(members)) => {
                 for (key, member) in members {
-                    self.value(inner, member, &join(path, key), go_path);
+                    self.value(inner, member, &Path::Field(path, key), go_path);
                 }
             }
             (Shape::Scalar(scalar), _) => self.scalar(*scalar, value, go_path),
@@ -111,7 +112,7 @@ impl Walk {
         }
     }
 
-    fn scalar(&mut self, scalar: Scalar, value: &Value, go_path: &str) {
+    fn scalar(&mut self, scalar: Scalar, value: &Value, go_path: &Path<'_>) {
         let fits = match scalar {
             Scalar::String | Scalar::Bytes | Scalar::Time | Scalar::MicroTime => value.is_string(),
             Scalar::Bool => value.is_boolean(),
@@ -140,7 +141,10 @@ impl Walk {
         }
     }
 
-    fn mismatch(&mut self, value: &Value, go_path: &str, expected: String) {
+    fn mismatch(&mut self, value: &Value, go_path: &Path<'_>, expected: String) {
+        if self.findings.wrong_type.is_some() {
+            return;
+        }
         let wants_number = expected.starts_with("int") || expected.starts_with("float");
         let found = match value {
             Value::Null => "null".to_owned(),
@@ -154,21 +158,13 @@ impl Walk {
         self.note(TypeError::Mismatch {
             found,
             owner: self.owner,
-            path: go_path.to_owned(),
+            path: go_path.to_string(),
             expected,
         });
     }
 
     fn note(&mut self, error: TypeError) {
         self.findings.wrong_type.get_or_insert(error);
-    }
-}
-
-fn join(path: &str, key: &str) -> String {
-    if path.is_empty() {
-        key.to_owned()
-    } else {
-        format!("{path}.{key}")
     }
 }
 

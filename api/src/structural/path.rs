@@ -1,6 +1,10 @@
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 use super::Structural;
+use crate::decode::REPORTED_FIELDS_MAX;
+
+/// Messages cut a longer name. Otherwise one long key would be repeated for every value below it.
+const NAME_BYTES_MAX: usize = 512;
 
 /// The position of a value or a schema. It becomes text only if an error needs it.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +25,13 @@ impl Path<'_> {
         matches!(self, Self::Root(""))
     }
 
+    /// Adds this path to a list of unknown or duplicate fields, unless the list is full.
+    pub(crate) fn report(&self, paths: &mut Vec<String>) {
+        if paths.len() < REPORTED_FIELDS_MAX {
+            paths.push(self.to_string());
+        }
+    }
+
     /// `parent.name` as text.
     pub fn child(&self, name: &str) -> String {
         Path::Field(self, name).to_string()
@@ -31,12 +42,20 @@ impl fmt::Display for Path<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root(text) => f.write_str(text),
-            Self::Field(parent, name) if parent.is_empty() => f.write_str(name),
-            Self::Field(parent, name) => write!(f, "{parent}.{name}"),
-            Self::Key(parent, name) => write!(f, "{parent}[{name}]"),
+            Self::Field(parent, name) if parent.is_empty() => f.write_str(&shortened(name)),
+            Self::Field(parent, name) => write!(f, "{parent}.{}", shortened(name)),
+            Self::Key(parent, name) => write!(f, "{parent}[{}]", shortened(name)),
             Self::Index(parent, index) => write!(f, "{parent}[{index}]"),
         }
     }
+}
+
+/// A name as a path in a message shows it.
+pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
+    if name.len() <= NAME_BYTES_MAX {
+        return name.into();
+    }
+    format!("{}...", &name[..name.floor_char_boundary(NAME_BYTES_MAX)]).into()
 }
 
 impl Structural {
