@@ -1,6 +1,6 @@
 //! JSON patch (RFC 6902), with limits. A few operations that copy or move can make a document of any size and depth.
 
-use json_patch::{Patch, PatchOperation};
+use json_patch::{Patch, PatchOperation, jsonptr::Pointer};
 use serde_json::Value;
 
 use crate::status::Status;
@@ -9,6 +9,8 @@ use crate::status::Status;
 const OPERATIONS_MAX: usize = 10_000;
 /// The values that one patch copies or moves, in bytes of JSON. No object is larger.
 const CARRIED_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// The lengths of the lists that the operations insert into or remove from. Each such operation shifts its list.
+const SHIFTED_ITEMS_MAX: usize = 100_000_000;
 /// As deep as a JSON body.
 const DEPTH_MAX: usize = 128;
 
@@ -23,7 +25,7 @@ pub fn json_patch(base: &Value, patch: &Value) -> Result<Value, Status> {
         );
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
-    let (mut patched, mut carried_bytes) = (base.clone(), 0);
+    let (mut patched, mut carried_bytes, mut shifted_items) = (base.clone(), 0, 0);
     for (index, operation) in operations.iter().enumerate() {
         if tests_for_absence(operation, &patched) {
             continue;
@@ -56,6 +58,12 @@ pub fn json_patch(base: &Value, patch: &Value) -> Result<Value, Status> {
                 )));
             }
         }
+        shifted_items += items_shifted_by(operation, &patched);
+        if shifted_items > SHIFTED_ITEMS_MAX {
+            return Err(reject(format!(
+                "operation '/{index}': too many operations on long lists; replace the lists instead"
+            )));
+        }
         // It leaves a half-changed document behind an error, and that is dropped here.
         json_patch::patch_unsafe(&mut patched, std::slice::from_ref(operation)).map_err(
             |mut error| {
@@ -79,6 +87,23 @@ fn tests_for_absence(operation: &PatchOperation, document: &Value) -> bool {
     test.value.is_null()
         && parent.is_some_and(Value::is_object)
         && document.pointer(test.path.as_str()).is_none()
+}
+
+/// An upper bound.
+fn items_shifted_by(operation: &PatchOperation, document: &Value) -> usize {
+    let siblings = |path: &Pointer| {
+        let parent = path
+            .parent()
+            .and_then(|path| document.pointer(path.as_str()));
+        parent.and_then(Value::as_array).map_or(0, Vec::len)
+    };
+    match operation {
+        PatchOperation::Replace(_) | PatchOperation::Test(_) => 0,
+        PatchOperation::Move(moved) => siblings(&moved.from) + siblings(&moved.path),
+        PatchOperation::Add(_) | PatchOperation::Copy(_) | PatchOperation::Remove(_) => {
+            siblings(operation.path())
+        }
+    }
 }
 
 fn depth(value: &Value) -> usize {
@@ -130,5 +155,18 @@ mod tests {
             let refused = json_patch(&base, &vec![operation; count].into()).unwrap_err();
             assert!(refused.message.contains(expected), "{refused}");
         }
+    }
+
+    #[test]
+    fn many_operations_on_a_long_list_are_refused() {
+        let base = json!({ "long": vec![0; 100_000] });
+        let append = json!({ "op": "add", "path": "/long/-", "value": 0 });
+        json_patch(&base, &vec![append.clone(); 900].into()).unwrap();
+        let refused = json_patch(&base, &vec![append; 1_000].into()).unwrap_err();
+        assert!(
+            refused
+                .message
+                .contains("too many operations on long lists")
+        );
     }
 }

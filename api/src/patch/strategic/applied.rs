@@ -34,6 +34,12 @@ impl<'a> Applied<'a> {
         }
     }
 
+    /// The length of the longer list.
+    pub(super) fn length(self) -> usize {
+        let of = |list: &Value| list.as_array().map_or(0, Vec::len);
+        of(self.before).max(of(self.now))
+    }
+
     /// The item of a list whose `merge_key` is `key`.
     pub(super) fn item(self, merge_key: &str, key: &Value) -> Self {
         let of = |list: &'a Value| {

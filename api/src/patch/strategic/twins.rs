@@ -1,10 +1,14 @@
 //! Items of one list that share a merge key: TCP and UDP at the same port. The API tells them apart by several
 //! fields, a strategic merge patch names one of these only.
 
+use std::sync::LazyLock;
+
 use serde_json::Value;
 
 use super::{Applied, DIRECTIVE};
 use crate::schema::{Field, ListType};
+
+static TCP: LazyLock<Value> = LazyLock::new(|| "TCP".into());
 
 /// The fields that tell the items of a list apart, where the merge key alone does not.
 pub(super) struct Twins<'a> {
@@ -32,13 +36,19 @@ impl<'a> Twins<'a> {
         let before = applied.before.as_array().map_or(&[][..], Vec::as_slice);
         let mut out: Vec<Value> = now
             .iter()
-            .map(|item| {
-                let mut merged = self.same(base, item).cloned().unwrap_or_default();
+            .enumerate()
+            .map(|(at, item)| {
+                // If the configuration repeats an item, only the first one inherits from the server's.
+                let is_first = self.same(&now[..at], item).is_none();
+                let own = self.same(base, item).filter(|_| is_first);
+                let mut merged = own.cloned().unwrap_or_default();
                 if merged.is_null() {
                     merged = Value::Object(serde_json::Map::new());
                 }
                 if let (Some(members), Some(wanted)) = (merged.as_object_mut(), item.as_object()) {
-                    let old = self.same(before, item).and_then(Value::as_object);
+                    let old = own
+                        .and_then(|_| self.same(before, item))
+                        .and_then(Value::as_object);
                     for key in old.into_iter().flat_map(serde_json::Map::keys) {
                         if !wanted.contains_key(key) {
                             members.shift_remove(key);
@@ -72,12 +82,22 @@ impl<'a> Twins<'a> {
         let is_exact = self.keys.iter().all(|key| item.get(key).is_some());
         let exact = sharing
             .iter()
-            .find(|at| is_exact && self.identity(&out[**at]) == self.identity(item));
+            .find(|at| is_exact && self.identity(&out[**at]).eq(self.identity(item)));
         match exact {
             Some(at) => Some(*at),
             None if self.wanted(item, order) > sharing.len() => None,
             None => sharing.first().copied(),
         }
+    }
+
+    /// A copy of `items` with only the fields that [`warnings`](Self::warnings) reads.
+    pub(super) fn keys_of(&self, items: &[Value]) -> Vec<Value> {
+        let keys = |item: &Value| -> Value {
+            let keys = self.keys.iter();
+            keys.filter_map(|&key| Some((key, item.get(key)?.clone())))
+                .collect()
+        };
+        items.iter().map(keys).collect()
     }
 
     /// What the patch did to the items of `base` without being able to say so.
@@ -103,12 +123,12 @@ impl<'a> Twins<'a> {
         );
         let mut warnings = Vec::new();
         for item in base {
-            let left = out.iter().filter(|other| self.shares(other, item)).count();
+            let left = || out.iter().filter(|other| self.shares(other, item)).count();
             let is_named = patch.iter().any(|change| self.shares(change, item));
             if is_named
                 && self.same(out, item).is_none()
                 && order.is_some()
-                && self.wanted(item, order) > left
+                && self.wanted(item, order) > left()
             {
                 warnings.push(format!("{at}: {} was removed: {why}", name(item)));
             }
@@ -144,17 +164,18 @@ impl<'a> Twins<'a> {
     }
 
     fn same<'b>(&self, items: &'b [Value], item: &Value) -> Option<&'b Value> {
-        let identity = self.identity(item);
-        items.iter().find(|other| self.identity(other) == identity)
+        let identity: Vec<_> = self.identity(item).collect();
+        items
+            .iter()
+            .find(|other| self.identity(other).eq(identity.iter().copied()))
     }
 
     /// What tells an item apart. A protocol that is not given is TCP, wherever there is one.
-    fn identity(&self, item: &Value) -> Vec<Value> {
-        let of = |key: &&str| match item.get(key) {
-            None | Some(Value::Null) if *key == "protocol" => "TCP".into(),
-            given => given.cloned().unwrap_or_default(),
-        };
-        self.keys.iter().map(of).collect()
+    fn identity<'b>(&self, item: &'b Value) -> impl Iterator<Item = &'b Value> {
+        self.keys.iter().map(move |&key| match &item[key] {
+            Value::Null if key == "protocol" => &*TCP,
+            given => given,
+        })
     }
 }
 
@@ -293,5 +314,14 @@ mod tests {
             merged.value["spec"]["template"]["spec"]["containers"][0]["ports"],
             json!([udp, {"containerPort": 53, "protocol": "TCP"}])
         );
+    }
+
+    #[test]
+    fn repeated_item_inherits_only_once() {
+        let live = json!({"port": 53, "nodePort": 30053});
+        let twice = json!([{"port": 53}, {"port": 53}]);
+        let base = service(&json!([]), json!([live]));
+        let merged = strategic_merge(&SERVICE, &base, &service(&twice, json!([]))).expect("merged");
+        assert_eq!(merged.value["spec"]["ports"], json!([live, {"port": 53}]));
     }
 }
