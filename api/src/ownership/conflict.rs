@@ -6,16 +6,19 @@ use super::field_set::FieldSet;
 use super::managers::Managers;
 use crate::status::Status;
 
+/// The answer counts all conflicts, and names this many.
+const NAMED_MAX: usize = 1000;
+
 /// Answers 409 if one of `others` owns an overwritten path. `overwritten` returns those of an API version.
 pub(super) fn check<'a>(
     others: &Managers,
     overwritten: impl Fn(&str) -> &'a FieldSet,
 ) -> Result<(), Status> {
-    let mut conflicts = Vec::new();
+    let (mut conflicts, mut count) = (Vec::new(), 0);
     for entry in &others.0 {
-        let paths = overwritten(&entry.api_version)
-            .leaves_in(&entry.fields)
-            .paths();
+        let taken = overwritten(&entry.api_version).leaves_in(&entry.fields);
+        let paths = taken.first_paths(NAMED_MAX.saturating_sub(count));
+        count += taken.count();
         if !paths.is_empty() {
             conflicts.push((entry.to_string(), paths));
         }
@@ -39,11 +42,7 @@ pub(super) fn check<'a>(
                 paths[0]
             )
         }
-        _ => format!(
-            "Apply failed with {} conflicts: {}",
-            causes.len(),
-            lines.join("\n")
-        ),
+        _ => format!("Apply failed with {count} conflicts: {}", lines.join("\n")),
     };
     Err(Status::new(409, "Conflict", message).with_details(json!({"causes": causes})))
 }

@@ -7,6 +7,8 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
+use crate::structural::shortened;
+
 /// A set of paths, as a tree. An edge is a *step*: `f:name` for a member of an object, `k:{"name":"a"}` for an
 /// item of a list map, or `v:"a"` for an item of a set. No child is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -154,18 +156,29 @@ impl FieldSet {
             .unwrap_or(0)
     }
 
-    /// The paths as messages show them. At each level, the paths that end there come first.
-    pub(super) fn paths(&self) -> Vec<String> {
-        let (mut paths, mut deeper) = (Vec::new(), Vec::new());
+    /// The number of paths.
+    pub(super) fn count(&self) -> usize {
+        let children = self.children.values();
+        children
+            .map(|child| usize::from(child.is_member) + child.count())
+            .sum()
+    }
+
+    /// Up to `count` paths as messages show them. At each level, the paths that end there come first.
+    pub(super) fn first_paths(&self, count: usize) -> Vec<String> {
+        let show = |step: &str| shortened(&display_step(step)).into_owned();
+        let ends = self.children.iter().filter(|(_, child)| child.is_member);
+        let mut paths: Vec<_> = ends.take(count).map(|(step, _)| show(step)).collect();
         for (step, child) in &self.children {
-            let step = display_step(step);
-            deeper.extend(child.paths().iter().map(|rest| format!("{step}{rest}")));
-            if child.is_member {
-                paths.push(step);
-            }
+            let (step, rests) = (show(step), child.first_paths(count - paths.len()));
+            paths.extend(rests.iter().map(|rest| format!("{step}{rest}")));
         }
-        paths.extend(deeper);
         paths
+    }
+
+    #[cfg(test)]
+    pub(super) fn paths(&self) -> Vec<String> {
+        self.first_paths(usize::MAX)
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use crate::resource::{Resource, Schema};
-use crate::schema::{Field, ListType, Shape, Type, type_named};
+use crate::schema::{Field, ListType, Shape, Type, drop_zero_fraction, type_named};
 
 /// A position in a schema. It says how the value there divides into parts with separate owners.
 #[derive(Clone, Copy)]
@@ -176,6 +176,7 @@ impl Items<'_> {
         if self.keys.is_empty() {
             let mut item = item.clone();
             item.sort_all_objects();
+            drop_zero_fractions(&mut item);
             return format!("v:{item}");
         }
         let keys: Map<_, _> = self
@@ -200,6 +201,17 @@ impl Items<'_> {
             }
             _ => None,
         };
-        default.or_else(|| given.cloned())
+        let mut key = default.or_else(|| given.cloned())?;
+        drop_zero_fraction(&mut key);
+        Some(key)
+    }
+}
+
+/// A configuration's `2.0` is stored as `2`, and must identify that item.
+fn drop_zero_fractions(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(drop_zero_fractions),
+        Value::Object(members) => members.values_mut().for_each(drop_zero_fractions),
+        scalar => drop_zero_fraction(scalar),
     }
 }

@@ -417,3 +417,29 @@ fn oversized_list_refuses_an_apply_but_not_an_update() {
         assert_eq!((live.revision, live.managed.as_str()), (2, ""));
     }
 }
+
+#[test]
+fn conflicts_are_all_counted_and_the_first_are_named() {
+    let key = "k".repeat(100_000);
+    let free = |value: u8| {
+        let members: Value = (0..1500).map(|name| (name.to_string(), value)).collect();
+        json!({"free": {&key: members}})
+    };
+    let mut live = Live::new(&widgets());
+    live.apply("a", free(1), false).unwrap();
+    let message = live.apply("b", free(2), false).unwrap_err().message;
+    assert!(message.starts_with("Apply failed with 1500 conflicts"));
+    assert_eq!(message.lines().count(), 1001);
+    assert!(message.lines().all(|line| line.len() < 600));
+}
+
+#[test]
+fn whole_number_with_a_fraction_is_the_same_item() {
+    let mut live = Live::new(&widgets());
+    live.patch("a", json!({"tags": [2], "parts": [{"id": 3}]}));
+    let applied = json!({"tags": [2.0], "parts": [{"id": 3.0}]});
+    live.apply("b", applied, true).unwrap();
+    for list in ["/tags", "/parts"] {
+        assert_eq!(live.at(list).as_array().unwrap().len(), 1, "{live:?}");
+    }
+}
