@@ -15,7 +15,7 @@ mod pump;
 use fairlead_proto::node::{OpenTunnel, TunnelFrame, node_client::NodeClient};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
-use tonic::{Status, Streaming, transport::Channel};
+use tonic::{Status, transport::Channel};
 
 use self::pump::Peer;
 pub use self::pump::WINDOW_CHUNKS;
@@ -63,7 +63,7 @@ pub fn connect(channel: Channel, open: &OpenTunnel) -> Stream {
 /// the control plane's end and the body of the call's response.
 pub fn accept(
     first: TunnelFrame,
-    rest: Streaming<TunnelFrame>,
+    rest: impl tokio_stream::Stream<Item = Result<TunnelFrame, Status>> + Send + Unpin + 'static,
 ) -> (
     Stream,
     impl tokio_stream::Stream<Item = Result<TunnelFrame, Status>>,
