@@ -10,6 +10,7 @@ mod cargo;
 mod dist;
 mod down;
 mod exec;
+mod fuzz;
 mod image;
 mod kernels;
 mod setup;
@@ -52,6 +53,8 @@ enum Command {
     Exec(exec::Options),
     /// Run every check and every test, as CI does.
     Test,
+    /// Feed the decoders generated input, under libFuzzer.
+    Fuzz(fuzz::Options),
     /// Check that a node serves in the kernels that Debian ships, by emulated cards, in virtual machines.
     Kernels(kernels::Options),
     /// Measure, against what a user would pick instead.
@@ -92,6 +95,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Status => status::run(&workspace)?,
         Command::Exec(options) => return exec::run(&options, &workspace),
         Command::Test => test::run(&workspace, &progress)?,
+        Command::Fuzz(options) => fuzz::run(&options, &workspace, &progress)?,
         Command::Kernels(options) => kernels::run(&options, &workspace, &progress)?,
         Command::Bench(subject) => bench::run(&subject, &workspace, &progress)?,
         Command::ApiTypes(options) => api_types::run(&options, &workspace, &progress)?,

@@ -1,0 +1,56 @@
+//! The properties of every decoder and merge, as functions of arbitrary bytes. `fuzz/` calls them under libFuzzer,
+//! and this crate's test calls them with damaged copies of the fuzzer's seeds.
+//!
+//! A check calls the functions that the API server calls. It panics if a property fails, and returns a [`Refusal`]
+//! if the product refuses the input.
+//!
+//! Refuses to know: where the bytes come from.
+
+#![forbid(unsafe_code)]
+
+mod apply;
+mod body;
+mod cel;
+mod fixture;
+mod frames;
+mod patch;
+mod query;
+#[cfg(test)]
+mod tests;
+
+use fairlead_api::status::Status;
+
+pub use self::apply::apply;
+pub use self::body::{json, protobuf, yaml};
+pub use self::cel::cel;
+pub use self::frames::frames;
+pub use self::patch::patch;
+pub use self::query::{continue_token, selector};
+
+/// The reason that an input had no effect.
+#[derive(Debug)]
+pub struct Refusal(pub String);
+
+/// The result of a check whose properties hold.
+pub type Outcome = Result<(), Refusal>;
+
+/// Makes `?` check that the client is blamed.
+impl From<Status> for Refusal {
+    fn from(status: Status) -> Self {
+        assert!((400..500).contains(&status.code), "{status}");
+        Self(status.message)
+    }
+}
+
+impl Refusal {
+    fn new(reason: impl ToString) -> Self {
+        Self(reason.to_string())
+    }
+}
+
+/// Splits an input at its first space. The first word of an input selects a kind or a protocol.
+fn first_word(input: &[u8]) -> (&[u8], &[u8]) {
+    let mut parts = input.splitn(2, |byte| *byte == b' ');
+    let word = parts.next().unwrap_or_default();
+    (word, parts.next().unwrap_or_default())
+}
