@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use fairlead_api::{NodeName, VpcId, cluster_dns};
 use fairlead_dataplane::Tc;
 use fairlead_dns::Listen;
+use fairlead_images::{NodeCertificate, Proxies, Settings};
 use fairlead_plan::local::FlowLimits;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
@@ -51,6 +52,8 @@ pub(crate) struct Config {
     /// Whether uplinks may run XDP.
     #[serde(default = "default_xdp", skip_serializing_if = "is_default_xdp")]
     pub(crate) xdp: bool,
+    #[serde(default, skip_serializing_if = "Settings::is_default")]
+    pub(crate) images: Settings,
 }
 
 pub(crate) fn default_xdp() -> bool {
@@ -180,7 +183,21 @@ impl Config {
             cgroup_v2: self.cgroup.clone(),
             max_pods: PODS_MAX,
             resolv_conf: self.resolv_conf.clone(),
+            images: self.images(layout),
             shim_command: fairlead_pods::Config::default_shim_command(),
+        }
+    }
+
+    /// The table `[images]`, completed with the environment's proxies and the node's certificate.
+    pub(crate) fn images(&self, layout: &Layout) -> Settings {
+        Settings {
+            proxies: Proxies::from_environment(),
+            node_certificate: Some(NodeCertificate {
+                certificate: layout.certificate(),
+                key: layout.key(),
+                authority: layout.authority(),
+            }),
+            ..self.images.clone()
         }
     }
 

@@ -45,6 +45,10 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         tunnel_sources: Vec::new(),
         flows: Flows::default(),
         xdp: default_xdp(),
+        images: fairlead_images::Settings {
+            allow: join.allow_images,
+            ..Default::default()
+        },
     };
     layout.save_config(&config)?;
     eprintln!(

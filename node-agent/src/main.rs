@@ -9,6 +9,7 @@ mod desired;
 mod health;
 mod health_port;
 mod host_ports;
+mod images;
 mod join;
 mod loads;
 mod network;
@@ -67,6 +68,8 @@ enum Command {
     /// Balance what a file says, with no control plane, until told to stop. Changes of the file take
     /// effect at once; traffic outlives the agent.
     Standalone(Standalone),
+    /// Serve this node's images to the cluster's other nodes, over TLS with the nodes' certificates.
+    Registry(Registry),
     /// Remove everything the agent made: pods, programs, maps, namespaces, mounts, cgroups. The
     /// agent must not be running.
     Cleanup(Cleanup),
@@ -79,6 +82,15 @@ struct Standalone {
     /// Only say whether the file would be taken.
     #[arg(long)]
     check: bool,
+}
+
+#[derive(Args)]
+struct Registry {
+    #[command(flatten)]
+    data_dir: DataDir,
+    /// Where to listen; port 6446 of the node's address unless given.
+    #[arg(long, value_name = "IP:PORT")]
+    listen: Option<SocketAddr>,
 }
 
 #[derive(Args)]
@@ -140,6 +152,9 @@ struct Join {
     /// Whom this node asks for names that are not the cluster's, and pods that want the node's way.
     #[arg(long, default_value = config::RESOLV_CONF)]
     resolv_conf: PathBuf,
+    /// Pull only images that match one of these patterns, such as registry.example/team/.
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
+    allow_images: Option<Vec<String>>,
 }
 
 fn main() -> ExitCode {
@@ -189,6 +204,9 @@ async fn serve(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Join(join) => join::join(*join).await,
         Command::Run(DataDir { data_dir }) => run::run(&data_dir).await,
+        Command::Registry(Registry { data_dir, listen }) => {
+            images::serve_registry(&data_dir.data_dir, listen).await
+        }
         Command::Standalone(Standalone { file, check: true }) => standalone::try_out(&file),
         Command::Standalone(Standalone { file, check: false }) => standalone::run(&file).await,
         Command::Cleanup(Cleanup {

@@ -3,8 +3,8 @@
 use std::{convert::Infallible, io, path::Path};
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
-use http_body_util::Full;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use serde_json::{Map, Value, json};
@@ -17,7 +17,7 @@ pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
     UnixListener::from_std(fairlead_config::bind_private(path)?)
 }
 
-/// Serves `GET /<view>?<params>`. Never returns.
+/// Serves `GET /<view>?<params>` and `POST /images`. Never returns.
 pub(crate) async fn serve(listener: UnixListener, views: Views) {
     loop {
         let stream = match listener.accept().await {
@@ -30,7 +30,7 @@ pub(crate) async fn serve(listener: UnixListener, views: Views) {
         let views = views.clone();
         let service = service_fn(move |request| {
             let views = views.clone();
-            async move { Ok::<_, Infallible>(answer(&views, &request).await) }
+            async move { Ok::<_, Infallible>(answer(&views, request).await) }
         });
         tokio::spawn(
             hyper::server::conn::http1::Builder::new()
@@ -39,10 +39,15 @@ pub(crate) async fn serve(listener: UnixListener, views: Views) {
     }
 }
 
-async fn answer(views: &Views, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+async fn answer(views: &Views, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let view = request.uri().path().trim_start_matches('/').to_owned();
     let parameters = parameters(request.uri().query());
-    let (code, body) = match views.of(view, parameters).await {
+    let outcome = if request.method() == Method::POST && view == "images" {
+        change_images(views, request.into_body()).await
+    } else {
+        views.of(view, parameters).await
+    };
+    let (code, body) = match outcome {
         Ok(body) => (StatusCode::OK, body),
         Err(message) => (
             StatusCode::BAD_REQUEST,
@@ -52,6 +57,15 @@ async fn answer(views: &Views, request: &Request<Incoming>) -> Response<Full<Byt
     let mut response = Response::new(Full::new(Bytes::from(body.to_string())));
     *response.status_mut() = code;
     response
+}
+
+async fn change_images(views: &Views, body: Incoming) -> Result<Value, String> {
+    let images = views.images.as_ref();
+    let images = images.ok_or("a standalone balancer has no images")?;
+    let body = body.collect().await.map_err(|error| error.to_string())?;
+    let change = serde_json::from_slice(&body.to_bytes()).map_err(|error| error.to_string())?;
+    let names = crate::images::change(images, change).await;
+    Ok(json!(names.map_err(|error| error.to_string())?))
 }
 
 fn parameters(query: Option<&str>) -> Value {

@@ -67,6 +67,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let views = Views {
         dataplane: Arc::clone(&dataplane),
         dns: None,
+        images: None,
     };
     let serving = socket::serve(listener, views);
     tokio::pin!(serving, health);

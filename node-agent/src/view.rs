@@ -1,11 +1,12 @@
-//! Routes a query to the dataplane or to the DNS server.
+//! Routes a query to the dataplane, the DNS server or the store of images.
 
 use std::sync::Arc;
 
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::Keeper;
+use fairlead_images::Images;
 use fairlead_views::{Query, View, query};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The parts of the agent that answer queries.
 #[derive(Clone)]
@@ -13,6 +14,8 @@ pub(crate) struct Views {
     pub(crate) dataplane: Arc<Dataplane>,
     /// `None` on a standalone balancer.
     pub(crate) dns: Option<Arc<Keeper>>,
+    /// `None` on a standalone balancer.
+    pub(crate) images: Option<Arc<Images>>,
 }
 
 impl Views {
@@ -29,6 +32,12 @@ impl Views {
                 parameters["vpc"] = vpc.0.into();
             }
             return dns.view(&parameters).await;
+        }
+        if let Some(images) = &self.images
+            && name == View::Images.name()
+        {
+            let view = crate::images::view(images).await;
+            return Ok(json!(view.map_err(|error| error.to_string())?));
         }
         let dataplane = Arc::clone(&self.dataplane);
         let made = tokio::task::spawn_blocking(move || {

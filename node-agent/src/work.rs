@@ -63,6 +63,7 @@ impl Node {
         Views {
             dataplane: Arc::clone(&self.dataplane),
             dns: Some(Arc::clone(&self.dns)),
+            images: Some(self.pods.images()),
         }
     }
 

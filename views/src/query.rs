@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::named_enum::named_enum;
-use crate::{dns, drops, flows, network, policies, services, status, trace};
+use crate::{dns, drops, flows, images, network, policies, services, status, trace};
 
 /// The parameters of one view.
 pub trait Query {
@@ -200,6 +200,9 @@ views! {
 
     /// The state of the node's DNS server. See also [`DnsLookup`].
     Dns = "dns" -> dns::Summary {}
+
+    /// The node's container images.
+    Images = "images" -> Vec<images::Image> {}
 }
 
 query! {

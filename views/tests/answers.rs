@@ -54,6 +54,7 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Trace>(),
         check::<query::Events>(),
         check::<query::Dns>(),
+        check::<query::Images>(),
     ];
     assert_eq!(checked, View::ALL, "a new view needs an example");
     answers::<query::Policies>(json!({"pod": "node"}));

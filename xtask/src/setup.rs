@@ -9,6 +9,7 @@ mod debian;
 pub(crate) mod kernels;
 mod kubectl;
 mod packages;
+mod registry;
 mod tools;
 
 use std::fs;
@@ -101,8 +102,14 @@ const NEEDS_OF_KERNELS: [Need; 2] = [
     },
 ];
 
-/// The tools that only the tests of clients and packages need.
-const NEEDS_OF_TESTS: [Need; 5] = [
+/// The tools that only the tests of clients, images and packages need.
+const NEEDS_OF_TESTS: [Need; 6] = [
+    Need {
+        name: "docker-registry",
+        purpose: "nodes pull images from it, in target/tools/bin/docker-registry",
+        find: registry::find,
+        install: registry::install,
+    },
     Need {
         name: "helm 4",
         purpose: "installs a chart, in target/tools/bin/helm",
@@ -161,7 +168,7 @@ pub(crate) fn ensure_kernels(workspace: &Workspace, progress: &Progress) -> Resu
     provide(&NEEDS_OF_KERNELS, workspace, progress, false)
 }
 
-/// Finds or installs what the tests of clients and packages need, and reports only what changed.
+/// Finds or installs what the tests of clients, images and packages need, and reports only what changed.
 ///
 /// # Errors
 /// Something could not be installed; the error says what to do.

@@ -101,6 +101,8 @@ pub enum Error {
 
 /// Lists the views that the dataplane answers.
 fn view_names() -> String {
-    let views = View::ALL.iter().filter(|view| **view != View::Dns);
+    let views = View::ALL
+        .iter()
+        .filter(|view| !matches!(view, View::Dns | View::Images));
     views.map(|view| view.name()).collect::<Vec<_>>().join(", ")
 }

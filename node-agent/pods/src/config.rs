@@ -29,6 +29,8 @@ pub struct Config {
     pub max_pods: u32,
     /// Whom the node asks for names, in the form of resolv.conf(5); some pods ask the same.
     pub resolv_conf: PathBuf,
+    /// How images are pulled and collected.
+    pub images: fairlead_images::Settings,
     /// Program and arguments that enter [`shim_main`](crate::shim_main).
     pub shim_command: Vec<OsString>,
 }

@@ -13,7 +13,6 @@
 mod cgroup;
 mod config;
 mod files;
-mod image;
 mod ledger;
 mod logs;
 mod machine;

@@ -157,11 +157,7 @@ pub fn node_info() -> NodeSystemInfo {
         .lines()
         .find_map(|line| line.strip_prefix("PRETTY_NAME="))
         .map_or("Linux", |name| name.trim_matches('"'));
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
+    let architecture = fairlead_oci::architecture();
     let version = env!("CARGO_PKG_VERSION");
     NodeSystemInfo {
         architecture: architecture.to_owned(),

@@ -109,6 +109,11 @@ impl Objects {
         })
     }
 
+    pub(crate) fn secret_uid(&self, namespace: &str, name: &str) -> Option<String> {
+        let secret = self.secrets.get(&(namespace.to_owned(), name.to_owned()))?;
+        secret.metadata.uid.clone()
+    }
+
     /// One entry, as text.
     pub(crate) fn text(
         &self,

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fairlead_images::Images;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -18,7 +19,6 @@ use tokio::task::JoinHandle;
 use crate::Config;
 use crate::cgroup::Mounts;
 use crate::files::remove_tree_if_any;
-use crate::image::{ImageStore, LAYERS_DIR};
 use crate::ledger::Ledger;
 use crate::logs::{self, LogRequest};
 use crate::machine::Machine;
@@ -40,6 +40,9 @@ pub enum Error {
         /// Why.
         source: io::Error,
     },
+    /// The store of images cannot be opened.
+    #[error(transparent)]
+    Images(#[from] fairlead_images::Error),
     /// The machine's cgroup hierarchies cannot be found.
     #[error("cannot find the cgroup hierarchies")]
     Cgroups(#[source] io::Error),
@@ -108,11 +111,14 @@ impl Pods {
         for path in [config.run_dir.join("pods"), config.data_dir.join("pods")] {
             create_private(&path).map_err(|source| Error::Directory { path, source })?;
         }
-        let images = open_images(&config)?;
-        let runtime: Arc<dyn Runtime> = Arc::new(EmbeddedRuntime::new(
-            Arc::clone(&config),
-            Arc::clone(&images),
-        ));
+        let embedded = Arc::new(EmbeddedRuntime::new(Arc::clone(&config)));
+        let runtime: Arc<dyn Runtime> = embedded.clone();
+        let images = Arc::new(Images::open(
+            &config.data_dir,
+            config.images.clone(),
+            config.shim_command.clone(),
+            Arc::new(move || embedded.layers_in_use()),
+        )?);
         let sandboxes = runtime.sandboxes().await?;
         let left_behind = sandboxes
             .into_iter()
@@ -124,13 +130,14 @@ impl Pods {
             ledger: Ledger::new(&machine),
             machine,
             layers_dir: images.layers_dir(),
+            images: Arc::clone(&images),
             config,
             runtime,
             network,
             issuer,
             reports,
         });
-        let image_watch = tokio::spawn(async move { images.watch_archives().await });
+        let image_watch = tokio::spawn(async move { images.maintain().await });
         let roster = Mutex::new(Roster {
             left_behind,
             ..Roster::default()
@@ -140,6 +147,11 @@ impl Pods {
             roster,
             image_watch,
         })
+    }
+
+    /// The node's images.
+    pub fn images(&self) -> Arc<Images> {
+        Arc::clone(&self.shared.images)
     }
 
     /// Says which pods the node has: all of them, each time, with all objects they refer to. Pods
@@ -303,7 +315,7 @@ impl Pods {
     /// At the first thing that cannot be removed; calling it again goes on from there.
     pub async fn destroy(config: &Config, network: &dyn PodNetwork) -> Result<(), Error> {
         let config = Arc::new(config.clone());
-        let runtime = EmbeddedRuntime::new(Arc::clone(&config), open_images(&config)?);
+        let runtime = EmbeddedRuntime::new(Arc::clone(&config));
         let mut uids = BTreeSet::new();
         for dir in [config.run_dir.join("pods"), config.data_dir.join("pods")] {
             let fail = |source| Error::Directory {
@@ -356,18 +368,6 @@ impl Drop for Pods {
 fn create_private(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))
-}
-
-fn open_images(config: &Config) -> Result<Arc<ImageStore>, Error> {
-    let dir = config.data_dir.join("store");
-    let archives = config.data_dir.join("images");
-    let step = config.shim_command.clone();
-    ImageStore::open(archives, dir.clone(), step)
-        .map(Arc::new)
-        .map_err(|source| Error::Directory {
-            path: dir.join(LAYERS_DIR),
-            source,
-        })
 }
 
 /// As much of a pod as its sandbox tells.

@@ -15,7 +15,6 @@ use async_trait::async_trait;
 use fairlead_stream::pod::StdioOptions;
 use tokio::sync::watch;
 
-use crate::image::{Image, Missing};
 use crate::shim::protocol::{ContainerRecord, ContainerState, Descriptor, Executed, Sandbox};
 
 pub(crate) use embedded::EmbeddedRuntime;
@@ -55,12 +54,6 @@ pub(crate) struct Process {
 /// A container runtime. Calls that manage sandboxes and containers are idempotent.
 #[async_trait]
 pub(crate) trait Runtime: Send + Sync {
-    /// Finds an image that may be run (ImageStatus and PullImage).
-    async fn image(&self, name: &str) -> Result<Image, Missing>;
-
-    /// Signals that [`Self::image`] may answer differently.
-    fn image_changes(&self) -> watch::Receiver<u64>;
-
     /// Makes what the pod's containers share and keeps it (RunPodSandbox).
     async fn run_sandbox(&self, sandbox: &Sandbox) -> Result<(), RuntimeError>;
 

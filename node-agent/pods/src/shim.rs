@@ -50,8 +50,8 @@ pub fn shim_main(args: &[OsString]) -> i32 {
         }
         [step, pod_dir] if step == "processes" => processes::share(Path::new(pod_dir)),
         [step, pod_dir] if step == "first-process" => processes::first(Path::new(pod_dir)),
-        [step, archive, store] if step == "import" => {
-            crate::image::import_step(Path::new(archive), Path::new(store))
+        [step, ..] if fairlead_images::STEPS.iter().any(|known| step == known) => {
+            fairlead_images::step_main(args).map_err(|error| error.to_string())
         }
         _ => Err(format!("not a step of the pod shim: {args:?}")),
     };

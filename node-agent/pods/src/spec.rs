@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 
 use fairlead_api::qos::QosClass;
 use fairlead_api::quantity::Quantity;
+use fairlead_images::Image;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use serde_json::{Value, json};
 
 use crate::cgroup::{CPU_PERIOD_US, Limits};
-use crate::image::Image;
 use crate::machine::{CAPABILITIES, Machine};
 use crate::objects::ReferenceError;
 use crate::report::ClusterService;

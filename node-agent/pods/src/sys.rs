@@ -2,11 +2,8 @@
 
 #![allow(unsafe_code)] // the one module of the crate that may
 
-use std::ffi::CString;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
@@ -65,27 +62,6 @@ pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {
     let mode = libc::SECCOMP_SET_MODE_FILTER;
     // SAFETY: the program and its instructions live for the call, which copies them.
     let result = unsafe { libc::syscall(libc::SYS_seccomp, mode, 0, &raw const program) };
-    if result < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(())
-    }
-}
-
-/// Sets an extended attribute of `path` itself, not of what a symlink points to (lsetxattr(2)).
-pub(crate) fn set_attribute(path: &Path, name: &str, value: &[u8]) -> io::Result<()> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    let name = CString::new(name)?;
-    // SAFETY: both strings are NUL-terminated and live; the value is passed with its length.
-    let result = unsafe {
-        libc::lsetxattr(
-            path.as_ptr(),
-            name.as_ptr(),
-            value.as_ptr().cast(),
-            value.len(),
-            0,
-        )
-    };
     if result < 0 {
         Err(io::Error::last_os_error())
     } else {

@@ -75,6 +75,10 @@ impl Volumes<'_> {
     }
 
     fn prepare_one(&self, volume: &Volume) -> Result<(), VolumeError> {
+        if volume.image.is_some() {
+            // The worker lays it out. Its files are the layers' own, so `fsGroup` must not touch them.
+            return Ok(());
+        }
         let path = self.path(&volume.name);
         let made = if let Some(host) = &volume.host_path {
             return check_host_path(&volume.name, host);

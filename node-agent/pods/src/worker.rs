@@ -1,6 +1,7 @@
 //! The task of one pod: looks, asks the plan, does what it says, reports what changed.
 
 mod events;
+mod images;
 mod resize;
 mod sandbox;
 mod start;
@@ -41,6 +42,7 @@ const REMOVAL_RETRY: Duration = Duration::from_secs(1);
 pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
     pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) images: Arc<fairlead_images::Images>,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) reports: mpsc::Sender<Report>,
@@ -72,6 +74,7 @@ pub(crate) struct Worker {
     /// For those who ask about the pod from outside.
     published: watch::Sender<PodState>,
     probes: Probes,
+    pulls: images::Pulls,
     events: Events,
     tokens: Renewal,
     resizing: Resizing,
@@ -127,6 +130,7 @@ impl Worker {
             state: watch::Sender::new(PodState::default()).subscribe(),
             published,
             probes,
+            pulls: images::Pulls::default(),
             events,
             tokens,
             resizing,
@@ -155,7 +159,7 @@ impl Worker {
         // Before the adoption, during which a token may arrive.
         let mut tokens = self.tokens.changes();
         self.adopt().await;
-        let mut images = self.shared.runtime.image_changes();
+        let (mut images, mut pulls) = (self.shared.images.changes(), self.pulls.changes());
         let mut verdicts = self.probes.changes();
         let mut room = self.shared.ledger.changes();
         loop {
@@ -181,7 +185,8 @@ impl Worker {
                 Ok(()) = verdicts.changed() => {}
                 Ok(()) = room.changed(), if self.resizing.refusal().is_some() => {}
                 Ok(()) = tokens.changed() => self.tokens_changed(),
-                Ok(()) = images.changed() => self.retry_waits(|wait| wait.reason.contains("Image")),
+                Ok(()) = images.changed() => self.retry_images(),
+                Ok(()) = pulls.changed() => self.retry_images(),
                 () = tokio::time::sleep(sleep) => {}
             }
         }
@@ -443,6 +448,7 @@ impl Worker {
     fn desire_changed(&mut self) {
         let desired = self.desired.borrow_and_update().clone();
         self.retry_creation();
+        self.retry_images();
         if !desired.leaving {
             self.renew_volumes(&desired);
         }

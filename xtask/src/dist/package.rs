@@ -46,7 +46,11 @@ const PACKAGES: [Package; 3] = [
     Package {
         name: "fairlead-agent",
         summary: "node of a Fairlead cluster, or a load balancer by itself: pods and eBPF packet path",
-        units: &["fairlead-agent.service", "fairlead-standalone.service"],
+        units: &[
+            "fairlead-agent.service",
+            "fairlead-registry.service",
+            "fairlead-standalone.service",
+        ],
         files: &[(
             "examples/standalone.yaml",
             "usr/share/fairlead/services.yaml",

@@ -144,6 +144,10 @@ fn volume(volume: &mut Value) {
             }
         }
     }
+    if let Some(image) = volume.get_mut("image") {
+        let policy = pull_policy(image["reference"].as_str().unwrap_or_default());
+        set(image, "pullPolicy", policy);
+    }
     if let Some(host_path) = volume.get_mut("hostPath") {
         set(host_path, "type", "");
     }

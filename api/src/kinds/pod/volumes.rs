@@ -79,6 +79,11 @@ fn source(kind: &str, source: &Located<'_>) -> Vec<FieldError> {
         "secret" => errors.extend(keys(source, "secretName")),
         "configMap" => errors.extend(keys(source, "name")),
         "persistentVolumeClaim" => errors.extend(source.get("claimName").not_empty("")),
+        "image" => {
+            errors.extend(source.get("reference").not_empty(""));
+            let policy = source.get("pullPolicy");
+            errors.extend(policy.one_of(&["Always", "IfNotPresent", "Never"]));
+        }
         "downwardAPI" => errors.extend(downward_files(source)),
         "projected" => errors.extend(projected(source)),
         _ => {}

@@ -113,8 +113,8 @@ impl Dataplane {
             }),
             View::Trace => answer(params, |query| self.trace(query)),
             View::Events => answer(params, |query| self.events(query)),
-            // The DNS server answers this view. A standalone balancer has none.
-            View::Dns => Err(unknown()),
+            // Other parts of the agent answer these views. A standalone balancer lacks them.
+            View::Dns | View::Images => Err(unknown()),
         }
     }
 

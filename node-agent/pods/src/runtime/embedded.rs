@@ -1,5 +1,6 @@
 //! The runtime that needs no daemon: a shim of our own for each pod.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,6 @@ use super::connection::Connection;
 use super::{PodState, Process, Runtime, RuntimeError};
 use crate::Config;
 use crate::files::{remove_tree_if_any, write_atomically};
-use crate::image::{Image, ImageStore, Missing};
 use crate::seccomp;
 use crate::shim::Identity;
 use crate::shim::confinement::Confinement;
@@ -39,12 +39,21 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Pods held by shims of this very program.
 pub(crate) struct EmbeddedRuntime {
     config: Arc<Config>,
-    images: Arc<ImageStore>,
 }
 
 impl EmbeddedRuntime {
-    pub(crate) fn new(config: Arc<Config>, images: Arc<ImageStore>) -> Self {
-        Self { config, images }
+    pub(crate) fn new(config: Arc<Config>) -> Self {
+        Self { config }
+    }
+
+    /// The image layers of all containers on the node, including those that have exited.
+    pub(crate) fn layers_in_use(&self) -> io::Result<BTreeSet<String>> {
+        let mut layers = BTreeSet::new();
+        for pod in fs::read_dir(self.config.run_dir.join("pods"))? {
+            let records = records(&pod?.path())?;
+            layers.extend(records.into_iter().flat_map(|record| record.layers));
+        }
+        Ok(layers)
     }
 
     fn dir(&self, uid: &str) -> PathBuf {
@@ -149,14 +158,6 @@ impl EmbeddedRuntime {
 
 #[async_trait]
 impl Runtime for EmbeddedRuntime {
-    async fn image(&self, name: &str) -> Result<Image, Missing> {
-        self.images.find(name).await
-    }
-
-    fn image_changes(&self) -> watch::Receiver<u64> {
-        self.images.changes()
-    }
-
     async fn run_sandbox(&self, sandbox: &Sandbox) -> Result<(), RuntimeError> {
         let dir = self.dir(&sandbox.uid);
         if self.living_shim(&sandbox.uid).is_some() {

@@ -85,7 +85,7 @@ pub(crate) struct ContainerRecord {
     pub(crate) backoff_s: u32,
     /// The image as the pod names it.
     pub(crate) image: String,
-    /// `sha256:` digest of the image's config.
+    /// The status' `imageID`: `REPOSITORY@DIGEST` of a pulled image, or the digest of an imported one's config.
     pub(crate) image_id: String,
     /// Layer directories, lowest first.
     pub(crate) layers: Vec<String>,

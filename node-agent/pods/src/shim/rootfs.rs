@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use fairlead_images::overlay_options;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::chdir;
 
 use super::protocol::{ContainerRecord, Tmpfs};
-use crate::image::overlay_options;
 
 /// Mounts a memory volume.
 pub(super) fn mount_tmpfs(tmpfs: &Tmpfs) -> Result<(), String> {

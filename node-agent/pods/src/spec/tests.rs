@@ -1,5 +1,5 @@
 use super::*;
-use crate::image::ImageConfig;
+use fairlead_images::ImageConfig;
 
 fn spec(container: Value) -> Result<Value, SpecError> {
     let pod: Pod = serde_json::from_value(json!({
@@ -7,15 +7,12 @@ fn spec(container: Value) -> Result<Value, SpecError> {
     }))
     .unwrap();
     let image = Image {
-        id: "sha256:0".to_owned(),
-        manifest_digest: None,
-        names: Vec::new(),
-        layers: Vec::new(),
         config: ImageConfig {
             entrypoint: Some(vec!["/entry".to_owned()]),
             cmd: Some(vec!["cmd".to_owned()]),
             ..ImageConfig::default()
         },
+        ..Image::default()
     };
     build(&Ingredients {
         pod: &pod,

@@ -2,14 +2,15 @@
 
 use std::fs::File;
 use std::io::Read;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 
+use fairlead_images::Image;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::stat::Mode;
 
 use super::SpecError;
-use crate::image::Image;
 
 /// A larger passwd file is not one.
 const ACCOUNT_FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -166,9 +167,14 @@ impl Files<'_> {
             let flags = OFlag::O_DIRECTORY | OFlag::O_PATH | OFlag::O_CLOEXEC;
             let root = nix::fcntl::open(&self.layers_dir.join(layer), flags, Mode::empty()).ok()?;
             let how = OpenHow::new()
-                .flags(OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
+                .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
                 .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-            let file = File::from(openat2(&root, path, how).ok()?);
+            let found = File::from(openat2(&root, path, how).ok()?);
+            // An image may hold a node of any of the machine's devices, and opening one has effects.
+            if !found.metadata().ok()?.is_file() {
+                return None;
+            }
+            let file = File::open(format!("/proc/self/fd/{}", found.as_raw_fd())).ok()?;
             let mut text = String::new();
             file.take(ACCOUNT_FILE_BYTES_MAX)
                 .read_to_string(&mut text)

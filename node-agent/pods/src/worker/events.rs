@@ -49,7 +49,7 @@ impl Events {
     }
 
     pub(super) async fn normal(&self, reason: &'static str, message: impl Into<String>) {
-        self.reporter.send("Normal", reason, message.into()).await;
+        self.reporter.normal(reason, message.into()).await;
     }
 
     pub(super) async fn warning(&self, reason: &'static str, message: impl Into<String>) {
@@ -84,6 +84,10 @@ impl Events {
 }
 
 impl Reporter {
+    pub(super) async fn normal(&self, reason: &'static str, message: String) {
+        self.send("Normal", reason, message).await;
+    }
+
     pub(super) async fn warning(&self, reason: &'static str, message: impl Into<String>) {
         self.send("Warning", reason, message.into()).await;
     }

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use fairlead_images::Image;
+use fairlead_oci::Digest;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
-use sha2::{Digest, Sha256};
 
 use super::sandbox::{host_network, spec_says};
 use super::{Desired, Worker};
-use crate::image::{Image, Missing, hex};
 use crate::pod::{self, Wait, ephemeral, next_backoff_s};
 use crate::shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use crate::spec::{self, BindMount, Environment, Ingredients, Namespaces, Processes};
@@ -25,9 +25,9 @@ const TERMINATION_MESSAGE_PATH: &str = "/dev/termination-log";
 pub(super) const NO_TARGET: &str = "TargetNotRunning";
 
 /// Why a container cannot be started now.
-struct Obstacle {
-    reason: &'static str,
-    message: String,
+pub(super) struct Obstacle {
+    pub(super) reason: &'static str,
+    pub(super) message: String,
 }
 
 impl Worker {
@@ -42,8 +42,13 @@ impl Worker {
         let Some(container) = pod::container(&desired.pod, name) else {
             return;
         };
+        let image = match self.images_of(desired, &container).await {
+            Ok(Some(image)) => image,
+            Ok(None) => return,
+            Err(obstacle) => return self.wait(name, obstacle).await,
+        };
         match self
-            .try_start(desired, &container, attempt, backoff_s)
+            .try_start(desired, &container, &image, attempt, backoff_s)
             .await
         {
             Ok(()) => {
@@ -67,13 +72,6 @@ impl Worker {
                 .warning("Failed", format!("Error: {}", obstacle.message))
                 .await;
         }
-        if obstacle.reason == "ErrImagePull" {
-            let image = pod::container(&self.desired.borrow().pod, name)
-                .and_then(|container| container.image.clone())
-                .unwrap_or_default();
-            let message = format!("Back-off pulling image {image:?}");
-            self.events.normal("BackOff", message).await;
-        }
         let wait = Wait {
             reason: obstacle.reason,
             message: obstacle.message,
@@ -88,14 +86,12 @@ impl Worker {
         &mut self,
         desired: &Desired,
         container: &Container,
+        image: &Image,
         attempt: u32,
         backoff_s: u32,
     ) -> Result<(), Obstacle> {
-        let image = self.find_image(container).await?;
-        let id = hex(&Sha256::digest(format!(
-            "{}/{}/{attempt}",
-            self.uid, container.name
-        )));
+        let id = Digest::of(format!("{}/{}/{attempt}", self.uid, container.name));
+        let id = id.hex().to_owned();
         let data_dir = self.data_dir();
         let run = format!("{}-{attempt}", container.name);
         let log_dir = self
@@ -108,18 +104,18 @@ impl Worker {
             attempt,
             backoff_s,
             image: container.image.clone().unwrap_or_default(),
-            image_id: image.id.clone(),
+            image_id: image.repo_digest.as_ref().unwrap_or(&image.id).clone(),
             layers: image.layers.clone(),
             writable_dir: data_dir.join("containers").join(&run),
             log_path: log_dir.join(&container.name).join(format!("{attempt}.log")),
             termination_message: data_dir.join("termination").join(&run),
-            stop_signal: stop_signal(container, &image),
+            stop_signal: stop_signal(container, image),
             stdin: container.stdin == Some(true),
             stdin_once: container.stdin_once == Some(true),
             tty: container.tty == Some(true),
             created_at: Timestamp::now(),
         };
-        let spec = self.describe(desired, container, &image, &record)?;
+        let spec = self.describe(desired, container, image, &record)?;
         self.shared
             .runtime
             .start_container(&self.uid, &record, &spec)
@@ -141,35 +137,6 @@ impl Worker {
         });
         let _ = tokio::time::timeout(SHOWN_WAIT_MAX, shown).await;
         Ok(())
-    }
-
-    async fn find_image(&self, container: &Container) -> Result<Image, Obstacle> {
-        let name = container.image.as_deref().unwrap_or_default();
-        match self.shared.runtime.image(name).await {
-            Ok(image) => {
-                let message = format!("Container image {name:?} already present on machine");
-                self.events.normal("Pulled", message).await;
-                Ok(image)
-            }
-            Err(Missing::InvalidName) => Err(Obstacle {
-                reason: "InvalidImageName",
-                message: format!("Failed to apply default image tag {name:?}: invalid image name"),
-            }),
-            Err(Missing::NotFound(_))
-                if container.image_pull_policy.as_deref() == Some("Never") =>
-            {
-                Err(Obstacle {
-                    reason: "ErrImageNeverPull",
-                    message: format!(
-                        "Container image {name:?} is not present with pull policy of Never"
-                    ),
-                })
-            }
-            Err(Missing::NotFound(advice)) => Err(Obstacle {
-                reason: "ErrImagePull",
-                message: advice,
-            }),
-        }
     }
 
     fn processes_of(&self, target: &str) -> Result<Processes, Obstacle> {

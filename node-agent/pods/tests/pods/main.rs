@@ -1,6 +1,7 @@
 //! Real containers on a real node, as root.
 
 mod changes;
+mod images;
 mod node;
 mod streams;
 mod tokens;

@@ -21,7 +21,6 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 
 use crate::tokens::Issuer;
@@ -93,6 +92,11 @@ impl Node {
             cgroup_prefix,
             resolv_conf: "/etc/resolv.conf".into(),
             max_pods: 110,
+            // No name that a test misses may lead to a registry outside.
+            images: fairlead_images::Settings {
+                allow: Some(vec!["127.0.0.1:*".to_owned()]),
+                ..Default::default()
+            },
             shim_command: vec![
                 env!("CARGO_BIN_EXE_fairlead-pods-shim").into(),
                 SHIM_ARGUMENT.into(),
@@ -508,13 +512,8 @@ fn program() -> Vec<u8> {
 }
 
 /// An OCI image layout with two layers: the program, and a second that hides a file of the first.
-fn image() -> Vec<u8> {
-    let digest = |bytes: &[u8]| -> String {
-        Sha256::digest(bytes)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
-    };
+pub(crate) fn image() -> Vec<u8> {
+    let digest = |bytes: &[u8]| fairlead_oci::Digest::of(bytes).hex().to_owned();
     let layer = |files: &[(&str, u32, &[u8])]| {
         let mut tar = tar::Builder::new(Vec::new());
         for (path, mode, content) in files {

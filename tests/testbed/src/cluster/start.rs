@@ -151,6 +151,8 @@ impl Cluster {
             ("--log-dir", path(layout.pod_logs(node))),
             ("--resolv-conf", path(layout.resolv_conf())),
             ("--cgroup-prefix", layout.host_cgroup_name(node)),
+            // A missing image must not lead to a registry outside the host's namespace.
+            ("--allow-images", "127.0.0.1:*".to_owned()),
         ];
         let mut arguments = vec!["join"];
         for (name, value) in &options {

@@ -25,6 +25,18 @@ fn a_sound_pod_has_no_errors() {
 }
 
 #[test]
+fn image_volume_needs_a_reference_and_a_known_policy() {
+    check(
+        "/spec/volumes",
+        json!([{ "name": "v", "image": { "pullPolicy": "Often" } }]),
+        &[
+            "spec.volumes[0].image.reference: Required value",
+            r#"spec.volumes[0].image.pullPolicy: Unsupported value: "Often": supported values: "Always", "IfNotPresent", "Never""#,
+        ],
+    );
+}
+
+#[test]
 fn what_a_pod_must_have_is_asked_for() {
     check(
         "/spec/containers",

@@ -20,9 +20,8 @@ use nix::sys::stat::{
 };
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Gid, Uid, fchownat, linkat, symlinkat};
+use rustix::fs::{XattrFlags, lsetxattr};
 use tar::EntryType;
-
-use crate::sys;
 
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
 const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
@@ -72,6 +71,9 @@ impl Unpacking {
             return self.clear(&parent, parent_path);
         }
         if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
+            if matches!(hidden, b"" | b"." | b"..") {
+                return Err(invalid("a whiteout that climbs out"));
+            }
             return remove(&parent, OsStr::from_bytes(hidden));
         }
         let kind = entry.header().entry_type();
@@ -178,9 +180,14 @@ impl Unpacking {
             }) else {
                 continue;
             };
-            match sys::set_attribute(&path, attribute, extension.value_bytes()) {
+            match lsetxattr(
+                &path,
+                attribute,
+                extension.value_bytes(),
+                XattrFlags::empty(),
+            ) {
                 // The file system or the kernel has no such attribute: as tar(1), go on.
-                Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {}
+                Err(rustix::io::Errno::OPNOTSUPP) => {}
                 other => other?,
             }
         }
@@ -395,6 +402,19 @@ mod tests {
             .unpack(&inner);
         assert!(result.unwrap_err().to_string().contains("climbs"));
         assert!(!dir.path().join("outside").exists());
+    }
+
+    #[test]
+    fn whiteout_of_the_parent_directory_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let inner = dir.path().join("root");
+        fs::create_dir(&inner).unwrap();
+        fs::write(dir.path().join("beside"), "").unwrap();
+        let result = Tar::new()
+            .entry(EntryType::Regular, ".wh...", "", "")
+            .unpack(&inner);
+        assert!(result.unwrap_err().to_string().contains("climbs"));
+        assert!(dir.path().join("beside").exists());
     }
 
     #[test]

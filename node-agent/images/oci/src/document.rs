@@ -1,0 +1,218 @@
+//! An image's JSON documents: index, manifest and config. Docker's forms have the same fields.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::{Digest, Error};
+
+/// The size limit of an index, a manifest or a config.
+pub const DOCUMENT_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// How deeply indexes may be nested.
+pub const INDEX_DEPTH_MAX: usize = 4;
+pub(crate) const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
+pub(crate) const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
+/// The media types that [`Document::parse`] reads.
+pub const MANIFEST_TYPES: [&str; 4] = [
+    INDEX_TYPE,
+    MANIFEST_TYPE,
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+    "application/vnd.docker.distribution.manifest.v2+json",
+];
+
+/// What a tag refers to.
+#[derive(Debug)]
+pub enum Document {
+    /// Manifests or further indexes, usually one for each platform.
+    Index(Vec<Descriptor>),
+    /// One image.
+    Manifest(Box<Manifest>),
+}
+
+/// A reference to content.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Descriptor {
+    /// Empty if the writer left it out.
+    #[serde(default)]
+    pub media_type: String,
+    /// The content's digest.
+    pub digest: Digest,
+    /// The content's size in bytes.
+    #[serde(default)]
+    pub size: u64,
+    #[serde(default)]
+    pub(crate) annotations: BTreeMap<String, String>,
+    platform: Option<Platform>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Platform {
+    architecture: String,
+    os: String,
+    variant: Option<String>,
+}
+
+/// The parts of one image.
+#[derive(Debug, Deserialize)]
+pub struct Manifest {
+    /// Its [`ConfigFile`].
+    pub config: Descriptor,
+    /// Its layers, the lowest first.
+    pub layers: Vec<Descriptor>,
+}
+
+/// An image's config (config.md).
+#[derive(Debug)]
+pub struct ConfigFile {
+    /// How to run the image.
+    pub config: ImageConfig,
+    /// The digests of the uncompressed layers, the lowest first.
+    pub diff_ids: Vec<Digest>,
+}
+
+/// What an image says about running it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImageConfig {
+    /// The program and its fixed arguments.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entrypoint: Option<Vec<String>>,
+    /// The default arguments.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cmd: Option<Vec<String>>,
+    /// Variables, as `NAME=VALUE`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub env: Option<Vec<String>>,
+    /// The working directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub working_dir: Option<String>,
+    /// `USER[:GROUP]`, by name or number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The signal that asks the container to stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_signal: Option<String>,
+}
+
+impl Document {
+    /// Tells the two kinds apart by content, because writers may omit the media type.
+    ///
+    /// # Errors
+    /// The document called `name` is neither.
+    pub fn parse(name: &str, bytes: &[u8]) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        struct Index {
+            manifests: Option<Vec<Descriptor>>,
+        }
+        match parse::<Index>(name, bytes)?.manifests {
+            Some(manifests) => Ok(Self::Index(manifests)),
+            None => parse(name, bytes).map(Self::Manifest),
+        }
+    }
+
+    /// The media type of the document `bytes`: its own `mediaType`, or else OCI's type for its kind.
+    pub fn media_type(bytes: &[u8]) -> String {
+        let document: serde_json::Value = serde_json::from_slice(bytes).unwrap_or_default();
+        let of_kind = match document.get("manifests") {
+            Some(_) => INDEX_TYPE,
+            None => MANIFEST_TYPE,
+        };
+        document["mediaType"].as_str().unwrap_or(of_kind).to_owned()
+    }
+}
+
+impl Descriptor {
+    pub(crate) fn runs_here(&self) -> bool {
+        let platform = self.platform.as_ref();
+        platform.is_none_or(|its| its.os == "linux" && its.architecture == architecture())
+    }
+}
+
+impl ConfigFile {
+    /// Reads the config of a manifest that has `layer_count` layers.
+    ///
+    /// # Errors
+    /// It is malformed, or lists another number of layers.
+    pub fn parse(bytes: &[u8], layer_count: usize) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        struct Given {
+            config: Option<ImageConfig>,
+            rootfs: RootFs,
+        }
+        #[derive(Deserialize)]
+        struct RootFs {
+            diff_ids: Option<Vec<Digest>>,
+        }
+        let given: Given = parse("the image's config", bytes)?;
+        let diff_ids = given.rootfs.diff_ids.unwrap_or_default();
+        if diff_ids.len() != layer_count {
+            return Err(Error::LayerCount(layer_count, diff_ids.len()));
+        }
+        let config = given.config.unwrap_or_default();
+        Ok(Self { config, diff_ids })
+    }
+}
+
+/// This machine's architecture, as images and Kubernetes spell it.
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
+/// The entry of an index for this machine. Among variants it takes the lowest, which every CPU runs.
+pub fn choose(index: &[Descriptor]) -> Option<&Descriptor> {
+    let suitable = index.iter().filter(|entry| entry.runs_here());
+    suitable.min_by_key(|entry| match &entry.platform {
+        Some(platform) => (false, platform.variant.clone()),
+        None => (true, None),
+    })
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(bytes).map_err(|error| Error::Document(name.to_owned(), error))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn index_yields_the_plainest_entry_for_this_machine() {
+        let here = |variant: Value| json!({"os": "linux", "architecture": architecture(), "variant": variant});
+        let windows = json!({"os": "windows", "architecture": architecture()});
+        let attestation = json!({"os": "unknown", "architecture": "unknown"});
+        for (platforms, expected) in [
+            (json!([attestation, windows, here(Value::Null)]), Some(2)),
+            (json!([here(json!("v3")), here(Value::Null)]), Some(1)),
+            (json!([null, here(json!("v8"))]), Some(1)),
+            (json!([attestation, null]), Some(1)),
+            (json!([attestation, windows]), None),
+        ] {
+            let entries = platforms.as_array().unwrap().iter().zip(0u64..);
+            let entries = entries.map(|(platform, size)| {
+                json!({"digest": Digest::of(""), "size": size, "platform": platform})
+            });
+            let index: Vec<Descriptor> = serde_json::from_value(entries.collect()).unwrap();
+            assert_eq!(
+                choose(&index).map(|entry| entry.size),
+                expected,
+                "{platforms}"
+            );
+        }
+    }
+
+    /// Layers are stored under names made from these ids.
+    #[test]
+    fn config_with_a_path_for_a_diff_id_is_refused() {
+        let config = br#"{"rootfs": {"diff_ids": ["sha256:../../.."]}}"#;
+        let error = ConfigFile::parse(config, 1).unwrap_err().to_string();
+        assert!(error.contains("not a sha256 digest"), "{error}");
+    }
+}

@@ -1,0 +1,192 @@
+//! Downloaded configs and compressed layers, each in a file that is named after its digest.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use fairlead_oci::Digest;
+use http::StatusCode;
+use tokio::io::AsyncWriteExt;
+
+use crate::registry::Repository;
+use crate::sources::Sources;
+use crate::{Error, blocking, cannot};
+
+/// How often a download checks whether another one of the same blob has ended.
+const LOCK_POLL: Duration = Duration::from_millis(20);
+
+/// The directory of blobs. The agent and the node's registry share it.
+pub(crate) struct Blobs {
+    pub(crate) dir: PathBuf,
+}
+
+/// How far a pull has come.
+#[derive(Debug, Default)]
+pub struct Progress {
+    pub(crate) received: AtomicU64,
+    pub(crate) total: AtomicU64,
+}
+
+/// A partial file, and the only writer to it.
+struct Download<'a> {
+    repository: &'a Repository,
+    digest: &'a Digest,
+    size: Option<u64>,
+    path: &'a Path,
+    /// Locked, and open for appending.
+    file: &'a File,
+    progress: &'a Progress,
+}
+
+impl Progress {
+    /// The bytes received, and the bytes of all layers that the node lacked.
+    pub fn bytes(&self) -> (u64, u64) {
+        let total = self.total.load(Ordering::Relaxed);
+        (self.received.load(Ordering::Relaxed).min(total), total)
+    }
+}
+
+impl Blobs {
+    pub(crate) fn open(store_dir: &Path) -> Result<Self, Error> {
+        let dir = store_dir.join("blobs");
+        fs::create_dir_all(&dir).map_err(cannot("make", &dir))?;
+        Ok(Self { dir })
+    }
+
+    pub(crate) fn path(&self, digest: &Digest) -> PathBuf {
+        self.dir.join(digest.hex())
+    }
+
+    /// Returns the blob's file, after downloading it from the first source that delivers it intact.
+    pub(crate) async fn fetch(
+        &self,
+        sources: &Sources,
+        digest: &Digest,
+        size: Option<u64>,
+        progress: &Progress,
+    ) -> Result<PathBuf, Error> {
+        let mut failures = Vec::new();
+        for repository in sources.usable() {
+            match self.fetch_from(repository, digest, size, progress).await {
+                Ok(()) => return Ok(self.path(digest)),
+                // A full disk is the same for every source.
+                Err(error @ Error::Io(..)) => return Err(error),
+                Err(error) => failures.push(error),
+            }
+        }
+        Err(sources.failure(failures))
+    }
+
+    async fn fetch_from(
+        &self,
+        repository: &Repository,
+        digest: &Digest,
+        size: Option<u64>,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let complete = self.path(digest);
+        if complete.exists() {
+            return Ok(());
+        }
+        // Each server has its own partial file, so a bad one cannot block or spoil another's download.
+        let server = Digest::of(repository.server());
+        let path = complete.with_extension(&server.hex()[..16]);
+        let file = lock(&path).await.map_err(cannot("open", &path))?;
+        if complete.exists() {
+            return Ok(());
+        }
+        let download = Download {
+            repository,
+            digest,
+            size,
+            path: &path,
+            file: &file,
+            progress,
+        };
+        download.run().await?;
+        fs::rename(&path, complete).map_err(cannot("rename", &path))
+    }
+}
+
+impl Download<'_> {
+    /// Resumes after a broken connection, as long as each attempt adds something.
+    async fn run(&self) -> Result<(), Error> {
+        let mut length = self.length()?;
+        self.progress.received.fetch_add(length, Ordering::Relaxed);
+        while self.size.is_none_or(|size| length < size) {
+            match self.append(length).await {
+                Ok(()) => break,
+                Err(Error::Connection(_)) if self.length()? > length => length = self.length()?,
+                Err(Error::Refused { status, .. })
+                    if status == StatusCode::RANGE_NOT_SATISFIABLE && length > 0 =>
+                {
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let path = self.path.to_owned();
+        let hash = move || {
+            File::open(&path)
+                .and_then(Digest::of_reader)
+                .map_err(cannot("read", &path))
+        };
+        let found = blocking(hash).await?;
+        let what = format!("the blob from {}", self.repository.server());
+        if let Err(error) = self.digest.check(&what, found) {
+            self.clear()?;
+            return Err(error.into());
+        }
+        Ok(())
+    }
+
+    async fn append(&self, mut length: u64) -> Result<(), Error> {
+        let unwritable = cannot("write", self.path);
+        let response = self.repository.blob(self.digest, length).await?;
+        if response.status() != StatusCode::PARTIAL_CONTENT {
+            self.clear()?;
+            length = 0;
+        }
+        let mut body = response.into_body();
+        // The clone shares the lock, which therefore lasts until a write in flight has ended.
+        let mut file = tokio::fs::File::from_std(self.file.try_clone().map_err(&unwritable)?);
+        while let Some(chunk) = self.repository.chunk(&mut body).await? {
+            length += chunk.len() as u64;
+            if let Some(size) = self.size.filter(|size| length > *size) {
+                self.clear()?;
+                let (server, digest) = (self.repository.server(), self.digest);
+                return Err(Error::Other(format!(
+                    "{server} sent more than the {size} bytes of {digest}"
+                )));
+            }
+            file.write_all(&chunk).await.map_err(&unwritable)?;
+            file.flush().await.map_err(&unwritable)?;
+            let received = &self.progress.received;
+            received.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    fn length(&self) -> Result<u64, Error> {
+        let metadata = self.file.metadata().map_err(cannot("read", self.path))?;
+        Ok(metadata.len())
+    }
+
+    fn clear(&self) -> Result<(), Error> {
+        self.file.set_len(0).map_err(cannot("write", self.path))
+    }
+}
+
+/// Opens a partial file once no other task or process writes to it.
+async fn lock(path: &Path) -> io::Result<File> {
+    let file = File::options().append(true).create(true).open(path)?;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL).await,
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! An image's merged files as a plain directory, for image volumes.
+//!
+//! Files are hard links into the layers. The directory takes almost no space, needs no mount, and stays
+//! intact if the image is removed. Nobody may write to its files.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::{MetadataExt, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use crate::remove_any;
+
+/// Makes `target` from `layers`, the lowest first. It appears only when it is complete.
+pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
+    let partial = target.with_added_extension("partial");
+    remove_any(&partial)?;
+    fs::create_dir_all(&partial)?;
+    for layer in layers {
+        let mut pending = vec![(layer.clone(), partial.clone())];
+        while let Some((from, to)) = pending.pop() {
+            copy_attributes(&fs::metadata(&from)?, &to)?;
+            for entry in fs::read_dir(&from)? {
+                let name = entry?.file_name();
+                let (from, to) = (from.join(&name), to.join(&name));
+                if apply(&from, &to)? {
+                    pending.push((from, to));
+                }
+            }
+        }
+    }
+    fs::rename(partial, target)
+}
+
+/// Applies one entry of a layer in overlayfs' format, and returns whether it is a directory.
+fn apply(from: &Path, to: &Path) -> io::Result<bool> {
+    let metadata = fs::symlink_metadata(from)?;
+    let kind = metadata.file_type();
+    let onto_directory = fs::symlink_metadata(to).is_ok_and(|old| old.is_dir());
+    if kind.is_dir() && onto_directory && !is_opaque(from) {
+        return Ok(true);
+    }
+    remove_any(to)?;
+    if kind.is_dir() {
+        fs::create_dir(to)?;
+    } else if kind.is_symlink() {
+        symlink(fs::read_link(from)?, to)?;
+    } else if kind.is_file() && fs::hard_link(from, to).is_err() {
+        // The pods' directory is on another file system, or the file has too many links.
+        fs::copy(from, to)?;
+        copy_attributes(&metadata, to)?;
+    }
+    // A whiteout is a character device, and adds nothing. Real devices and pipes are left out as well.
+    Ok(kind.is_dir())
+}
+
+fn is_opaque(directory: &Path) -> bool {
+    let mut value = [0u8; 1];
+    let length = rustix::fs::lgetxattr(directory, "trusted.overlay.opaque", &mut value[..]);
+    length.is_ok() && value == *b"y"
+}
+
+fn copy_attributes(metadata: &Metadata, to: &Path) -> io::Result<()> {
+    lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    fs::set_permissions(to, metadata.permissions())
+}

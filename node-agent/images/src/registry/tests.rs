@@ -1,0 +1,278 @@
+//! The client against scripted servers on loopback, for what a real registry does not do on request.
+
+use std::sync::{Arc, Mutex};
+
+use fairlead_oci::{Digest, Reference, architecture};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use crate::blobs::Blobs;
+use crate::credentials::basic;
+use crate::sources::{Access, Sources};
+use crate::{Keyring, Progress, Proxies, PullSecret, Settings};
+
+const BLOB: &str = "0123456789";
+
+/// Answers each request with what its script returns, and then closes. An answer that ends in `…` stalls there.
+struct Server {
+    host: String,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Server {
+    async fn start(script: impl Fn(&str) -> String + Send + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let host = listener.local_addr().unwrap().to_string();
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&requests);
+        tokio::spawn(async move {
+            let mut stalled = Vec::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                let (mut stream, mut request) = (BufReader::new(stream), String::new());
+                while stream.read_line(&mut request).await.unwrap() > 2 {}
+                let length = header(&request, "content-length").parse().unwrap_or(0);
+                let mut body = (&mut stream).take(length);
+                body.read_to_string(&mut request).await.unwrap();
+                let answer = script(&request);
+                log.lock().unwrap().push(request);
+                let sent = answer.trim_end_matches('…');
+                stream.write_all(sent.as_bytes()).await.unwrap();
+                if sent != answer {
+                    stalled.push(stream);
+                }
+            }
+        });
+        Self { host, requests }
+    }
+
+    /// One header of each request so far.
+    fn headers(&self, name: &str) -> Vec<String> {
+        let requests = self.requests.lock().unwrap();
+        requests.iter().map(|one| header(one, name)).collect()
+    }
+}
+
+fn header(request: &str, name: &str) -> String {
+    let mut lines = request.lines();
+    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    value.unwrap_or_default().to_owned()
+}
+
+fn answer(head: &str, body: &str) -> String {
+    format!(
+        "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
+
+fn manifest() -> String {
+    json!({"config": {"digest": Digest::of(BLOB), "size": 10}, "layers": []}).to_string()
+}
+
+/// A node that knows these servers as plain HTTP. The last is the registry, and the others its mirrors.
+struct Node {
+    dir: tempfile::TempDir,
+    settings: Settings,
+    name: Reference,
+    secrets: Vec<PullSecret>,
+}
+
+impl Node {
+    fn new(hosts: &[&str]) -> Self {
+        let (registry, mirrors) = hosts.split_last().unwrap();
+        let mut settings = json!({});
+        for host in hosts {
+            settings["registries"][host]["plain_http"] = true.into();
+        }
+        settings["registries"][registry]["mirrors"] = json!(mirrors);
+        Self {
+            dir: tempfile::tempdir().unwrap(),
+            settings: serde_json::from_value(settings).unwrap(),
+            name: format!("{registry}/team/app:1").parse().unwrap(),
+            secrets: Vec::new(),
+        }
+    }
+
+    fn with_secret(mut self, credential: Value) -> Self {
+        let content = json!({"auths": {"127.0.0.1:*": credential}}).to_string();
+        let keyring = Keyring::parse(content.as_bytes()).unwrap();
+        self.secrets.push(PullSecret { uid: None, keyring });
+        self
+    }
+
+    async fn sources(&self) -> Sources {
+        let access = Access::new(self.dir.path(), self.settings.clone()).unwrap();
+        access.sources(&self.name, &self.secrets).await.unwrap()
+    }
+
+    async fn resolve(&self) -> Result<crate::sources::Resolved, String> {
+        let resolved = self.sources().await.resolve(&self.name).await;
+        resolved.map_err(|error| error.to_string())
+    }
+
+    async fn blob(&self) -> Result<String, String> {
+        let (blobs, sources) = (Blobs::open(self.dir.path()).unwrap(), self.sources().await);
+        let (digest, progress) = (Digest::of(BLOB), Progress::default());
+        match blobs.fetch(&sources, &digest, Some(10), &progress).await {
+            Ok(path) => Ok(std::fs::read_to_string(path).unwrap()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+#[tokio::test]
+async fn broken_download_resumes_where_it_ended() {
+    let server = Server::start(|request| match header(request, "range").as_str() {
+        "" => answer("200 OK", BLOB).replace("456789", ""),
+        "bytes=4-" => answer("206 Partial Content", "456789").replace("789", ""),
+        _ => answer("206 Partial Content", "789"),
+    })
+    .await;
+    assert_eq!(Node::new(&[&server.host]).blob().await.unwrap(), BLOB);
+    assert_eq!(server.headers("range"), ["", "bytes=4-", "bytes=7-"]);
+}
+
+#[tokio::test]
+async fn later_pull_restarts_if_the_server_ignores_ranges() {
+    let answers = [
+        answer("200 OK", BLOB),
+        answer("503 Service Unavailable", ""),
+        answer("200 OK", BLOB).replace("456789", ""),
+    ];
+    let answers = Mutex::new(answers.to_vec());
+    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap()).await;
+    let node = Node::new(&[&server.host]);
+    assert!(node.blob().await.unwrap_err().contains("503"));
+    assert_eq!(node.blob().await.unwrap(), BLOB);
+    assert_eq!(server.headers("range"), ["", "bytes=4-", "bytes=4-"]);
+}
+
+#[tokio::test]
+async fn stalled_download_fails_and_says_so() {
+    let server = Server::start(|_| answer("200 OK", BLOB).replace(BLOB, "…")).await;
+    let mut node = Node::new(&[&server.host]);
+    node.settings.stall_seconds = 1.try_into().unwrap();
+    let error = node.blob().await.unwrap_err();
+    assert!(error.contains("nothing arrived for 1 s"), "{error}");
+}
+
+#[tokio::test]
+async fn bad_blobs_are_refused_and_the_next_source_is_asked() {
+    let wrong = Server::start(|_| answer("200 OK", "9876543210")).await;
+    let long = Server::start(|_| answer("200 OK", "0123456789 and more")).await;
+    let good = Server::start(|_| answer("200 OK", BLOB)).await;
+    let error = Node::new(&[&wrong.host, &long.host])
+        .blob()
+        .await
+        .unwrap_err();
+    assert!(error.contains("is damaged: its digest is"), "{error}");
+    assert!(error.contains("more than the 10 bytes"), "{error}");
+    let node = Node::new(&[&wrong.host, &long.host, &good.host]);
+    assert_eq!(node.blob().await.unwrap(), BLOB);
+}
+
+#[tokio::test]
+async fn index_leads_to_this_machines_manifest_by_digest() {
+    let entry = |architecture: &str, content: &str| json!({"digest": Digest::of(content), "platform": {"os": "linux", "architecture": architecture}});
+    let index = json!({"manifests": [entry("s390x", ""), entry(architecture(), &manifest())]});
+    let foreign = json!({"manifests": [entry("s390x", "")]});
+    let served = index.to_string();
+    let server = Server::start(move |request| match request {
+        _ if request.contains("/manifests/1 ") => answer("200 OK", &served),
+        _ if request.contains("/manifests/2 ") => answer("200 OK", &foreign.to_string()),
+        _ => answer("200 OK", &manifest()),
+    })
+    .await;
+    let mut node = Node::new(&[&server.host]);
+    let resolved = node.resolve().await.unwrap();
+    assert_eq!(resolved.digest, Digest::of(index.to_string()));
+    assert_eq!(resolved.manifest_digest, Digest::of(manifest()));
+    node.name.tag = "2".to_owned();
+    let error = node.resolve().await.err().unwrap();
+    assert!(error.contains("no match for platform"), "{error}");
+    node.name.digest = Some(Digest::of("another").to_string());
+    let error = node.resolve().await.err().unwrap();
+    assert!(error.contains("is damaged"), "{error}");
+}
+
+#[tokio::test]
+async fn token_login_reaches_neither_mirrors_nor_storage() {
+    let tokens = Server::start(|request| {
+        let is_known = header(request, "authorization") == basic("u:right")
+            || request.ends_with("refresh_token=refresh");
+        if is_known && request.contains("scope=repository%3Ateam%2Fapp%3Apull&service=s") {
+            answer("200 OK", r#"{"access_token": "t"}"#)
+        } else {
+            answer("401 Unauthorized", "")
+        }
+    })
+    .await;
+    let storage = Server::start(|_| answer("200 OK", BLOB)).await;
+    let mirror = Server::start(|_| answer("401 Unauthorized\r\nwww-authenticate: Basic", "")).await;
+    let challenge = format!(
+        "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{}/token\",service=\"s\"",
+        tokens.host
+    );
+    let redirect = format!("307 Moved\r\nlocation: http://{}/b", storage.host);
+    let registry = Server::start(move |request| match request {
+        _ if header(request, "authorization") != "Bearer t" => answer(&challenge, ""),
+        _ if request.contains("/blobs/") => answer(&redirect, ""),
+        _ => answer("200 OK", &manifest()),
+    })
+    .await;
+    let node = || Node::new(&[&mirror.host, &registry.host]);
+    assert!(node().resolve().await.err().unwrap().contains("401"));
+    for credential in [
+        json!({"username": "u", "password": "right"}),
+        json!({"identitytoken": "refresh"}),
+    ] {
+        let node = node().with_secret(json!({"username": "u", "password": "wrong"}));
+        let node = node.with_secret(credential);
+        assert_eq!(node.resolve().await.unwrap().proofs.len(), 1);
+        assert_eq!(node.blob().await.unwrap(), BLOB);
+    }
+    assert_eq!(storage.headers("authorization"), ["", ""]);
+    assert_eq!(mirror.headers("authorization"), [""; 5]);
+}
+
+#[tokio::test]
+async fn mirror_answers_first_and_learns_the_registry() {
+    let mirror = Server::start(|_| answer("200 OK", &manifest())).await;
+    let registry = Server::start(|_| answer("500 Error", "")).await;
+    let mut node = Node::new(&[&mirror.host, &registry.host]);
+    let own = node.settings.registries.get_mut(&registry.host).unwrap();
+    own.mirrors[0].push_str("/cache");
+    node.resolve().await.unwrap();
+    let request = mirror.requests.lock().unwrap().remove(0);
+    let expected = "GET /v2/cache/team/app/manifests/1?ns=127.0.0.1%3A";
+    assert!(request.starts_with(expected), "{request}");
+    node.settings.allow = Some(vec!["other.example".to_owned()]);
+    assert!(node.resolve().await.err().unwrap().contains("images.allow"));
+    assert_eq!(
+        mirror.headers("host").len() + registry.headers("host").len(),
+        0
+    );
+}
+
+#[tokio::test]
+async fn proxy_gets_the_request_or_a_connect_with_its_login() {
+    let proxy = Server::start(|request| match request {
+        _ if request.starts_with("GET http://registry.invalid/v2/") => answer("200 OK", BLOB),
+        _ if request.starts_with("CONNECT registry.invalid:443 ") => answer("403 Forbidden", ""),
+        _ => answer("400 Bad Request", ""),
+    })
+    .await;
+    let url = format!("http://u:p%40@{}", proxy.host);
+    let mut node = Node::new(&["registry.invalid"]);
+    node.settings.proxies =
+        Proxies::from_variables(|name| name.starts_with("HTTP").then(|| url.clone()));
+    assert_eq!(node.blob().await.unwrap(), BLOB);
+    node.settings.registries.clear();
+    let error = node.resolve().await.err().unwrap();
+    assert!(error.contains("the proxy answered 403"), "{error}");
+    assert_eq!(
+        proxy.headers("proxy-authorization"),
+        [basic("u:p@"), basic("u:p@")]
+    );
+}

@@ -1,0 +1,161 @@
+//! The table `[images]` of a node's configuration.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::num::NonZero;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use url::Url;
+
+use crate::{Error, NodeCertificate, Proxies};
+
+/// How a node pulls and collects images.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Settings {
+    /// Patterns of the images that the node may pull; all if `None`.
+    pub allow: Option<Vec<String>>,
+    /// Nodes that run `fairlead-agent registry`. They are asked first, in order.
+    pub peers: Vec<SocketAddr>,
+    /// How long a registry may send nothing.
+    pub stall_seconds: NonZero<u32>,
+    /// How many layers of one image are downloaded at once.
+    pub parallel_layers: NonZero<usize>,
+    /// Collection starts when the disk is this full. 100 turns it off.
+    pub gc_high_percent: u8,
+    /// Collection ends when the disk is this full.
+    pub gc_low_percent: u8,
+    /// An image that was used more recently is not collected.
+    pub gc_unused_seconds: u32,
+    /// By `HOST[:PORT]`.
+    pub registries: BTreeMap<String, RegistrySettings>,
+    /// Programs that supply credentials.
+    pub credential_providers: Vec<CredentialProvider>,
+    /// Comes from the environment, not from the file.
+    #[serde(skip)]
+    pub proxies: Proxies,
+    /// For [`Self::peers`]. The agent supplies it.
+    #[serde(skip)]
+    pub node_certificate: Option<NodeCertificate>,
+}
+
+/// How to reach one registry or mirror.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RegistrySettings {
+    /// `HOST[:PORT][/PREFIX]` of the registries to try before this one, in order.
+    pub mirrors: Vec<String>,
+    /// Use HTTP without TLS.
+    pub plain_http: bool,
+    /// A PEM file of authorities to trust in addition to the system's.
+    pub authority: Option<PathBuf>,
+    /// A PEM file with a client certificate and its key.
+    pub client_certificate: Option<PathBuf>,
+}
+
+/// A kubelet credential provider plugin.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CredentialProvider {
+    /// The program.
+    pub command: PathBuf,
+    /// Its arguments.
+    #[serde(default)]
+    pub args: Vec<String>,
+    /// Variables in addition to the agent's.
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
+    /// Patterns of the images that it is asked about.
+    pub match_images: Vec<String>,
+    /// How long to keep an answer that has no `cacheDuration`.
+    #[serde(default)]
+    pub default_cache_seconds: u32,
+}
+
+impl Default for Settings {
+    /// The thresholds are kubelet's, and the number of layers is containerd's.
+    fn default() -> Self {
+        Self {
+            allow: None,
+            peers: Vec::new(),
+            stall_seconds: const { NonZero::new(60).unwrap() },
+            parallel_layers: const { NonZero::new(3).unwrap() },
+            gc_high_percent: 85,
+            gc_low_percent: 80,
+            gc_unused_seconds: 120,
+            registries: BTreeMap::new(),
+            credential_providers: Vec::new(),
+            proxies: Proxies::default(),
+            node_certificate: None,
+        }
+    }
+}
+
+impl Settings {
+    /// Whether nothing is set.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(crate) fn stall(&self) -> Duration {
+        Duration::from_secs(self.stall_seconds.get().into())
+    }
+
+    /// Checks what the types cannot.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let refuse = |problem: String| Err(Error::Other(format!("images.{problem}")));
+        if self.gc_high_percent > 100 {
+            return refuse("gc_high_percent must be at most 100".to_owned());
+        }
+        if self.gc_low_percent > self.gc_high_percent {
+            return refuse("gc_low_percent must be at most gc_high_percent".to_owned());
+        }
+        let is_host = |text: &str| {
+            !text.ends_with(':')
+                && !text.contains(['/', '@', '*'])
+                && Url::parse(&format!("https://{text}")).is_ok()
+        };
+        for (host, registry) in &self.registries {
+            if !is_host(host) {
+                return refuse(format!("registries.{host:?}: write HOST[:PORT]"));
+            }
+            for mirror in &registry.mirrors {
+                if !mirror.split('/').next().is_some_and(is_host) {
+                    return refuse(format!(
+                        "registries.{host:?}.mirrors: write HOST[:PORT][/PREFIX], not {mirror:?}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn bad_settings_are_refused_with_the_fields_name() {
+        for (given, expected) in [
+            (json!({"gc_high_percent": 101}), "images.gc_high_percent"),
+            (json!({"gc_high_percent": 70}), "images.gc_low_percent"),
+            (
+                json!({"registries": {"https://a": {}}}),
+                "write HOST[:PORT]",
+            ),
+            (
+                json!({"registries": {"a": {"mirrors": ["http://b"]}}}),
+                "images.registries.\"a\".mirrors",
+            ),
+        ] {
+            let settings: Settings = serde_json::from_value(given).unwrap();
+            let error = settings.check().unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

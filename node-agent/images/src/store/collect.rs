@@ -1,0 +1,135 @@
+//! Garbage collection: files that nothing refers to, and pulled images if the disk is too full.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirEntry};
+use std::io;
+use std::path::Path;
+use std::sync::Weak;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::Images;
+use crate::unpack::{EMPTY_LAYER, UNFINISHED};
+use crate::{Error, blocking, cannot, remove_any};
+
+const INTERVAL: Duration = Duration::from_secs(60);
+/// How long a blob without an image stays: a partial download, or what the node's registry fetched for others.
+const RECENT: Duration = Duration::from_secs(24 * 3600);
+
+/// Which blobs without an image a sweep leaves alone.
+pub(super) enum Spare {
+    Nothing,
+    RecentExcept(Vec<String>),
+}
+
+impl Images {
+    pub(super) async fn watch_disk(&self) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if let Err(error) = self.collect().await {
+                tracing::warn!(%error, "cannot collect images");
+            }
+        }
+    }
+
+    /// Collects garbage once. Imported images and those of existing containers always stay.
+    ///
+    /// # Errors
+    /// The node's containers cannot be listed, or files cannot be removed.
+    pub async fn collect(&self) -> Result<(), Error> {
+        let settings = &self.access.settings;
+        let in_use = self.layers_in_use().await?;
+        self.state().index.touch(&in_use, Timestamp::now());
+        self.sweep(Spare::RecentExcept(Vec::new())).await?;
+        if !self.is_fuller_than(settings.gc_high_percent)? {
+            return Ok(());
+        }
+        self.sweep(Spare::Nothing).await?;
+        let unused_min = SignedDuration::from_secs(settings.gc_unused_seconds.into());
+        while self.is_fuller_than(settings.gc_low_percent)? {
+            let victim = self.change(|index| {
+                let name = index.victim(&in_use, unused_min, Timestamp::now())?;
+                index.remove_pulled(&name).map(|_| name)
+            });
+            let Some(image) = victim else {
+                tracing::warn!("the disk of images is too full, and no image can be collected");
+                break;
+            };
+            tracing::info!(image, "collected an image");
+            self.sweep(Spare::Nothing).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the layers and blobs that no name, lease or container refers to.
+    pub(super) async fn sweep(&self, spare: Spare) -> Result<(), Error> {
+        let _importing = self.importing.lock().await;
+        let _sweeping = self.sweeping.lock().await;
+        let mut kept = BTreeSet::from([EMPTY_LAYER.to_owned()]);
+        {
+            let state = self.state();
+            let leased: Vec<_> = state.leases.iter().filter_map(Weak::upgrade).collect();
+            for image in state.index.all().chain(leased.iter().map(|image| &**image)) {
+                kept.extend(image.layers.iter().chain(&image.blobs).cloned());
+            }
+        }
+        // After the leases: a container is recorded before its lease ends, so one of the two is seen.
+        kept.extend(self.layers_in_use().await?);
+        let (layers, blobs) = (self.layers_dir(), self.blobs.dir.clone());
+        blocking(move || {
+            sweep_layers(&layers, &kept).map_err(cannot("clean", &layers))?;
+            sweep_blobs(&blobs, &kept, &spare).map_err(cannot("clean", &blobs))
+        })
+        .await
+    }
+
+    /// Counts as kubelet does: the blocks that are reserved for root count as used.
+    fn is_fuller_than(&self, percent: u8) -> Result<bool, Error> {
+        let disk = nix::sys::statvfs::statvfs(&self.dir);
+        let disk = disk.map_err(|error| cannot("measure", &self.dir)(error.into()))?;
+        let used = disk.blocks().saturating_sub(disk.blocks_available());
+        Ok(u128::from(used) * 100 > u128::from(disk.blocks()) * u128::from(percent))
+    }
+}
+
+fn sweep_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {
+    let removed = dir.join(".removed");
+    remove_any(&removed)?;
+    for (name, entry) in entries(dir)? {
+        let step = name.strip_prefix(UNFINISHED);
+        let is_at_work = step.is_some_and(|pid| Path::new("/proc").join(pid).exists());
+        if kept.contains(&name) || is_at_work {
+            continue;
+        }
+        // Half a layer must never be found under its name.
+        match fs::rename(entry.path(), &removed) {
+            // A step has finished since the listing.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => renamed.and_then(|()| remove_any(&removed))?,
+        }
+    }
+    Ok(())
+}
+
+fn sweep_blobs(dir: &Path, kept: &BTreeSet<String>, spare: &Spare) -> io::Result<()> {
+    for (name, entry) in entries(dir)? {
+        // A partial file has an extension.
+        let digest = name.split('.').next().unwrap_or_default().to_owned();
+        let modified = entry.metadata().and_then(|metadata| metadata.modified());
+        let is_recent = modified.is_ok_and(|time| time.elapsed().unwrap_or_default() < RECENT);
+        let is_spared = match spare {
+            Spare::Nothing => false,
+            Spare::RecentExcept(doomed) => is_recent && !doomed.contains(&digest),
+        };
+        if !is_spared && !kept.contains(&digest) {
+            remove_any(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn entries(dir: &Path) -> io::Result<Vec<(String, DirEntry)>> {
+    let named = |entry: DirEntry| (entry.file_name().to_string_lossy().into_owned(), entry);
+    fs::read_dir(dir)?.map(|entry| entry.map(named)).collect()
+}

@@ -1,0 +1,200 @@
+//! Which name means which image, and who may use it. All decisions here are free of I/O.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::{fs, io};
+
+use fairlead_oci::Reference;
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::import::Fingerprint;
+use super::{Listed, Policy, Request};
+use crate::{Error, Image, cannot};
+
+const FILE: &str = "index.json";
+/// Bounds an entry if credentials rotate. A pod whose proof was dropped only has to ask the registry again.
+const PROOFS_MAX: usize = 200;
+
+/// The file `index.json`. Agents that could not pull read and wrote it without `pulled`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Index {
+    /// Imported images by complete name. The last import wins.
+    pub(super) images: BTreeMap<String, Image>,
+    /// By file name.
+    pub(super) archives: BTreeMap<String, ArchiveRecord>,
+    /// By complete name.
+    #[serde(default)]
+    pulled: BTreeMap<String, Pulled>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ArchiveRecord {
+    pub(super) fingerprint: Fingerprint,
+    /// Why it was not imported.
+    pub(super) failure: Option<String>,
+    /// The names that it brought.
+    #[serde(default)]
+    pub(super) names: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Pulled {
+    image: Image,
+    /// What a pod must present to use the image without a pull, oldest first. Empty if any pod may.
+    proofs: Vec<String>,
+    used_at: Timestamp,
+}
+
+impl Index {
+    pub(crate) fn load(dir: &Path) -> Result<Self, Error> {
+        let path = dir.join(FILE);
+        match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            bytes => bytes
+                .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
+                .map_err(cannot("read", &path)),
+        }
+    }
+
+    pub(super) fn save(&self, dir: &Path) -> io::Result<()> {
+        let partial = dir.join(FILE).with_added_extension("partial");
+        fs::write(&partial, serde_json::to_vec(self)?)?;
+        fs::rename(partial, dir.join(FILE))
+    }
+
+    /// The imported image of this name. A digest matches under any name.
+    pub(crate) fn imported(&self, name: &Reference) -> Option<&Image> {
+        match &name.digest {
+            None => self.images.get(&name.to_string()),
+            Some(_) => {
+                let mut images = self.images.values();
+                images.find(|image| image.manifest_digest == name.digest)
+            }
+        }
+    }
+
+    /// The image that `request` may use without a pull.
+    pub(super) fn find(
+        &mut self,
+        name: &Reference,
+        request: &Request,
+        now: Timestamp,
+    ) -> Option<Image> {
+        if let Some(image) = self.imported(name) {
+            return Some(image.clone());
+        }
+        if request.policy == Policy::Always {
+            return None;
+        }
+        let (complete, location) = (name.to_string(), name.location());
+        let mut shown = Vec::new();
+        for secret in &request.secrets {
+            for credential in secret.keyring.lookup(&location) {
+                shown.extend(secret.proofs(&credential));
+            }
+        }
+        let (_, found) = self.pulled.iter_mut().find(|(key, pulled)| {
+            let is_named =
+                **key == complete || pulled.image.repo_digest.as_ref() == Some(&complete);
+            let is_proven = pulled.proofs.iter().any(|proof| shown.contains(proof));
+            is_named && (pulled.proofs.is_empty() || is_proven)
+        })?;
+        found.used_at = now;
+        Some(found.image.clone())
+    }
+
+    /// Records a pull. `proofs` is empty if it needed no pod's credential.
+    pub(super) fn add_pulled(
+        &mut self,
+        name: &Reference,
+        image: Image,
+        mut proofs: Vec<String>,
+        now: Timestamp,
+    ) {
+        let old = self.pulled.remove(&name.to_string());
+        if let Some(mut old) = old.filter(|old| old.image.id == image.id) {
+            if old.proofs.is_empty() || proofs.is_empty() {
+                proofs.clear();
+            } else {
+                old.proofs.retain(|proof| !proofs.contains(proof));
+                proofs = [old.proofs, proofs].concat();
+                proofs.drain(..proofs.len().saturating_sub(PROOFS_MAX));
+            }
+        }
+        let pulled = Pulled {
+            image,
+            proofs,
+            used_at: now,
+        };
+        self.pulled.insert(name.to_string(), pulled);
+    }
+
+    /// Removes a name. Returns its image, and the archives that now provide no name.
+    pub(super) fn remove(&mut self, name: &str) -> Option<(Image, Vec<String>)> {
+        let pulled = self.remove_pulled(name);
+        let imported = self.images.remove(name);
+        let spent = self.archives.iter().filter(|(_, record)| {
+            let names = &record.names;
+            names.iter().any(|own| own == name)
+                && !names.iter().any(|own| self.images.contains_key(own))
+        });
+        let spent = spent.map(|(file, _)| file.clone()).collect();
+        Some((pulled.or(imported)?, spent))
+    }
+
+    pub(super) fn remove_pulled(&mut self, name: &str) -> Option<Image> {
+        self.pulled.remove(name).map(|pulled| pulled.image)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Image> {
+        let pulled = self.pulled.values().map(|pulled| &pulled.image);
+        self.images.values().chain(pulled)
+    }
+
+    pub(super) fn list(&self, in_use: &BTreeSet<String>) -> Vec<Listed> {
+        let entry = |name: &str, image: &Image, pulled: Option<&Pulled>| Listed {
+            name: name.to_owned(),
+            image: image.clone(),
+            is_imported: pulled.is_none(),
+            is_private: pulled.is_some_and(|pulled| !pulled.proofs.is_empty()),
+            is_in_use: is_used(image, in_use),
+        };
+        let imported = self.images.iter();
+        let imported = imported.map(|(name, image)| entry(name, image, None));
+        let pulled = self.pulled.iter();
+        let pulled = pulled.map(|(name, pulled)| entry(name, &pulled.image, Some(pulled)));
+        imported.chain(pulled).collect()
+    }
+
+    /// Notes that the images of existing containers are used `now`.
+    pub(super) fn touch(&mut self, in_use: &BTreeSet<String>, now: Timestamp) {
+        for pulled in self.pulled.values_mut() {
+            if is_used(&pulled.image, in_use) {
+                pulled.used_at = now;
+            }
+        }
+    }
+
+    /// The pulled image to collect next: the least recently used one, if it has been unused long enough.
+    pub(super) fn victim(
+        &self,
+        in_use: &BTreeSet<String>,
+        unused_min: SignedDuration,
+        now: Timestamp,
+    ) -> Option<String> {
+        let candidates = self.pulled.iter().filter(|(_, pulled)| {
+            !is_used(&pulled.image, in_use) && now.duration_since(pulled.used_at) >= unused_min
+        });
+        let (name, _) = candidates.min_by_key(|(_, pulled)| pulled.used_at)?;
+        Some(name.clone())
+    }
+}
+
+/// The top layer's name depends on all layers below it.
+fn is_used(image: &Image, in_use: &BTreeSet<String>) -> bool {
+    image.layers.last().is_some_and(|top| in_use.contains(top))
+}

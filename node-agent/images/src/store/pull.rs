@@ -1,0 +1,154 @@
+//! Pulling an image: layers are downloaded in parallel, and unpacked in order as they arrive.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Weak};
+
+use fairlead_oci::{ConfigFile, DOCUMENT_BYTES_MAX, Descriptor, Digest, Reference};
+use futures::{StreamExt, TryStreamExt};
+use jiff::Timestamp;
+use tokio::sync::{OwnedMutexGuard, mpsc};
+
+use super::Images;
+use crate::sources::Sources;
+use crate::unpack::layer_names;
+use crate::{Error, Image, Progress, PullSecret, cannot};
+
+/// A lock for each name.
+#[derive(Default)]
+pub(super) struct Turns(Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>);
+
+impl Images {
+    /// Asks the image's sources what `name` means now, and fetches what the node lacks. If the future is
+    /// dropped, a later pull resumes its downloads.
+    ///
+    /// # Errors
+    /// No source delivers the image intact, or it cannot be stored.
+    pub async fn pull(
+        &self,
+        name: &str,
+        secrets: &[PullSecret],
+        progress: &Progress,
+    ) -> Result<Arc<Image>, Error> {
+        let name: Reference = name.parse()?;
+        if self.state().index.imported(&name).is_some() {
+            return Err(Error::Other(format!(
+                "{name} is imported, and an import overrides the registry: remove it first"
+            )));
+        }
+        let sources = self.access.sources(&name, secrets).await?;
+        let resolved = sources.resolve(&name).await;
+        let resolved =
+            resolved.map_err(|error| Error::Other(format!("{error}; {}", self.import_advice())))?;
+        let (config, layers) = (&resolved.manifest.config, &resolved.manifest.layers);
+        let blobs = layers.iter().chain([config]);
+        let mut image = Image {
+            id: config.digest.to_string(),
+            manifest_digest: Some(resolved.manifest_digest.to_string()),
+            names: vec![name.to_string()],
+            repo_digest: Some(format!("{}@{}", name.location(), resolved.digest)),
+            bytes: Some(total_size(layers.iter())),
+            blobs: blobs.map(|blob| blob.digest.hex().to_owned()).collect(),
+            ..Image::default()
+        };
+        let _blobs = self.reserve(image.clone()).await;
+        let config = self.config(&sources, config, layers.len()).await?;
+        image.layers = layer_names(&config.diff_ids);
+        image.config = config.config;
+        let leased = self.reserve(image.clone()).await;
+        self.fetch_layers(&sources, layers, &config.diff_ids, progress)
+            .await?;
+        self.change(|index| index.add_pulled(&name, image, resolved.proofs, Timestamp::now()));
+        self.announce();
+        Ok(leased)
+    }
+
+    /// Protects an image's files. No sweep that started earlier is still running afterwards.
+    async fn reserve(&self, image: Image) -> Arc<Image> {
+        let _sweeping = self.sweeping.lock().await;
+        self.state().lease(image)
+    }
+
+    async fn config(
+        &self,
+        sources: &Sources,
+        config: &Descriptor,
+        layer_count: usize,
+    ) -> Result<ConfigFile, Error> {
+        let too_large = || Error::Other(format!("the config exceeds {DOCUMENT_BYTES_MAX} bytes"));
+        if config.size > DOCUMENT_BYTES_MAX {
+            return Err(too_large());
+        }
+        let (digest, size, uncounted) = (&config.digest, Some(config.size), Progress::default());
+        let path = self.blobs.fetch(sources, digest, size, &uncounted).await?;
+        // The manifest may name a large blob that is already here, and lie about its size.
+        if path.metadata().map_err(cannot("read", &path))?.len() > DOCUMENT_BYTES_MAX {
+            return Err(too_large());
+        }
+        let bytes = tokio::fs::read(&path).await;
+        let bytes = bytes.map_err(cannot("read", &path))?;
+        Ok(ConfigFile::parse(&bytes, layer_count)?)
+    }
+
+    async fn fetch_layers(
+        &self,
+        sources: &Sources,
+        layers: &[Descriptor],
+        diff_ids: &[Digest],
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let names = layer_names(diff_ids);
+        let is_missing = |index: usize| !self.layers_dir().join(&names[index]).exists();
+        let missing: Vec<usize> = (0..layers.len())
+            .filter(|index| is_missing(*index))
+            .collect();
+        let total = total_size(missing.iter().map(|index| &layers[*index]));
+        progress.total.store(total, Ordering::Relaxed);
+        let mut downloads = Vec::new();
+        for index in missing {
+            let Descriptor { digest, size, .. } = &layers[index];
+            downloads.push(async move {
+                let blob = self.blobs.fetch(sources, digest, Some(*size), progress);
+                Ok::<_, Error>((index, blob.await?))
+            });
+        }
+        let (arrived, mut arrivals) = mpsc::unbounded_channel();
+        let parallel = self.access.settings.parallel_layers.get();
+        let mut downloads = futures::stream::iter(downloads).buffered(parallel).boxed();
+        let download = async move {
+            while let Some(layer) = downloads.try_next().await? {
+                // The receiver ends early only with an error, which ends this loop too.
+                let _ = arrived.send(layer);
+            }
+            Ok::<_, Error>(())
+        };
+        let unpack = async {
+            while let Some((index, blob)) = arrivals.recv().await {
+                let _turn = self.unpacking.take(&names[index]).await;
+                if is_missing(index) {
+                    let chain: Vec<_> = diff_ids[..=index].iter().map(Digest::to_string).collect();
+                    self.run_step("unpack", &blob, &chain).await?;
+                }
+            }
+            Ok::<_, Error>(())
+        };
+        tokio::try_join!(download, unpack).map(drop)
+    }
+}
+
+impl Turns {
+    async fn take(&self, name: &str) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.0.lock().expect("no holder panics");
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(name.to_owned(), Arc::downgrade(&lock));
+            lock
+        };
+        lock.lock_owned().await
+    }
+}
+
+fn total_size<'a>(blobs: impl Iterator<Item = &'a Descriptor>) -> u64 {
+    blobs.fold(0, |sum, blob| sum.saturating_add(blob.size))
+}

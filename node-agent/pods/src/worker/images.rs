@@ -1,0 +1,318 @@
+//! Getting the images that a container needs, with kubelet's events and back-off.
+//!
+//! A pull runs in a task, so a slow registry delays neither the pod's other containers nor its deletion.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairlead_images::{Image, Images, Keyring, Policy, Progress, PullSecret, Request};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Container;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+
+use super::events::Reporter;
+use super::start::Obstacle;
+use super::{Desired, Worker};
+use crate::objects::Source;
+use crate::pod::{BACKOFF_S_MAX, Wait, next_backoff_s};
+
+/// How often a long pull reports its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The images that a pod's containers wait for.
+#[derive(Default)]
+pub(super) struct Pulls {
+    /// By container name.
+    attempts: BTreeMap<String, Attempt>,
+    ended: watch::Sender<()>,
+}
+
+/// The back-off belongs to the request: another image or a changed Secret is tried at once.
+struct Attempt {
+    request: Request,
+    pull: Option<Pull>,
+    delay_s: u32,
+    retry_at: Timestamp,
+}
+
+/// Dropping it cancels the pull.
+struct Pull {
+    outcome: oneshot::Receiver<Result<Arc<Image>, String>>,
+    task: AbortHandle,
+}
+
+impl Pulls {
+    /// Changes whenever one of the pod's pulls has ended.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.ended.subscribe()
+    }
+}
+
+impl Drop for Pull {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Worker {
+    /// Lays out the container's image volumes, and returns its own image. `None` means that it waits for one.
+    pub(super) async fn images_of(
+        &mut self,
+        desired: &Desired,
+        container: &Container,
+    ) -> Result<Option<Arc<Image>>, Obstacle> {
+        for mount in container.volume_mounts.as_deref().unwrap_or_default() {
+            let spec = desired.pod.spec.as_ref();
+            let volumes = spec.and_then(|spec| spec.volumes.as_deref());
+            let volume = volumes
+                .unwrap_or_default()
+                .iter()
+                .find(|one| one.name == mount.name);
+            let Some(source) = volume.and_then(|volume| volume.image.as_ref()) else {
+                continue;
+            };
+            let unusable = |why: &dyn Display| Obstacle {
+                reason: "CreateContainerError",
+                message: format!("image volume {:?}: {why}", mount.name),
+            };
+            let dir = self.data_dir().join("volumes").join(&mount.name);
+            if !dir.exists() {
+                let wanted = (source.reference.as_deref(), source.pull_policy.as_deref());
+                let Some(image) = self.obtain(desired, &container.name, wanted).await else {
+                    return Ok(None);
+                };
+                let laid_out = self.shared.images.flatten(image, dir.clone()).await;
+                laid_out.map_err(|error| unusable(&error))?;
+            }
+            if let Some(path) = mount
+                .sub_path
+                .as_ref()
+                .filter(|path| !dir.join(path).exists())
+            {
+                return Err(unusable(&format!("the image has no subPath {path:?}")));
+            }
+        }
+        let wanted = (
+            container.image.as_deref(),
+            container.image_pull_policy.as_deref(),
+        );
+        Ok(self.obtain(desired, &container.name, wanted).await)
+    }
+
+    /// Lets the containers that wait for an image look again. This starts no pull before its back-off ends.
+    pub(super) fn retry_images(&mut self) {
+        for (container, wait) in &mut self.waits {
+            if self.pulls.attempts.contains_key(container) {
+                wait.retry_at = Timestamp::now();
+            }
+        }
+    }
+
+    /// Returns the image, or leaves a [`Wait`] for the container.
+    async fn obtain(
+        &mut self,
+        desired: &Desired,
+        container: &str,
+        (name, policy): (Option<&str>, Option<&str>),
+    ) -> Option<Arc<Image>> {
+        let (secrets, unusable) = pull_secrets(desired);
+        let request = Request {
+            name: name.unwrap_or_default().to_owned(),
+            policy: match policy {
+                Some("Always") => Policy::Always,
+                Some("Never") => Policy::Never,
+                _ => Policy::IfNotPresent,
+            },
+            secrets,
+        };
+        let earlier = self.pulls.attempts.remove(container);
+        let earlier = earlier.filter(|attempt| attempt.request == request);
+        let mut attempt = earlier.unwrap_or(Attempt {
+            request,
+            pull: None,
+            delay_s: 0,
+            retry_at: Timestamp::MIN,
+        });
+        match self.advance(&mut attempt, &unusable).await {
+            Ok(Some(image)) => return Some(image),
+            Ok(None) => {}
+            Err(obstacle) => self.back_off(container, &mut attempt, obstacle).await,
+        }
+        let now = Timestamp::now();
+        // During a retry, the container keeps showing the last failure.
+        let wait = self.waits.entry(container.to_owned()).or_insert(Wait {
+            reason: "ContainerCreating",
+            message: String::new(),
+            failed_at: now,
+            retry_at: now,
+            delay_s: 0,
+        });
+        wait.retry_at = match attempt.pull {
+            // The end of the pull wakes the worker earlier.
+            Some(_) => now + SignedDuration::from_secs(BACKOFF_S_MAX.into()),
+            None => attempt.retry_at,
+        };
+        self.pulls.attempts.insert(container.to_owned(), attempt);
+        None
+    }
+
+    /// Takes a pull's outcome, finds the image on the node, or starts a pull. An error is a new failure.
+    async fn advance(
+        &self,
+        attempt: &mut Attempt,
+        unusable_secrets: &[String],
+    ) -> Result<Option<Arc<Image>>, Obstacle> {
+        let mut request = attempt.request.clone();
+        let name = request.name.clone();
+        if let Some(pull) = &mut attempt.pull {
+            let outcome = match pull.outcome.try_recv() {
+                Ok(outcome) => Some(outcome),
+                Err(TryRecvError::Closed) => Some(Err("the pull was interrupted".to_owned())),
+                Err(TryRecvError::Empty) => None,
+            };
+            if let Some(outcome) = outcome {
+                return outcome.map(Some).map_err(|why| Obstacle {
+                    reason: "ErrImagePull",
+                    message: format!("Failed to pull image {name:?}: {why}"),
+                });
+            }
+            // Only an import overtakes a running pull.
+            request.policy = Policy::Always;
+        }
+        match self.shared.images.present(&request).await {
+            Ok(Some(image)) => {
+                let message = format!(
+                    "Container image {name:?} already present on machine and can be accessed by the pod"
+                );
+                self.events.normal("Pulled", message).await;
+                Ok(Some(image))
+            }
+            _ if attempt.pull.is_some() || attempt.retry_at > Timestamp::now() => Ok(None),
+            Err(error) => Err(Obstacle {
+                reason: "InvalidImageName",
+                message: format!("Failed to apply default image tag {name:?}: {error}"),
+            }),
+            Ok(None) if request.policy == Policy::Never => Err(Obstacle {
+                reason: "ErrImageNeverPull",
+                message: format!(
+                    "Container image {name:?} is not present with pull policy of Never"
+                ),
+            }),
+            Ok(None) => {
+                attempt.pull = Some(self.start_pull(request, unusable_secrets).await);
+                Ok(None)
+            }
+        }
+    }
+
+    async fn start_pull(&self, request: Request, unusable_secrets: &[String]) -> Pull {
+        if !unusable_secrets.is_empty() {
+            let message = format!(
+                "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
+                unusable_secrets.join(", ")
+            );
+            let reason = "FailedToRetrieveImagePullSecret";
+            self.events.warning(reason, message).await;
+        }
+        let (images, reporter) = (Arc::clone(&self.shared.images), self.events.reporter());
+        let ended = self.pulls.ended.clone();
+        let (sender, outcome) = oneshot::channel();
+        let task = tokio::spawn(async move {
+            // Nobody receives it if the pod has gone.
+            let _ = sender.send(pull(&images, &request, &reporter).await);
+            ended.send_replace(());
+        });
+        let task = task.abort_handle();
+        Pull { outcome, task }
+    }
+
+    async fn back_off(&mut self, container: &str, attempt: &mut Attempt, obstacle: Obstacle) {
+        let Obstacle { reason, message } = obstacle;
+        let event = match reason {
+            "InvalidImageName" => "InspectFailed",
+            "ErrImageNeverPull" => reason,
+            _ => "Failed",
+        };
+        self.events.warning(event, message.as_str()).await;
+        self.events
+            .warning("Failed", format!("Error: {reason}"))
+            .await;
+        if attempt.pull.take().is_some() {
+            let message = format!("Back-off pulling image {:?}", attempt.request.name);
+            self.events.normal("BackOff", message).await;
+        }
+        let now = Timestamp::now();
+        attempt.delay_s = next_backoff_s(attempt.delay_s);
+        attempt.retry_at = now + SignedDuration::from_secs(attempt.delay_s.into());
+        let wait = Wait {
+            reason,
+            message,
+            failed_at: now,
+            retry_at: attempt.retry_at,
+            delay_s: attempt.delay_s,
+        };
+        self.waits.insert(container.to_owned(), wait);
+    }
+}
+
+async fn pull(images: &Images, request: &Request, events: &Reporter) -> Result<Arc<Image>, String> {
+    let (name, started, progress) = (&request.name, Instant::now(), Progress::default());
+    events
+        .normal("Pulling", format!("Pulling image {name:?}"))
+        .await;
+    let mut pulling = Box::pin(images.pull(name, &request.secrets, &progress));
+    let image = loop {
+        match tokio::time::timeout(PROGRESS_INTERVAL, &mut pulling).await {
+            Ok(outcome) => break outcome.map_err(|error| error.to_string())?,
+            Err(_) => {
+                let (received, total) = progress.bytes();
+                let message = format!("Pulling image {name:?}: {received} of {total} bytes");
+                events.normal("Pulling", message).await;
+            }
+        }
+    };
+    let took = Duration::new(
+        started.elapsed().as_secs(),
+        started.elapsed().subsec_millis() * 1_000_000,
+    );
+    let message = format!(
+        "Successfully pulled image {name:?} in {took:?} ({took:?} including waiting). Image size: {} bytes.",
+        image.bytes.unwrap_or_default()
+    );
+    events.normal("Pulled", message).await;
+    Ok(image)
+}
+
+/// The pod's `imagePullSecrets`, and the names of those that are missing or malformed.
+fn pull_secrets(desired: &Desired) -> (Vec<PullSecret>, Vec<String>) {
+    let (pod, objects) = (&desired.pod, &desired.objects);
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let named = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.image_pull_secrets.iter().flatten());
+    let (mut secrets, mut unusable) = (Vec::new(), Vec::new());
+    for name in named
+        .map(|secret| &secret.name)
+        .filter(|name| !name.is_empty())
+    {
+        let entries = objects
+            .entries(Source::Secret, namespace, name)
+            .unwrap_or_default();
+        let content = entries
+            .get(".dockerconfigjson")
+            .or(entries.get(".dockercfg"));
+        match content.and_then(|content| Keyring::parse(content).ok()) {
+            Some(keyring) => secrets.push(PullSecret {
+                uid: objects.secret_uid(namespace, name),
+                keyring,
+            }),
+            None => unusable.push(name.clone()),
+        }
+    }
+    (secrets, unusable)
+}

@@ -1,0 +1,340 @@
+//! Pulling from Debian's docker-registry, with TLS and a password, in the node's own network namespace.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use fairlead_images::{
+    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, RegistrySettings,
+    Settings,
+};
+use fairlead_oci::Recipe;
+use fairlead_pki::{Authority, Subject, Usage};
+use fairlead_pods::Objects;
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
+use testbed::{Registry, Workspace};
+use tokio::net::TcpListener;
+
+use crate::node::{self, IMAGE, Node, container, on_node, pod, waiting};
+
+const PRIVATE: &str = "127.0.0.1:5000/team/program:1";
+const DATA: &str = "127.0.0.1:5000/team/data:1";
+
+/// A registry that holds [`PRIVATE`], and whose authority the node trusts.
+struct Upstream {
+    registry: Registry,
+    dir: tempfile::TempDir,
+    settings: Settings,
+}
+
+impl Upstream {
+    async fn start(node: &mut Node) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::generate("registry").unwrap();
+        let subject = Subject {
+            common_name: "registry",
+            organization: None,
+            names: &["127.0.0.1".to_owned()],
+        };
+        let leaf = authority.issue(&subject, Usage::Server).unwrap();
+        let command = Command::new(Registry::program(&Workspace::locate().unwrap()));
+        let registry = Registry::start(command, dir.path(), &leaf.certificate_pem, &leaf.key_pem);
+        let trusted = RegistrySettings {
+            authority: Some(write(dir.path(), "ca.pem", authority.certificate_pem())),
+            ..RegistrySettings::default()
+        };
+        node.config.images.registries = [(Registry::HOST.to_owned(), trusted)].into();
+        node.restart_agent().await;
+        let upstream = Self {
+            registry: registry.unwrap(),
+            settings: node.config.images.clone(),
+            dir,
+        };
+        let archive = write(upstream.dir.path(), "program.tar", node::image());
+        upstream.push(&archive, PRIVATE).await;
+        upstream
+    }
+
+    async fn push(&self, archive: &Path, name: &str) {
+        let keyring = Keyring::parse(Registry::login(Registry::PASSWORD).as_bytes()).unwrap();
+        let name = name.parse().unwrap();
+        let pushed = fairlead_images::push(archive, &name, &keyring, &self.settings).await;
+        pushed.unwrap_or_else(|error| panic!("{error}\n{}", self.registry.log()));
+    }
+
+    /// Pushes [`DATA`] with the one file `sub/text`.
+    async fn push_data(&self, text: &str) {
+        let (root, archive) = (
+            self.dir.path().join("root"),
+            self.dir.path().join("data.tar"),
+        );
+        write(&root.join("sub"), "text", text);
+        let recipe = Recipe {
+            name: DATA.to_owned(),
+            gzip: true,
+            ..Recipe::default()
+        };
+        fairlead_oci::pack(&root, &recipe, &archive).unwrap();
+        self.push(&archive, DATA).await;
+    }
+}
+
+fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+    fs::create_dir_all(dir).unwrap();
+    fs::write(dir.join(name), content).unwrap();
+    dir.join(name)
+}
+
+fn secret(password: &str) -> Objects {
+    let secret = json!({
+        "metadata": {"name": "login", "namespace": "default", "uid": "login-uid"},
+        "stringData": {".dockerconfigjson": Registry::login(password)},
+    });
+    Objects::new([], [serde_json::from_value(secret).unwrap()])
+}
+
+fn sleeper(name: &str, image: &str, policy: &str, secrets: Value) -> Pod {
+    let container =
+        json!({"name": "a", "image": image, "imagePullPolicy": policy, "args": ["sleep"]});
+    pod(
+        name,
+        json!({"imagePullSecrets": secrets, "containers": [container]}),
+    )
+}
+
+async fn wait_for_reason(node: &mut Node, pod: &Pod, reason: &str) -> String {
+    let status = node
+        .wait_for(pod, reason, |status| waiting(status) == Some(reason))
+        .await;
+    let state = container(&status).state.clone().unwrap();
+    state.waiting.unwrap().message.unwrap_or_default()
+}
+
+async fn names(images: &Images) -> Vec<String> {
+    let listed = images.list().await.unwrap();
+    listed.into_iter().map(|entry| entry.name).collect()
+}
+
+fn count(dir: PathBuf) -> usize {
+    fs::read_dir(dir).unwrap().count()
+}
+
+#[test]
+fn private_image_runs_only_for_pods_with_its_secret() {
+    on_node(|mut node| async move {
+        let upstream = Upstream::start(&mut node).await;
+        let login = json!([{"name": "login"}]);
+        let owner = sleeper("owner", PRIVATE, "IfNotPresent", login.clone());
+        node.assign_with(&[&owner], secret("wrong")).await;
+        let message = wait_for_reason(&mut node, &owner, "ImagePullBackOff").await;
+        assert!(message.contains("401 Unauthorized"), "{message}");
+        node.assign_with(&[&owner], secret(Registry::PASSWORD))
+            .await;
+        let status = node.wait_until_ready(&owner).await;
+        assert!(node.has_event("Pulling", PRIVATE) && node.has_event("Pulled", "Successfully"));
+        let by_digest = container(&status).image_id.clone();
+        assert!(by_digest.starts_with("127.0.0.1:5000/team/program@sha256:"));
+
+        node.restart_agent().await;
+        let stranger = sleeper(
+            "stranger",
+            PRIVATE,
+            "IfNotPresent",
+            json!([{"name": "absent"}]),
+        );
+        let never = sleeper("never", &by_digest, "Never", json!([]));
+        let pods = [&owner, &stranger, &never];
+        node.assign_with(&pods, secret(Registry::PASSWORD)).await;
+        let message = wait_for_reason(&mut node, &stranger, "ImagePullBackOff").await;
+        assert!(message.contains("401 Unauthorized"), "{message}");
+        assert!(node.has_event("FailedToRetrieveImagePullSecret", "(absent)"));
+        wait_for_reason(&mut node, &never, "ErrImageNeverPull").await;
+
+        drop(upstream.registry);
+        let second = sleeper("second", &by_digest, "IfNotPresent", login.clone());
+        let always = sleeper("always", PRIVATE, "Always", login);
+        node.assign_with(&[&second, &always], secret(Registry::PASSWORD))
+            .await;
+        node.wait_until_ready(&second).await;
+        let message = wait_for_reason(&mut node, &always, "ImagePullBackOff").await;
+        assert!(message.contains("Connection refused"), "{message}");
+    });
+}
+
+#[test]
+fn image_volumes_hold_the_merged_layers_and_follow_a_moved_tag() {
+    on_node(|mut node| async move {
+        let upstream = Upstream::start(&mut node).await;
+        write(
+            &node.config.data_dir,
+            "config.json",
+            Registry::login(Registry::PASSWORD),
+        );
+        let reader = |name: &str, sub_path: &str, args: &str| {
+            let args: Vec<_> = args.split(' ').collect();
+            let spec = json!({
+                "restartPolicy": "Never",
+                "volumes": [
+                    {"name": "data", "image": {"reference": DATA, "pullPolicy": "Always"}},
+                    {"name": "layers", "image": {"reference": PRIVATE}},
+                ],
+                "containers": [{"name": "a", "image": PRIVATE, "args": args, "volumeMounts": [
+                    {"name": "data", "mountPath": "/data", "subPath": sub_path},
+                    {"name": "layers", "mountPath": "/layers"},
+                ]}],
+            });
+            pod(name, spec)
+        };
+        for text in ["first", "second"] {
+            upstream.push_data(&format!("{text}\n")).await;
+            let args =
+                "cat /data/text cat /layers/secret cat /layers/etc/passwd exists /layers/program";
+            let pod = reader(text, "sub", args);
+            node.assign(&[&pod]).await;
+            let status = node.wait_until_ended(&pod).await;
+            assert_eq!(status.phase.as_deref(), Some("Succeeded"));
+            node.wait_for_log(&pod, &format!("{text}\napp:x:7:8::/:\n"))
+                .await;
+        }
+        let writer = reader("writer", "sub", "touch /layers/etc/passwd");
+        let lost = reader("lost", "absent", "sleep");
+        node.assign(&[&writer, &lost]).await;
+        let status = node.wait_until_ended(&writer).await;
+        assert_eq!(status.phase.as_deref(), Some("Failed"));
+        let message = wait_for_reason(&mut node, &lost, "CreateContainerError").await;
+        assert!(message.contains("no subPath \"absent\""), "{message}");
+    });
+}
+
+#[test]
+fn full_disk_costs_only_pulled_images_without_containers() {
+    on_node(|mut node| async move {
+        let answer = json!({
+            "apiVersion": "credentialprovider.kubelet.k8s.io/v1", "cacheKeyType": "Global",
+            "auth": {Registry::HOST: {"username": Registry::USER, "password": Registry::PASSWORD}},
+        });
+        let settings = &mut node.config.images;
+        settings.credential_providers.push(CredentialProvider {
+            command: "/bin/echo".into(),
+            args: vec![answer.to_string()],
+            env: [].into(),
+            match_images: vec![Registry::HOST.to_owned()],
+            default_cache_seconds: 0,
+        });
+        (settings.gc_high_percent, settings.gc_low_percent) = (0, 0);
+        settings.gc_unused_seconds = 0;
+        let upstream = Upstream::start(&mut node).await;
+        upstream.push_data("data").await;
+        let images = node.pods.as_ref().unwrap().images();
+        let (store, data) = (
+            node.config.data_dir.join("store"),
+            upstream.dir.path().join("data.tar"),
+        );
+        let pod = sleeper("user", PRIVATE, "IfNotPresent", json!([]));
+        node.assign(&[&pod]).await;
+        node.wait_until_ready(&pod).await;
+        images.pull(DATA, &[], &Progress::default()).await.unwrap();
+        assert_eq!(names(&images).await, [DATA, PRIVATE]);
+        images.collect().await.unwrap();
+        assert_eq!(names(&images).await, [PRIVATE]);
+
+        // A container keeps the layers of a removed image. `empty` is always there.
+        images.remove(PRIVATE).await.unwrap();
+        assert_eq!(
+            (count(store.join("layers")), count(store.join("blobs"))),
+            (3, 0)
+        );
+        assert_eq!(images.import(data).await.unwrap(), [DATA]);
+        node.assign(&[]).await;
+        node.wait_until_gone(&pod).await;
+        images.collect().await.unwrap();
+        assert_eq!(names(&images).await, [DATA]);
+        assert_eq!(count(store.join("layers")), 2);
+        images.remove(DATA).await.unwrap();
+        assert_eq!(count(store.join("layers")), 1);
+        assert_eq!(count(node.config.data_dir.join("images")), 0);
+    });
+}
+
+#[test]
+fn stalled_registry_holds_up_neither_imports_nor_deletion() {
+    on_node(|mut node| async move {
+        let listener = TcpListener::bind(Registry::HOST).await.unwrap();
+        node.config.images.stall_seconds = 3600.try_into().unwrap();
+        node.restart_agent().await;
+        node.add_image();
+        let stuck = sleeper("stuck", PRIVATE, "Always", json!([]));
+        let imported = sleeper("imported", IMAGE, "Always", json!([]));
+        node.assign(&[&stuck, &imported]).await;
+        let _connection = listener.accept().await.unwrap();
+        wait_for_reason(&mut node, &stuck, "ContainerCreating").await;
+        node.wait_until_ready(&imported).await;
+        node.assign(&[&imported]).await;
+        node.wait_until_gone(&stuck).await;
+    });
+}
+
+#[test]
+fn peer_serves_imports_and_layers_to_nodes_only() {
+    on_node(|mut node| async move {
+        let upstream = Upstream::start(&mut node).await;
+        upstream.push_data("data").await;
+        let (dir, authority) = (upstream.dir.path(), Authority::generate("cluster").unwrap());
+        let certificate = |name: &str, group| {
+            let subject = Subject {
+                common_name: &format!("system:node:{name}"),
+                organization: Some(group),
+                names: &[],
+            };
+            let leaf = authority.issue(&subject, Usage::Client).unwrap();
+            Some(NodeCertificate {
+                certificate: write(&dir.join(name), "pem", leaf.certificate_pem),
+                key: write(&dir.join(name), "key", leaf.key_pem),
+                authority: write(&dir.join(name), "ca", authority.certificate_pem()),
+            })
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut settings = node.config.images.clone();
+        settings.peers.push(listener.local_addr().unwrap());
+        settings.node_certificate = certificate("a", "system:nodes");
+        let data_dir = node.config.data_dir.clone();
+        tokio::spawn(
+            NodeRegistry::open(&data_dir, settings.clone())
+                .unwrap()
+                .serve(listener),
+        );
+        let login = Registry::login(Registry::PASSWORD);
+        write(&data_dir, "config.json", &login);
+        let images = node.pods.as_ref().unwrap().images();
+        images.import(dir.join("program.tar")).await.unwrap();
+
+        let pull = async |identity: &str, group, name: &str| {
+            let mut settings = settings.clone();
+            settings.node_certificate = certificate(identity, group);
+            let (step, unused) = (node.config.shim_command.clone(), || Ok([].into()));
+            let other = Images::open(
+                &dir.join(identity),
+                settings,
+                step,
+                std::sync::Arc::new(unused),
+            );
+            let pulled = other.unwrap().pull(name, &[], &Progress::default()).await;
+            pulled
+                .map(|image| image.layers.len())
+                .map_err(|error| error.to_string())
+        };
+        assert_eq!(pull("b", "system:nodes", IMAGE).await, Ok(2));
+        assert!(pull("d", "users", IMAGE).await.is_err());
+        let error = pull("b", "system:nodes", DATA).await.unwrap_err();
+        assert!(error.contains("401 Unauthorized"), "{error}");
+        write(&dir.join("b"), "config.json", &login);
+        assert_eq!(pull("b", "system:nodes", DATA).await, Ok(1));
+
+        // The registry loses its layers, but the peer has kept what it fetched for node b.
+        let links = "storage/docker/registry/v2/repositories/team/data/_layers";
+        fs::remove_dir_all(dir.join(links)).unwrap();
+        write(&dir.join("c"), "config.json", &login);
+        assert_eq!(pull("c", "system:nodes", DATA).await, Ok(1));
+    });
+}

@@ -1,0 +1,87 @@
+//! Debian's docker-registry with TLS and a password, on the loopback of a test's own network namespace.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use crate::{Deadline, Workspace};
+
+/// The bcrypt hash of [`Registry::PASSWORD`], at the lowest cost.
+const PASSWORD_HASH: &str = "$2b$04$UhgzZIRQ6jc5Q2H/5dcpi./A21u/0DlOAQKSRkN915Ie9KEmdk2Na";
+
+/// A running registry. Dropping it kills the process.
+pub struct Registry {
+    process: Child,
+    log: PathBuf,
+}
+
+impl Registry {
+    /// Where it listens. The port is fixed, because the namespace is the test's own.
+    pub const HOST: &str = "127.0.0.1:5000";
+    /// Its only user.
+    pub const USER: &str = "user";
+    /// That user's password.
+    pub const PASSWORD: &str = "secret";
+
+    /// Where `cargo xtask setup` puts the program.
+    pub fn program(workspace: &Workspace) -> PathBuf {
+        workspace.tools().join("docker-registry")
+    }
+
+    /// A Docker `config.json` that logs in with `password`.
+    pub fn login(password: &str) -> String {
+        json!({"auths": {Self::HOST: {"username": Self::USER, "password": password}}}).to_string()
+    }
+
+    /// Starts `command`, which runs [`Self::program`] in the namespace, with its files in `folder`.
+    ///
+    /// # Errors
+    /// It does not start to listen.
+    pub fn start(
+        mut command: Command,
+        folder: &Path,
+        certificate_pem: &str,
+        key_pem: &str,
+    ) -> Result<Self> {
+        let file = |name: &str, text: &str| {
+            let path = folder.join(name);
+            fs::write(&path, text).map(|()| path)
+        };
+        let users = format!("{}:{PASSWORD_HASH}\n", Self::USER);
+        let tls = json!({"certificate": file("registry.pem", certificate_pem)?, "key": file("registry.key", key_pem)?});
+        let config = json!({
+            "version": "0.1",
+            "storage": {"filesystem": {"rootdirectory": folder.join("storage")}},
+            "http": {"addr": Self::HOST, "tls": tls},
+            "auth": {"htpasswd": {"realm": "test", "path": file("htpasswd", &users)?}},
+        });
+        let log = folder.join("registry.log");
+        let output = File::options().append(true).create(true).open(&log)?;
+        command
+            .arg("serve")
+            .arg(file("registry.yaml", &config.to_string())?);
+        let process = command.stdout(output.try_clone()?).stderr(output).spawn();
+        let process = process.context("start docker-registry (run `cargo xtask setup`)")?;
+        let registry = Self { process, log };
+        let is_listening = || registry.log().contains("listening on");
+        let started = Deadline::seconds(60).until("docker-registry listening", is_listening);
+        started.with_context(|| registry.log())?;
+        Ok(registry)
+    }
+
+    /// Everything that it has logged.
+    pub fn log(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+}
+
+impl Drop for Registry {
+    fn drop(&mut self) {
+        // An error means that it has ended already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
