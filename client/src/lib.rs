@@ -161,39 +161,21 @@ impl Client {
         self.request(Method::POST, path, Some(body)).await
     }
 
+    /// As [`post`](Self::post), but waits for the answer without a time limit.
+    ///
+    /// # Errors
+    /// When there is no answer, or it is a refusal.
+    pub async fn post_slow(&self, path: &str, body: &Value) -> Result<Value, Error> {
+        self.exchange(Method::POST, path, Some(body)).await
+    }
+
     async fn request(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, Error> {
-        let exchange = async {
-            match &self.target {
-                Target::Api {
-                    authority,
-                    host,
-                    tls,
-                } => {
-                    let dial = |source| Error::Dial {
-                        target: authority.clone(),
-                        source,
-                    };
-                    let socket = TcpStream::connect(authority).await.map_err(dial)?;
-                    let stream = tls.connect(host.clone(), socket).await.map_err(dial)?;
-                    send(stream, authority, &method, path, body).await
-                }
-                Target::Socket(socket) => {
-                    let stream =
-                        UnixStream::connect(socket)
-                            .await
-                            .map_err(|source| Error::Dial {
-                                target: socket.display().to_string(),
-                                source,
-                            })?;
-                    send(stream, "agent", &method, path, body).await
-                }
-            }
-        };
+        let exchange = self.exchange(method.clone(), path, body);
         timeout(REQUEST_TIMEOUT, exchange)
             .await
             .unwrap_or_else(|_| {
@@ -202,6 +184,38 @@ impl Client {
                     path: path.to_owned(),
                 })
             })
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, Error> {
+        match &self.target {
+            Target::Api {
+                authority,
+                host,
+                tls,
+            } => {
+                let dial = |source| Error::Dial {
+                    target: authority.clone(),
+                    source,
+                };
+                let socket = TcpStream::connect(authority).await.map_err(dial)?;
+                let stream = tls.connect(host.clone(), socket).await.map_err(dial)?;
+                send(stream, authority, &method, path, body).await
+            }
+            Target::Socket(socket) => {
+                let stream = UnixStream::connect(socket)
+                    .await
+                    .map_err(|source| Error::Dial {
+                        target: socket.display().to_string(),
+                        source,
+                    })?;
+                send(stream, "agent", &method, path, body).await
+            }
+        }
     }
 }
 

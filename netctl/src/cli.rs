@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{flows, lvs, observe, trace},
+    commands::{flows, images, lvs, observe, trace},
     output::Output,
 };
 
-/// Inspect Fairlead's packet path.
+/// Inspect Fairlead's packet path, and manage its nodes' images.
 ///
 /// netctl queries the agents through the control plane (--kubeconfig). It can also query one agent
 /// on its own socket (--socket), which works without a control plane.
@@ -42,6 +42,9 @@ pub(crate) struct Global {
 pub(crate) enum Command {
     #[command(flatten)]
     Ask(Question),
+    /// Container images: list, pull, import and remove them, or make new ones.
+    #[command(subcommand)]
+    Image(images::Command),
     /// Print a shell completion script: `source <(netctl completion bash)`.
     Completion {
         /// The shell.

@@ -1,6 +1,7 @@
 //! Prints the views of Fairlead's agents: services, routes, flows, drops and packet traces.
 //!
-//! `fairlead-views` defines the data. This crate only fetches and formats it.
+//! `fairlead-views` defines the data. This crate only fetches and formats it. `netctl image` also
+//! changes and makes images, through `fairlead-images`.
 
 #![forbid(unsafe_code)]
 
@@ -26,7 +27,8 @@ use crate::{
         PolicyCommand, Question, RouteCommand, ServiceCommand,
     },
     commands::{
-        backends, dns, drops, flows, lvs, networks, nodes, observe, policies, services, trace,
+        backends, dns, drops, flows, images, lvs, networks, nodes, observe, policies, services,
+        trace,
     },
     source::Source,
 };
@@ -45,6 +47,7 @@ async fn main() -> ExitCode {
 async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
     match command {
         Command::Ask(question) => ask(global, question).await,
+        Command::Image(command) => images::run(global, command).await,
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),
     }
