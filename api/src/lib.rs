@@ -44,6 +44,7 @@ pub mod selector;
 mod stamp;
 pub mod state;
 pub mod status;
+pub mod storage;
 pub mod structural;
 pub mod table;
 

@@ -11,7 +11,7 @@ use super::columns::{AGE, NAME, column, containers, joined, list, or_none, typed
 use super::defaults::{object, set};
 use super::located::Located;
 use super::validation::metadata;
-use super::{Builtin, builtin, volume};
+use super::{Builtin, builtin};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -23,7 +23,7 @@ pub static CSI_DRIVER: Builtin = Builtin::new(|| {
         columns: COLUMNS.to_vec(),
         default: Box::new(default),
         validate: Box::new(validate),
-        warnings: Box::new(|_| volume::not_enforced("CSIDriver")),
+        warnings: Box::new(warnings),
         answers_delete_with_object: true,
         ..builtin::<CSIDriver>()
     })
@@ -66,6 +66,30 @@ const COLUMNS: &[Column] = &[
     }),
     AGE,
 ];
+
+fn warnings(driver: &Value) -> Vec<String> {
+    let spec = Located::root(driver).get("spec");
+    let mut warnings = Vec::new();
+    if !spec.get("tokenRequests").is_empty() {
+        warnings.push("spec.tokenRequests: nodes pass no tokens to drivers, and refuse to mount this driver's volumes".to_owned());
+    }
+    for (key, why) in [
+        (
+            "requiresRepublish",
+            "a volume is published once for each pod",
+        ),
+        ("seLinuxMount", "containers get no SELinux labels"),
+        (
+            "nodeAllocatableUpdatePeriodSeconds",
+            "a driver's limit is read when it registers",
+        ),
+    ] {
+        if spec.value[key] == true || spec.value[key].is_number() {
+            warnings.push(format!("spec.{key} has no effect: {why}"));
+        }
+    }
+    warnings
+}
 
 fn default(driver: &mut Value) {
     let Some(spec) = object(driver, "spec") else {

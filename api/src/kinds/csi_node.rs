@@ -20,7 +20,6 @@ pub static CSI_NODE: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        warnings: Box::new(|_| volume::not_enforced("CSINode")),
         answers_delete_with_object: true,
         ..builtin::<CSINode>()
     })

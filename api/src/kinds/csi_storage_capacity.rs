@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::columns::{NAME, column, shown_or, text};
 use super::located::Located;
 use super::validation::{immutable_in_go, metadata};
-use super::{Builtin, builtin, volume};
+use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
@@ -18,7 +18,6 @@ pub static CSI_STORAGE_CAPACITY: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        warnings: Box::new(|_| volume::not_enforced("CSIStorageCapacity")),
         ..builtin::<CSIStorageCapacity>()
     })
 });

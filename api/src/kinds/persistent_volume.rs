@@ -32,7 +32,7 @@ pub static PERSISTENT_VOLUME: Builtin = Builtin::new(|| {
             new["status"]["lastPhaseTransitionTime"] = new["metadata"]["creationTimestamp"].clone()
         }),
         validate: Box::new(validate),
-        warnings: Box::new(|new| volume::warnings("PersistentVolume", new, &["spec.capacity"])),
+        warnings: Box::new(warnings),
         answers_delete_with_object: true,
         ..builtin::<PersistentVolume>()
     })
@@ -75,6 +75,20 @@ fn default(volume: &mut Value) {
     }
     set(volume, "status", json!({}));
     set(&mut volume["status"], "phase", "Pending");
+}
+
+fn warnings(new: &Value) -> Vec<String> {
+    let mut warnings = volume::warnings(new, &["spec.capacity"]);
+    let spec = &new["spec"];
+    let unmountable = sources::names()
+        .filter(|name| !spec[name].is_null() && !["hostPath", "local", "csi"].contains(name));
+    warnings.extend(unmountable.map(|name| {
+        format!("spec.{name}: nodes refuse to mount this kind of volume: use its CSI driver")
+    }));
+    if spec["persistentVolumeReclaimPolicy"] == "Recycle" {
+        warnings.push("spec.persistentVolumeReclaimPolicy: nothing recycles volumes, so this one fails when it is released".to_owned());
+    }
+    warnings
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {

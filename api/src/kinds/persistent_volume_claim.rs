@@ -32,11 +32,7 @@ pub static PERSISTENT_VOLUME_CLAIM: Builtin = Builtin::new(|| {
         }),
         validate: Box::new(validate),
         warnings: Box::new(|claim| {
-            volume::warnings(
-                "PersistentVolumeClaim",
-                claim,
-                &["spec.resources.requests", "spec.resources.limits"],
-            )
+            volume::warnings(claim, &["spec.resources.requests", "spec.resources.limits"])
         }),
         answers_delete_with_object: true,
         ..builtin::<PersistentVolumeClaim>()

@@ -14,6 +14,7 @@ mod resize;
 mod section;
 mod security;
 mod status;
+mod storage;
 mod support;
 mod tokens;
 mod validation;

@@ -38,13 +38,11 @@ pub static STATEFUL_SET: Builtin = Builtin::new(|| {
             )
         }),
         validate: Box::new(validate),
-        warnings: Box::new(warnings),
+        warnings: Box::new(workload_warnings),
         ..builtin::<StatefulSet>()
     })
 });
 
-const NO_VOLUMES: &str =
-    "spec.volumeClaimTemplates: persistent volumes are not offered yet, so the pods cannot start";
 const MUTABLE: &str = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
 const FIXED: [&str; 4] = [
     "podManagementPolicy",
@@ -94,14 +92,6 @@ fn default(stateful_set: &mut Value) {
         claim["kind"] = "PersistentVolumeClaim".into();
         default_claim(claim);
     }
-}
-
-fn warnings(stateful_set: &Value) -> Vec<String> {
-    let mut warnings = workload_warnings(stateful_set);
-    if !list(stateful_set, "/spec/volumeClaimTemplates").is_empty() {
-        warnings.push(NO_VOLUMES.to_owned());
-    }
-    warnings
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {

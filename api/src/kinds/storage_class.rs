@@ -14,22 +14,19 @@ use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
+use crate::storage::local;
 
 /// The kind StorageClass.
 pub static STORAGE_CLASS: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         short_names: vec!["sc".into()],
         default: Box::new(default),
-        warnings: Box::new(|_| vec![NOT_ENFORCED.to_owned()]),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
         answers_delete_with_object: true,
         ..builtin::<StorageClass>()
     })
 });
-
-const NOT_ENFORCED: &str =
-    "StorageClass is stored but not enforced yet: no persistent volumes are provisioned";
 
 const PARAMETERS_MAX: usize = 512;
 const PARAMETERS_BYTES_MAX: usize = 256 << 10;
@@ -90,6 +87,19 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         &["Immediate", "WaitForFirstConsumer"],
     ));
     errors.extend(topologies(new));
+    if new["provisioner"] == local::DRIVER && old.is_none() {
+        if new["volumeBindingMode"] != "WaitForFirstConsumer" {
+            let why =
+                "a local volume is made on the node of its first pod: use WaitForFirstConsumer";
+            errors.push(FieldError::forbidden("volumeBindingMode", why));
+        }
+        if !new["parameters"].is_null() {
+            errors.push(FieldError::forbidden(
+                "parameters",
+                "this provisioner takes no parameters",
+            ));
+        }
+    }
     let fixed = [
         "parameters",
         "provisioner",
@@ -202,6 +212,10 @@ mod tests {
             (
                 json!({"reclaimPolicy": "Recycle"}),
                 "reclaimPolicy: Unsupported value",
+            ),
+            (
+                json!({"provisioner": local::DRIVER}),
+                "use WaitForFirstConsumer",
             ),
             (json!({"parameters": {"": "a"}}), "field can not be empty."),
             (

@@ -19,16 +19,9 @@ const ACCESS_MODES: [&str; 4] = [
 ];
 const DRIVER_NAME_BYTES_MAX: usize = 63;
 
-/// The warning for a kind that only matters to volumes.
-pub(super) fn not_enforced(kind: &str) -> Vec<String> {
-    vec![format!(
-        "{kind} is stored but not enforced yet: no persistent volumes are bound or mounted"
-    )]
-}
-
-/// [`not_enforced`], and the warnings for a volume or claim whose sizes are `sizes`.
-pub(super) fn warnings(kind: &str, object: &Value, sizes: &[&str]) -> Vec<String> {
-    let mut warnings = not_enforced(kind);
+/// The warnings for a volume or claim whose sizes are `sizes`.
+pub(super) fn warnings(object: &Value, sizes: &[&str]) -> Vec<String> {
+    let mut warnings = Vec::new();
     if !object["metadata"]["annotations"][CLASS_ANNOTATION].is_null() {
         warnings.push(format!(
             r#"metadata.annotations[{CLASS_ANNOTATION}]: deprecated since v1.8; use "storageClassName" attribute instead"#

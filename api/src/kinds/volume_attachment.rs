@@ -23,7 +23,6 @@ pub static VOLUME_ATTACHMENT: Builtin = Builtin::new(|| {
         columns: COLUMNS.to_vec(),
         prepare: Box::new(|new| set(new, "status", json!({"attached": false}))),
         validate: Box::new(validate),
-        warnings: Box::new(|_| volume::not_enforced("VolumeAttachment")),
         answers_delete_with_object: true,
         ..builtin::<VolumeAttachment>()
     })

@@ -9,7 +9,7 @@ use super::columns::{AGE, NAME, column, text};
 use super::located::Located;
 use super::storage_class::{parameters, provisioner};
 use super::validation::metadata;
-use super::{Builtin, builtin, volume};
+use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
@@ -20,7 +20,6 @@ pub static VOLUME_ATTRIBUTES_CLASS: Builtin = Builtin::new(|| {
         short_names: vec!["vac".into()],
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        warnings: Box::new(|_| volume::not_enforced("VolumeAttributesClass")),
         answers_delete_with_object: true,
         ..builtin::<VolumeAttributesClass>()
     })

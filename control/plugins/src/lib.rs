@@ -23,11 +23,13 @@ mod priority;
 pub mod quota;
 mod runtime_class;
 mod service_account;
+mod storage;
 mod write;
 
 use fairlead_api::{
     resource::{Resource, Section},
     status::Status,
+    storage::{CLAIM_PROTECTION, VOLUME_PROTECTION},
 };
 use serde_json::Value;
 
@@ -65,7 +67,11 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
             Some(Section::Resize) => limit_ranger::mutate(write, object),
             Some(Section::EphemeralContainers) => {}
         },
-        (("", "persistentvolumeclaims"), None) => default_class::of_claim(write, object),
+        (("", "persistentvolumeclaims"), None) => {
+            default_class::of_claim(write, object);
+            storage::protect(object, CLAIM_PROTECTION);
+        }
+        (("", "persistentvolumes"), None) => storage::protect(object, VOLUME_PROTECTION),
         (("networking.k8s.io", "ingresses"), None) => default_class::of_ingress(write, object),
         _ => {}
     }
@@ -95,7 +101,10 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
             }
             None => {}
         },
-        (("", "persistentvolumeclaims"), _) => limit_ranger::validate_claim(write, object)?,
+        (("", "persistentvolumeclaims"), _) => {
+            limit_ranger::validate_claim(write, object)?;
+            storage::validate_resize(write, object).map_err(forbidden)?;
+        }
         (("scheduling.k8s.io", "priorityclasses"), _) => {
             priority::validate_class(write, object).map_err(forbidden)?;
         }

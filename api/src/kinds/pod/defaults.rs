@@ -144,6 +144,9 @@ fn volume(volume: &mut Value) {
             }
         }
     }
+    if let Some(claim) = volume.pointer_mut("/ephemeral/volumeClaimTemplate/spec") {
+        set(claim, "volumeMode", "Filesystem");
+    }
     if let Some(image) = volume.get_mut("image") {
         let policy = pull_policy(image["reference"].as_str().unwrap_or_default());
         set(image, "pullPolicy", policy);

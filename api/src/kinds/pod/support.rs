@@ -202,6 +202,8 @@ mod tests {
                 let key = (kind.name, field.name.unwrap());
                 match FIELDS.get(&key).map(|support| support.verdict) {
                     None => missing.push(key),
+                    // A template is an object of another kind.
+                    Some(Verdict::Honoured) if key.1 == "volumeClaimTemplate" => {}
                     Some(Verdict::Honoured) => types.extend(field.shape.innermost_struct()),
                     Some(Verdict::Meaningless | Verdict::Refused) => {}
                 }

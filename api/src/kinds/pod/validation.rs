@@ -80,6 +80,7 @@ pub(in crate::kinds) fn pod_spec(spec: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let volumes = volumes::of_pod(&spec.get("volumes"), &mut errors);
     errors.extend(containers::of_pod(&spec, &volumes));
+    errors.extend(super::storage::validate(spec.value, at));
     errors.extend(resize::policies(spec.value, at));
     errors.extend(
         spec.get("restartPolicy")

@@ -79,6 +79,7 @@ fn source(kind: &str, source: &Located<'_>) -> Vec<FieldError> {
         "secret" => errors.extend(keys(source, "secretName")),
         "configMap" => errors.extend(keys(source, "name")),
         "persistentVolumeClaim" => errors.extend(source.get("claimName").not_empty("")),
+        "csi" => errors.extend(source.get("driver").not_empty("")),
         "image" => {
             errors.extend(source.get("reference").not_empty(""));
             let policy = source.get("pullPolicy");

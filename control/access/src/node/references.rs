@@ -8,11 +8,12 @@ use serde_json::Value;
 use crate::Objects;
 
 /// Where a pod's spec names objects of its namespace. `*` stands for each item of a list.
-const IN_SPEC: [(&str, &str); 8] = [
+const IN_SPEC: [(&str, &str); 9] = [
     ("serviceaccounts", "serviceAccountName"),
     ("secrets", "imagePullSecrets.*.name"),
     ("secrets", "volumes.*.secret.secretName"),
     ("secrets", "volumes.*.projected.sources.*.secret.name"),
+    ("secrets", "volumes.*.csi.nodePublishSecretRef.name"),
     ("configmaps", "volumes.*.configMap.name"),
     ("configmaps", "volumes.*.projected.sources.*.configMap.name"),
     (
@@ -29,28 +30,47 @@ const IN_CONTAINER: [(&str, &str); 4] = [
     ("configmaps", "env.*.valueFrom.configMapKeyRef.name"),
 ];
 
+const CLAIMS: &str = "persistentvolumeclaims";
+/// The Secrets of a CSI volume that its node passes to the driver.
+const NODE_SECRETS: [&str; 3] = [
+    "nodeStageSecretRef",
+    "nodePublishSecretRef",
+    "nodeExpandSecretRef",
+];
+
 pub(super) fn is_related(snapshot: &Snapshot, node: &str, objects: &Objects<'_>) -> bool {
     let Objects {
         namespace, name, ..
     } = *objects;
     let of_cluster = |group, plural| decode(snapshot.get(&Key::object(group, plural, None, name)));
-    let is_used = |resource, namespace, name| {
+    let is_used = |resource: &str, namespace: &str, name: &str| {
         let pods = snapshot.range(&Key::prefix("", "pods", Some(namespace)), None);
         pods.filter(|pod| is_on(pod, node))
-            .any(|pod| names(&decode(Some(pod))["spec"], resource, name))
+            .map(|pod| decode(Some(pod)))
+            .any(|pod| {
+                names(&pod["spec"], resource, name) || (resource == CLAIMS && generates(&pod, name))
+            })
+    };
+    let is_mounted = |volume: &Value| {
+        let claim = &volume["spec"]["claimRef"];
+        match (claim["namespace"].as_str(), claim["name"].as_str()) {
+            (Some(namespace), Some(name)) => is_used(CLAIMS, namespace, name),
+            _ => false,
+        }
     };
     match objects.resource.split('/').next().unwrap_or_default() {
         "pods" => pod(snapshot, namespace, name).is_some_and(|pod| is_on(pod, node)),
         "volumeattachments" => {
             of_cluster("storage.k8s.io", "volumeattachments")["spec"]["nodeName"] == node
         }
-        "persistentvolumes" => {
-            let volume = of_cluster("", "persistentvolumes");
-            let claim = &volume["spec"]["claimRef"];
-            match (claim["namespace"].as_str(), claim["name"].as_str()) {
-                (Some(namespace), Some(name)) => is_used("persistentvolumeclaims", namespace, name),
-                _ => false,
-            }
+        "persistentvolumes" => is_mounted(&of_cluster("", "persistentvolumes")),
+        "secrets" if !is_used("secrets", namespace, name) => {
+            let volumes = snapshot.range(&Key::prefix("", "persistentvolumes", None), None);
+            volumes.map(|volume| decode(Some(volume))).any(|volume| {
+                let mut secrets = NODE_SECRETS.iter().map(|key| &volume["spec"]["csi"][key]);
+                secrets.any(|secret| secret["namespace"] == namespace && secret["name"] == name)
+                    && is_mounted(&volume)
+            })
         }
         resource => is_used(resource, namespace, name),
     }
@@ -79,6 +99,18 @@ pub(super) fn values_at<'a>(root: &'a Value, path: &str) -> Vec<&'a Value> {
             "*" => values.filter_map(Value::as_array).flatten().collect(),
             member => values.filter_map(|value| value.get(member)).collect(),
         }
+    })
+}
+
+/// Whether a claim is that of one of the pod's `ephemeral` volumes.
+fn generates(pod: &Value, claim: &str) -> bool {
+    let own = pod["metadata"]["name"].as_str().unwrap_or_default();
+    let volume = claim
+        .strip_prefix(own)
+        .and_then(|rest| rest.strip_prefix('-'));
+    let mut volumes = values_at(pod, "spec.volumes.*").into_iter();
+    volume.is_some_and(|name| {
+        volumes.any(|volume| volume["name"] == name && !volume["ephemeral"].is_null())
     })
 }
 

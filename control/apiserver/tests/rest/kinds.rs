@@ -165,7 +165,7 @@ async fn write_of_a_kind_that_nothing_enforces_warns() {
         (
             "/apis/storage.k8s.io/v1/storageclasses",
             json!({"provisioner": "a"}),
-            true,
+            false,
         ),
         (
             "/apis/node.k8s.io/v1/runtimeclasses",

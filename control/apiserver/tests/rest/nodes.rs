@@ -193,3 +193,42 @@ async fn node_gets_only_tokens_that_its_pods_mount() {
         node.post(&path, &request).await.expect(code);
     }
 }
+
+#[tokio::test]
+async fn node_reads_the_volumes_and_driver_secrets_of_its_pods() {
+    let server = Server::start().await;
+    let (node, admin) = (two_nodes(&server).await, server.admin());
+    let size = json!({"storage": "1Gi"});
+    for (name, code) in [("a", 200), ("b", 403)] {
+        let own = format!("db-{name}");
+        let (claim, modes) = (format!("{own}-v"), json!(["ReadWriteOnce"]));
+        let demand = json!({"accessModes": modes, "resources": {"requests": size}});
+        let mut pod = pod(&own);
+        pod["spec"]["nodeName"] = name.into();
+        pod["spec"]["volumes"] =
+            json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": demand}}}]);
+        admin
+            .post(&format!("{DEFAULT}/pods"), &pod)
+            .await
+            .expect(201);
+        let reference = json!({"namespace": "default", "name": claim});
+        let source = json!({"driver": "d", "volumeHandle": "h", "nodeStageSecretRef": reference});
+        let offer =
+            json!({"accessModes": modes, "capacity": size, "claimRef": reference, "csi": source});
+        let metadata = json!({"name": claim});
+        for (path, object) in [
+            (
+                format!("{DEFAULT}/persistentvolumeclaims"),
+                json!({"metadata": metadata, "spec": demand}),
+            ),
+            (
+                "/api/v1/persistentvolumes".to_owned(),
+                json!({"metadata": metadata, "spec": offer}),
+            ),
+            (format!("{DEFAULT}/secrets"), named(&claim)),
+        ] {
+            admin.post(&path, &object).await.expect(201);
+            node.get(&format!("{path}/{claim}")).await.expect(code);
+        }
+    }
+}

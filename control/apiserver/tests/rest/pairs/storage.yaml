@@ -1,8 +1,8 @@
 # See ../pairs.rs for the meaning of the keys.
 - path: /api/v1/persistentvolumes
   object: {spec: {accessModes: [ReadOnlyMany, ReadWriteOnce], capacity: {storage: 1024Mi}, hostPath: {path: /a}}}
-  created: {spec: {persistentVolumeReclaimPolicy: Retain, volumeMode: Filesystem, hostPath: {type: ""}}, status: {phase: Pending}}
-  warning: not enforced
+  created: {spec: {persistentVolumeReclaimPolicy: Retain, volumeMode: Filesystem, hostPath: {type: ""}}, status: {phase: Pending}, metadata: {finalizers: [kubernetes.io/pv-protection]}}
+  outlives_deletion: true
   invalid:
     - [{spec: {accessModes: null}}, 'spec.accessModes: Required value']
     - [{spec: {accessModes: [Any]}}, 'spec.accessModes: Unsupported value: "Any": supported values: "ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"']
@@ -28,6 +28,15 @@
   row: [1Gi, "RWO,ROX", Retain, Available, "", "", <unset>, Tested, Filesystem]
   changes: [{spec: {capacity: {storage: 2Gi}, claimRef: {namespace: a, name: b}}}]
 
+- path: /apis/storage.k8s.io/v1/storageclasses
+  object: {provisioner: example.com/disk}
+  created: {reclaimPolicy: Delete, volumeBindingMode: Immediate}
+  invalid:
+    - [{provisioner: null}, 'provisioner: Required value']
+  refused_changes:
+    - [{provisioner: other}, 'provisioner: Invalid value: "other": field is immutable']
+  changes: [{allowVolumeExpansion: true}]
+
 - path: /api/v1/namespaces/default/persistentvolumeclaims
   object:
     spec:
@@ -36,7 +45,7 @@
       volumeName: v
       dataSource: {kind: PersistentVolumeClaim, name: a}
   created: {spec: {volumeMode: Filesystem, dataSourceRef: {name: a}}, status: {phase: Pending}}
-  warning: not enforced
+  outlives_deletion: true
   invalid:
     - [{spec: {accessModes: null}}, 'spec.accessModes: Required value: at least 1 access mode is required']
     - [{spec: {resources: null}}, 'spec.resources[storage]: Required value']
@@ -53,22 +62,12 @@
     - [{allocatedResources: {cpu: "1"}}, 'status.allocatedResources: Unsupported value: "cpu": supported values: "storage"']
   row: [Bound, v, 1Gi, RWO, "", <unset>, Filesystem]
   changes:
+    - {spec: {storageClassName: x, volumeAttributesClassName: gold}}
     - {spec: {resources: {requests: {storage: 3Gi}}}}
     - {spec: {resources: {requests: {storage: 2Gi}}}}
-    - {spec: {storageClassName: fast, volumeAttributesClassName: gold}}
-
-- path: /apis/storage.k8s.io/v1/storageclasses
-  object: {provisioner: example.com/disk}
-  created: {reclaimPolicy: Delete, volumeBindingMode: Immediate}
-  invalid:
-    - [{provisioner: null}, 'provisioner: Required value']
-  refused_changes:
-    - [{provisioner: other}, 'provisioner: Invalid value: "other": field is immutable']
-  changes: [{allowVolumeExpansion: true}]
 
 - path: /apis/storage.k8s.io/v1/csidrivers
   created: {spec: {attachRequired: true, fsGroupPolicy: ReadWriteOnceWithFSType, volumeLifecycleModes: [Persistent]}}
-  warning: not enforced
   invalid:
     - [{spec: {fsGroupPolicy: All}}, 'spec.fsGroupPolicy: Unsupported value: "All"']
     - [{spec: {volumeLifecycleModes: [Short]}}, 'spec.volumeLifecycleModes: Unsupported value: "Short": supported values: "Persistent", "Ephemeral"']
@@ -82,7 +81,6 @@
 
 - path: /apis/storage.k8s.io/v1/csinodes
   object: {spec: {drivers: [{name: a, nodeID: b}]}}
-  warning: not enforced
   invalid:
     - [{spec: {drivers: [{name: a}]}}, 'spec.drivers[0].nodeID: Required value']
     - [{spec: {drivers: [{name: a, nodeID: b}, {name: a, nodeID: c}]}}, 'spec.drivers[1].name: Duplicate value: "a"']
@@ -93,7 +91,6 @@
 
 - path: /apis/storage.k8s.io/v1/namespaces/default/csistoragecapacities
   object: {storageClassName: a}
-  warning: not enforced
   invalid:
     - [{storageClassName: null}, 'storageClassName: Invalid value: "": a lowercase RFC 1123 subdomain']
     - [{capacity: "-1"}, 'capacity: Invalid value: "-1": must be greater than or equal to 0']
@@ -106,7 +103,6 @@
 - path: /apis/storage.k8s.io/v1/volumeattachments
   object: {spec: {attacher: a, nodeName: b, source: {persistentVolumeName: c}}}
   created: {status: {attached: false}}
-  warning: not enforced
   invalid:
     - [{spec: {attacher: null}}, 'spec.attacher: Required value']
     - [{spec: {source: null}}, 'spec.source: Required value: must specify exactly one of inlineVolumeSpec and persistentVolumeName']
@@ -120,7 +116,6 @@
 
 - path: /apis/storage.k8s.io/v1/volumeattributesclasses
   object: {driverName: a, parameters: {b: c}}
-  warning: not enforced
   invalid:
     - [{driverName: null}, 'driverName: Required value']
     - [{parameters: null}, 'parameters: Required value: must contain at least one key/value pair']

@@ -87,7 +87,6 @@
       updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
       persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
       volumeClaimTemplates: [{kind: PersistentVolumeClaim, spec: {volumeMode: Filesystem}, status: {phase: Pending}}]
-  warning: persistent volumes are not offered yet
   invalid:
     - *negative_replicas
     - *unselected
