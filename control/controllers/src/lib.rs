@@ -38,6 +38,7 @@ mod root_ca;
 mod scheduler;
 mod signer;
 mod stateful_set;
+mod storage;
 mod term;
 mod tokens;
 mod workload;

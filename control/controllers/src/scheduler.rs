@@ -19,13 +19,18 @@ mod score;
 mod spread;
 mod state;
 mod victims;
+mod volume_binding;
+mod volumes;
 
 use std::{sync::Arc, time::Duration};
 
 use fairlead_objects::{About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Namespace, Pod, PodCondition};
-use tokio::{sync::Semaphore, task::JoinSet};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+};
 use tracing::{debug, warn};
 
 pub(crate) use self::{affinity::allows as allows_node, filter::tolerates};
@@ -33,6 +38,7 @@ use self::{
     pod_queue::{Parked, PodQueue},
     preemption::Preemption,
     state::State,
+    volumes::{Choice, Needs},
 };
 use crate::{
     controller::{Context, Route},
@@ -52,6 +58,8 @@ pub(crate) struct Scheduler {
     context: Context,
     queue: PodQueue,
     state: State,
+    /// Fires when a claim or a volume changes.
+    storage: watch::Sender<()>,
 }
 
 impl Scheduler {
@@ -61,6 +69,7 @@ impl Scheduler {
             context: context.clone(),
             queue: PodQueue::new(),
             state: State::default(),
+            storage: watch::Sender::new(()),
         });
         tasks.spawn(scheduler.clone().run());
         let retried = scheduler.clone();
@@ -136,6 +145,15 @@ impl Scheduler {
                     self.queue.wake_who_heeds_pods();
                 }
             }
+            Changed::PersistentVolumeClaim(_)
+            | Changed::PersistentVolume(_)
+            | Changed::StorageClass(_)
+            | Changed::CSIDriver(_)
+            | Changed::CSINode(_)
+            | Changed::CSIStorageCapacity(_) => {
+                self.storage.send_replace(());
+                self.queue.wake();
+            }
             // There may be room in it.
             Changed::Subnet(delta) if delta.previous.is_none() => self.queue.wake(),
             _ => {}
@@ -173,19 +191,31 @@ impl Scheduler {
             let Some(pod) = unplaced(&self.state, &cache, &name) else {
                 continue;
             };
+            let needs = Needs::of(&pod, &cache);
             let supply = Supply::of(&cache, &pod);
-            match self.state.place(&pod, supply.as_ref(), &cache.namespaces) {
+            match self
+                .state
+                .place(&pod, supply.as_ref(), &cache.namespaces, &needs)
+            {
                 Ok(node) => {
                     let scheduler = self.clone();
-                    bindings.spawn(async move {
-                        scheduler.bind(&pod, &name, node).await;
-                        drop(permit);
-                    });
+                    if needs.waits() {
+                        let begun = volume_binding::begin(&self.context, &needs, &node).await;
+                        // Without a permit: slow storage must not hold up other pods.
+                        bindings.spawn(async move {
+                            scheduler.bind_with_volumes(&pod, node, begun, cycle).await
+                        });
+                    } else {
+                        bindings.spawn(async move {
+                            scheduler.bind(&pod, &name, node).await;
+                            drop(permit);
+                        });
+                    }
                 }
                 Err(message) => {
                     debug!(pod = %name, message, "no node fits");
                     self.queue.park(name, parked(&pod), cycle);
-                    let plan = self.preempt(&pod, supply.as_ref(), &cache);
+                    let plan = self.preempt(&pod, supply.as_ref(), &cache, &needs);
                     let nominated = plan.as_ref().map(|plan| plan.node.as_str());
                     self.refuse(&pod, message, nominated).await;
                     if let Some(plan) = plan {
@@ -201,9 +231,17 @@ impl Scheduler {
         }
     }
 
-    fn preempt(&self, pod: &Pod, supply: Option<&Supply>, cache: &Cache) -> Option<Preemption> {
+    fn preempt(
+        &self,
+        pod: &Pod,
+        supply: Option<&Supply>,
+        cache: &Cache,
+        needs: &Needs,
+    ) -> Option<Preemption> {
         let budgets = victims::budgets(cache);
-        let plan = self.state.preempt(pod, supply, &cache.namespaces, &budgets);
+        let plan = self
+            .state
+            .preempt(pod, supply, &cache.namespaces, needs, &budgets);
         // If the pod went during the search, no later change would end its reservation.
         let now = self.context.cache().pods.get(&pod.object_name()).cloned();
         if !now.is_some_and(|now| now.uid() == pod.uid() && wants_node(&now)) {
@@ -215,6 +253,53 @@ impl Scheduler {
             self.queue.wake();
         }
         plan
+    }
+
+    async fn bind_with_volumes(
+        &self,
+        pod: &Pod,
+        node: String,
+        begun: Result<Vec<Choice>, String>,
+        cycle: u64,
+    ) {
+        let name = pod.object_name();
+        let bound = match begun {
+            Ok(choices) => {
+                volume_binding::finish(
+                    &self.context,
+                    pod,
+                    &choices,
+                    &node,
+                    self.storage.subscribe(),
+                )
+                .await
+            }
+            Err(why) => Err(why),
+        };
+        let Err(why) = bound else {
+            return self.bind(pod, &name, node).await;
+        };
+        let now = self
+            .context
+            .cache()
+            .pods
+            .get(&name)
+            .filter(|now| now.uid() == pod.uid())
+            .cloned();
+        // Somebody else may have bound it.
+        if now
+            .as_ref()
+            .is_none_or(|now| pod_state::node(now).is_none())
+        {
+            self.state.remove_pod(pod.uid());
+            self.queue.wake();
+        }
+        if now.is_some_and(|now| wants_node(&now)) {
+            self.queue.park(name, parked(pod), cycle);
+            let message =
+                format!("running PreBind plugin \"VolumeBinding\": binding volumes: {why}");
+            self.refuse(pod, message, None).await;
+        }
     }
 
     async fn bind(&self, pod: &Pod, name: &ObjectName, node: String) {

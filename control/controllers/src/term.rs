@@ -42,6 +42,7 @@ use crate::{
     scheduler::Scheduler,
     signer::Signer,
     stateful_set::StatefulSetController,
+    storage::{AttachmentController, Binder, EphemeralController},
     tokens::{self, TokenSecrets},
 };
 
@@ -73,6 +74,9 @@ pub(crate) async fn run(store: Store, registry: Registry, outbound: Outbound, co
         start(Replication, &context, &mut tasks),
         start(StatefulSetController, &context, &mut tasks),
         start(DaemonSetController::default(), &context, &mut tasks),
+        start(Binder, &context, &mut tasks),
+        start(EphemeralController, &context, &mut tasks),
+        start(AttachmentController, &context, &mut tasks),
         start(JobController::default(), &context, &mut tasks),
         start(JobPodCleanup, &context, &mut tasks),
         start(CronJobController, &context, &mut tasks),

@@ -7,6 +7,7 @@ use fairlead_api::{
     node_policy::NodePolicy,
     object::without_managed_fields,
     resource::Resource,
+    storage,
 };
 use fairlead_store::Key;
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
@@ -16,13 +17,14 @@ use k8s_openapi::{
         batch::v1::{CronJob, Job},
         coordination::v1::Lease,
         core::v1::{
-            Endpoints, Namespace, Node, PersistentVolumeClaim, Pod, ReplicationController,
-            ResourceQuota, Service, ServiceAccount,
+            Endpoints, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod,
+            ReplicationController, ResourceQuota, Service, ServiceAccount,
         },
         discovery::v1::EndpointSlice,
         networking::v1::NetworkPolicy,
         policy::v1::PodDisruptionBudget,
         rbac::v1::ClusterRole,
+        storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment},
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -328,6 +330,18 @@ cache! {
     pod_disruption_budgets: PodDisruptionBudget,
     /// PersistentVolumeClaims.
     persistent_volume_claims: PersistentVolumeClaim,
+    /// PersistentVolumes.
+    persistent_volumes: PersistentVolume,
+    /// StorageClasses.
+    storage_classes: StorageClass,
+    /// VolumeAttachments.
+    volume_attachments: VolumeAttachment,
+    /// CSIDrivers.
+    csi_drivers: CSIDriver,
+    /// CSINodes.
+    csi_nodes: CSINode,
+    /// CSIStorageCapacities.
+    csi_storage_capacities: CSIStorageCapacity,
     /// VPCs.
     vpcs: Vpc,
     /// Their subnets.
@@ -370,6 +384,27 @@ impl Cache {
         self.pods_by_node
             .names(node)
             .filter_map(|name| self.pods.get(name))
+    }
+
+    /// The pods that use a claim.
+    pub fn pods_using<'a>(
+        &'a self,
+        claim: &ObjectName,
+    ) -> impl Iterator<Item = &'a Arc<Pod>> + use<'a> {
+        let ObjectName { namespace, name } = claim.clone();
+        let pods = self.pods.objects.range(ObjectName::new(&namespace, "")..);
+        let pods = pods
+            .take_while(move |(own, _)| own.namespace == namespace)
+            .map(|(_, pod)| pod);
+        pods.filter(move |pod| storage::claim_names(pod).any(|own| own == name))
+    }
+
+    /// The volume that is bound to a claim.
+    pub fn volume_of(&self, claim: &PersistentVolumeClaim) -> Option<&Arc<PersistentVolume>> {
+        let name = ObjectName::cluster(storage::volume_name(claim)?);
+        self.persistent_volumes
+            .get(&name)
+            .filter(|volume| storage::are_bound(claim, volume))
     }
 
     /// The routes that lead by pods of a namespace.

@@ -4,6 +4,7 @@ mod endpoints;
 mod input;
 mod ports;
 mod services;
+mod storage;
 mod workload;
 
 use std::{

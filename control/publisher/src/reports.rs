@@ -1,6 +1,8 @@
 //! What agents report, written to the store: nodes, leases, pods' statuses, events. An agent can
 //! write only about its own node and the pods bound to it.
 
+mod storage;
+
 use fairlead_access::node::is_reserved_label;
 use fairlead_api::{
     footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
@@ -344,6 +346,8 @@ impl Reports {
 fn set_node_status(node: &mut Node, status: &NodeStatus) {
     let old = node.status.take().unwrap_or_default();
     let mut new = status.clone();
+    // They come in a report of their own.
+    new.volumes_in_use = old.volumes_in_use;
     keep_transitions(old.conditions.as_deref(), new.conditions.as_deref_mut());
     // Operators advertise devices by patching the status. The agent does not know of them.
     for (old, new) in [

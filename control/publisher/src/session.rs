@@ -310,6 +310,8 @@ async fn take(
             }
             agent_message::Message::PodStatus(status) => reports.pod_status(&status).await,
             agent_message::Message::PodGone(gone) => reports.pod_gone(&gone).await,
+            agent_message::Message::VolumeStatus(status) => reports.volume_status(&status).await,
+            agent_message::Message::NodeStorage(storage) => reports.node_storage(&storage).await,
             agent_message::Message::Event(event) => reports.event(&event).await,
             agent_message::Message::Hello(_) | agent_message::Message::Loads(_) => Ok(()),
         };

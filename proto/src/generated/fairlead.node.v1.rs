@@ -66,7 +66,7 @@ pub struct TokenResponse {
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentMessage {
-    #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21")]
     pub message: ::core::option::Option<agent_message::Message>,
 }
 /// Nested message and enum types in `AgentMessage`.
@@ -90,6 +90,10 @@ pub mod agent_message {
         PodGone(super::PodGone),
         #[prost(message, tag = "8")]
         Loads(super::Loads),
+        #[prost(message, tag = "20")]
+        VolumeStatus(super::VolumeStatus),
+        #[prost(message, tag = "21")]
+        NodeStorage(super::NodeStorage),
     }
 }
 /// The first message of a session.
@@ -168,6 +172,49 @@ pub struct PodGone {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub uid: ::prost::alloc::string::String,
+}
+/// The outcome of creating, growing or deleting a PersistentVolume on the node. The agent repeats the work,
+/// and this message, for as long as the volume's object asks for it.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub uid: ::prost::alloc::string::String,
+    /// The size that the volume has now; 0 if it was deleted.
+    #[prost(int64, tag = "3")]
+    pub size_bytes: i64,
+    /// Why the work failed. The size means nothing then.
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
+}
+/// The node's CSI drivers, and their volumes that must stay attached.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeStorage {
+    #[prost(message, repeated, tag = "1")]
+    pub drivers: ::prost::alloc::vec::Vec<CsiDriver>,
+    /// As in a Node's status.volumesInUse.
+    #[prost(string, repeated, tag = "2")]
+    pub volumes_in_use: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A driver's answer to NodeGetInfo.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CsiDriver {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// 0 for no limit.
+    #[prost(int64, tag = "3")]
+    pub volumes_max: i64,
+    #[prost(map = "string, string", tag = "4")]
+    pub topology: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -366,7 +413,7 @@ pub struct PodKey {
     #[prost(string, tag = "3")]
     pub uid: ::prost::alloc::string::String,
 }
-/// A ConfigMap or Secret that a pod of the node refers to, as JSON.
+/// An object that the node needs for its pods or its volumes, as JSON.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Object {

@@ -12,6 +12,7 @@ use super::{
     pod_affinity::{self, PodAffinity},
     score,
     spread::{self, Spread},
+    volumes::{IN_USE, Needs},
 };
 use crate::network::Supply;
 
@@ -33,6 +34,7 @@ pub(super) struct Applicant<'a> {
     /// Where it would get an address, if not everywhere.
     supply: Option<&'a Supply>,
     namespaces: &'a Table<Namespace>,
+    needs: &'a Needs,
 }
 
 impl<'a> Applicant<'a> {
@@ -40,12 +42,14 @@ impl<'a> Applicant<'a> {
         pod: &'a Pod,
         supply: Option<&'a Supply>,
         namespaces: &'a Table<Namespace>,
+        needs: &'a Needs,
     ) -> Self {
         Self {
             pod,
             resident: Resident::new(pod),
             supply,
             namespaces,
+            needs,
         }
     }
 }
@@ -61,14 +65,28 @@ impl Cluster {
             resident,
             supply,
             namespaces,
+            needs,
         } = applicant;
         let spread = Spread::new(pod, &resident.peer, &self.peers, &self.nodes);
         let affinity = PodAffinity::new(&resident.peer, &self.peers, &self.nodes, namespaces);
         let addresses = supply.map(|supply| (supply, self.lodgers(supply)));
+        let is_in_use = needs.exclusive.iter().any(|claim| {
+            let mut others = self.nodes.values().flat_map(NodeInfo::residents);
+            others.any(|other| {
+                other.claims.contains(claim) && other.standing.uid != resident.standing.uid
+            })
+        });
         move |info: &NodeInfo| {
             let mut reasons = filter::reasons(pod, resident, info);
             if reasons.is_empty() {
-                let refusal = spread.refusal(info).or_else(|| affinity.refusal(info));
+                let refusal = needs
+                    .obstacle
+                    .as_deref()
+                    .or(is_in_use.then_some(IN_USE))
+                    .or_else(|| needs.refusal(info));
+                let refusal = refusal
+                    .or_else(|| spread.refusal(info))
+                    .or_else(|| affinity.refusal(info));
                 reasons.extend(refusal.map(str::to_owned));
             }
             if let Some((supply, lodgers)) = &addresses
@@ -96,8 +114,13 @@ impl Cluster {
             pod,
             resident,
             namespaces,
+            needs,
             ..
         } = applicant;
+        if let Some(obstacle) = &needs.obstacle {
+            let count = nodes.values().filter(|info| info.node.is_some()).count();
+            return Err(format!("0/{count} nodes are available: {obstacle}."));
+        }
         let reasons = self.filter(applicant);
         if let Some(info) = self
             .nominated(pod.uid())
@@ -117,6 +140,13 @@ impl Cluster {
             for reason in reasons {
                 *refusals.entry(reason).or_default() += 1;
             }
+        }
+        if !needs.avoided.is_empty()
+            && fitting
+                .iter()
+                .any(|info| !needs.avoided.contains(&info.name()))
+        {
+            fitting.retain(|info| !needs.avoided.contains(&info.name()));
         }
         let liked = pod_affinity::scores(&resident.peer, &fitting, peers, nodes, namespaces);
         let even = spread::scores(pod, &resident.peer, &fitting, peers, nodes);

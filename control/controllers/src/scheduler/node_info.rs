@@ -1,6 +1,7 @@
 use std::{collections::HashMap, sync::Arc};
 
-use fairlead_objects::{Object, has_own_address};
+use fairlead_api::storage;
+use fairlead_objects::{Object, ObjectName, has_own_address};
 use k8s_openapi::api::core::v1::{Node, Pod};
 
 use super::{
@@ -17,6 +18,7 @@ pub(super) struct Resident {
     pub(super) requests: Amounts,
     pub(super) scored: Amounts,
     pub(super) ports: Vec<HostPort>,
+    pub(super) claims: Vec<ObjectName>,
     /// The uid of its controller.
     pub(super) owner: Option<String>,
     /// Its namespace, if it has an address of its own.
@@ -31,6 +33,9 @@ impl Resident {
             requests: requests::of_pod(pod),
             scored: requests::of_pod_for_scores(pod),
             ports: host_ports::of_pod(pod),
+            claims: storage::claim_names(pod)
+                .map(|name| ObjectName::new(pod.object_name().namespace, name))
+                .collect(),
             owner: claim::any_controller(pod).map(|owner| owner.uid.clone()),
             lodges_in: has_own_address(pod).then(|| pod.object_name().namespace),
             peer: Arc::new(Peer::new(pod)),

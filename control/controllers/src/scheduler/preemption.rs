@@ -194,7 +194,7 @@ mod tests {
 
     /// `node: victims`, or nothing.
     fn preempt(state: &State, pod: &Pod, budgets: &[Budget]) -> String {
-        let plan = state.preempt(pod, None, &Table::default(), budgets);
+        let plan = state.preempt(pod, None, &Table::default(), &Default::default(), budgets);
         plan.map_or_else(String::new, |plan| {
             let names: Vec<_> = plan.victims.into_iter().map(|victim| victim.uid).collect();
             format!("{}: {}", plan.node, names.join(" "))
@@ -313,7 +313,11 @@ mod tests {
         state.set_pod(&pod(victim, &leaving));
         assert_eq!(preempt(&state, &urgent, &[]), "n1: ");
         state.remove_pod("a");
-        let place = |pod: &Pod| state.place(pod, None, &Table::default()).ok();
+        let place = |pod: &Pod| {
+            state
+                .place(pod, None, &Table::default(), &Default::default())
+                .ok()
+        };
         assert_eq!(place(&pod(("", "successor", 1, "4"), &json!({}))), None);
         assert_eq!(place(&urgent).as_deref(), Some("n1"));
         assert_eq!(

@@ -7,6 +7,7 @@ use super::{
     cluster::{Applicant, Cluster},
     node_info::Resident,
     preemption::{self, Budget, Preemption},
+    volumes::Needs,
 };
 use crate::{network::Supply, pod_state};
 
@@ -56,8 +57,9 @@ impl State {
         pod: &Pod,
         supply: Option<&Supply>,
         namespaces: &Table<Namespace>,
+        needs: &Needs,
     ) -> Result<String, String> {
-        let applicant = Applicant::new(pod, supply, namespaces);
+        let applicant = Applicant::new(pod, supply, namespaces, needs);
         let mut inner = self.inner();
         let node = inner.with_nominees(&applicant, |inner| inner.best(&applicant))?;
         inner.nominate(pod, None);
@@ -71,9 +73,10 @@ impl State {
         pod: &Pod,
         supply: Option<&Supply>,
         namespaces: &Table<Namespace>,
+        needs: &Needs,
         budgets: &[Budget],
     ) -> Option<Preemption> {
-        let applicant = Applicant::new(pod, supply, namespaces);
+        let applicant = Applicant::new(pod, supply, namespaces, needs);
         let mut inner = self.inner();
         let plan = inner.with_nominees(&applicant, |inner| {
             preemption::plan(inner, &applicant, budgets)
@@ -141,7 +144,12 @@ mod tests {
         let places: Vec<_> = ["a", "b", "c"]
             .map(|name| {
                 state
-                    .place(&pod(name, "100m", json!({})), None, &Table::default())
+                    .place(
+                        &pod(name, "100m", json!({})),
+                        None,
+                        &Table::default(),
+                        &Needs::default(),
+                    )
                     .unwrap()
             })
             .into();
@@ -153,18 +161,27 @@ mod tests {
         let state = state(&[node("n1", json!({}))]);
         assert_eq!(
             state
-                .place(&pod("a", "2", json!({})), None, &Table::default())
+                .place(
+                    &pod("a", "2", json!({})),
+                    None,
+                    &Table::default(),
+                    &Needs::default()
+                )
                 .as_deref(),
             Ok("n1")
         );
         let second = pod("b", "1", json!({}));
         assert_eq!(
-            state.place(&second, None, &Table::default()).unwrap_err(),
+            state
+                .place(&second, None, &Table::default(), &Needs::default())
+                .unwrap_err(),
             "0/1 nodes are available: 1 Insufficient cpu."
         );
         state.remove_pod("a");
         assert_eq!(
-            state.place(&second, None, &Table::default()).as_deref(),
+            state
+                .place(&second, None, &Table::default(), &Needs::default())
+                .as_deref(),
             Ok("n1")
         );
     }
@@ -179,7 +196,14 @@ mod tests {
             bound.status = serde_json::from_value(json!({"containerStatuses": [own]})).unwrap();
             bound
         };
-        let place = || state.place(&pod("b", "1", json!({})), None, &Table::default());
+        let place = || {
+            state.place(
+                &pod("b", "1", json!({})),
+                None,
+                &Table::default(),
+                &Needs::default(),
+            )
+        };
         state.set_pod(&bound("2"));
         assert!(place().unwrap_err().contains("Insufficient cpu"));
         assert!(super::super::requests::has_shrunk(&bound("2"), &bound("1")));
@@ -193,7 +217,9 @@ mod tests {
         let cache = Cache::with([], [pod.clone()]);
         let is_due = || crate::scheduler::unplaced(&state, &cache, &pod.object_name()).is_some();
         assert!(is_due());
-        state.place(&pod, None, &Table::default()).unwrap();
+        state
+            .place(&pod, None, &Table::default(), &Needs::default())
+            .unwrap();
         assert!(!is_due());
         // The write has failed.
         state.remove_pod("a");
@@ -212,13 +238,15 @@ mod tests {
         let big = pod("a", "3", json!({}));
         assert_eq!(
             state(&nodes)
-                .place(&big, None, &Table::default())
+                .place(&big, None, &Table::default(), &Needs::default())
                 .unwrap_err(),
             "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint {dedicated: db}, \
              1 node(s) were unschedulable.",
         );
         assert_eq!(
-            state(&[]).place(&big, None, &Table::default()).unwrap_err(),
+            state(&[])
+                .place(&big, None, &Table::default(), &Needs::default())
+                .unwrap_err(),
             "no nodes available to schedule pods"
         );
     }
@@ -253,7 +281,12 @@ mod tests {
             ("preference", prefers, Some("n3")),
         ] {
             let placed = three()
-                .place(&pod("a", "100m", spec), None, &Table::default())
+                .place(
+                    &pod("a", "100m", spec),
+                    None,
+                    &Table::default(),
+                    &Needs::default(),
+                )
                 .ok();
             assert_eq!(placed.as_deref(), expected, "{what}");
         }
@@ -268,7 +301,7 @@ mod tests {
         let place = |name: &str| {
             let mut pod = pod(name, "0", apart.clone());
             pod.metadata.labels = Some([("app".to_owned(), "web".to_owned())].into());
-            state.place(&pod, None, &Table::default())
+            state.place(&pod, None, &Table::default(), &Needs::default())
         };
         let places: BTreeSet<String> = ["a", "b", "c"].map(|name| place(name).unwrap()).into();
         assert_eq!(places.len(), 3, "{places:?}");
@@ -299,7 +332,12 @@ mod tests {
         cache.namespaces.set(name, Some(Arc::new(namespace)));
         let place = |name: &str| {
             let pod = pod(name, "100m", json!({}));
-            state.place(&pod, Supply::of(&cache, &pod).as_ref(), &Table::default())
+            state.place(
+                &pod,
+                Supply::of(&cache, &pod).as_ref(),
+                &Table::default(),
+                &Needs::default(),
+            )
         };
         let places = ["a", "b", "c", "d"].map(|name| place(name).unwrap());
         // Two blocks of two.
@@ -317,11 +355,21 @@ mod tests {
         let ports = json!({"containers": [{"name": "c", "ports": [{"containerPort": 80, "hostPort": 80}]}]});
         assert!(
             state
-                .place(&pod("a", "0", ports.clone()), None, &Table::default())
+                .place(
+                    &pod("a", "0", ports.clone()),
+                    None,
+                    &Table::default(),
+                    &Needs::default()
+                )
                 .is_ok()
         );
         let refused = state
-            .place(&pod("b", "0", ports), None, &Table::default())
+            .place(
+                &pod("b", "0", ports),
+                None,
+                &Table::default(),
+                &Needs::default(),
+            )
             .unwrap_err();
         assert!(
             refused.contains("1 node(s) didn't have free ports for the requested pod ports"),
@@ -330,13 +378,23 @@ mod tests {
         for name in ["c", "d"] {
             assert!(
                 state
-                    .place(&pod(name, "0", json!({})), None, &Table::default())
+                    .place(
+                        &pod(name, "0", json!({})),
+                        None,
+                        &Table::default(),
+                        &Needs::default()
+                    )
                     .is_ok()
             );
         }
         assert_eq!(
             state
-                .place(&pod("e", "0", json!({})), None, &Table::default())
+                .place(
+                    &pod("e", "0", json!({})),
+                    None,
+                    &Table::default(),
+                    &Needs::default()
+                )
                 .unwrap_err(),
             "0/1 nodes are available: 1 Too many pods."
         );
@@ -356,8 +414,12 @@ mod tests {
             ),
         ] {
             let tolerant = pod("a", "0", json!({"tolerations": [toleration]}));
-            let placed =
-                state(&[node("n1", taints.clone())]).place(&tolerant, None, &Table::default());
+            let placed = state(&[node("n1", taints.clone())]).place(
+                &tolerant,
+                None,
+                &Table::default(),
+                &Needs::default(),
+            );
             assert_eq!(placed.is_ok(), expected, "{toleration}");
         }
     }

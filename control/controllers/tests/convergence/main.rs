@@ -8,6 +8,7 @@ mod deletion;
 mod deployments;
 mod policy_status;
 mod scheduling;
+mod storage;
 mod workloads;
 
 use std::{future::Future, time::Duration};

@@ -263,9 +263,12 @@ async fn daemon_set_follows_nodes_and_rolls() {
 #[tokio::test]
 async fn stateful_set_rolls_and_drops_claims_by_its_policy() {
     let cluster = Cluster::with_nodes(&["n1"]).await;
+    for name in ["a", "b", "c"] {
+        cluster.volume(name, json!({})).await;
+    }
     let spec = json!({
         "replicas": 3,
-        "volumeClaimTemplates": [{"metadata": {"name": "data"}}],
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": crate::storage::demand("")}],
         "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"},
     });
     cluster.create::<StatefulSet>(workload(spec)).await;

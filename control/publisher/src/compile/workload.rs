@@ -10,7 +10,7 @@ use fairlead_proto::{node, octets};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use serde_json::Value;
 
-use super::input::Input;
+use super::{input::Input, storage};
 use crate::{
     networks::Networks,
     nodes::pod_cidrs,
@@ -28,12 +28,14 @@ pub(super) struct KnownNode {
 
 type KnownPods = HashMap<ObjectName, (Arc<Pod>, PublishedPod)>;
 
-/// The nodes of which pods came, went or changed.
+/// The nodes of which pods or volumes came, went or changed.
 pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String> {
     let changed = now.pods.since(&before.pods);
     let sides = changed.flat_map(|(_, then, now)| then.into_iter().chain(now));
     let nodes = sides.filter_map(|pod| pod.spec.as_ref()?.node_name.clone());
-    nodes.collect()
+    nodes
+        .chain(storage::nodes_with_changes(before, now))
+        .collect()
 }
 
 pub(super) fn compile_node(
@@ -48,6 +50,7 @@ pub(super) fn compile_node(
         pod_cidrs: pod_cidrs(node),
         pod_blocks: networks.blocks(&name),
         policies,
+        objects: storage::objects(input.cache, node),
         ..Workload::default()
     };
     let mut pods = KnownPods::new();
@@ -78,7 +81,10 @@ pub(super) fn compile_node(
             departures.insert(key.clone(), pod_addresses(vpc, pod));
         }
         workload.pods.insert(key, message);
-        for key in references::of_pod(pod) {
+        for key in references::of_pod(pod)
+            .into_iter()
+            .chain(storage::secrets(input.cache, pod))
+        {
             match (input.object)(&key) {
                 Some(json) => drop(workload.objects.insert(key, json)),
                 None => has_all_references = false,

@@ -174,7 +174,8 @@ mod tests {
             }
             let (urgent, namespaces, builds) =
                 (pod("urgent", &patches), Table::default(), Cell::new(0));
-            let applicant = Applicant::new(&urgent, None, &namespaces);
+            let needs = Default::default();
+            let applicant = Applicant::new(&urgent, None, &namespaces, &needs);
             let search = Search {
                 applicant: &applicant,
                 budgets: &[],

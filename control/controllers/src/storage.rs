@@ -1,0 +1,52 @@
+//! Persistent volumes: binding claims, reclaiming volumes, and attaching them to nodes.
+//!
+//! Source of the phases, annotations and events: `k8s.io/kubernetes/pkg/controller/volume`.
+
+mod attachment;
+mod binder;
+mod claim;
+mod ephemeral;
+#[cfg(test)]
+pub(crate) mod fixture;
+mod local;
+pub(crate) mod matching;
+#[cfg(test)]
+mod tests;
+mod volume;
+
+use fairlead_objects::Object;
+
+pub(crate) use self::{
+    attachment::AttachmentController, binder::Binder, ephemeral::EphemeralController,
+};
+
+/// Marks a claim whose binding is complete.
+pub(crate) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+/// Marks an object whose reference to the other one was not written by its author.
+const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+/// Names the provisioner that made a volume, and will delete it.
+const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+
+pub(crate) fn annotate(object: &mut impl Object, key: &str, value: &str) {
+    let annotations = object.metadata_mut().annotations.get_or_insert_default();
+    annotations.insert(key.to_owned(), value.to_owned());
+}
+
+fn remove_annotation(object: &mut impl Object, key: &str) {
+    if let Some(annotations) = &mut object.metadata_mut().annotations {
+        annotations.remove(key);
+    }
+}
+
+/// Adds or removes a finalizer. An object that is being deleted gets no new one.
+fn set_finalizer(object: &mut impl Object, finalizer: &str, is_wanted: bool) {
+    let may_add = !object.is_terminating();
+    let slot = &mut object.metadata_mut().finalizers;
+    let is_there = slot.iter().flatten().any(|own| own == finalizer);
+    if is_wanted && may_add && !is_there {
+        slot.get_or_insert_default().push(finalizer.to_owned());
+    } else if !is_wanted && is_there {
+        slot.get_or_insert_default().retain(|own| own != finalizer);
+        slot.take_if(|finalizers| finalizers.is_empty());
+    }
+}

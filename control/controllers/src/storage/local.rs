@@ -1,0 +1,156 @@
+//! The control plane's part in local volumes: it writes the PersistentVolume, and the node follows it.
+
+use fairlead_api::storage::{
+    self, RESIZE_PENDING, SELECTED_NODE,
+    local::{self, CONFIRMED_BYTES, DRIVER},
+};
+use fairlead_objects::{Cache, EventType, Object, ObjectName};
+use jiff::Timestamp;
+use k8s_openapi::{
+    api::{
+        core::v1::{
+            PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition,
+            PersistentVolumeClaimSpec,
+        },
+        storage::v1::StorageClass,
+    },
+    apimachinery::pkg::apis::meta::v1::Time,
+};
+use serde_json::json;
+
+use super::{PROVISIONED_BY, claim::Plan, matching, remove_annotation};
+use crate::workload::{annotation, identity};
+
+/// Plans the volume of an unbound claim. `pending` is the one that waits for its node.
+pub(super) fn provision(
+    plan: &mut Plan,
+    class: &StorageClass,
+    pending: Option<&PersistentVolume>,
+    cache: &Cache,
+) {
+    let selected = annotation(&plan.claim, SELECTED_NODE).map(str::to_owned);
+    let node = selected.filter(|node| cache.nodes.get(&ObjectName::cluster(node)).is_some());
+    if node.is_none() {
+        remove_annotation(&mut plan.claim, SELECTED_NODE);
+    }
+    if let Some(volume) = pending {
+        plan.abandon = (local::node(volume) != node.as_deref()).then(|| identity(volume));
+        return;
+    }
+    let Some(node) = node else { return };
+    let spec = plan.claim.spec.clone().unwrap_or_default();
+    if let Some(why) = unsupported(&spec) {
+        let message = format!(
+            "failed to provision volume with StorageClass {:?}: {why}",
+            class.object_name().name
+        );
+        return plan.tell(EventType::Warning, "ProvisioningFailed", message);
+    }
+    let name = format!("pvc-{}", plan.claim.uid());
+    // An abandoned volume of that name must go first.
+    if cache
+        .persistent_volumes
+        .get(&ObjectName::cluster(&name))
+        .is_some()
+    {
+        return;
+    }
+    let on_node =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    let volume = json!({
+        "metadata": {"name": name, "annotations": {PROVISIONED_BY: DRIVER, CONFIRMED_BYTES: "0"}},
+        "spec": {
+            "accessModes": spec.access_modes,
+            "capacity": {"storage": spec.resources.and_then(|resources| resources.requests?.remove("storage"))},
+            "claimRef": matching::reference(&plan.claim),
+            "csi": {"driver": DRIVER, "volumeHandle": name, "volumeAttributes": {local::NODE: node}},
+            "mountOptions": class.mount_options,
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [on_node]}},
+            "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
+            "storageClassName": class.metadata.name,
+            "volumeMode": spec.volume_mode,
+        },
+    });
+    plan.volume = serde_json::from_value(volume).ok();
+    let message = format!(
+        "Node {node} is provisioning volume for claim \"{}\"",
+        plan.claim.object_name()
+    );
+    plan.tell(EventType::Normal, "Provisioning", message);
+}
+
+fn unsupported(spec: &PersistentVolumeClaimSpec) -> Option<&'static str> {
+    if spec
+        .access_modes
+        .iter()
+        .flatten()
+        .any(|mode| mode.ends_with("Many"))
+    {
+        Some(
+            "spec.accessModes: a local volume is on one node: use ReadWriteOnce or ReadWriteOncePod",
+        )
+    } else if spec.selector.is_some() {
+        Some("spec.selector: a new volume has no labels")
+    } else if spec.data_source.is_some() || spec.data_source_ref.is_some() {
+        Some("spec.dataSource: a local volume starts empty")
+    } else {
+        let attributes = spec
+            .volume_attributes_class_name
+            .as_deref()
+            .unwrap_or_default();
+        (!attributes.is_empty())
+            .then_some("spec.volumeAttributesClassName: a local volume has no attributes")
+    }
+}
+
+/// Asks the node for the size that a bound claim requests, and shows the claim the size that the node has confirmed.
+pub(super) fn expand(
+    claim: &mut PersistentVolumeClaim,
+    volume: &mut PersistentVolume,
+    now: Timestamp,
+) {
+    let Some(confirmed) = local::source(volume).and(local::confirmed_bytes(volume)) else {
+        return;
+    };
+    let (requested, capacity) = (
+        storage::requested_bytes(claim),
+        storage::capacity_bytes(volume),
+    );
+    // A request that the node cannot meet may be lowered again.
+    if requested != capacity && requested > confirmed {
+        let size = claim
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.resources.as_ref()?.requests.as_ref()?.get("storage"));
+        volume.spec.get_or_insert_default().capacity =
+            size.map(|size| [("storage".to_owned(), size.clone())].into());
+    }
+    let (is_pending, was_pending) = (
+        storage::capacity_bytes(volume) > confirmed,
+        storage::is_resize_pending(claim),
+    );
+    let status = claim.status.get_or_insert_default();
+    if !is_pending {
+        status.capacity = volume.spec.as_ref().and_then(|spec| spec.capacity.clone());
+        if was_pending {
+            status
+                .conditions
+                .get_or_insert_default()
+                .retain(|condition| condition.type_ != RESIZE_PENDING);
+            status
+                .conditions
+                .take_if(|conditions| conditions.is_empty());
+        }
+    } else if !was_pending {
+        status
+            .conditions
+            .get_or_insert_default()
+            .push(PersistentVolumeClaimCondition {
+                type_: RESIZE_PENDING.to_owned(),
+                status: "True".to_owned(),
+                message: Some("Waiting for the node to grow the volume.".to_owned()),
+                last_transition_time: Some(Time(now)),
+                ..PersistentVolumeClaimCondition::default()
+            });
+    }
+}
