@@ -130,7 +130,7 @@ impl Workload {
         self.pods.values().map(|pod| pod.pod_json.as_ref())
     }
 
-    /// The ConfigMaps and Secrets they refer to.
+    /// The objects that they and the node's volumes need.
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
         self.objects.values()
     }

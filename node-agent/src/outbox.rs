@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto::node::{
-    Acknowledgement, AgentMessage, Event, NodeStatus, PodGone, PodStatus, agent_message::Message,
+    Acknowledgement, AgentMessage, Event, NodeStatus, NodeStorage, PodGone, PodStatus,
+    VolumeStatus, agent_message::Message,
 };
 
 /// Events kept while no session takes them; the oldest go first.
@@ -39,6 +40,9 @@ pub(crate) struct Outbox {
     statuses: BTreeMap<String, PodStatus>,
     gone: BTreeMap<String, PodGone>,
     node_status: Option<NodeStatus>,
+    node_storage: Option<NodeStorage>,
+    /// By uid. Sent once: the work is repeated until the control plane has heard.
+    volumes: BTreeMap<String, VolumeStatus>,
     acknowledgement: Option<Acknowledgement>,
     events: VecDeque<Event>,
     /// What the current session has not been told.
@@ -50,6 +54,7 @@ enum Unsent {
     Status(String),
     Gone(String),
     NodeStatus,
+    NodeStorage,
     Acknowledgement,
 }
 
@@ -75,6 +80,17 @@ impl Outbox {
     pub(crate) fn put_node_status(&mut self, status: NodeStatus) {
         self.node_status = Some(status);
         self.mark(Unsent::NodeStatus);
+    }
+
+    /// The node's drivers and volumes in use.
+    pub(crate) fn put_node_storage(&mut self, storage: NodeStorage) {
+        self.node_storage = Some(storage);
+        self.mark(Unsent::NodeStorage);
+    }
+
+    /// The outcome of work on a volume.
+    pub(crate) fn put_volume(&mut self, status: VolumeStatus) {
+        self.volumes.insert(status.uid.clone(), status);
     }
 
     /// The latest acknowledgement.
@@ -104,6 +120,9 @@ impl Outbox {
         if self.node_status.is_some() {
             self.unsent.push_back(Unsent::NodeStatus);
         }
+        if self.node_storage.is_some() {
+            self.unsent.push_back(Unsent::NodeStorage);
+        }
         if self.acknowledgement.is_some() {
             self.unsent.push_back(Unsent::Acknowledgement);
         }
@@ -120,6 +139,7 @@ impl Outbox {
                 Unsent::Status(uid) => self.statuses.get(&uid).cloned().map(Message::PodStatus),
                 Unsent::Gone(uid) => self.gone.get(&uid).cloned().map(Message::PodGone),
                 Unsent::NodeStatus => self.node_status.clone().map(Message::NodeStatus),
+                Unsent::NodeStorage => self.node_storage.clone().map(Message::NodeStorage),
                 Unsent::Acknowledgement => {
                     self.acknowledgement.clone().map(Message::Acknowledgement)
                 }
@@ -127,6 +147,10 @@ impl Outbox {
             if message.is_some() {
                 return Some(AgentMessage { message });
             }
+        }
+        if let Some((_, status)) = self.volumes.pop_first() {
+            let message = Some(Message::VolumeStatus(status));
+            return Some(AgentMessage { message });
         }
         let event = self.events.pop_front()?;
         Some(AgentMessage {

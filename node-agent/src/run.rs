@@ -9,7 +9,7 @@ use anyhow::Context;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::Keeper;
 use fairlead_pods::{Pods, Report};
-use fairlead_proto::node::{Event, PodGone, PodStatus};
+use fairlead_proto::node::{CsiDriver, Event, NodeStorage, PodGone, PodStatus, VolumeStatus};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, mpsc, watch},
@@ -139,6 +139,31 @@ async fn forward(node: &Node, mut reported: mpsc::Receiver<Report>) {
                         uid,
                     })
                 });
+            }
+            Report::Volume { name, uid, outcome } => {
+                let status = VolumeStatus {
+                    name,
+                    uid,
+                    size_bytes: outcome.clone().unwrap_or_default(),
+                    error: outcome.err().unwrap_or_default(),
+                };
+                node.tell(|outbox| outbox.put_volume(status));
+            }
+            Report::Storage {
+                drivers,
+                volumes_in_use,
+            } => {
+                let drivers = drivers.into_iter().map(|driver| CsiDriver {
+                    name: driver.name,
+                    node_id: driver.node_id,
+                    volumes_max: driver.volumes_max,
+                    topology: driver.topology.into_iter().collect(),
+                });
+                let storage = NodeStorage {
+                    drivers: drivers.collect(),
+                    volumes_in_use,
+                };
+                node.tell(|outbox| outbox.put_node_storage(storage));
             }
             Report::Event(event) => {
                 let event = Event {

@@ -13,7 +13,7 @@ use std::{
 use fairlead_api::error_chain;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::{Changes as NameChanges, Keeper};
-use fairlead_pods::{Objects, Pods, Pressure};
+use fairlead_pods::{Objects, Pods, Pressure, StorageObjects};
 use fairlead_proto::node::{Acknowledgement, Event, NodeStatus};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1;
@@ -166,11 +166,21 @@ impl Node {
             .collect();
         let mut config_maps = Vec::new();
         let mut secrets = Vec::new();
+        let mut storage = StorageObjects::default();
         for object in workload.objects() {
             match object.kind.as_str() {
                 "ConfigMap" => config_maps.extend(read("ConfigMap", &object.json)),
                 "Secret" => secrets.extend(read("Secret", &object.json)),
-                other => tracing::error!(kind = other, name = object.name, "no pod refers to this"),
+                kind => {
+                    if let Err(error) = storage.add(kind, &object.json) {
+                        tracing::error!(
+                            kind,
+                            name = object.name,
+                            error,
+                            "an object cannot be read"
+                        );
+                    }
+                }
             }
         }
         let names = pods.iter().filter_map(|pod| {
@@ -190,7 +200,10 @@ impl Node {
         self.dataplane.set_pod_subnets(workload.subnets());
         self.tell(|outbox| outbox.retain_pods(|uid| wanted.iter().any(|wanted| wanted == uid)));
         self.pods
-            .assign(pods, Objects::new(config_maps, secrets))
+            .assign(
+                pods,
+                Objects::new(config_maps, secrets).with_storage(storage),
+            )
             .await;
     }
 

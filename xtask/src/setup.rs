@@ -41,7 +41,7 @@ const NETWORK_TOOLS: &[&str] = &[
 ];
 
 /// In the order of installing: later ones are installed with the help of earlier ones.
-const NEEDS: [Need; 7] = [
+const NEEDS: [Need; 8] = [
     Need {
         name: "BPF compiler",
         purpose: "a rustc with the sources of core, to compile the packet path",
@@ -65,6 +65,12 @@ const NEEDS: [Need; 7] = [
         purpose: "ip, ethtool, nft, curl, dig, openssl: hosts made of network namespaces, and what asks them",
         find: |_| packages::find(NETWORK_TOOLS),
         install: |_| packages::install(NETWORK_TOOLS),
+    },
+    Need {
+        name: "volume tools",
+        purpose: "mkfs.ext4, resize2fs, mount, losetup: the agent's local volumes",
+        find: |_| packages::find(&["e2fsprogs", "mount"]),
+        install: |_| packages::install(&["e2fsprogs", "mount"]),
     },
     Need {
         name: "cargo-nextest",

@@ -28,6 +28,7 @@ mod runtime;
 mod seccomp;
 mod shim;
 mod spec;
+mod storage;
 mod streams;
 mod sys;
 mod tokens;
@@ -45,4 +46,5 @@ pub use report::{
 };
 pub use runtime::RuntimeError;
 pub use shim::{SHIM_ARGUMENT, shim_main};
+pub use storage::{DriverInfo, StorageObjects};
 pub use tokens::{TokenIssuer, TokenRequest};

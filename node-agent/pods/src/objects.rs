@@ -8,11 +8,14 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
+use crate::StorageObjects;
+
 /// All of them, by namespace and name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
     config_maps: BTreeMap<(String, String), ConfigMap>,
     secrets: BTreeMap<(String, String), Secret>,
+    pub(crate) storage: StorageObjects,
 }
 
 /// A reference that leads nowhere: `CreateContainerConfigError` or a volume that waits.
@@ -76,7 +79,14 @@ impl Objects {
         Self {
             config_maps: by_name(config_maps),
             secrets: by_name(secrets),
+            storage: StorageObjects::default(),
         }
+    }
+
+    /// Adds the claims and volumes of the node.
+    #[must_use]
+    pub fn with_storage(self, storage: StorageObjects) -> Self {
+        Self { storage, ..self }
     }
 
     /// Everything an object holds.

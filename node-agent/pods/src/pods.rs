@@ -26,6 +26,7 @@ use crate::objects::Objects;
 use crate::report::{PodNetwork, Report};
 use crate::runtime::{EmbeddedRuntime, PodState, Runtime, RuntimeError};
 use crate::shim::protocol::{Phase, Sandbox};
+use crate::storage::Storage;
 use crate::tokens::TokenIssuer;
 use crate::worker::{Desired, Shared, Worker};
 
@@ -49,6 +50,14 @@ pub enum Error {
     /// Pods that an earlier agent left cannot be listed, stopped or removed.
     #[error("cannot take care of the pods already here")]
     Runtime(#[from] RuntimeError),
+    /// A pod's volume cannot be unmounted.
+    #[error("cannot release the volumes of pod {uid}: {why}")]
+    Volume {
+        /// The pod.
+        uid: String,
+        /// Why.
+        why: String,
+    },
     /// A pod's network cannot be removed.
     #[error("cannot detach pod {uid} from the network")]
     Network {
@@ -64,13 +73,16 @@ pub struct Pods {
     shared: Arc<Shared>,
     roster: Mutex<Roster>,
     image_watch: JoinHandle<()>,
+    /// The objects that `storage_watch` follows.
+    objects: watch::Sender<Arc<Objects>>,
+    storage_watch: JoinHandle<()>,
 }
 
 #[derive(Default)]
 struct Roster {
     workers: BTreeMap<String, Entry>,
     /// Found running at the start and not heard of since.
-    left_behind: BTreeMap<String, Sandbox>,
+    left_behind: BTreeMap<String, Pod>,
     /// Gone, but still assigned: their going is reported until the control plane has heard.
     gone: BTreeSet<String>,
     /// As they were assigned last.
@@ -120,10 +132,19 @@ impl Pods {
             Arc::new(move || embedded.layers_in_use()),
         )?);
         let sandboxes = runtime.sandboxes().await?;
-        let left_behind = sandboxes
-            .into_iter()
-            .map(|sandbox| (sandbox.uid.clone(), sandbox))
-            .collect();
+        let storage = Arc::new(open_storage(&config)?);
+        // After a reboot, a pod's volumes may be all that is left of it.
+        let holders = storage.holders().into_iter().map(|uid| {
+            let mut pod = Pod::default();
+            pod.metadata.uid = Some(uid.clone());
+            (uid, pod)
+        });
+        let running = sandboxes
+            .iter()
+            .map(|sandbox| (sandbox.uid.clone(), pod_of(sandbox)));
+        let left_behind = holders.chain(running).collect();
+        let (objects, followed) = watch::channel(Arc::default());
+        let serving = Arc::clone(&storage).serve(followed, reports.clone());
         let machine = Machine::probe();
         let shared = Arc::new(Shared {
             cgroups: Mounts::discover().map_err(Error::Cgroups)?,
@@ -135,6 +156,7 @@ impl Pods {
             runtime,
             network,
             issuer,
+            storage,
             reports,
         });
         let image_watch = tokio::spawn(async move { images.maintain().await });
@@ -146,6 +168,8 @@ impl Pods {
             shared,
             roster,
             image_watch,
+            objects,
+            storage_watch: tokio::spawn(serving),
         })
     }
 
@@ -161,6 +185,7 @@ impl Pods {
         // Most states differ in Services only: pods whose part is the same are not woken.
         if *roster.objects != objects {
             roster.objects = Arc::new(objects);
+            self.objects.send_replace(Arc::clone(&roster.objects));
         }
         let objects = Arc::clone(&roster.objects);
         for pod in &pods {
@@ -188,8 +213,8 @@ impl Pods {
             self.settle(&mut roster, uid, desired).await;
         }
         // What an earlier agent left and nobody wants: known by no more than its sandbox.
-        for (uid, sandbox) in std::mem::take(&mut roster.left_behind) {
-            let pod = Arc::new(pod_of(&sandbox));
+        for (uid, pod) in std::mem::take(&mut roster.left_behind) {
+            let pod = Arc::new(pod);
             let desired = Desired {
                 pod,
                 leaving: true,
@@ -309,14 +334,15 @@ impl Pods {
     }
 
     /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,
-    /// cgroups, logs. No [`Pods`] of this configuration may be alive. Images stay.
+    /// cgroups, logs. No [`Pods`] of this configuration may be alive. Images and the data of volumes stay.
     ///
     /// # Errors
     /// At the first thing that cannot be removed; calling it again goes on from there.
     pub async fn destroy(config: &Config, network: &dyn PodNetwork) -> Result<(), Error> {
         let config = Arc::new(config.clone());
         let runtime = EmbeddedRuntime::new(Arc::clone(&config));
-        let mut uids = BTreeSet::new();
+        let storage = open_storage(&config)?;
+        let mut uids = BTreeSet::from_iter(storage.holders());
         for dir in [config.run_dir.join("pods"), config.data_dir.join("pods")] {
             let fail = |source| Error::Directory {
                 path: dir.clone(),
@@ -344,6 +370,10 @@ impl Pods {
                     source,
                 })?;
             runtime.remove_sandbox(&uid).await?;
+            // The drivers were pods too.
+            if let Err(why) = storage.release(&uid, true).await {
+                return Err(Error::Volume { uid, why });
+            }
             let path = config.pod_data_dir(&uid);
             remove_tree_if_any(&path).map_err(|source| Error::Directory { path, source })?;
         }
@@ -358,6 +388,7 @@ impl Pods {
 impl Drop for Pods {
     fn drop(&mut self) {
         self.image_watch.abort();
+        self.storage_watch.abort();
         for entry in self.roster.get_mut().workers.values() {
             entry.task.abort();
         }
@@ -368,6 +399,14 @@ impl Drop for Pods {
 fn create_private(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o700))
+}
+
+fn open_storage(config: &Config) -> Result<Storage, Error> {
+    let opened = Storage::open(&config.data_dir, config.node_name.as_str());
+    opened.map_err(|source| Error::Directory {
+        path: config.data_dir.clone(),
+        source,
+    })
 }
 
 /// As much of a pod as its sandbox tells.

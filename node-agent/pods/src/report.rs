@@ -6,7 +6,7 @@ use std::path::Path;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::PodStatus;
 
-/// News about a pod.
+/// News about a pod or a volume.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {
     /// The pod's status has changed.
@@ -28,6 +28,22 @@ pub enum Report {
         name: String,
         /// The pod's uid.
         uid: String,
+    },
+    /// The outcome of creating, growing or deleting a PersistentVolume. Repeated as long as its object asks for that.
+    Volume {
+        /// The volume's name.
+        name: String,
+        /// The volume's uid.
+        uid: String,
+        /// Its size in bytes, which is 0 after a deletion; or why the work failed.
+        outcome: Result<i64, String>,
+    },
+    /// The node's CSI drivers, or their volumes in use, have changed.
+    Storage {
+        /// All that are registered.
+        drivers: Vec<crate::DriverInfo>,
+        /// As in a Node's `status.volumesInUse`.
+        volumes_in_use: Vec<String>,
     },
     /// Something worth an Event.
     Event(Event),

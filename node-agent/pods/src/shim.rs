@@ -16,6 +16,7 @@ mod container;
 mod create;
 mod exec;
 mod execution;
+pub(crate) mod grafts;
 mod identity;
 mod interactive;
 mod log_file;

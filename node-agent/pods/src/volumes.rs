@@ -1,8 +1,10 @@
 //! Volumes of a pod: made, renewed, and mounted into its containers.
 
+mod extras;
 mod place;
 mod projection;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -11,13 +13,13 @@ use std::path::{Path, PathBuf};
 use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
-use self::place::check_host_path;
-pub(crate) use self::place::sub_directory;
+pub(crate) use self::place::{check_host_path, sub_directory};
 use self::projection::write_projection;
 use crate::objects::{Objects, ReferenceError};
 use crate::pod::roles;
 use crate::shim::protocol::Tmpfs;
 use crate::spec::{BindMount, Environment, Surroundings};
+use crate::storage::{Record, is_managed};
 use crate::tokens::Tokens;
 
 /// Why a volume cannot be offered yet: Event `FailedMount`, tried again.
@@ -51,6 +53,8 @@ pub(crate) enum VolumeError {
     },
     #[error("volume mount {name:?} names no volume of the pod")]
     NoVolume { name: String },
+    #[error("volume {volume:?}: {why}")]
+    Unusable { volume: String, why: String },
 }
 
 /// The volumes of one pod, below one directory.
@@ -61,6 +65,8 @@ pub(crate) struct Volumes<'a> {
     pub(crate) surroundings: &'a Surroundings,
     /// The pod's data directory.
     pub(crate) dir: PathBuf,
+    /// Its persistent and CSI volumes, by name.
+    pub(crate) mounted: BTreeMap<String, Record>,
 }
 
 impl Volumes<'_> {
@@ -75,6 +81,9 @@ impl Volumes<'_> {
     }
 
     fn prepare_one(&self, volume: &Volume) -> Result<(), VolumeError> {
+        if is_managed(volume) {
+            return Ok(());
+        }
         if volume.image.is_some() {
             // The worker lays it out. Its files are the layers' own, so `fsGroup` must not touch them.
             return Ok(());
@@ -135,6 +144,7 @@ impl Volumes<'_> {
                 })?;
             let mut source = match &volume.host_path {
                 Some(host) => PathBuf::from(&host.path),
+                None if is_managed(volume) => self.record(&volume.name)?.path.clone(),
                 None => self.path(&volume.name),
             };
             let mut place_in_memory = None;
@@ -158,7 +168,12 @@ impl Volumes<'_> {
                     source = sub_directory(&volume.name, &source, &sub_path)?;
                 }
             }
-            let writable = volume.empty_dir.is_some() || volume.host_path.is_some();
+            let writable = volume.empty_dir.is_some()
+                || volume.host_path.is_some()
+                || self
+                    .mounted
+                    .get(&volume.name)
+                    .is_some_and(|record| !record.read_only);
             mounts.push(BindMount {
                 source,
                 target: environment.expand(&mount.mount_path),
@@ -180,6 +195,15 @@ impl Volumes<'_> {
             .spec
             .iter()
             .flat_map(|spec| spec.volumes.iter().flatten())
+    }
+
+    fn record(&self, volume: &str) -> Result<&Record, VolumeError> {
+        self.mounted
+            .get(volume)
+            .ok_or_else(|| VolumeError::Unusable {
+                volume: volume.to_owned(),
+                why: "it is not mounted".to_owned(),
+            })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -256,6 +280,7 @@ mod tests {
             tokens: Tokens::default(),
             surroundings: &Surroundings::for_tests(),
             dir: dir.into(),
+            mounted: BTreeMap::new(),
         }
         .prepare()
     }

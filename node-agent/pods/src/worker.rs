@@ -6,6 +6,7 @@ mod resize;
 mod sandbox;
 mod start;
 mod stop;
+mod storage;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) images: Arc<fairlead_images::Images>,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
+    pub(crate) storage: Arc<crate::storage::Storage>,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,
@@ -94,6 +96,7 @@ pub(crate) struct Worker {
     sandbox_retry_at: Option<Timestamp>,
     /// Whether the sandbox failed for lack of something that a volume holds.
     awaits_volume: bool,
+    mounting: storage::Mounting,
     /// Why something of the pod would last not go.
     removal_failure: Option<String>,
     /// The primary family's first; none before the pod has its network.
@@ -144,6 +147,7 @@ impl Worker {
             sandbox_failures: 0,
             sandbox_retry_at: None,
             awaits_volume: false,
+            mounting: storage::Mounting::Idle,
             removal_failure: None,
             pod_ips: Vec::new(),
             start_time: known.map_or_else(Timestamp::now, |time| time.0),
@@ -196,6 +200,9 @@ impl Worker {
     async fn step(&mut self) -> Step {
         let desired = self.desired.borrow().clone();
         let state = self.observe(&desired).await;
+        if let Err(message) = self.release_if_ended(&desired, &state).await {
+            return self.cannot_remove(message).await;
+        }
         if !desired.leaving
             && !state.alive
             && state.containers.is_empty()

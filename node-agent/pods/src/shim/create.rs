@@ -71,6 +71,8 @@ fn create(container_dir: &Path) -> Result<(), String> {
             .and_then(|master| sys::send_with_fds(io::stdin().as_fd(), &[0], &[master]))
             .map_err(no_terminal)?;
     }
+    super::grafts::apply(&spec, pid.as_raw())
+        .map_err(|error| format!("cannot share a mount with the node: {error}"))?;
     container
         .start()
         .map_err(|error| fairlead_api::error_chain(&error))

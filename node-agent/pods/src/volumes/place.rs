@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use super::VolumeError;
 
 /// Whether the node has what a `hostPath` expects there; makes what it may make.
-pub(super) fn check_host_path(
+pub(crate) fn check_host_path(
     volume: &str,
     host: &HostPathVolumeSource,
 ) -> Result<(), VolumeError> {

@@ -151,6 +151,9 @@ impl Worker {
         for dir in [&pod_dir, &self.data_dir()] {
             fs::create_dir_all(dir).map_err(|error| failed(&error))?;
         }
+        self.mount_volumes(desired)
+            .await
+            .map_err(|message| ("FailedMount", message))?;
         let netns = (!host_network(desired)).then(|| self.netns());
         self.pod_ips = match &netns {
             Some(netns) => self
@@ -248,6 +251,8 @@ impl Worker {
         self.detach_network().await?;
         let removed = self.shared.runtime.remove_sandbox(&self.uid).await;
         removed.map_err(|error| fairlead_api::error_chain(&error))?;
+        // First, or the removal of the pod's directory would reach into its volumes.
+        self.release_volumes().await?;
         let config = &self.shared.config;
         let logs = config.pod_log_dir(&self.namespace, &self.name, &self.uid);
         for dir in [self.data_dir(), logs] {
@@ -274,6 +279,7 @@ impl Worker {
             tokens: self.tokens.current(),
             surroundings,
             dir: self.data_dir(),
+            mounted: self.shared.storage.of_pod(&self.uid),
         }
     }
 

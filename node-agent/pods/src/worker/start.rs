@@ -231,7 +231,7 @@ impl Worker {
             host_ipc,
         };
         let cgroup = self.cgroups().oci_path(&record.id);
-        spec::build(&Ingredients {
+        let mut spec = spec::build(&Ingredients {
             pod: &desired.pod,
             container,
             image,
@@ -244,7 +244,11 @@ impl Worker {
             visible_cgroups: &self.cgroups().visible_to(&record.id),
             mounts: &mounts,
         })
-        .map_err(|error| unusable(&error))
+        .map_err(|error| unusable(&error))?;
+        volumes
+            .complete(container, &mut spec)
+            .map_err(|error| unusable(&error))?;
+        Ok(spec)
     }
 }
 

@@ -1,8 +1,10 @@
 //! Real containers on a real node, as root.
 
 mod changes;
+mod csi;
 mod images;
 mod node;
+mod storage;
 mod streams;
 mod tokens;
 mod wishes;

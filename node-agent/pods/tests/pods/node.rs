@@ -41,6 +41,8 @@ pub(crate) struct Node {
     /// The uids of pods that were ready at any time.
     pub(crate) ever_ready: BTreeSet<String>,
     pub(crate) events: Vec<(&'static str, String)>,
+    /// The reports about volumes and drivers.
+    pub(crate) storage: Vec<Report>,
     dir: tempfile::TempDir,
 }
 
@@ -118,6 +120,7 @@ impl Node {
             statuses,
             ever_ready: BTreeSet::new(),
             events: Vec::new(),
+            storage: Vec::new(),
             dir,
         }
     }
@@ -226,6 +229,21 @@ impl Node {
         .unwrap_or_else(|_| panic!("no event {reason} {text:?}"));
     }
 
+    /// Waits for a report about volumes or drivers, and forgets those up to it.
+    pub(crate) async fn wait_for_storage(&mut self, what: &str, is_it: impl Fn(&Report) -> bool) {
+        let found = tokio::time::timeout(DEADLINE, async {
+            loop {
+                match self.storage.iter().position(&is_it) {
+                    Some(position) => return position,
+                    None => self.receive().await,
+                }
+            }
+        });
+        let found = found.await;
+        let position = found.unwrap_or_else(|_| panic!("{what}: {:#?}", self.storage));
+        self.storage.drain(..=position);
+    }
+
     /// Waits until the pod's log is this: a container's output arrives a moment after it.
     pub(crate) async fn wait_for_log(&self, pod: &Pod, expected: &str) {
         tokio::time::timeout(DEADLINE, async {
@@ -264,6 +282,7 @@ impl Node {
             Report::Gone { uid, .. } => {
                 self.statuses.insert(uid, None);
             }
+            report @ (Report::Volume { .. } | Report::Storage { .. }) => self.storage.push(report),
             Report::Event(event) => self.events.push((event.reason, event.message)),
         }
     }

@@ -1,0 +1,174 @@
+//! Finds drivers by the sockets that their registrars put into `plugins_registry`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use fairlead_api::names;
+use fairlead_api::storage::local;
+
+use super::messages::{Capabilities, Empty, NodeInfo, PluginInfo, RegistrationStatus};
+use super::{Driver, DriverInfo, call};
+use crate::storage::locked;
+
+const CALL_MAX: Duration = Duration::from_secs(10);
+
+/// A socket, its time of creation and its inode. A registrar that is restarted makes a new one.
+type Socket = ((i64, i64), u64, PathBuf);
+
+/// The node's drivers.
+pub(in crate::storage) struct Drivers {
+    dir: PathBuf,
+    /// The outcome of each socket's last registration, the oldest socket first.
+    known: Mutex<BTreeMap<Socket, Result<Driver, String>>>,
+}
+
+impl Drivers {
+    pub(in crate::storage) fn open(root: &Path) -> io::Result<Self> {
+        let dir = root.join("plugins_registry");
+        for dir in [&dir, &root.join("plugins")] {
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o750)
+                .create(dir)?;
+        }
+        Ok(Self {
+            dir,
+            known: Mutex::default(),
+        })
+    }
+
+    /// During an update a driver has two sockets. The newer one counts.
+    pub(in crate::storage) fn get(&self, name: &str) -> Result<Driver, String> {
+        let known = locked(&self.known);
+        let driver = known
+            .values()
+            .flatten()
+            .rfind(|driver| driver.info.name == name);
+        driver.cloned().ok_or_else(|| {
+            format!("driver name {name} not found in the list of registered CSI drivers")
+        })
+    }
+
+    pub(in crate::storage) fn infos(&self) -> Vec<DriverInfo> {
+        let known = locked(&self.known);
+        let by_name: BTreeMap<_, _> = known
+            .values()
+            .flatten()
+            .map(|driver| (&driver.info.name, &driver.info))
+            .collect();
+        by_name.into_values().cloned().collect()
+    }
+
+    /// Registers new sockets, tries failed ones again, and forgets those that are gone.
+    pub(in crate::storage) async fn scan(&self) {
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let sockets = entries.filter_map(|entry| {
+            let found = entry
+                .metadata()
+                .ok()
+                .filter(|found| found.file_type().is_socket())?;
+            Some((
+                (found.mtime(), found.mtime_nsec()),
+                found.ino(),
+                entry.path(),
+            ))
+        });
+        let sockets: Vec<Socket> = sockets.collect();
+        locked(&self.known).retain(|socket, _| sockets.contains(socket));
+        for socket in sockets {
+            let before = locked(&self.known).get(&socket).cloned();
+            if let Some(Ok(_)) = before {
+                continue;
+            }
+            let outcome = register(&socket.2).await;
+            match &outcome {
+                Ok(driver) => tracing::info!(driver = driver.info.name, "CSI driver registered"),
+                Err(why) if before.and_then(Result::err).as_ref() != Some(why) => {
+                    tracing::warn!(socket = %socket.2.display(), why, "cannot register a CSI driver");
+                }
+                Err(_) => {}
+            }
+            locked(&self.known).insert(socket, outcome);
+        }
+    }
+}
+
+async fn register(socket: &Path) -> Result<Driver, String> {
+    let plugin = call(
+        socket,
+        "/pluginregistration.Registration/GetInfo",
+        Empty {},
+        CALL_MAX,
+    )
+    .await?;
+    let driver = inspect(plugin, socket).await;
+    let status = RegistrationStatus {
+        plugin_registered: driver.is_ok(),
+        error: driver.as_ref().err().cloned().unwrap_or_default(),
+    };
+    let method = "/pluginregistration.Registration/NotifyRegistrationStatus";
+    let told = call::<_, Empty>(socket, method, status, CALL_MAX).await;
+    driver.and_then(|driver| told.map(|_| driver))
+}
+
+async fn inspect(plugin: PluginInfo, own: &Path) -> Result<Driver, String> {
+    let PluginInfo {
+        kind,
+        name,
+        endpoint,
+        supported_versions,
+    } = plugin;
+    if kind != "CSIPlugin" {
+        return Err(format!(
+            "plugins of type {kind:?} are not supported, only CSIPlugin"
+        ));
+    }
+    if name.is_empty()
+        || name == local::DRIVER
+        || names::dns_1123_subdomain(&name.to_lowercase()).is_some()
+    {
+        return Err(format!("a driver cannot have the name {name:?}"));
+    }
+    if !supported_versions
+        .iter()
+        .any(|version| version.trim_start_matches('v').split('.').next() == Some("1"))
+    {
+        return Err(format!(
+            "none of the versions {supported_versions:?} is CSI 1.x"
+        ));
+    }
+    let socket = match endpoint.trim_start_matches("unix://") {
+        "" => own.to_owned(),
+        path => path.into(),
+    };
+    let node: NodeInfo = call(&socket, "/csi.v1.Node/NodeGetInfo", Empty {}, CALL_MAX).await?;
+    if node.node_id.is_empty() {
+        return Err("NodeGetInfo returned no node_id".to_owned());
+    }
+    let offered: Capabilities = call(
+        &socket,
+        "/csi.v1.Node/NodeGetCapabilities",
+        Empty {},
+        CALL_MAX,
+    )
+    .await?;
+    Ok(Driver {
+        info: DriverInfo {
+            name,
+            node_id: node.node_id,
+            volumes_max: node.max_volumes_per_node,
+            topology: node.accessible_topology.unwrap_or_default().segments,
+        },
+        socket,
+        capabilities: offered
+            .capabilities
+            .into_iter()
+            .filter_map(|one| Some(one.rpc?.value))
+            .collect(),
+    })
+}
