@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::{Scenario, Step, check_contains, follower, programs_of_the_node};
 use nix::pty::{Winsize, openpty};
 use serde_json::{Value, json};
-use testbed::cluster::{Cluster, KUBECTL, KUBECTL_OLD, Spec};
+use testbed::cluster::{Cluster, Host, KUBECTL, KUBECTL_OLD, Spec};
 use testbed::{Deadline, Kubectl};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -63,6 +63,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "pod_is_debugged_and_resized",
         check: |cluster| debug_and_resize(&cluster.kubectl()?),
+    },
+    Step {
+        name: "stateful_sets_pod_finds_its_data_again",
+        check: keep_data,
     },
 ];
 
@@ -323,4 +327,55 @@ impl Drop for Client {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+fn keep_data(cluster: &mut Cluster) -> Result<()> {
+    let kubectl = cluster.kubectl()?;
+    let (volumes, mut mounts) = programs_of_the_node();
+    mounts.push(json!({"name": "data", "mountPath": "/data"}));
+    let labels = json!({"app": "db"});
+    let demand =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}});
+    let set = json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"},
+        "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": {
+                "containers": [{"name": "db", "image": "fairlead/hello:0.1", "volumeMounts": mounts}],
+                "volumes": volumes,
+            }},
+            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": demand}],
+            "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
+        },
+    });
+    for manifest in [
+        include_str!("../../../deploy/examples/storage.yaml"),
+        &set.to_string(),
+    ] {
+        let created = kubectl.run_with("create -f -", manifest)?;
+        ensure!(created.success && created.stderr.is_empty(), "{created:?}");
+    }
+    let run = |script: &str| {
+        cluster.wait_for(Deadline::seconds(60), script, || {
+            let done = kubectl
+                .command(["exec", "db-0", "--", "sh", "-c", script])
+                .output()?;
+            Ok(done.status.success().then_some(done.stdout))
+        })
+    };
+    run("echo kept > /data/file")?;
+    kubectl.ok("delete pod db-0")?;
+    ensure!(run("cat /data/file")? == b"kept\n");
+    let images = cluster.layout().data(Host::Node(1)).join("volumes");
+    ensure!(fs::read_dir(&images)?.count() == 1);
+    kubectl.ok("delete statefulset db")?;
+    cluster.wait_for(Deadline::seconds(60), "the end of the volume", || {
+        Ok(kubectl
+            .ok("get pv,pvc -o name")?
+            .trim()
+            .is_empty()
+            .then_some(()))
+    })?;
+    ensure!(fs::read_dir(&images)?.count() == 0);
+    Ok(())
 }
