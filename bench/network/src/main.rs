@@ -13,13 +13,12 @@ mod report;
 mod scale;
 mod site;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
-use serde_json::json;
-use testbed::table::Style;
+use serde_json::{Value, json};
+use testbed::Output;
 
 use crate::measure::Figure;
 use crate::report::{Report, Side};
@@ -53,15 +52,8 @@ struct Options {
     /// How many of its pods are changed, one after the other.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(8..=10_000))]
     changes: u32,
-    /// Print JSON instead of tables.
-    #[arg(long)]
-    json: bool,
-    /// Print tables as bench/results.md has them.
-    #[arg(long)]
-    markdown: bool,
-    /// Where `pods.json` is written.
-    #[arg(long)]
-    output: Option<PathBuf>,
+    #[command(flatten)]
+    output: Output,
 }
 
 /// What can be measured alone.
@@ -116,29 +108,9 @@ fn main() -> Result<()> {
     // What was not measured leaves the figures of another run as they are.
     results.retain(|(_, figures)| figures.as_array().is_none_or(|rows| !rows.is_empty()));
     for (name, figures) in &results {
-        if let Some(folder) = &options.output {
-            let path = folder.join(format!("{name}.json"));
-            let text = format!("{figures:#}");
-            std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
-        }
+        options.output.save(name, figures)?;
     }
-    if options.json {
-        let all: serde_json::Map<_, _> = results
-            .into_iter()
-            .map(|(name, figures)| (name.to_owned(), figures))
-            .collect();
-        println!("{:#}", serde_json::Value::Object(all));
-        return Ok(());
-    }
-    let style = if options.markdown {
-        Style::Markdown
-    } else {
-        Style::Plain
-    };
-    for table in tables {
-        print!("{}", table.text(style));
-    }
-    Ok(())
+    options.output.print(&Value::from_iter(results), &tables)
 }
 
 /// From one pod to another, by its own address.
