@@ -2,18 +2,18 @@
 
 #![forbid(unsafe_code)]
 
+mod costs;
 mod memory;
 mod requests;
 mod setting;
 mod watchers;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
-use testbed::table::Style;
+use testbed::Output;
 
 /// Measures the API server.
 #[derive(Parser)]
@@ -34,22 +34,15 @@ struct Options {
     /// How many objects are stored when the memory is measured.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     objects: u32,
-    /// Print JSON instead of tables.
-    #[arg(long)]
-    json: bool,
-    /// Print tables as bench/results.md has them.
-    #[arg(long)]
-    markdown: bool,
-    /// Where `api.json` is written.
-    #[arg(long)]
-    output: Option<PathBuf>,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
     /// Requests per second of an administrator.
     Requests,
-    /// The same requests with and without each optional step of a request.
+    /// The member's CPU time for a request, with and without each optional step.
     Costs,
     /// The time from a change to its event at many watchers.
     Watchers,
@@ -70,13 +63,13 @@ fn main() -> Result<()> {
     };
     let (mut results, mut tables) = (Map::new(), Vec::new());
     if is_wanted(Part::Requests) {
-        let rates = requests::measure(setting::Setting::Plain, &requests::Verb::ALL, pace)?;
+        let rates = requests::measure(pace)?;
         tables.push(requests::table(&rates));
         results.insert("requests".to_owned(), json!(rates));
     }
     if is_wanted(Part::Costs) {
-        let costs = requests::measure_costs(pace)?;
-        tables.push(requests::table_of_costs(&costs));
+        let costs = costs::measure(pace)?;
+        tables.push(costs::table(&costs));
         results.insert("costs".to_owned(), json!(costs));
     }
     if is_wanted(Part::Watchers) {
@@ -90,22 +83,7 @@ fn main() -> Result<()> {
         results.insert("memory".to_owned(), json!(footprint));
     }
 
-    let results = format!("{:#}", Value::Object(results));
-    if let Some(folder) = &options.output {
-        let path = folder.join("api.json");
-        std::fs::write(&path, &results).with_context(|| format!("write {}", path.display()))?;
-    }
-    if options.json {
-        println!("{results}");
-        return Ok(());
-    }
-    let style = if options.markdown {
-        Style::Markdown
-    } else {
-        Style::Plain
-    };
-    for table in tables {
-        print!("{}", table.text(style));
-    }
-    Ok(())
+    let results = Value::Object(results);
+    options.output.save("api", &results)?;
+    options.output.print(&results, &tables)
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use bench_api::{Call, Connection, Login};
+use bench_api::{Call, Connection, Control, Login};
 use serde::Serialize;
 use serde_json::json;
 use testbed::table::{Table, grouped};
@@ -42,20 +42,42 @@ pub(crate) enum Verb {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rate {
-    verb: Verb,
-    per_second: u64,
+    pub(crate) verb: Verb,
+    pub(crate) per_second: u64,
     p99_ms: f64,
+    /// The member's CPU time for one request, including the work that follows its answer.
+    pub(crate) cpu_us: f64,
 }
 
-#[derive(Serialize)]
-pub(crate) struct Cost {
-    setting: Setting,
-    rates: Vec<Rate>,
+/// What the clients did in one or more rounds.
+#[derive(Default)]
+pub(crate) struct Sample {
+    latencies: Vec<Duration>,
+    elapsed: Duration,
+    cpu_time: Duration,
+}
+
+impl Sample {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.latencies.extend(other.latencies);
+        self.elapsed += other.elapsed;
+        self.cpu_time += other.cpu_time;
+    }
+
+    pub(crate) fn rate(mut self, verb: Verb) -> Rate {
+        let requests = self.latencies.len() as f64;
+        Rate {
+            verb,
+            per_second: (requests / self.elapsed.as_secs_f64()) as u64,
+            p99_ms: percentile_ms(&mut self.latencies, 99),
+            cpu_us: self.cpu_time.as_secs_f64() * 1e6 / requests,
+        }
+    }
 }
 
 impl Verb {
     /// Creates come last, because they fill the store.
-    pub(crate) const ALL: [Self; 7] = [
+    const ALL: [Self; 7] = [
         Self::Floor,
         Self::Get,
         Self::List,
@@ -64,10 +86,9 @@ impl Verb {
         Self::Apply,
         Self::Create,
     ];
-    const COSTED: [Self; 3] = [Self::Get, Self::Update, Self::Create];
 
     /// The title, the aim, and the rate that Kubernetes 1.36 with etcd reached on 2 cores in another run.
-    const fn facts(self) -> (&'static str, Option<(u64, u64)>) {
+    pub(crate) const fn facts(self) -> (&'static str, Option<(u64, u64)>) {
         match self {
             Self::Floor => ("floor: /livez", None),
             Self::Get => ("get", Some((25_000, 2_052))),
@@ -80,17 +101,11 @@ impl Verb {
     }
 
     /// The next request of a client. Each client has an object of its own.
-    fn call(self, setting: Setting, client: usize) -> Call {
+    fn call(self, client: usize) -> Call {
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         let name = format!("map-{client}");
         let path = format!("{MAPS}/{name}");
-        let object = |name: &str| {
-            let mut object = config_map(name, serial);
-            if setting == Setting::WithoutOwnership {
-                object["metadata"]["managedFields"] = json!([{}]);
-            }
-            object
-        };
+        let object = |name: &str| config_map(name, serial);
         match self {
             Self::Floor => Call::get("/livez"),
             Self::Get => Call::get(path),
@@ -104,18 +119,16 @@ impl Verb {
 }
 
 /// Measures each verb on a new member.
-pub(crate) fn measure(setting: Setting, verbs: &[Verb], pace: Pace) -> Result<Vec<Rate>> {
-    setting.run(async |control, login| {
-        fill(&control.login, MAPS, CLIENTS).await?;
-        if verbs.contains(&Verb::List) {
-            fill(&control.login, LISTED.0, LISTED.1).await?;
-        }
+pub(crate) fn measure(pace: Pace) -> Result<Vec<Rate>> {
+    Setting::Plain.run(async |control, login| {
+        fill(login, MAPS, CLIENTS).await?;
+        fill(login, LISTED.0, LISTED.1).await?;
         let mut rates = Vec::new();
-        for &verb in verbs {
-            eprintln!("measure: {}: {}", setting.title(), verb.facts().0);
+        for verb in Verb::ALL {
+            eprintln!("measure: {}", verb.facts().0);
             let mut rounds = Vec::new();
             for _ in 0..pace.rounds {
-                rounds.push(round(login, setting, verb, pace.time).await?);
+                rounds.push(round(control, login, verb, pace.time).await?.rate(verb));
             }
             rounds.sort_by_key(|rate| rate.per_second);
             rates.push(rounds.swap_remove(rounds.len() / 2));
@@ -124,26 +137,23 @@ pub(crate) fn measure(setting: Setting, verbs: &[Verb], pace: Pace) -> Result<Ve
     })
 }
 
-pub(crate) fn measure_costs(pace: Pace) -> Result<Vec<Cost>> {
-    let cost = |setting| {
-        let rates = measure(setting, &Verb::COSTED, pace)?;
-        Ok(Cost { setting, rates })
-    };
-    Setting::ALL.into_iter().map(cost).collect()
-}
-
-async fn round(login: &Login, setting: Setting, verb: Verb, time: Duration) -> Result<Rate> {
+pub(crate) async fn round(
+    control: &Control,
+    login: &Login,
+    verb: Verb,
+    time: Duration,
+) -> Result<Sample> {
     let mut connections = Vec::new();
     for _ in 0..CLIENTS {
         connections.push(Connection::open(login).await?);
     }
-    let begun = Instant::now();
+    let (cpu_before, begun) = (control.cpu_time()?, Instant::now());
     let mut clients = JoinSet::new();
     for (client, mut connection) in connections.into_iter().enumerate() {
         clients.spawn(async move {
             let mut times = Vec::new();
             while begun.elapsed() < time {
-                let (call, sent) = (verb.call(setting, client), Instant::now());
+                let (call, sent) = (verb.call(client), Instant::now());
                 connection.send(call).await?;
                 times.push(sent.elapsed());
             }
@@ -154,15 +164,22 @@ async fn round(login: &Login, setting: Setting, verb: Verb, time: Duration) -> R
     while let Some(ended) = clients.join_next().await {
         times.extend(ended.context("a client has panicked")??);
     }
-    Ok(Rate {
-        verb,
-        per_second: (times.len() as f64 / begun.elapsed().as_secs_f64()) as u64,
-        p99_ms: percentile_ms(&mut times, 99),
+    Ok(Sample {
+        latencies: times,
+        elapsed: begun.elapsed(),
+        cpu_time: control.cpu_time()? - cpu_before,
     })
 }
 
 pub(crate) fn table(rates: &[Rate]) -> Table {
-    let columns = ["request", "per s", "p99 ms", "aim", "Kubernetes 1.36"];
+    let columns = [
+        "request",
+        "per s",
+        "p99 ms",
+        "CPU µs",
+        "aim",
+        "Kubernetes 1.36",
+    ];
     let mut table = Table::new("Requests of 16 clients", columns);
     for rate in rates {
         let (title, figures) = rate.verb.facts();
@@ -171,24 +188,10 @@ pub(crate) fn table(rates: &[Rate]) -> Table {
             title.to_owned(),
             grouped(rate.per_second),
             format!("{:.1}", rate.p99_ms),
+            grouped(rate.cpu_us.round() as u64),
             aim.map(grouped).unwrap_or_default(),
             peer.map(grouped).unwrap_or_default(),
         ]);
-    }
-    table
-}
-
-pub(crate) fn table_of_costs(costs: &[Cost]) -> Table {
-    let columns = ["setting"]
-        .into_iter()
-        .chain(Verb::COSTED.map(|verb| verb.facts().0));
-    let mut table = Table::new("Requests per second with each optional step", columns);
-    for cost in costs {
-        let cells = cost.rates.iter().zip(&costs[0].rates).map(|(rate, plain)| {
-            let ratio = rate.per_second as f64 / plain.per_second as f64;
-            format!("{} ({ratio:.2})", grouped(rate.per_second))
-        });
-        table.add([cost.setting.title().to_owned()].into_iter().chain(cells));
     }
     table
 }

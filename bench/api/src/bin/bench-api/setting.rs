@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bench_api::{Call, Connection, Control, Login, send_all};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -20,6 +20,8 @@ const DATA_BYTES: usize = 600;
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Setting {
     Plain,
+    /// Its difference from the first shows the noise.
+    PlainAgain,
     WithoutOwnership,
     Token,
     Quota,
@@ -27,9 +29,27 @@ pub(crate) enum Setting {
     Audit,
 }
 
+/// A running member, and the credentials of its clients.
+pub(crate) struct Member {
+    control: Control,
+    login: Login,
+    _audit_files: tempfile::TempDir,
+}
+
+impl Member {
+    pub(crate) fn run<T: Send>(
+        &self,
+        work: impl AsyncFnOnce(&Control, &Login) -> Result<T> + Send,
+    ) -> Result<T> {
+        self.control
+            .run(async || work(&self.control, &self.login).await)
+    }
+}
+
 impl Setting {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Plain,
+        Self::PlainAgain,
         Self::WithoutOwnership,
         Self::Token,
         Self::Quota,
@@ -40,6 +60,7 @@ impl Setting {
     pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::Plain => "administrator",
+            Self::PlainAgain => "the same on a second member",
             Self::WithoutOwnership => "without field ownership",
             Self::Token => "token, RBAC and fairness",
             Self::Quota => "ResourceQuota",
@@ -53,6 +74,10 @@ impl Setting {
         self,
         work: impl AsyncFnOnce(&Control, &Login) -> Result<T> + Send,
     ) -> Result<T> {
+        self.start()?.run(work)
+    }
+
+    pub(crate) fn start(self) -> Result<Member> {
         let files = tempfile::tempdir().context("make a folder for the audit log")?;
         let (policy, log) = (files.path().join("policy"), files.path().join("log"));
         let mut arguments = Vec::new();
@@ -66,25 +91,55 @@ impl Setting {
             arguments.extend([OsStr::new("--audit-log-path"), log.as_os_str()]);
         }
         let control = Control::start(&arguments)?;
-        control.run(async || {
+        let login = control.run(async || {
             let mut admin = Connection::open(&control.login).await?;
             let mut last = Value::Null;
             for call in self.preparation() {
                 last = admin.json(call).await?;
             }
-            let login = Login {
+            Ok(Login {
                 token: last["status"]["token"].as_str().map(str::to_owned),
                 ..control.login.clone()
-            };
-            work(&control, &login).await
+            })
+        })?;
+        Ok(Member {
+            control,
+            login,
+            _audit_files: files,
         })
+    }
+
+    /// Creates an object for each client. Once an object's `managedFields` are cleared, updates track no owners.
+    pub(crate) async fn create_own_objects(self, login: &Login) -> Result<()> {
+        fill(login, MAPS, CLIENTS).await?;
+        if self == Self::WithoutOwnership {
+            let mut admin = Connection::open(login).await?;
+            for client in 0..CLIENTS {
+                let name = format!("map-{client}");
+                let path = format!("{MAPS}/{name}");
+                admin
+                    .send(Call::patch(
+                        &path,
+                        json!({"metadata": {"managedFields": [{}]}}),
+                    ))
+                    .await?;
+                let updated = admin
+                    .json(Call::put(path, config_map(&name, u64::MAX)))
+                    .await?;
+                ensure!(
+                    updated["metadata"]["managedFields"].is_null(),
+                    "{name} still has owners"
+                );
+            }
+        }
+        Ok(())
     }
 
     /// If the clients need a token, the last request asks for it.
     fn preparation(self) -> Vec<Call> {
         let metadata = json!({"name": "bench"});
         match self {
-            Self::Plain | Self::WithoutOwnership | Self::Audit => Vec::new(),
+            Self::Plain | Self::PlainAgain | Self::WithoutOwnership | Self::Audit => Vec::new(),
             Self::Token => {
                 let accounts = "/api/v1/namespaces/default/serviceaccounts";
                 let binding = json!({
