@@ -24,7 +24,10 @@ pub async fn commit(
     decision: &Decision,
     transaction: Transaction,
 ) -> Result<Result<Committed, CommitError>, Status> {
-    if decision.charges(context, context.snapshot)?.is_empty() {
+    if decision
+        .charges(context, store, context.snapshot)?
+        .is_empty()
+    {
         return Ok(store.commit(transaction).await);
     }
     let mut hasher = DefaultHasher::new();
@@ -32,7 +35,7 @@ pub async fn commit(
     let _turn = TURNS[hasher.finish() as usize % TURNS.len()].lock().await;
     let (mut snapshot, mut attempts) = (store.snapshot(), 1);
     loop {
-        let charges = decision.charges(context, &snapshot)?;
+        let charges = decision.charges(context, store, &snapshot)?;
         let mut charged = transaction.clone();
         charged.ops.extend_from_slice(&charges);
         let result = store.commit(charged).await;

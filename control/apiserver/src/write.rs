@@ -308,7 +308,7 @@ async fn commit(
     }
     let view = api.view(context.subject.resource);
     let entry = if options.dry_run {
-        decision.charges(context, context.snapshot)?;
+        decision.charges(context, &api.store, context.snapshot)?;
         None
     } else {
         let transaction = view.transaction(context, &decision).await?;

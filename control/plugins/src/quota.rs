@@ -4,12 +4,19 @@
 //! released later, by a controller that calls [`status`].
 
 mod scope;
+mod tally;
 mod usage;
 
-use fairlead_api::{Revision, metadata, quantity::Quantity, state::State, status::Status};
+use fairlead_api::{
+    Revision, metadata,
+    quantity::Quantity,
+    state::{State, Stored},
+    status::Status,
+};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+pub use self::tally::{History, Tallies, Visitor};
 use crate::{
     Write,
     amounts::{self, Amounts},
@@ -29,7 +36,12 @@ pub struct Charge {
 ///
 /// # Errors
 /// `Forbidden` if the write would exceed a quota, or if a pod omits a request or a limit that a quota counts.
-pub fn charge(write: &Write<'_>, object: &Value) -> Result<Vec<Charge>, Status> {
+pub fn charge(
+    write: &Write<'_>,
+    object: &Value,
+    tallies: &Tallies,
+    history: &dyn History,
+) -> Result<Vec<Charge>, Status> {
     let Some(namespace) = write.namespace else {
         return Ok(Vec::new());
     };
@@ -41,8 +53,9 @@ pub fn charge(write: &Write<'_>, object: &Value) -> Result<Vec<Charge>, Status> 
         let Some(mut quota) = decode(stored) else {
             continue;
         };
-        let used =
-            charge_one(write, object, &quota).map_err(|why| write.forbidden(object, &why))?;
+        let exact_total = || tallies.total(write, history, &quota);
+        let used = charge_one(write, object, &quota, exact_total)
+            .map_err(|why| write.forbidden(object, &why))?;
         if let Some(used) = used {
             quota["status"] = to_status(&quota, &used);
             let revision = stored.revision;
@@ -63,7 +76,12 @@ pub fn depends_on_content(group: &str, plural: &str) -> bool {
 }
 
 /// The usage after the write; `None` if the write takes nothing of this quota.
-fn charge_one(write: &Write<'_>, object: &Value, quota: &Value) -> Result<Option<Amounts>, String> {
+fn charge_one(
+    write: &Write<'_>,
+    object: &Value,
+    quota: &Value,
+    exact_total: impl FnOnce() -> Amounts,
+) -> Result<Option<Amounts>, String> {
     let (kind, name) = (write.kind(), metadata::name(quota));
     if !scope::matches(quota, kind, object) {
         return Ok(None);
@@ -98,8 +116,10 @@ fn charge_one(write: &Write<'_>, object: &Value, quota: &Value) -> Result<Option
     let is_counted =
         |resource: &String| used.contains_key(resource) || usage::kind_of(resource).is_none();
     let is_current = amounts::read(&quota["status"]["hard"]) == hard && hard.keys().all(is_counted);
-    if !is_current || !exceeded(&used).is_empty() {
+    if !is_current {
         used = count(write.state, quota, write.now);
+    } else if !exceeded(&used).is_empty() {
+        used.extend(limited(&hard, kind, &exact_total()));
     }
     let over = exceeded(&used);
     if !over.is_empty() {
@@ -119,7 +139,6 @@ fn charge_one(write: &Write<'_>, object: &Value, quota: &Value) -> Result<Option
 
 /// The usage of each limited resource that some kind of object can use.
 fn count(state: &dyn State, quota: &Value, now: Timestamp) -> Amounts {
-    let namespace = metadata::text(quota, "namespace");
     let hard = amounts::read(&quota["spec"]["hard"]);
     let mut kinds: Vec<Kind<'_>> = hard
         .keys()
@@ -129,22 +148,44 @@ fn count(state: &dyn State, quota: &Value, now: Timestamp) -> Amounts {
     kinds.dedup();
     let mut used = Amounts::new();
     for kind in kinds {
-        let stored = state.objects(kind.0, kind.1, namespace);
-        let mut total = Amounts::new();
-        if usage::depends_on_content(kind) {
-            let objects = stored.filter_map(decode);
-            for object in objects.filter(|object| scope::matches(quota, kind, object)) {
-                amounts::add(&mut total, &usage::of(kind, &object, now));
-            }
-        } else if scope::matches(quota, kind, &Value::Null) {
-            total = usage::of_objects(kind, stored.count());
-        }
-        let limited = hard
-            .keys()
-            .filter(|name| usage::kind_of(name) == Some(kind));
-        used.extend(limited.map(|name| (name.clone(), amounts::of(&total, name))));
+        used.extend(limited(&hard, kind, &total(state, quota, kind, now)));
     }
     used
+}
+
+/// The part of a kind's total usage that a quota limits.
+fn limited(hard: &Amounts, kind: Kind<'_>, total: &Amounts) -> Amounts {
+    let names = hard
+        .keys()
+        .filter(|name| usage::kind_of(name) == Some(kind));
+    names
+        .map(|name| (name.clone(), amounts::of(total, name)))
+        .collect()
+}
+
+/// The usage of all objects of a kind that are in a quota's namespace and scopes.
+fn total(state: &dyn State, quota: &Value, kind: Kind<'_>, now: Timestamp) -> Amounts {
+    let objects = state.objects(kind.0, kind.1, metadata::text(quota, "namespace"));
+    let mut total = Amounts::new();
+    if usage::depends_on_content(kind) {
+        for stored in objects {
+            amounts::add(&mut total, &usage_of(stored, quota, kind, now));
+        }
+    } else if scope::matches(quota, kind, &Value::Null) {
+        total = usage::of_objects(kind, objects.count());
+    }
+    total
+}
+
+/// The usage of one object; nothing if it is outside a quota's scopes.
+fn usage_of(stored: Stored<'_>, quota: &Value, kind: Kind<'_>, now: Timestamp) -> Amounts {
+    let object = if usage::depends_on_content(kind) {
+        decode(stored)
+    } else {
+        Some(Value::Null)
+    };
+    let object = object.filter(|object| scope::matches(quota, kind, object));
+    object.map_or_else(Amounts::new, |object| usage::of(kind, &object, now))
 }
 
 fn to_status(quota: &Value, used: &Amounts) -> Value {

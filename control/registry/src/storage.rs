@@ -54,7 +54,7 @@ pub fn put_record(record: Record) -> Op {
     }
 }
 
-fn stored(entry: &Entry) -> Stored<'_> {
+pub(crate) fn stored(entry: &Entry) -> Stored<'_> {
     Stored {
         value: &entry.value,
         revision: entry.revision,

@@ -10,6 +10,30 @@ fn quota(hard: Value) -> World {
     World::default().with("resourcequotas", "q", json!({"spec": {"hard": hard}}))
 }
 
+/// The changes since the first revision, one for each further revision; `None` if they are forgotten.
+struct Past<'a>(Option<&'a [[Option<Value>; 2]]>);
+
+impl History for Past<'_> {
+    fn revision(&self) -> Revision {
+        Revision(self.0.map_or(u64::MAX, |changes| changes.len() as u64))
+    }
+
+    fn replay(&self, after: Revision, visit: &mut Visitor<'_>) -> Option<()> {
+        for change in &self.0?[after.0 as usize..] {
+            let json = change.clone().map(|side| side.map(|it| it.to_string()));
+            let [before, now] = json.each_ref().map(|side| {
+                let value = side.as_ref()?.as_bytes();
+                Some(Stored {
+                    value,
+                    revision: after,
+                })
+            });
+            visit(before, now);
+        }
+        Some(())
+    }
+}
+
 /// The usage of the first charged quota, or null.
 fn charged(
     world: &World,
@@ -17,8 +41,13 @@ fn charged(
     old: Option<&Value>,
     new: &Value,
 ) -> Result<Value, String> {
-    let charges =
-        charge(&world.write(resource, old), new).map_err(|status| reason(&status.message))?;
+    let charges = charge(
+        &world.write(resource, old),
+        new,
+        &Tallies::new(),
+        &Past(None),
+    )
+    .map_err(|status| reason(&status.message))?;
     Ok(charges
         .first()
         .map_or(Value::Null, |charge| charge.quota["status"]["used"].clone()))
@@ -141,6 +170,56 @@ fn status_is_trusted_unless_it_is_stale_or_would_refuse() {
             expected,
             "{status}"
         );
+    }
+}
+
+/// The usage by which a full quota judges a pod, if the namespace holds `pods` of them.
+fn judged(tallies: &Tallies, past: Past<'_>, pods: usize, limit: &str, later_s: i64) -> String {
+    let hard = json!({"pods": limit});
+    let quota = json!({"spec": {"hard": hard}, "status": {"hard": hard, "used": hard}});
+    let world = World::default().with("resourcequotas", "q", quota);
+    let world = (0..pods).fold(world, |world, _| world.with("pods", "a", json!({})));
+    let mut write = world.write(&POD, None);
+    write.now += jiff::SignedDuration::from_secs(later_s);
+    match charge(&write, &json!({}), tallies, &past) {
+        Ok(charges) => format!("admitted: {}", charges[0].quota["status"]["used"]),
+        Err(refusal) => refusal.message.split(", ").nth(2).unwrap().to_owned(),
+    }
+}
+
+#[test]
+fn later_refusals_read_the_changes_not_the_namespace() {
+    let (running, failed) = (json!({}), json!({"status": {"phase": "Failed"}}));
+    let changes = [
+        [Some(running.clone()), Some(running.clone())],
+        [Some(running.clone()), Some(failed.clone())],
+        [None, Some(running.clone())],
+        [Some(failed), None],
+        [Some(running), None],
+    ];
+    let tallies = Tallies::new();
+    let (refused, admitted) = ("used: pods=2", r#"admitted: {"pods":"2"}"#);
+    assert_eq!(judged(&tallies, Past(Some(&[])), 2, "2", 0), refused);
+    for (count, expected) in [refused, refused, admitted, refused, refused, admitted]
+        .into_iter()
+        .enumerate()
+    {
+        // A count of the namespace would find these 9 pods.
+        let past = Past(Some(&changes[..count]));
+        assert_eq!(judged(&tallies, past, 9, "2", 1), expected, "{count}");
+    }
+}
+
+#[test]
+fn old_tally_new_spec_or_lost_history_counts_again() {
+    for (past, limit, later_s) in [
+        (Past(Some(&[])), "2", 10),
+        (Past(Some(&[])), "3", 0),
+        (Past(None), "2", 0),
+    ] {
+        let tallies = Tallies::new();
+        judged(&tallies, Past(Some(&[])), 2, "2", 0);
+        assert_eq!(judged(&tallies, past, 9, limit, later_s), "used: pods=9");
     }
 }
 
