@@ -103,16 +103,16 @@ impl Resource {
 
     /// Records in an object's index that the object is pruned and defaulted for this version.
     pub fn mark_current(&self, index: &mut Index) {
-        index
-            .fields
-            .extend(self.stamp().map(|stamp| (STAMP.to_owned(), stamp.clone())));
+        if let Some(stamp) = self.stamp() {
+            index.fields = index.fields.iter().chain([(STAMP, stamp)]).collect();
+        }
     }
 
     fn converter(&self) -> Option<&Converter> {
         Some(&self.storage.as_ref()?.converter)
     }
 
-    fn stamp(&self) -> Option<&String> {
+    fn stamp(&self) -> Option<&str> {
         Some(&self.custom()?.version(&self.api_version())?.stamp)
     }
 }

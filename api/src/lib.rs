@@ -51,7 +51,7 @@ pub mod table;
 pub use error_chain::error_chain;
 pub use fairlead_syntax::{names, quantity};
 pub use identity::{BackendId, Generation, NodeName, Revision, ServiceId, VpcId};
-pub use index::Index;
+pub use index::{Index, Pairs};
 pub use k8s_openapi;
 pub use object::Encoded;
 pub use ranges::{FamilyRanges, InvalidRanges};

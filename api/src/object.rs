@@ -1,7 +1,7 @@
 //! Objects as the store keeps them: serialised once, with a hole for the revision, beside the
 //! index that selectors ask.
 
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, ops::Range, sync::Arc};
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -118,33 +118,34 @@ fn find_managed_fields(stored: &[u8]) -> Option<(Range<usize>, &str)> {
 
 /// What selectors may ask of this object.
 pub fn index(resource: &Resource, object: &Value) -> Index {
-    let mut index = Index::default();
-    let labels = object
-        .pointer("/metadata/labels")
-        .and_then(Value::as_object);
-    for (key, value) in labels.into_iter().flatten() {
-        let value = value.as_str().unwrap_or_default();
-        index.labels.insert(key.clone(), value.to_owned());
-    }
-    let mut field = |name: &str, pointer: &str, absent: &str| {
-        let text = match object.pointer(pointer) {
-            Some(Value::String(text)) => text.clone(),
-            None | Some(Value::Null) => absent.to_owned(),
-            Some(other) => other.to_string(),
-        };
-        let value = index.fields.entry(name.to_owned()).or_default();
-        if value.is_empty() {
-            *value = text;
-        }
-    };
-    field("metadata.name", "/metadata/name", "");
+    let metadata = &object["metadata"];
+    let labels = metadata["labels"].as_object().into_iter().flatten();
+    let mut fields = BTreeMap::new();
+    fields.insert("metadata.name", field_text(&metadata["name"], ""));
     if resource.scope == Scope::Namespaced {
-        field("metadata.namespace", "/metadata/namespace", "");
+        fields.insert("metadata.namespace", field_text(&metadata["namespace"], ""));
     }
     for selectable in &resource.selectable_fields {
-        field(&selectable.name, &selectable.pointer, selectable.absent);
+        let text = fields.entry(&*selectable.name).or_default();
+        if text.is_empty() {
+            let value = object.pointer(&selectable.pointer).unwrap_or(&Value::Null);
+            *text = field_text(value, selectable.absent);
+        }
     }
-    index
+    Index {
+        labels: labels
+            .map(|(key, value)| (key, value.as_str().unwrap_or_default()))
+            .collect(),
+        fields: fields.into_iter().collect(),
+    }
+}
+
+fn field_text<'a>(value: &'a Value, absent: &'a str) -> Cow<'a, str> {
+    match value {
+        Value::String(text) => text.into(),
+        Value::Null => absent.into(),
+        other => other.to_string().into(),
+    }
 }
 
 fn write_member(out: &mut Vec<u8>, key: &str, value: &Value) {
@@ -214,11 +215,11 @@ mod tests {
                 "spec": { "nodeName": "n1" },
             }),
         );
-        assert_eq!(index.labels["app"], "web");
-        assert_eq!(index.fields["metadata.namespace"], "ns");
-        assert_eq!(index.fields["spec.nodeName"], "n1");
-        assert_eq!(index.fields["status.phase"], "");
+        assert_eq!(index.labels.get("app"), Some("web"));
+        assert_eq!(index.fields.get("metadata.namespace"), Some("ns"));
+        assert_eq!(index.fields.get("spec.nodeName"), Some("n1"));
+        assert_eq!(index.fields.get("status.phase"), Some(""));
         let index = super::index(&NODE, &json!({ "metadata": { "name": "n1" } }));
-        assert_eq!(index.fields["spec.unschedulable"], "false");
+        assert_eq!(index.fields.get("spec.unschedulable"), Some("false"));
     }
 }

@@ -1,6 +1,5 @@
-use std::collections::BTreeMap;
-
 use super::ParseError;
+use crate::Pairs;
 use crate::resource::Resource;
 
 /// A conjunction of equalities and inequalities on a resource's selectable fields. The default
@@ -44,9 +43,9 @@ impl FieldSelector {
     }
 
     /// Whether an object with these fields ([`crate::Index::fields`]) is selected.
-    pub fn matches(&self, fields: &BTreeMap<String, String>) -> bool {
+    pub fn matches(&self, fields: &Pairs) -> bool {
         self.terms.iter().all(|term| {
-            let value = fields.get(&term.field).map_or("", String::as_str);
+            let value = fields.get(&term.field).unwrap_or_default();
             (value == term.value) == term.equal
         })
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1;
 
 use super::ParseError;
-use crate::names;
+use crate::{Index, names};
 
 /// A conjunction of requirements on labels. The default selects everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,14 +77,23 @@ impl LabelSelector {
 
     /// Whether an object with these labels is selected.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.accepts(|key| labels.get(key).map(String::as_str))
+    }
+
+    /// Whether the stored object with this index is selected.
+    pub fn matches_index(&self, index: &Index) -> bool {
+        self.accepts(|key| index.labels.get(key))
+    }
+
+    fn accepts<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.requirements
             .iter()
-            .all(|requirement| requirement.test.accepts(labels.get(&requirement.key)))
+            .all(|requirement| requirement.test.accepts(label(&requirement.key)))
     }
 }
 
 impl Test {
-    fn accepts(&self, value: Option<&String>) -> bool {
+    fn accepts(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|v| v.parse::<i64>().ok());
         match self {
             Test::In(set) => value.is_some_and(|v| set.contains(v)),

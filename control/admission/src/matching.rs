@@ -112,7 +112,7 @@ impl Matcher {
             return Ok(selector.matches(&labels(object)));
         }
         let namespace = attributes.stored_namespace()?;
-        Ok(namespace.is_none_or(|namespace| selector.matches(&namespace.index.labels)))
+        Ok(namespace.is_none_or(|namespace| selector.matches_index(&namespace.index)))
     }
 }
 

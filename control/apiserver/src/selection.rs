@@ -55,7 +55,7 @@ impl Selection {
 
     pub(crate) fn matches_labels(&self, index: &Index) -> bool {
         let labels = self.labels.as_ref();
-        labels.is_none_or(|selector| selector.matches(&index.labels))
+        labels.is_none_or(|selector| selector.matches_index(index))
     }
 
     pub(crate) fn matches(&self, index: &Index) -> bool {

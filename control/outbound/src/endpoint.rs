@@ -87,7 +87,7 @@ impl Endpoint {
         let prefix = Key::prefix("discovery.k8s.io", "endpointslices", Some(namespace));
         let slices: Vec<Value> = snapshot
             .range(&prefix, None)
-            .filter(|entry| entry.index.labels.get(SERVICE_LABEL).map(String::as_str) == Some(name))
+            .filter(|entry| entry.index.labels.get(SERVICE_LABEL) == Some(name))
             .filter_map(decode)
             .collect();
         let mut ready = ready(&service, &slices, port)?;

@@ -37,3 +37,22 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 pub(crate) fn decode_first<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<(T, &[u8])> {
     postcard::take_from_bytes(bytes).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use fairlead_api::Index;
+
+    use super::*;
+
+    #[test]
+    fn index_is_stored_as_two_sorted_maps() {
+        let labels = BTreeMap::from([("tier", ""), ("app", "wéb")]);
+        let stored = encode(&(labels, BTreeMap::from([("metadata.name", "a")])));
+        let index: Index = decode(&stored).unwrap();
+        assert_eq!(index.labels.get("app"), Some("wéb"));
+        assert_eq!(index.fields.get("metadata.name"), Some("a"));
+        assert_eq!(encode(&index), stored);
+    }
+}

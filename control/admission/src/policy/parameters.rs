@@ -44,7 +44,7 @@ pub(super) async fn collect(
     let entries: Vec<&Entry> = match reference.name.as_str() {
         "" => snapshot
             .range(&key_prefix(resource, namespace), None)
-            .filter(|entry| reference.selector.matches(&entry.index.labels))
+            .filter(|entry| reference.selector.matches_index(&entry.index))
             .collect(),
         name => Vec::from_iter(
             snapshot.get(

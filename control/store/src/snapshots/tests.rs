@@ -21,7 +21,7 @@ fn id(index: u64) -> LogId {
 fn state(objects: u64) -> State {
     let mut state = State::default();
     for sequence in 0..objects {
-        let labels = [("app".to_owned(), format!("a{sequence}"))].into();
+        let labels = [("app", format!("a{sequence}"))].into_iter().collect();
         let op = Op::Put {
             key: Key::raw(format!("/registry/core/pods/ns/{sequence}")),
             expect: Expect::Any,

@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +23,8 @@ pub(crate) struct Proposers {
 struct ProposerRecord {
     last_recorded: u64,
     answered_below: u64,
-    outcomes: OrdMap<u64, Outcome>,
+    /// Every command copies a node of this tree, so its values must be cheap to clone.
+    outcomes: OrdMap<u64, Arc<Outcome>>,
 }
 
 /// What is known of a command before it is applied.
@@ -47,7 +50,7 @@ struct RecordImage {
     proposer: ProposerId,
     last_recorded: u64,
     answered_below: u64,
-    outcomes: Vec<(u64, Outcome)>,
+    outcomes: Vec<(u64, Arc<Outcome>)>,
 }
 
 impl Proposers {
@@ -56,7 +59,7 @@ impl Proposers {
             return Known::New;
         };
         match record.outcomes.get(&sequence) {
-            Some(outcome) => Known::Answered(outcome.clone()),
+            Some(outcome) => Known::Answered(Outcome::clone(outcome)),
             None if sequence < record.answered_below => Known::Forgotten,
             None => Known::New,
         }
@@ -76,7 +79,7 @@ impl Proposers {
         {
             record.outcomes.remove(&oldest);
         }
-        record.outcomes.insert(command.sequence, outcome);
+        record.outcomes.insert(command.sequence, Arc::new(outcome));
         self.records.insert(command.proposer, record);
         if self.records.len() > PROPOSERS_MAX {
             let silent = self.records.iter().min_by_key(|(_, r)| r.last_recorded);
