@@ -44,7 +44,10 @@ impl Node {
 /// Who owns whom, by uid.
 #[derive(Default)]
 struct Graph {
+    /// The objects that have owners or are being deleted.
     nodes: HashMap<String, Node>,
+    /// All other objects. A plan only asks whether they exist.
+    roots: HashSet<Box<str>>,
     dependents: HashMap<String, BTreeSet<String>>,
     /// The keys of former owners of custom kinds, while dependents name them. A kind goes right after its last
     /// object, and no key can be derived from a reference then.
@@ -54,6 +57,10 @@ struct Graph {
 impl Graph {
     fn put(&mut self, uid: &str, node: Node) {
         self.remove(uid);
+        if node.owners.is_empty() && !node.is_terminating {
+            self.roots.insert(uid.into());
+            return;
+        }
         for owner in &node.owners {
             self.dependents
                 .entry(owner.uid.clone())
@@ -63,7 +70,12 @@ impl Graph {
         self.nodes.insert(uid.to_owned(), node);
     }
 
+    fn contains(&self, uid: &str) -> bool {
+        self.nodes.contains_key(uid) || self.roots.contains(uid)
+    }
+
     fn remove(&mut self, uid: &str) {
+        self.roots.remove(uid);
         let Some(node) = self.nodes.remove(uid) else {
             return;
         };
@@ -169,7 +181,7 @@ fn plan(graph: &Graph, uid: &str, exists: &dyn Fn(&OwnerReference, &Node) -> boo
         owner.is_some_and(Node::waits_for_dependents)
     };
     let is_alive = |owner: &OwnerReference| {
-        !is_waiting(owner) && (graph.nodes.contains_key(&owner.uid) || exists(owner, node))
+        !is_waiting(owner) && (graph.contains(&owner.uid) || exists(owner, node))
     };
     let (alive, lost): (Vec<&OwnerReference>, Vec<&OwnerReference>) =
         node.owners.iter().partition(|owner| is_alive(owner));

@@ -11,7 +11,7 @@ use fairlead_api::{
     resource::Resource,
     status::Status,
 };
-use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, Partial, WriteError};
+use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, Serialized, WriteError};
 use fairlead_store::Key;
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -172,8 +172,8 @@ async fn clear(
     for entry in writer.store().snapshot().range(&prefix, None) {
         let kind = format!("{}.{}", resource.plural, resource.group);
         *left.objects.entry(kind).or_default() += 1;
-        let object: Partial = serde_json::from_slice(&entry.value).unwrap_or_default();
-        for finalizer in object.metadata.finalizers.unwrap_or_default() {
+        let metadata = Serialized(entry.value.clone()).metadata();
+        for finalizer in metadata.finalizers.unwrap_or_default() {
             *left.finalizers.entry(finalizer).or_default() += 1;
         }
     }

@@ -33,8 +33,10 @@ impl Controller for TokenSecrets {
         match &change.changed {
             Changed::ServiceAccount(delta) if delta.previous.is_some() => vec![change.name.clone()],
             Changed::Other(delta) if change.resource.is::<Secret>() => {
-                let secret = delta.current.as_ref();
-                let account = secret.and_then(|one| annotation(&one.metadata, ACCOUNT_ANNOTATION));
+                let secret = delta.current.as_ref().map(|one| one.metadata());
+                let account = secret
+                    .as_ref()
+                    .and_then(|one| annotation(one, ACCOUNT_ANNOTATION));
                 Vec::from_iter(account.map(|name| ObjectName::new(&change.name.namespace, name)))
             }
             _ => Vec::new(),
@@ -118,7 +120,7 @@ fn secrets_of(context: &Context, account: &ObjectName) -> Result<Vec<Secret>, Wr
     let prefix = Key::prefix(&SECRET.group, &SECRET.plural, account.namespace());
     let mut secrets = Vec::new();
     for entry in snapshot.range(&prefix, None) {
-        if entry.index.fields.get("type").map(String::as_str) == Some(ACCOUNT_TOKEN_TYPE) {
+        if entry.index.fields.get("type") == Some(ACCOUNT_TOKEN_TYPE) {
             let name = ObjectName::new(&account.namespace, entry.key.name());
             secrets.extend(context.writer.get::<Secret>(&name)?.filter(|secret| {
                 annotation(&secret.metadata, ACCOUNT_ANNOTATION) == Some(&account.name)

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fairlead_api::{
     Revision,
     catalog::Catalog,
@@ -28,17 +29,8 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use serde::Deserialize;
 
-use crate::{Object, ObjectName};
-
-/// An object of a resource that nothing but garbage collection looks at: its metadata.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct Partial {
-    /// `metadata`.
-    #[serde(default)]
-    pub metadata: ObjectMeta,
-}
+use crate::{Object, ObjectName, Others, Serialized};
 
 /// What became of one object.
 #[derive(Clone, Debug)]
@@ -220,7 +212,8 @@ macro_rules! cache {
         #[derive(Clone, Default)]
         pub struct Cache {
             $($(#[$doc])* pub $table: Table<$kind>,)+
-            others: OrdMap<Key, Arc<Partial>>,
+            /// The objects of all other kinds.
+            pub others: Others,
             pods_by_node: Index,
             /// By the namespace of the pods that they lead by.
             routes_by_pods: Index,
@@ -231,8 +224,8 @@ macro_rules! cache {
         #[derive(Clone, Debug)]
         pub enum Changed {
             $(#[allow(missing_docs)] $kind(Delta<$kind>),)+
-            /// A resource of which only metadata are kept.
-            Other(Delta<Partial>),
+            /// A resource that is not decoded.
+            Other(Delta<Serialized>),
         }
 
         impl Cache {
@@ -242,16 +235,14 @@ macro_rules! cache {
                 &mut self,
                 catalog: &Catalog,
                 key: &Key,
-                value: Option<&[u8]>,
+                value: Option<&Bytes>,
                 revision: Revision,
             ) -> Result<Option<Change>, serde_json::Error> {
                 self.revision = self.revision.max(revision);
                 let Some((resource, name)) = parse(catalog, key) else { return Ok(None) };
-                let value = value.map(without_managed_fields);
-                let value = value.as_deref();
                 $(if resource.is::<$kind>() {
-                    let current: Option<Arc<$kind>> =
-                        value.map(serde_json::from_slice).transpose()?.map(Arc::new);
+                    let decode = |json: &Bytes| serde_json::from_slice(&without_managed_fields(json));
+                    let current: Option<Arc<$kind>> = value.map(decode).transpose()?.map(Arc::new);
                     let previous = self.$table.set(name.clone(), current.clone());
                     let changed = Changed::$kind(Delta { previous, current });
                     match &changed {
@@ -261,12 +252,8 @@ macro_rules! cache {
                     }
                     return Ok(Some(Change { resource, name, changed }));
                 })+
-                let current: Option<Arc<Partial>> =
-                    value.map(serde_json::from_slice).transpose()?.map(Arc::new);
-                let previous = match &current {
-                    Some(object) => self.others.insert(key.clone(), object.clone()),
-                    None => self.others.remove(key),
-                };
+                let current = value.map(|json| Arc::new(Serialized(json.clone())));
+                let previous = self.others.set(key, current.clone());
                 Ok(Some(Change { resource, name, changed: Changed::Other(Delta { previous, current }) }))
             }
 
@@ -283,14 +270,14 @@ macro_rules! cache {
             pub fn metadata(&self) -> Delta<ObjectMeta> {
                 match &self.changed {
                     $(Changed::$kind(delta) => delta.map(|object| object.metadata.clone()),)+
-                    Changed::Other(delta) => delta.map(|object| object.metadata.clone()),
+                    Changed::Other(delta) => delta.map(Serialized::metadata),
                 }
             }
         }
     };
 }
 
-// Only kinds that a controller reads need a line here. The cache keeps the metadata of all others.
+// Only kinds that a controller reads need a line here. The cache keeps the stored bytes of all others.
 cache! {
     /// Namespaces.
     namespaces: Namespace,

@@ -4,6 +4,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use fairlead_api::{Revision, catalog::Catalog};
 use fairlead_registry::{Registry, key_prefix};
 use fairlead_store::{Event, Key, Snapshot, Store, WatchError};
@@ -190,7 +191,7 @@ impl Informer {
         let Some(entry) = event.current.as_ref().or(event.previous.as_ref()) else {
             return;
         };
-        let value = event.current.as_ref().map(|entry| &entry.value[..]);
+        let value = event.current.as_ref().map(|entry| &entry.value);
         self.apply(catalog, &entry.key, value, event.revision, observe);
         self.shared.revision.send_replace(event.revision);
     }
@@ -199,7 +200,7 @@ impl Informer {
         &self,
         catalog: &Catalog,
         key: &Key,
-        value: Option<&[u8]>,
+        value: Option<&Bytes>,
         revision: Revision,
         observe: &mut (impl FnMut(&Change) + Send),
     ) {

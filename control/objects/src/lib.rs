@@ -12,12 +12,14 @@ mod event;
 mod informer;
 mod name;
 mod network;
+mod others;
 mod write;
 
-pub use cache::{Cache, Change, Changed, Delta, Partial, Table};
+pub use cache::{Cache, Change, Changed, Delta, Table};
 pub use derived::Derived;
 pub use event::{About, EventType, Recorder};
 pub use informer::Informer;
 pub use name::{Object, ObjectName};
 pub use network::{Floating, has_own_address, pod_addresses};
+pub use others::{Others, Serialized};
 pub use write::{Grace, WriteError, Writer, Written};

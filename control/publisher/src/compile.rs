@@ -3,6 +3,7 @@
 mod endpoints;
 mod input;
 mod ports;
+mod referrers;
 mod services;
 mod storage;
 mod workload;
@@ -20,6 +21,7 @@ pub(crate) use self::input::Input;
 use self::{
     endpoints::{endpoints, slices_of},
     ports::{is_forwarded, port_keys},
+    referrers::Referrers,
     services::{CompiledService, ServiceChanges, changed_services, compile_services},
     workload::{KnownNode, compile_node, nodes_with_changes},
 };
@@ -44,6 +46,7 @@ pub(crate) struct Memory {
     vips: BTreeMap<IpAddr, Vip>,
     /// By name.
     nodes: HashMap<String, KnownNode>,
+    referrers: Referrers,
     policies: policies::Memory,
     dataplane: Arc<Dataplane>,
 }
@@ -52,6 +55,16 @@ impl Memory {
     /// The cluster that was compiled last, if any was.
     pub(crate) fn cluster(&self) -> Option<&Cache> {
         (self.cache.revision() > Revision(0)).then_some(&self.cache)
+    }
+
+    /// Takes in the ConfigMaps and Secrets of `cache`, unless a pod on a node refers to one that has changed.
+    /// Returns whether it did; they need no compilation then.
+    pub(crate) fn absorb_unused_objects(&mut self, cache: &Cache) -> bool {
+        let nodes = self.referrers.of_changes(&self.cache.others, &cache.others);
+        if nodes.is_empty() {
+            self.cache.others = cache.others.clone();
+        }
+        nodes.is_empty()
     }
 }
 
@@ -111,30 +124,36 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     let dataplane = Arc::new(dataplane);
     let mut departures = BTreeMap::new();
     let mut workloads = BTreeMap::new();
-    let busy = nodes_with_changes(&before.cache, input.cache);
+    let mut referrers = before.referrers;
+    let mut busy = nodes_with_changes(&before.cache, input.cache);
+    busy.extend(referrers.of_changes(&before.cache.others, &input.cache.others));
     for node in input.cache.nodes.iter() {
         let name = node.object_name().name;
         let policies = policies.of_node(&name);
         let known = before.nodes.remove(&name);
         let is_same = |known: &KnownNode| {
-            let mut objects = known.workload.objects.iter();
             !networks_changed
                 && !busy.contains(&name)
                 && known.workload.pod_cidrs == pod_cidrs(node)
                 && Arc::ptr_eq(&known.workload.policies, &policies)
-                && known.has_all_references
-                && objects.all(|(key, json)| (input.object)(key).as_ref() == Some(json))
         };
         let known = match known {
             Some(known) if is_same(&known) => known,
             known => {
-                let pods = known.map(|known| known.pods).unwrap_or_default();
-                compile_node(input, &networks, node, (pods, policies), &mut departures)
+                let known = known.map(|known| (known.pods, known.references));
+                let (pods, references) = known.unwrap_or_default();
+                let now = compile_node(input, &networks, node, (pods, policies), &mut departures);
+                referrers.replace(&name, &references, &now.references);
+                now
             }
         };
         workloads.insert(name.clone(), Arc::clone(&known.workload));
         memory.nodes.insert(name, known);
     }
+    for (name, gone) in &before.nodes {
+        referrers.replace(name, &gone.references, &BTreeSet::new());
+    }
+    memory.referrers = referrers;
     memory.cache = input.cache.clone();
     memory.networks = networks;
     memory.identities = input.identities.clone();

@@ -13,7 +13,7 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How often it is looked who went silent: a take-over is late by as much.
+/// The shortest time between two looks for silent nodes: a take-over is late by as much.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_millis(50);
 
 /// The times that decide how a node stands.
@@ -178,6 +178,19 @@ impl Liveness {
             .collect()
     }
 
+    /// The time to look at these nodes again. If all are steady, that is when the first could fall silent.
+    pub(crate) fn next_look<'a>(&self, nodes: impl Iterator<Item = &'a String>) -> Instant {
+        let (heard, now) = (self.heard(), Instant::now());
+        let quiet_max = self.limits.silence_max.min(self.limits.restart_max);
+        let steady_until = |node: &String| match heard.nodes.get(node) {
+            Some(run) if now - run.began >= self.limits.steady_min => run.last + quiet_max,
+            Some(_) | None => now,
+        };
+        // A node that joins meanwhile cannot fall silent earlier either.
+        let first = nodes.map(steady_until).fold(now + quiet_max, Instant::min);
+        first.max(now + LOOK_PERIOD)
+    }
+
     /// Whether a node's machine lives.
     pub(crate) fn contact(&self, node: &str) -> Contact {
         let heard = self.heard();
@@ -265,6 +278,22 @@ mod tests {
         assert_eq!(liveness.contact("n1"), Contact::Lost);
         liveness.heard_of("n1");
         assert_eq!(standing(&liveness), Standing::Live);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn looks_are_rare_for_steady_nodes_and_never_late() {
+        let (liveness, node) = (Liveness::new(LIMITS), "n1".to_owned());
+        let next_look = || liveness.next_look([&node].into_iter());
+        beat(&liveness, 1).await;
+        assert_eq!(next_look() - Instant::now(), LOOK_PERIOD);
+        beat(&liveness, 40).await;
+        assert_eq!(next_look() - Instant::now(), LIMITS.silence_max - BEAT);
+        let last_word = Instant::now() - BEAT;
+        while standing(&liveness) != Standing::Silent {
+            tokio::time::sleep_until(next_look()).await;
+        }
+        assert!(last_word.elapsed() <= LIMITS.silence_max + LOOK_PERIOD);
+        assert_eq!(next_look() - Instant::now(), LOOK_PERIOD);
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_objects::Object;
+use fairlead_api::kinds::{CONFIG_MAP, SECRET};
+use fairlead_objects::{Object, ObjectName};
+use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{EnvFromSource, EnvVar, Pod, VolumeProjection};
 
 use crate::state::ObjectKey;
@@ -60,6 +62,16 @@ pub(crate) fn of_pod(pod: &Pod) -> BTreeSet<ObjectKey> {
     let maps = maps.into_iter().map(|name| key("ConfigMap", name));
     maps.chain(secrets.into_iter().map(|name| key("Secret", name)))
         .collect()
+}
+
+/// The place of a referenced object in the store.
+pub(crate) fn store_key((kind, namespace, name): &ObjectKey) -> Key {
+    let resource = if kind == "Secret" {
+        &SECRET
+    } else {
+        &CONFIG_MAP
+    };
+    ObjectName::new(namespace, name).key(resource)
 }
 
 fn of_environment(

@@ -1,11 +1,21 @@
 //! The leader's work: compiling states, assigning VIPs, marking silent nodes, releasing pods.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use fairlead_api::{Revision, kinds};
-use fairlead_objects::{Change, Changed, Informer, Object, ObjectName};
+use fairlead_api::Revision;
+use fairlead_objects::{Change, Changed, Informer, Object};
 use fairlead_registry::Registry;
-use tokio::{sync::Notify, time::MissedTickBehavior};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until},
+};
 use tracing::{debug, warn};
 
 use crate::{
@@ -16,7 +26,6 @@ use crate::{
     reports::is_declared_dead,
     shared::Shared,
     silence::Marker,
-    state::ObjectKey,
 };
 
 /// One term of this member as the leader.
@@ -45,8 +54,13 @@ impl Term<'_> {
         let informer = Informer::new(self.shared.store.clone(), Registry::default());
         let changed = Notify::new();
         changed.notify_one();
+        // A change of a ConfigMap or Secret leaves this unset, because most of them concern no node.
+        let must_compile = AtomicBool::new(true);
         let watching = informer.run(|change| {
             if concerns_nodes(change) {
+                if !matches!(change.changed, Changed::Other(_)) {
+                    must_compile.store(true, Ordering::Relaxed);
+                }
                 changed.notify_one();
             }
         });
@@ -58,6 +72,11 @@ impl Term<'_> {
             loop {
                 changed.notified().await;
                 tokio::time::sleep(self.shared.config.gather).await;
+                if !must_compile.swap(false, Ordering::Relaxed)
+                    && memory.absorb_unused_objects(&informer.cache())
+                {
+                    continue;
+                }
                 if let Err(cause) = self.compile(&informer, &mut identities, &mut memory).await {
                     warn!(
                         error = &cause as &dyn std::error::Error,
@@ -67,6 +86,7 @@ impl Term<'_> {
                     identities = Identities::load(&self.shared.store.snapshot());
                     // Numbers may be others now.
                     memory = Memory::default();
+                    must_compile.store(true, Ordering::Relaxed);
                     changed.notify_one();
                 }
             }
@@ -84,21 +104,23 @@ impl Term<'_> {
     async fn announce(&self, informer: &Informer) {
         let announcer = Announcer::new(self.shared.writer.clone(), &self.shared.recorder);
         let mut states = self.shared.states.subscribe();
-        let mut look = tokio::time::interval(LOOK_PERIOD);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut look = Instant::now();
         let mut before = None;
         loop {
             tokio::select! {
                 // The sender lives as long as `self`.
                 _ = states.changed() => {}
-                _ = look.tick() => {}
+                () = sleep_until(look) => {}
             }
+            look = Instant::now() + LOOK_PERIOD;
             let Some(state) = states.borrow_and_update().clone() else {
                 continue;
             };
+            let next_change = self.shared.liveness.next_look(state.announcers.iter());
             let standings = self.shared.liveness.standings(state.announcers.iter());
             let now = (state.generation, standings);
             if before.as_ref() == Some(&now) {
+                look = next_change;
                 continue;
             }
             let cache = informer.cache();
@@ -116,19 +138,18 @@ impl Term<'_> {
         let marker = Marker::new(self.shared.writer.clone(), &self.shared.recorder);
         // How many are most of them shows only once all are known.
         informer.reached(base).await;
-        let mut look = tokio::time::interval(LOOK_PERIOD);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            look.tick().await;
             let cache = informer.cache();
             let expected = cache.nodes.iter().filter(|node| !is_declared_dead(node));
-            let names = expected.map(|node| node.object_name().name);
-            self.shared.liveness.expect(names.collect());
+            let names: BTreeSet<_> = expected.map(|node| node.object_name().name).collect();
+            let look = self.shared.liveness.next_look(names.iter());
+            self.shared.liveness.expect(names);
             // A mark that is written must be seen before it is looked at again.
             let written = marker.reconcile(&cache, &self.shared.liveness).await;
             if let Some(revision) = written {
                 informer.reached(revision).await;
             }
+            sleep_until(look).await;
         }
     }
 
@@ -142,7 +163,7 @@ impl Term<'_> {
             let next = self.shared.departures.let_go(is_held);
             let due = async {
                 match next {
-                    Some(next) => tokio::time::sleep_until(next).await,
+                    Some(next) => sleep_until(next).await,
                     None => std::future::pending().await,
                 }
             };
@@ -165,22 +186,11 @@ impl Term<'_> {
         let before = memory.cluster().filter(|_| !identities.is_short());
         let wanted = compile::wanted(&cache, before);
         identities.ensure(&wanted, &self.shared.store).await?;
-        let snapshot = self.shared.store.snapshot();
-        let object = |(kind, namespace, name): &ObjectKey| {
-            let resource = if kind == "Secret" {
-                &kinds::SECRET
-            } else {
-                &kinds::CONFIG_MAP
-            };
-            let entry = snapshot.get(&ObjectName::new(namespace, name).key(resource))?;
-            Some(entry.value.clone())
-        };
         let input = Input {
             cache: &cache,
             identities,
             parameters: &self.shared.config.parameters,
             node_port: self.shared.config.node_port,
-            object: &object,
         };
         let compiled = compile::compile(&input, memory);
         self.shared

@@ -1,8 +1,7 @@
-use bytes::Bytes;
 use fairlead_objects::Cache;
 use fairlead_proto::node;
 
-use crate::{identities::Identities, state::ObjectKey};
+use crate::identities::Identities;
 
 /// The inputs of one compilation.
 pub(crate) struct Input<'a> {
@@ -11,6 +10,4 @@ pub(crate) struct Input<'a> {
     pub(crate) parameters: &'a node::Parameters,
     /// The port at which members serve nodes.
     pub(crate) node_port: u16,
-    /// The JSON of a ConfigMap or Secret.
-    pub(crate) object: &'a dyn Fn(&ObjectKey) -> Option<Bytes>,
 }

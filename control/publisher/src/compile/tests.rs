@@ -1,3 +1,4 @@
+use fairlead_objects::Serialized;
 use fairlead_proto::{node, octets};
 use k8s_openapi::api::{
     core::v1::{Node, Pod, Service},
@@ -10,6 +11,12 @@ use super::{endpoints::SERVICE_LABEL, *};
 fn set<K: Object>(table: &mut fairlead_objects::Table<K>, value: Value) {
     let object: K = serde_json::from_value(value).unwrap();
     table.set(object.object_name(), Some(Arc::new(object)));
+}
+
+fn set_config_map(cache: &mut Cache, name: &str, json: Option<&'static str>) {
+    let key = ObjectName::new("shop", name).key(&fairlead_api::kinds::CONFIG_MAP);
+    let object = json.map(|json| Arc::new(Serialized(json.into())));
+    cache.others.set(&key, object);
 }
 
 fn node(name: &str, address: &str, range: &str) -> Node {
@@ -42,6 +49,7 @@ fn cluster() -> Cache {
         ],
         [pod("a", "n1", volumes), pod("b", "n2", json!({}))],
     );
+    set_config_map(&mut cache, "settings", Some("{}"));
     set::<Service>(
         &mut cache.services,
         json!({
@@ -99,7 +107,6 @@ fn compiled_with(cache: &Cache, memory: &mut Memory) -> Compiled {
             ..Default::default()
         },
         node_port: 6444,
-        object: &|(kind, _, name)| (kind == "ConfigMap" && name == "settings").then(|| "{}".into()),
     };
     compile(&input, memory)
 }
@@ -271,6 +278,43 @@ fn only_what_changed_is_compiled_anew() {
     assert_ne!(changed.dataplane, before.dataplane);
     let pods = memory.nodes.values().map(|node| node.pods.len());
     assert_eq!(pods.sum::<usize>(), 1, "what is gone is forgotten");
+}
+
+#[test]
+fn config_map_is_compiled_only_for_nodes_that_use_it() {
+    let (mut cache, mut memory) = (cluster(), Memory::default());
+    let mut before = compiled_with(&cache, &mut memory);
+    for (name, json, is_used) in [
+        ("unused", Some("1"), false),
+        ("settings", Some("2"), true),
+        ("settings", None, true),
+        ("unused", None, false),
+        ("settings", Some("3"), true),
+    ] {
+        set_config_map(&mut cache, name, json);
+        assert_eq!(memory.absorb_unused_objects(&cache), !is_used, "{name}");
+        let now = compiled_with(&cache, &mut memory);
+        assert_eq!(now, compiled(&cache), "{name}: {json:?}");
+        let is_kept = |node: &str| Arc::ptr_eq(&now.workloads[node], &before.workloads[node]);
+        assert_eq!((is_kept("n1"), is_kept("n2")), (!is_used, true), "{name}");
+        before = now;
+    }
+}
+
+#[test]
+fn config_map_is_unused_once_its_pod_or_node_is_gone() {
+    let removals: [fn(&mut Cache); 2] = [
+        |cache| drop(cache.pods.set(ObjectName::new("shop", "a"), None)),
+        |cache| drop(cache.nodes.set(ObjectName::cluster("n1"), None)),
+    ];
+    for remove in removals {
+        let (mut cache, mut memory) = (cluster(), Memory::default());
+        compiled_with(&cache, &mut memory);
+        remove(&mut cache);
+        compiled_with(&cache, &mut memory);
+        set_config_map(&mut cache, "settings", Some("1"));
+        assert!(memory.absorb_unused_objects(&cache));
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::{
 
 use fairlead_objects::{Cache, Object, ObjectName, has_own_address};
 use fairlead_proto::{node, octets};
+use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use serde_json::Value;
 
@@ -22,8 +23,8 @@ use crate::{
 pub(super) struct KnownNode {
     pub(super) pods: KnownPods,
     pub(super) workload: Arc<Workload>,
-    /// False if a ConfigMap or Secret is missing; the next compilation then looks for it again.
-    pub(super) has_all_references: bool,
+    /// The ConfigMaps and Secrets that its pods refer to, including missing ones.
+    pub(super) references: BTreeSet<Key>,
 }
 
 type KnownPods = HashMap<ObjectName, (Arc<Pod>, PublishedPod)>;
@@ -54,7 +55,7 @@ pub(super) fn compile_node(
         ..Workload::default()
     };
     let mut pods = KnownPods::new();
-    let mut has_all_references = true;
+    let mut referenced = BTreeSet::new();
     for pod in input.cache.pods_on(&name) {
         let object = pod.object_name();
         let Some(home) = networks.home(input.cache, &object.namespace) else {
@@ -81,20 +82,21 @@ pub(super) fn compile_node(
             departures.insert(key.clone(), pod_addresses(vpc, pod));
         }
         workload.pods.insert(key, message);
-        for key in references::of_pod(pod)
-            .into_iter()
-            .chain(storage::secrets(input.cache, pod))
-        {
-            match (input.object)(&key) {
-                Some(json) => drop(workload.objects.insert(key, json)),
-                None => has_all_references = false,
-            }
+        referenced.extend(references::of_pod(pod));
+        referenced.extend(storage::secrets(input.cache, pod));
+    }
+    let mut references = BTreeSet::new();
+    for object in referenced {
+        let key = references::store_key(&object);
+        if let Some(json) = input.cache.others.get(&key) {
+            workload.objects.insert(object, json.clone());
         }
+        references.insert(key);
     }
     KnownNode {
         pods,
         workload: Arc::new(workload),
-        has_all_references,
+        references,
     }
 }
 
