@@ -132,10 +132,13 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         let policies = policies.of_node(&name);
         let known = before.nodes.remove(&name);
         let is_same = |known: &KnownNode| {
+            // Nodes without policies share no map.
+            let has_same_policies = Arc::ptr_eq(&known.workload.policies, &policies)
+                || (known.workload.policies.is_empty() && policies.is_empty());
             !networks_changed
                 && !busy.contains(&name)
                 && known.workload.pod_cidrs == pod_cidrs(node)
-                && Arc::ptr_eq(&known.workload.policies, &policies)
+                && has_same_policies
         };
         let known = match known {
             Some(known) if is_same(&known) => known,
