@@ -155,7 +155,7 @@ fn damaged_selector_that_is_empty_matches_everything() {
             assert!(labels.matches(&none) || !labels.is_empty());
         }
         if let Ok(fields) = FieldSelector::parse(resource, &damaged(r"metadata.name==a\,b")) {
-            assert!(fields.matches(&none) || !fields.is_empty());
+            assert!(fields.matches(&Default::default()) || !fields.is_empty());
         }
     });
 }
