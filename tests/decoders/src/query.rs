@@ -1,9 +1,8 @@
 //! The parameters of a list.
 
-use std::collections::BTreeMap;
-
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use fairlead_api::{
+    Pairs,
     continuation::Continuation,
     kinds::POD,
     selector::{FieldSelector, LabelSelector},
@@ -19,7 +18,7 @@ const PREFIX: &str = "/registry/core/pods/";
 pub fn selector(input: &[u8]) -> Outcome {
     let (kind, text) = first_word(input);
     let text = str::from_utf8(text).map_err(Refusal::new)?;
-    let named = |name: &str| BTreeMap::from([("metadata.name".to_owned(), name.to_owned())]);
+    let named = |name: &str| Pairs::from_iter([("metadata.name", name)]);
     match kind {
         b"label" => {
             let selector = LabelSelector::parse(text).map_err(Status::from)?;
