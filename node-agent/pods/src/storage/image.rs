@@ -15,8 +15,8 @@ use crate::files::remove_file_if_any;
 pub(super) const FILESYSTEM: &str = "ext4";
 /// The least that has room for a journal.
 const BYTES_MIN: u64 = 16 << 20;
-/// The share of the disk that volumes leave free. Below it, the node would report disk pressure.
-const FREE_PERCENT_MIN: u64 = 10;
+/// What volumes leave free for the logs and writable layers on the same disk.
+const FREE_BYTES_MIN: u64 = 1 << 30;
 /// The layout of a large file system, because a small one may grow. A discard would undo the reservation.
 const MKFS: [&str; 11] = [
     "-q",
@@ -182,10 +182,8 @@ fn reserve(file: &File, bytes: i64) -> io::Result<()> {
         .next_multiple_of(1 << 20);
     let (present, disk) = (file.metadata()?.len(), fstatvfs(file)?);
     let bytes = bytes.max(present);
-    let free_bytes = disk
-        .blocks_available()
-        .saturating_sub(disk.blocks() / 100 * FREE_PERCENT_MIN)
-        * disk.fragment_size();
+    let free_bytes =
+        (disk.blocks_available() * disk.fragment_size()).saturating_sub(FREE_BYTES_MIN);
     if bytes - present > free_bytes {
         let needed = (bytes - present) >> 20;
         return Err(io::Error::other(format!(

@@ -245,7 +245,7 @@ fn volume_is_staged_after_its_attachment_until_its_last_pod() {
         let user = json!({"securityContext": {"runAsUser": 7, "fsGroup": 99}, "terminationGracePeriodSeconds": 0});
         let first = shell(
             "first",
-            "echo kept > /data/file; echo done; exec sleep 600",
+            "echo kept > /data/file; trap exit TERM; echo done; sleep 600 & wait",
             &claim("disk"),
             &json!({}),
             &user,

@@ -151,7 +151,7 @@ fn local_volume_keeps_its_data_until_it_is_released() {
         let none = json!({});
         wait_for_size(&mut node, &local(0, &none), SIZE).await;
         let ready = local(SIZE, &none);
-        let script = "echo kept > /data/file; if head -c 20M /dev/zero > /data/big; then exit 1; fi; rm /data/big; echo full; exec sleep 600";
+        let script = "echo kept > /data/file; if head -c 20M /dev/zero > /data/big; then exit 1; fi; rm /data/big; trap exit TERM; echo full; sleep 600 & wait";
         let user = json!({"securityContext": {"runAsUser": 7, "fsGroup": 99}, "terminationGracePeriodSeconds": 0});
         let writer = shell(
             "writer",
