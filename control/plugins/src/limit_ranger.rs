@@ -299,7 +299,10 @@ mod tests {
         let world = range(
             json!({"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "2Gi"}}),
         );
-        let deleted = json!({"metadata": {"deletionTimestamp": fixture::NOW}});
+        let deleted = json!({
+            "metadata": {"deletionTimestamp": fixture::NOW},
+            "spec": {"resources": {"requests": {"storage": "3Gi"}}},
+        });
         for (size, old, expected) in [
             ("2Gi", None, None),
             (
