@@ -51,7 +51,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     .context("copy Cargo.lock to fuzz/")?;
     let is_chosen = |name: &str| options.target.as_ref().is_none_or(|target| target == name);
     for (name, length) in TARGETS.into_iter().filter(|(name, _)| is_chosen(name)) {
-        progress.step(&format!("fuzz: {name}"));
+        progress.step(format!("fuzz: {name}"));
         fs::create_dir_all(folder.join("corpus").join(name)).context("create fuzz/corpus")?;
         let arguments = format!(
             "fuzz run {BUILD} {name} fuzz/corpus/{name} fuzz/seeds/{name} -- {LIMITS} -runs={} \
