@@ -13,8 +13,8 @@ use crate::fixture::{Answer, Client, Server};
 
 const FILES: &[&str] = &[
     // Before the LimitRange of `core.yaml` exists, which would complete their resources.
-    include_str!("pairs/core.yaml"),
     include_str!("pairs/pods.yaml"),
+    include_str!("pairs/core.yaml"),
     include_str!("pairs/workloads.yaml"),
     include_str!("pairs/batch.yaml"),
     include_str!("pairs/storage.yaml"),

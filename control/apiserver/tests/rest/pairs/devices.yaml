@@ -30,7 +30,7 @@
     - [{spec: {devices: {constraints: [{matchAttribute: b}]}}}, 'spec.devices.constraints[0].matchAttribute: Invalid value: "b": a fully qualified name must be']
     - [{spec: {devices: {requests: [{name: r, exactly: {deviceClassName: x, adminAccess: true}}]}}}, 'spec.devices.requests[0].adminAccess: Forbidden: admin access to devices requires']
   refused_changes:
-    - [{spec: {devices: {requests: null}}}, 'spec: Invalid value: {"devices":{}}: field is immutable']
+    - [{spec: {devices: {requests: null}}}, 'spec: Invalid value: {"devices":{"requests":[]}}: field is immutable']
   status:
     allocation: {devices: {results: [{request: r, driver: a.io, pool: p, device: d}]}}
     reservedFor: [{resource: pods, name: p, uid: "1"}]
