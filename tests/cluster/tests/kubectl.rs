@@ -70,6 +70,14 @@ const STEPS: &[Step] = &[
         name: "file_of_many_objects_is_deleted_in_one_go",
         check: delete_many,
     },
+    Step {
+        name: "pod_pulls_a_pushed_image_with_its_secret",
+        check: crate::images::from_a_registry,
+    },
+    Step {
+        name: "pod_pulls_an_image_that_another_node_imported",
+        check: crate::images::from_a_peer,
+    },
 ];
 
 /// Runs a check with both clients.

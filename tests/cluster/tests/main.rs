@@ -6,6 +6,7 @@ mod datagrams;
 mod dns;
 mod dual_stack;
 mod east_west;
+mod images;
 mod kubectl;
 mod matrix;
 mod network_policy;
