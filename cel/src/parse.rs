@@ -1,6 +1,6 @@
 //! Runs the parser of the crate `cel` within limits.
 
-use std::thread;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use cel::{Env, IdedExpr, common::ast::SourceInfo};
 
@@ -10,16 +10,16 @@ use crate::error::{CompileError, Issue};
 const CHARACTERS_MAX: usize = 100_000;
 /// Upstream's limit on an expression's nesting.
 pub(crate) const DEPTH_MAX: u16 = 250;
-/// The generated parser needs far more stack for `DEPTH_MAX` levels than a caller's thread has.
-/// Only the pages that it touches are allocated.
-const STACK_BYTES: usize = 128 << 20;
+/// The stack that the generated parser may need for one level. `DEPTH_MAX` levels take far more
+/// than a caller's thread has. Only the pages that the parser touches are allocated.
+const LEVEL_BYTES: usize = 512 << 10;
 
 /// Parses `source` and passes its tree to `read`. Macros appear in the tree as plain calls.
 ///
-/// Both run on a thread of their own, which also turns a panic of the parser into an error.
-pub(crate) fn with_tree<T: Send>(
+/// Both get a larger stack if the caller's may be too small. A panic of the parser becomes an error.
+pub(crate) fn with_tree<T>(
     source: &str,
-    read: impl FnOnce(&IdedExpr, &SourceInfo) -> Result<T, CompileError> + Send,
+    read: impl FnOnce(&IdedExpr, &SourceInfo) -> Result<T, CompileError>,
 ) -> Result<T, CompileError> {
     let size = source.chars().count();
     if size > CHARACTERS_MAX {
@@ -37,14 +37,11 @@ pub(crate) fn with_tree<T: Send>(
             )),
         }
     };
-    thread::scope(|scope| {
-        let builder = thread::Builder::new().name("cel-parser".to_owned());
-        let thread = builder
-            .stack_size(STACK_BYTES)
-            .spawn_scoped(scope, parse)
-            .map_err(|error| CompileError::whole(&format!("cannot start the parser: {error}")))?;
-        let panicked = |_| Err(CompileError::whole("the parser failed"));
-        thread.join().unwrap_or_else(panicked)
+    // Each level takes at least one character.
+    let stack_bytes = (size.min(DEPTH_MAX.into()) + 2) * LEVEL_BYTES;
+    stacker::maybe_grow(stack_bytes, stack_bytes, || {
+        catch_unwind(AssertUnwindSafe(parse))
+            .unwrap_or_else(|_| Err(CompileError::whole("the parser failed")))
     })
 }
 
