@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, builder::PossibleValuesParser};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use testbed::{Progress, Workspace};
 
 use crate::cargo;
@@ -20,8 +21,12 @@ const TARGETS: [(&str, usize); 9] = [
     ("selector", 128),
     ("yaml", 128),
 ];
-/// The code is safe Rust, so overflow checks and debug assertions replace a sanitizer.
-const BUILD: &str = "--sanitizer none --no-trace-compares --codegen-units 16";
+/// The code is safe Rust, so overflow checks replace a sanitizer.
+const BUILD: &str = "--release --sanitizer none --no-trace-compares";
+/// With less, every CEL expression would get a new stack. The kernel allocates only the pages that are touched.
+const STACK_BYTES: u64 = 256 << 20;
+/// Keeps the allocator from returning memory to the kernel after each input.
+const ALLOCATOR: &str = "glibc.malloc.trim_threshold=268435456:glibc.malloc.mmap_threshold=33554432";
 /// A run fails if the process exceeds this memory in MiB, or one input this time in seconds.
 const LIMITS: &str = "-rss_limit_mb=512 -timeout=30";
 
@@ -49,20 +54,21 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         folder.join("Cargo.lock"),
     )
     .context("copy Cargo.lock to fuzz/")?;
+    let (_, most) = getrlimit(Resource::RLIMIT_STACK)?;
+    setrlimit(Resource::RLIMIT_STACK, STACK_BYTES.min(most), most)?;
     let is_chosen = |name: &str| options.target.as_ref().is_none_or(|target| target == name);
     for (name, length) in TARGETS.into_iter().filter(|(name, _)| is_chosen(name)) {
         progress.step(format!("fuzz: {name}"));
         fs::create_dir_all(folder.join("corpus").join(name)).context("create fuzz/corpus")?;
         let arguments = format!(
-            "fuzz run {BUILD} {name} fuzz/corpus/{name} fuzz/seeds/{name} -- {LIMITS} -runs={} \
-             -max_len={length} -dict=fuzz/dictionaries/{name}.dict -print_final_stats=1",
+            "fuzz run {BUILD} {name} corpus/{name} seeds/{name} -- {LIMITS} -runs={} \
+             -max_len={length} -dict=dictionaries/{name}.dict -print_final_stats=1",
             options.runs
         );
         let mut command = cargo::command(workspace, &arguments);
-        cargo::run_to_end(
-            command.env("RUSTC_BOOTSTRAP", "1"),
-            &format!("the target {name}"),
-        )?;
+        command.current_dir(&folder);
+        command.envs([("RUSTC_BOOTSTRAP", "1"), ("GLIBC_TUNABLES", ALLOCATOR)]);
+        cargo::run_to_end(&mut command, &format!("the target {name}"))?;
     }
     Ok(())
 }
