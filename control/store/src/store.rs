@@ -2,7 +2,9 @@ use std::sync::Arc;
 
 use fairlead_api::Revision;
 use fairlead_proto::raft::raft_server::RaftServer;
-use openraft::{RaftState, SnapshotPolicy, errors::Fatal};
+use openraft::{
+    RaftState, ServerState, SnapshotPolicy, async_runtime::WatchReceiver, errors::Fatal,
+};
 use tokio::{
     sync::{Notify, watch},
     task::{AbortHandle, spawn_blocking},
@@ -43,7 +45,7 @@ struct Shared {
     reads: ReadIndex,
     log: Log,
     snapshots: Arc<Snapshots>,
-    snapshot_on_size: AbortHandle,
+    chores: AbortHandle,
     /// Held for its lock.
     _data_dir: DataDir,
 }
@@ -99,7 +101,10 @@ impl Store {
         elect_if_alone(&raft, member)
             .await
             .map_err(|e| OpenError::Consensus(e.to_string()))?;
-        let snapshot_on_size = tokio::spawn(snapshot_when_large(raft.clone(), large));
+        let chores = tokio::spawn(futures::future::join(
+            snapshot_when_large(raft.clone(), large),
+            rest_when_alone(raft.clone()),
+        ));
         let consensus = Consensus::new(Parts {
             raft,
             network,
@@ -117,7 +122,7 @@ impl Store {
             proposals: Proposals::new(),
             log: disk.log,
             snapshots: disk.snapshots,
-            snapshot_on_size: snapshot_on_size.abort_handle(),
+            chores: chores.abort_handle(),
             _data_dir: disk.data_dir,
         };
         Ok(Self {
@@ -220,7 +225,7 @@ impl Store {
     /// Stops taking part and ends all watches; what was acknowledged is on the disk. The data can
     /// be opened again once every clone of the store and its service is gone.
     pub async fn shutdown(&self) {
-        self.shared.snapshot_on_size.abort();
+        self.shared.chores.abort();
         self.shared.consensus.shutdown().await;
         self.shared.published.close();
         let log = self.shared.log.clone();
@@ -311,6 +316,21 @@ async fn snapshot_when_large(raft: Raft, large: Arc<Notify>) {
     loop {
         large.notified().await;
         if raft.trigger().snapshot().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// openraft's timer wakes a member 50 times a second. A leader without peers needs neither heartbeats nor elections.
+async fn rest_when_alone(raft: Raft) {
+    let mut metrics = raft.server_metrics();
+    loop {
+        let is_alone = {
+            let metrics = metrics.borrow_watched();
+            metrics.state == ServerState::Leader && metrics.membership_config.nodes().count() == 1
+        };
+        raft.runtime_config().tick(!is_alone);
+        if metrics.changed().await.is_err() {
             return;
         }
     }
