@@ -26,7 +26,8 @@ const BUILD: &str = "--release --sanitizer none --no-trace-compares";
 /// With less, every CEL expression would get a new stack. The kernel allocates only the pages that are touched.
 const STACK_BYTES: u64 = 256 << 20;
 /// Keeps the allocator from returning memory to the kernel after each input.
-const ALLOCATOR: &str = "glibc.malloc.trim_threshold=268435456:glibc.malloc.mmap_threshold=33554432";
+const ALLOCATOR: &str =
+    "glibc.malloc.trim_threshold=268435456:glibc.malloc.mmap_threshold=33554432";
 /// A run fails if the process exceeds this memory in MiB, or one input this time in seconds.
 const LIMITS: &str = "-rss_limit_mb=512 -timeout=30";
 
