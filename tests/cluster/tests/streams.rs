@@ -343,6 +343,7 @@ fn keep_data(cluster: &mut Cluster) -> Result<()> {
             "template": {"metadata": {"labels": labels}, "spec": {
                 "containers": [{"name": "db", "image": "fairlead/hello:0.1", "volumeMounts": mounts}],
                 "volumes": volumes,
+                "securityContext": {"fsGroup": 2000},
             }},
             "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": demand}],
             "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
