@@ -14,12 +14,15 @@
 //! | stops reading | waits in [`Sender::send`] |
 //! | drops its [`Receiver`] | sees [`Sender::closed`] complete, even if unread data is queued |
 //!
-//! Refuses to know: who may open a stream, the client's protocol.
+//! [`spdy`] has the frames that both `kubectl` and container runtimes speak.
+//!
+//! Refuses to know: who may open a stream, HTTP.
 
 #![forbid(unsafe_code)]
 
 mod pipe;
 pub mod pod;
+pub mod spdy;
 mod stream;
 pub mod tunnel;
 

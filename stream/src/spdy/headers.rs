@@ -12,7 +12,7 @@ pub(super) const BLOCK_BYTES_MAX: usize = 4096;
 const WINDOW_BITS: u8 = 15;
 
 /// Values by lowercase name.
-pub(crate) type Headers = BTreeMap<String, String>;
+pub type Headers = BTreeMap<String, String>;
 
 /// The zlib state of both directions.
 pub(super) struct Compression {
