@@ -34,6 +34,7 @@ pub mod query;
 pub mod services;
 pub mod status;
 pub mod trace;
+pub mod usage;
 mod values;
 
 pub use query::{Query, View};

@@ -1,0 +1,23 @@
+//! What a node and its pods use: reading the kernel's counters, keeping a day of them, and kubelet's pages.
+//!
+//! The caller says where each pod is ([`PodPlace`]). A [`Sample`] reads all counters once, and a [`Recorder`] turns
+//! consecutive samples into rates and history.
+//!
+//! Refuses to know: pods' specs, runtimes, HTTP, timers.
+
+#![forbid(unsafe_code)]
+
+mod disk;
+mod group;
+mod history;
+mod pages;
+mod place;
+mod recorder;
+mod sample;
+mod summary;
+
+pub use disk::{Filesystem, tree_bytes};
+pub use group::{Counters, Group};
+pub use place::{ContainerPlace, PodPlace, VolumePlace};
+pub use recorder::{PERIOD, Recorder};
+pub use sample::{MachineSample, PodSample, Sample};

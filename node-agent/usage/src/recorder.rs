@@ -1,0 +1,251 @@
+//! Turns consecutive samples into rates, and keeps their history.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use fairlead_views::usage::{Page, PageRequest, PodUsage, Rates, Usage};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::history::Series;
+use crate::{PodSample, Sample, pages, summary};
+
+/// The time between two samples.
+pub const PERIOD: Duration = Duration::from_secs(15);
+/// Over a shorter time, a container's start would look like its usual load.
+const WINDOW_MIN: Duration = Duration::from_secs(5);
+
+/// Namespace, pod, container and metric. The first three are empty for the node, the third for a pod.
+type Key = (String, String, String, &'static str);
+
+/// The past of a node.
+#[derive(Debug, Default)]
+pub struct Recorder {
+    previous: Option<Sample>,
+    latest: Usage,
+    history: BTreeMap<Key, Series>,
+}
+
+impl Recorder {
+    /// Takes the sample of every [`PERIOD`].
+    pub fn record(&mut self, sample: Sample) {
+        let previous = self.previous.take();
+        let window = previous
+            .as_ref()
+            .map(|previous| sample.time.duration_since(previous.time));
+        let mut usage = Usage {
+            time: sample.time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
+            window_ms: window.map_or(PERIOD, |it| it.unsigned_abs()).as_millis() as u64,
+            ..Usage::default()
+        };
+        let second = sample.time.as_second();
+        let mut add = |[namespace, pod, container]: [&str; 3], metric, value: f64| {
+            let key = (
+                namespace.to_owned(),
+                pod.to_owned(),
+                container.to_owned(),
+                metric,
+            );
+            self.history
+                .entry(key)
+                .or_default()
+                .add(second, value as f32);
+        };
+        if let Some(previous) = &previous {
+            let before = (previous.time, previous.machine.cpu_ns);
+            usage.node = rate(before, (sample.time, sample.machine.cpu_ns)).map(|cpu| Rates {
+                cpu_nanocores: cpu as u64,
+                memory_bytes: sample.machine.working_set_bytes(),
+            });
+        }
+        let mut series = Vec::from_iter(usage.node.map(|rates| ([""; 3], rates)));
+        for pod in &sample.pods {
+            let (namespace, name) = (&*pod.place.namespace, &*pod.place.name);
+            let before = previous.as_ref().and_then(|previous| {
+                let found = previous
+                    .pods
+                    .iter()
+                    .find(|one| one.place.uid == pod.place.uid)?;
+                Some((previous.time, found))
+            });
+            if let Some((then, before)) = before.filter(|_| pod.place.has_network) {
+                let traffic = before.traffic_bytes().into_iter().zip(pod.traffic_bytes());
+                for (metric, (old, new)) in ["receivedBytesPerSecond", "sentBytesPerSecond"]
+                    .into_iter()
+                    .zip(traffic)
+                {
+                    if let Some(rate) = rate((then, old), (sample.time, new)) {
+                        add([namespace, name, ""], metric, rate);
+                    }
+                }
+            }
+            let rates = container_rates(pod, sample.time, before);
+            series.extend(
+                rates
+                    .iter()
+                    .map(|(container, rates)| ([namespace, name, *container], *rates)),
+            );
+            // The sum of some containers would mislead an autoscaler.
+            if rates.len() == pod.containers.len() {
+                usage.pods.push(PodUsage {
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                    containers: rates
+                        .iter()
+                        .map(|(name, rates)| ((*name).to_owned(), *rates))
+                        .collect(),
+                });
+            }
+        }
+        for (names, rates) in series {
+            add(names, "cpuCores", rates.cpu_nanocores as f64 / 1e9);
+            add(names, "memoryBytes", rates.memory_bytes as f64);
+        }
+        self.history.retain(|_, series| !series.has_ended(second));
+        (self.latest, self.previous) = (usage, Some(sample));
+    }
+
+    /// The rates between the last two samples.
+    pub fn usage(&self) -> &Usage {
+        &self.latest
+    }
+
+    /// Prepares a page. The returned function renders it from a fresh sample, and may block on file systems.
+    /// `data_dir` is on the node's own disk.
+    pub fn page(
+        &self,
+        request: &PageRequest,
+        node: &str,
+        data_dir: &Path,
+    ) -> Box<dyn FnOnce(&Sample) -> String + Send> {
+        match request.page {
+            Page::Agent => Box::new(pages::agent),
+            Page::Resource => Box::new(pages::resource),
+            Page::Containers => Box::new(pages::containers),
+            Page::Summary => {
+                let (usage, node, dir) =
+                    (self.latest.clone(), node.to_owned(), data_dir.to_owned());
+                Box::new(move |sample| summary::of(sample, &usage, &node, &dir).to_string())
+            }
+            Page::History => {
+                let text = self.history(request).to_string();
+                Box::new(move |_| text)
+            }
+        }
+    }
+
+    fn history(&self, request: &PageRequest) -> Value {
+        let allows =
+            |wanted: &Option<String>, own: &str| wanted.as_ref().is_none_or(|it| it == own);
+        let chosen = self.history.iter().filter(|((namespace, pod, ..), _)| {
+            allows(&request.namespace, namespace) && allows(&request.pod, pod)
+        });
+        let series = chosen.map(|((namespace, pod, container, metric), series)| {
+            let names = [
+                ("namespace", &**namespace),
+                ("pod", pod),
+                ("container", container),
+                ("metric", metric),
+            ];
+            let names = names.into_iter().filter(|(_, name)| !name.is_empty());
+            let members = names
+                .map(|(key, name)| (key, name.into()))
+                .chain(series.to_json());
+            Value::from_iter(members)
+        });
+        json!({"series": Value::from_iter(series)})
+    }
+}
+
+/// A container that `before` lacks is measured from its start.
+fn container_rates<'a>(
+    pod: &'a PodSample,
+    now: Timestamp,
+    before: Option<(Timestamp, &PodSample)>,
+) -> Vec<(&'a str, Rates)> {
+    let rates = pod.containers().filter_map(|(place, counters)| {
+        let earlier = before.and_then(|(then, pod)| {
+            let (_, counters) = pod.containers().find(|(old, _)| old.id == place.id)?;
+            Some((then, counters.cpu_ns))
+        });
+        let cpu = rate(
+            earlier.unwrap_or((place.started, 0)),
+            (now, counters.cpu_ns),
+        )?;
+        let rates = Rates {
+            cpu_nanocores: cpu as u64,
+            memory_bytes: counters.working_set_bytes,
+        };
+        Some((&*place.name, rates))
+    });
+    rates.collect()
+}
+
+/// The growth of a counter in a second.
+fn rate((then, old): (Timestamp, u64), (now, new): (Timestamp, u64)) -> Option<f64> {
+    let seconds = now.duration_since(then).as_secs_f64();
+    let growth = new.checked_sub(old)?;
+    (seconds >= WINDOW_MIN.as_secs_f64()).then(|| growth as f64 / seconds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ContainerPlace, Counters};
+
+    /// The pod `p` at a second, with containers given by id, start and processor seconds.
+    fn sample(second: i64, containers: &[(&str, i64, u64)]) -> Sample {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let mut pod = PodSample::default();
+        (pod.place.namespace, pod.place.name) = ("n".to_owned(), "p".to_owned());
+        for (id, started, cpu_s) in containers {
+            pod.place.containers.push(ContainerPlace {
+                name: id[..1].to_owned(),
+                id: (*id).to_owned(),
+                started: at(*started),
+                ..ContainerPlace::default()
+            });
+            pod.containers.push(Counters {
+                cpu_ns: cpu_s * 1_000_000_000,
+                ..Counters::default()
+            });
+        }
+        Sample {
+            time: at(second),
+            pods: vec![pod],
+            ..Sample::default()
+        }
+    }
+
+    #[test]
+    fn rates_survive_restarts_and_wait_for_young_containers() {
+        let mut recorder = Recorder::default();
+        for (second, containers, expected_millicores) in [
+            (15, vec![("a0", 5, 5)], vec![500]),
+            (30, vec![("a0", 5, 8)], vec![200]),
+            (45, vec![("a1", 35, 1)], vec![100]),
+            (60, vec![("a1", 35, 1), ("b0", 59, 1)], vec![]),
+            (75, vec![("a1", 35, 4), ("b0", 59, 16)], vec![200, 1000]),
+        ] {
+            recorder.record(sample(second, &containers));
+            let found = recorder.usage().pods.iter().flat_map(|pod| &pod.containers);
+            let found = Vec::from_iter(found.map(|(_, rates)| rates.cpu_nanocores / 1_000_000));
+            assert_eq!(found, expected_millicores, "at {second}");
+        }
+        let request = PageRequest {
+            page: Page::History,
+            namespace: None,
+            pod: Some("p".to_owned()),
+        };
+        let first = &recorder.history(&request)["series"][0];
+        assert_eq!(
+            (&first["container"], &first["metric"]),
+            (&json!("a"), &json!("cpuCores"))
+        );
+        assert_eq!(
+            first["hour"]["values"],
+            json!([0.5f32, 0.2f32, 0.1f32, 0.0, 0.2f32])
+        );
+    }
+}

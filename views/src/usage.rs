@@ -1,0 +1,78 @@
+//! What a node and its pods use, as the API server asks for it.
+
+use serde::{Deserialize, Serialize};
+
+/// The kind of stream that answers with a [`Usage`].
+pub const USAGE: &str = "usage";
+/// The kind of stream that answers a [`PageRequest`].
+pub const PAGE: &str = "page";
+
+/// A node's latest rates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    /// The end of the window, in RFC 3339.
+    pub time: String,
+    /// The length of the window.
+    pub window_ms: u64,
+    /// The whole machine; `None` in the agent's first seconds.
+    pub node: Option<Rates>,
+    /// The pods whose running containers all have rates.
+    pub pods: Vec<PodUsage>,
+}
+
+/// The rates of one pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodUsage {
+    /// The pod's namespace.
+    pub namespace: String,
+    /// The pod's name.
+    pub name: String,
+    /// By container name.
+    pub containers: Vec<(String, Rates)>,
+}
+
+/// Processor time and memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rates {
+    /// The mean over the window, in billionths of a processor.
+    pub cpu_nanocores: u64,
+    /// The working set at the window's end.
+    pub memory_bytes: u64,
+}
+
+/// Asks for one of kubelet's pages.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PageRequest {
+    /// Which.
+    pub page: Page,
+    /// Limits [`Page::History`] to the pods of a namespace.
+    pub namespace: Option<String>,
+    /// Limits [`Page::History`] to the pods of this name.
+    pub pod: Option<String>,
+}
+
+/// A page below `nodes/proxy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Page {
+    /// The agent's own metrics.
+    Agent,
+    /// CPU and memory, for metrics servers.
+    Resource,
+    /// Everything about containers, under cAdvisor's names.
+    Containers,
+    /// Kubelet's summary, as JSON.
+    Summary,
+    /// The last day, as JSON.
+    History,
+}
+
+impl Page {
+    /// Every page with its path.
+    pub const PATHS: [(Self, &str); 5] = [
+        (Self::Agent, "metrics"),
+        (Self::Resource, "metrics/resource"),
+        (Self::Containers, "metrics/cadvisor"),
+        (Self::Summary, "stats/summary"),
+        (Self::History, "stats/history"),
+    ];
+}
