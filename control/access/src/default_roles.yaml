@@ -21,6 +21,9 @@
         replicationcontrollers, replicationcontrollers/status, resourcequotas, resourcequotas/status,
         services, services/status, pods/log, replicationcontrollers/scale]
     - verbs: [get, list, watch]
+      apiGroups: [metrics.k8s.io]
+      resources: [pods, nodes]
+    - verbs: [get, list, watch]
       apiGroups: ["", events.k8s.io]
       resources: [events]
     - verbs: [get, list, watch]

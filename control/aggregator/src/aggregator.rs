@@ -22,6 +22,7 @@ use tokio::{
 use crate::{
     Directory, Remote, Verdict,
     availability::{self, Offer},
+    directory::Listing,
 };
 
 /// How often a server's endpoints are looked up. A change of them leads to a check.
@@ -60,11 +61,16 @@ impl Aggregator {
             .cloned()
     }
 
-    /// What the aggregated servers add to discovery; `None` if there are none.
-    pub fn directory(&self) -> Option<Directory> {
+    /// Whether an APIService hands any version of a group to another server.
+    pub fn has_group(&self, group: &str) -> bool {
+        self.remotes().values().any(|remote| remote.group == group)
+    }
+
+    /// What the aggregated servers add to discovery.
+    pub fn directory(&self) -> Directory {
         let (remotes, offers) = (self.remotes(), self.offers());
-        let listed = |remote: &Arc<Remote>| (Arc::clone(remote), offers.get(&remote.uid).cloned());
-        (!remotes.is_empty()).then(|| Directory(remotes.values().map(listed).collect()))
+        let listed = |remote: &Arc<Remote>| Listing::of(remote, offers.get(&remote.uid).cloned());
+        Directory(remotes.values().map(listed).collect())
     }
 
     /// Checks the servers until the store closes or the future is dropped.

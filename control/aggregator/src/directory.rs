@@ -2,28 +2,57 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use fairlead_api::{catalog::version_priority, kinds::api_service::local_priorities};
+use fairlead_api::{catalog::version_priority, kinds::api_service::local_priorities, openapi};
 use serde_json::{Value, json};
 
 use crate::{Remote, availability::Offer};
 
-/// The aggregated versions at one moment, each with what its server offers if it answers.
-#[derive(Clone, Debug)]
-pub struct Directory(pub(crate) Vec<(Arc<Remote>, Option<Arc<Offer>>)>);
+/// The versions without a place in the catalog, at one moment. Equal directories give equal documents.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Directory(pub(crate) Vec<Listing>);
 
-/// Equal directories give equal documents.
-impl PartialEq for Directory {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.len() == other.0.len()
-            && (self.0.iter().zip(&other.0)).all(|(a, b)| Arc::ptr_eq(&a.0, &b.0) && a.1 == b.1)
+/// One version of a group.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Listing {
+    group: String,
+    version: String,
+    /// Of the group and of the version.
+    priorities: (i64, i64),
+    /// `None` if its server does not answer.
+    offer: Option<Arc<Offer>>,
+}
+
+impl Listing {
+    pub(crate) fn of(remote: &Remote, offer: Option<Arc<Offer>>) -> Self {
+        Self {
+            group: remote.group.clone(),
+            version: remote.version.clone(),
+            priorities: (remote.group_priority, remote.version_priority),
+            offer,
+        }
     }
 }
 
 impl Directory {
+    /// Adds a version that this server computes instead of storing, behind all other groups. `resources` are
+    /// those of its `APIResourceList`.
+    pub fn add_computed(&mut self, group: &str, version: &str, resources: Vec<Value>) {
+        let offer = Offer {
+            resources,
+            openapi: None,
+        };
+        self.0.push(Listing {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            priorities: (100, 100),
+            offer: Some(Arc::new(offer)),
+        });
+    }
+
     /// Completes an `APIGroupList`.
     pub fn add_to_groups(&self, list: &mut Value) {
-        let version = |remote: &Remote, _: Option<&Offer>| {
-            let (group, version) = (&remote.group, &remote.version);
+        let version = |listing: &Listing| {
+            let (group, version) = (&listing.group, &listing.version);
             json!({"groupVersion": format!("{group}/{version}"), "version": version})
         };
         let Some(groups) = list["groups"].as_array_mut() else {
@@ -37,11 +66,11 @@ impl Directory {
 
     /// Completes an `APIGroupDiscoveryList`. A version whose server does not answer is `Stale`.
     pub fn add_to_aggregated(&self, list: &mut Value) {
-        let version = |remote: &Remote, offer: Option<&Offer>| match offer {
-            None => json!({"version": remote.version, "freshness": "Stale"}),
+        let version = |listing: &Listing| match &listing.offer {
+            None => json!({"version": listing.version, "freshness": "Stale"}),
             Some(offer) => json!({
-                "version": remote.version,
-                "resources": resources(remote, &offer.resources),
+                "version": listing.version,
+                "resources": resources(listing, &offer.resources),
                 "freshness": "Current",
             }),
         };
@@ -53,9 +82,14 @@ impl Directory {
 
     /// Completes the index of OpenAPI v3.
     pub fn add_to_openapi(&self, index: &mut Value) {
-        for (remote, offer) in &self.0 {
-            if let Some(url) = offer.as_ref().and_then(|offer| offer.openapi.as_ref()) {
-                index["paths"][remote.place()] = json!({"serverRelativeURL": url});
+        for listing in &self.0 {
+            if let Some(url) = listing
+                .offer
+                .as_ref()
+                .and_then(|offer| offer.openapi.as_ref())
+            {
+                index["paths"][openapi::place(&listing.group, &listing.version)] =
+                    json!({"serverRelativeURL": url});
             }
         }
     }
@@ -66,25 +100,25 @@ impl Directory {
         groups: &mut Vec<Value>,
         name_pointer: &str,
         new_group: impl Fn(&str) -> Value,
-        new_version: impl Fn(&Remote, Option<&Offer>) -> Value,
+        new_version: impl Fn(&Listing) -> Value,
     ) {
         let name =
             |group: &Value| text(group.pointer(name_pointer).unwrap_or(&Value::Null)).to_owned();
-        for (remote, offer) in &self.0 {
-            let index = groups.iter().position(|group| name(group) == remote.group);
+        for listing in &self.0 {
+            let index = groups.iter().position(|group| name(group) == listing.group);
             let index = index.unwrap_or_else(|| {
-                groups.push(new_group(&remote.group));
+                groups.push(new_group(&listing.group));
                 groups.len() - 1
             });
             let known = groups[index]["versions"].take();
             let mut versions = known.as_array().cloned().unwrap_or_default();
-            versions.retain(|known| known["version"] != remote.version);
-            versions.push(new_version(remote, offer.as_deref()));
+            versions.retain(|known| known["version"] != listing.version);
+            versions.push(new_version(listing));
             versions.sort_by_cached_key(|entry| {
                 let version = text(&entry["version"]);
                 let (rank, name) = version_priority(version);
                 (
-                    Reverse(self.priorities(&remote.group, version).1),
+                    Reverse(self.priorities(&listing.group, version).1),
                     rank,
                     name.to_owned(),
                 )
@@ -100,9 +134,9 @@ impl Directory {
 
     /// Of the group and of the version.
     fn priorities(&self, group: &str, version: &str) -> (i64, i64) {
-        let mut remotes = self.0.iter().map(|(remote, _)| remote);
-        match remotes.find(|remote| remote.group == group && remote.version == version) {
-            Some(remote) => (remote.group_priority, remote.version_priority),
+        let mut listings = self.0.iter();
+        match listings.find(|listing| listing.group == group && listing.version == version) {
+            Some(listing) => listing.priorities,
             None => {
                 let (of_group, of_version) = local_priorities(group, version);
                 (of_group.into(), of_version.into())
@@ -112,7 +146,7 @@ impl Directory {
 }
 
 /// Converts the entries of an `APIResourceList`, where a subresource is an entry of its own.
-fn resources(remote: &Remote, listed: &[Value]) -> Vec<Value> {
+fn resources(listing: &Listing, listed: &[Value]) -> Vec<Value> {
     let describe = |listed: &Value, mut entry: Value| {
         let or = |key: &str, own: &str| {
             listed[key]
@@ -121,7 +155,7 @@ fn resources(remote: &Remote, listed: &[Value]) -> Vec<Value> {
                 .unwrap_or(own)
                 .to_owned()
         };
-        let (group, version) = (or("group", &remote.group), or("version", &remote.version));
+        let (group, version) = (or("group", &listing.group), or("version", &listing.version));
         entry["responseKind"] =
             json!({"group": group, "version": version, "kind": text(&listed["kind"])});
         entry["verbs"] = texts(&listed["verbs"]);
@@ -179,13 +213,14 @@ fn texts(list: &Value) -> Value {
 mod tests {
     use super::*;
 
-    fn remote(name: &str, group_priority: i64, version_priority: i64) -> Arc<Remote> {
+    fn remote(name: &str, group_priority: i64, version_priority: i64) -> Listing {
         let (version, group) = name.split_once('.').unwrap();
         let spec = json!({
             "service": {"namespace": "n", "name": "s"}, "group": group, "version": version,
             "groupPriorityMinimum": group_priority, "versionPriority": version_priority,
         });
-        Arc::new(Remote::of(&json!({"metadata": {"name": name}, "spec": spec})).unwrap())
+        let remote = Remote::of(&json!({"metadata": {"name": name}, "spec": spec}));
+        Listing::of(&remote.unwrap(), None)
     }
 
     #[test]
@@ -200,7 +235,7 @@ mod tests {
         ];
         let local = |name: &str| json!({"name": name, "versions": [{"version": "v1"}]});
         let mut list = json!({"groups": [local("apps"), local("other.io"), local("custom.io")]});
-        Directory(remotes.map(|remote| (remote, None)).into()).add_to_groups(&mut list);
+        Directory(remotes.into()).add_to_groups(&mut list);
         let show = |group: &Value| {
             let versions = group["versions"].as_array().unwrap();
             assert_eq!(group["preferredVersion"], versions[0]);

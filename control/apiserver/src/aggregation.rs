@@ -15,6 +15,7 @@ use crate::{
     discovery::{AGGREGATED, ASK_AGAIN, JSON},
     document::Document,
     forwarding,
+    handlers::usage,
     request::Request,
     response::{self, Response},
 };
@@ -50,12 +51,22 @@ impl Aggregation {
         self.aggregator.remote(segments.next()?, segments.next()?)
     }
 
-    /// `None` if no aggregated API changes the document at this path.
+    /// Whether this server answers for `metrics.k8s.io`. It does unless an APIService takes the group over.
+    pub(crate) fn leaves_usage(&self) -> bool {
+        !self.aggregator.has_group(usage::GROUP)
+    }
+
+    /// `None` if the document at this path does not list groups.
     fn documents(&self, path: &[&str], catalog: Arc<Catalog>) -> Option<Arc<Documents>> {
         if !matches!(path, ["apis"] | ["apis", _] | ["openapi", "v3"]) {
             return None;
         }
-        let directory = self.aggregator.directory()?;
+        let mut directory = self.aggregator.directory();
+        if self.leaves_usage() {
+            for version in usage::VERSIONS {
+                directory.add_computed(usage::GROUP, version, usage::resources());
+            }
+        }
         let mut cached = self
             .documents
             .lock()

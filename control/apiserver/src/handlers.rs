@@ -19,4 +19,5 @@ pub(crate) mod root;
 pub(crate) mod scale;
 pub(crate) mod token;
 pub(crate) mod update;
+pub(crate) mod usage;
 pub(crate) mod watch;

@@ -24,7 +24,7 @@ use crate::{
     front_proxy::{self, Sender},
     handlers::{
         bind, connect, create, delete, delete_collection, evict, get, health, list, log, nodes,
-        patch, proxy, review, root, scale, token, update, watch,
+        patch, proxy, review, root, scale, token, update, usage, watch,
     },
     metrics,
     query::Query,
@@ -97,7 +97,8 @@ async fn try_answer(
     let Sender { user, passed_on } =
         access::check_request(api, peer, &parts, target, &query).await?;
     let catalog = api.registry.catalog();
-    if target.needs_nodes(&catalog)
+    let is_usage = matches!(target, Target::Object(object) if usage::serves(api, object.group, object.version));
+    if (is_usage || target.needs_nodes(&catalog))
         && !passed_on
         && let Some(front_proxy) = api.outbound.front_proxy()
         && let Some(leader) = api.other_leader()
@@ -136,6 +137,9 @@ async fn try_answer(
     };
     let work = pin!(async {
         match target {
+            Target::Object(object) if is_usage => {
+                Box::pin(usage::answer(api, &request, object, watch)).await
+            }
             Target::Object(object) => objects(api, &request, object, watch).await,
             Target::Path(path) => own_paths(api, &request, path).await,
         }
@@ -175,6 +179,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
         ["fairlead", "v1", "status"] => nodes::status(api).await,
         ["fairlead", "v1", "nodes", node, view] => nodes::view(api, request, node, view).await,
         [".well-known", "openid-configuration"] => Ok(token::openid_configuration()),
+        ["apis", group, version] if usage::serves(api, group, version) => {
+            Ok(usage::discovery(version))
+        }
         ["openid", "v1", "jwks"] => token::key_set(api).await,
         other => catalog::document(api, request, other).await,
     }

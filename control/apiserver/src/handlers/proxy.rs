@@ -22,6 +22,7 @@ use crate::{
     admission,
     api::Api,
     forwarding, pod,
+    query::Query,
     request::ObjectPath,
     response::{self, Response},
 };
@@ -64,7 +65,10 @@ pub(crate) async fn proxy(
     let port = match proxied {
         Proxied::Pod => of_pod(&pod::read(api, &subject).await?, &address)?,
         Proxied::Service => of_service(api, &subject, &address, given).await?,
-        Proxied::Node => return node::answer(api, &subject, request.method(), rest).await,
+        Proxied::Node => {
+            let query = Query::parse(uri.query());
+            return node::answer(api, &subject, request.method(), rest, &query).await;
+        }
     };
     let query = uri
         .query()

@@ -141,9 +141,9 @@ async fn group_is_in_discovery_until_it_is_deleted() {
         .delete(&format!("{API_SERVICES}/{NAME}"))
         .await
         .expect(200);
-    for path in ["/apis/metrics.k8s.io", ROOT] {
-        client.get(path).await.expect(404);
-    }
+    // The server's own takes its place again.
+    let own = client.get(ROOT).await.expect(200);
+    assert_eq!(own["resources"][1]["kind"], "PodMetrics");
 }
 
 #[tokio::test]

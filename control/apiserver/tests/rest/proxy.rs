@@ -148,7 +148,7 @@ async fn unreachable_target_is_explained() {
 }
 
 #[tokio::test]
-async fn node_proxy_serves_health_and_pods_only() {
+async fn node_proxy_serves_health_and_pods() {
     let (_leader, follower) = leader_and_follower().await;
     let client = follower.admin();
     for name in ["node-1", "away"] {
@@ -161,7 +161,7 @@ async fn node_proxy_serves_health_and_pods_only() {
         ("node-1/proxy/pods", 200, r#""name":"p""#),
         ("away/proxy/pods/", 200, r#""items":[]"#),
         ("away/proxy/healthz", 503, "is not connected"),
-        ("node-1/proxy/stats/summary", 404, "only /healthz and /pods"),
+        ("node-1/proxy/logs", 404, "is not served"),
         ("none/proxy/healthz", 404, "not found"),
     ] {
         let answer = client.get(&format!("/api/v1/nodes/{path}")).await;

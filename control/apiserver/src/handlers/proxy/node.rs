@@ -1,13 +1,17 @@
-//! `nodes/proxy`. An agent has no HTTP port, so the leader answers what it knows itself.
+//! `nodes/proxy`. An agent has no HTTP port, so the leader answers what it knows itself, and asks the agent
+//! for the rest.
 
-use fairlead_api::{kinds::POD, status::Status};
+use fairlead_api::{NodeName, kinds::POD, status::Status};
 use fairlead_registry::Subject;
 use fairlead_store::Key;
+use fairlead_views::usage::{PAGE, Page, PageRequest};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::{
     api::Api,
+    nodes::relay,
+    query::Query,
     response::{self, Response},
 };
 
@@ -17,6 +21,7 @@ pub(super) async fn answer(
     node: &Subject<'_>,
     method: &Method,
     path: &str,
+    query: &Query,
 ) -> Result<Response, Status> {
     let snapshot = api.latest().await?;
     snapshot.get(&node.key()).ok_or_else(|| node.not_found())?;
@@ -53,11 +58,32 @@ pub(super) async fn answer(
                 json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods});
             Ok(response::json_value(StatusCode::OK, &list))
         }
-        other => Err(Status {
-            message: format!(
-                "/{other} is not served: nodes run no kubelet, and their proxy has only /healthz and /pods"
-            ),
-            ..Status::unknown_path()
-        }),
+        other => {
+            let found = Page::PATHS.into_iter().find(|(_, path)| *path == other);
+            let (page, _) = found.ok_or_else(|| Status {
+                message: format!(
+                    "/{other} is not served: a node's proxy has /healthz, /pods, /{}",
+                    Page::PATHS.map(|(_, path)| path).join(", /")
+                ),
+                ..Status::unknown_path()
+            })?;
+            api.require_leader()?;
+            let [namespace, pod] =
+                ["namespace", "pod"].map(|key| query.get(key).map(str::to_owned));
+            let request = json!(PageRequest {
+                page,
+                namespace,
+                pod
+            });
+            let stream = api
+                .nodes
+                .open(&NodeName::new(node.name), PAGE, request)
+                .await?;
+            let media = match page {
+                Page::Summary | Page::History => "application/json",
+                Page::Agent | Page::Resource | Page::Containers => fairlead_metrics::CONTENT_TYPE,
+            };
+            relay(media, stream, api.stopping.clone()).await
+        }
     }
 }

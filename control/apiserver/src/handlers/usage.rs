@@ -1,0 +1,167 @@
+//! `metrics.k8s.io`, the source of `kubectl top`. Nothing is stored: the leader asks the nodes for each request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use fairlead_api::{
+    NodeName,
+    kinds::{NODE, POD},
+    resource::Resource,
+    status::Status,
+};
+use fairlead_store::{Entry, Key};
+use fairlead_views::usage::{Rates, USAGE, Usage};
+use futures::{StreamExt, stream};
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use crate::{
+    api::Api,
+    request::{ObjectPath, Request},
+    response::{self, Response},
+    selection::Selection,
+};
+
+pub(crate) const GROUP: &str = "metrics.k8s.io";
+/// They are identical. Autoscalers and older clients ask for the second.
+pub(crate) const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
+
+/// A node that takes longer is left out of the answer.
+const NODE_WAIT: Duration = Duration::from_secs(3);
+const NODES_AT_ONCE: usize = 64;
+/// The longest answer of a node. One for 110 pods has about 20 kB.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+
+pub(crate) fn serves(api: &Api, group: &str, version: &str) -> bool {
+    group == GROUP && VERSIONS.contains(&version) && api.aggregation.leaves_usage()
+}
+
+/// The entries of the group's `APIResourceList`.
+pub(crate) fn resources() -> Vec<Value> {
+    let entry = |of: &Resource| {
+        json!({
+            "name": of.plural, "singularName": "", "namespaced": of.is_namespaced(),
+            "kind": format!("{}Metrics", of.kind), "verbs": ["get", "list"],
+        })
+    };
+    vec![entry(&NODE), entry(&POD)]
+}
+
+pub(crate) fn discovery(version: &str) -> Response {
+    let list = json!({
+        "kind": "APIResourceList", "apiVersion": "v1",
+        "groupVersion": format!("{GROUP}/{version}"), "resources": resources(),
+    });
+    response::json_value(StatusCode::OK, &list)
+}
+
+/// Gets or lists the metrics of nodes or pods.
+pub(crate) async fn answer(
+    api: &Api,
+    request: &Request,
+    path: ObjectPath<'_>,
+    watch: bool,
+) -> Result<Response, Status> {
+    let resource: &Resource = match (path.plural, path.namespace, path.name, path.subresource) {
+        ("nodes", None, _, None) => &NODE,
+        ("pods", Some(_), _, None) | ("pods", None, None, None) => &POD,
+        _ => return Err(Status::unknown_path()),
+    };
+    if watch || !matches!(request.method, Method::GET | Method::HEAD) {
+        return Err(Status::method_not_allowed());
+    }
+    api.require_leader()?;
+    let selection = match path.name {
+        Some(name) => Selection::named(resource, name)?,
+        None => Selection::parse(resource, &request.query)?,
+    };
+    let snapshot = api.latest().await?;
+    let all = snapshot.range(&Key::prefix("", &resource.plural, path.namespace), None);
+    let selected: Vec<_> = all
+        .filter(|entry| selection.matches(&entry.index))
+        .collect();
+    let nodes = selected.iter().map(|entry| node_of(entry).to_owned());
+    let usages = ask_all(api, nodes.filter(|node| !node.is_empty()).collect()).await;
+    let mut items = selected
+        .iter()
+        .filter_map(|entry| item(entry, usages.get(node_of(entry))?));
+
+    let (kind, version) = (&resource.kind, format!("{GROUP}/{}", path.version));
+    let Some(name) = path.name else {
+        let list = json!({
+            "kind": format!("{kind}MetricsList"), "apiVersion": version,
+            "metadata": {}, "items": Vec::from_iter(items),
+        });
+        return Ok(response::json_value(StatusCode::OK, &list));
+    };
+    let mut item = items.next().ok_or_else(|| Status {
+        message: format!(
+            "{}metrics.{GROUP} {name:?} not found: it must have run for 15 s",
+            resource.singular
+        ),
+        ..Status::unknown_path()
+    })?;
+    item["kind"] = format!("{kind}Metrics").into();
+    item["apiVersion"] = version.into();
+    Ok(response::json_value(StatusCode::OK, &item))
+}
+
+/// The node itself, or the node of a pod. Empty for a pod that has none.
+fn node_of(entry: &Entry) -> &str {
+    let node = entry.index.fields.get("spec.nodeName");
+    node.unwrap_or(entry.key.name())
+}
+
+async fn ask_all(api: &Api, nodes: BTreeSet<String>) -> BTreeMap<String, Usage> {
+    let asked = stream::iter(nodes).map(|node| async move {
+        let usage = timeout(NODE_WAIT, ask(api, &node)).await.ok()??;
+        Some((node, usage))
+    });
+    let answers: Vec<_> = asked.buffer_unordered(NODES_AT_ONCE).collect().await;
+    answers.into_iter().flatten().collect()
+}
+
+async fn ask(api: &Api, node: &str) -> Option<Usage> {
+    let opened = api.nodes.open(&NodeName::new(node), USAGE, json!({})).await;
+    let mut stream = opened.ok()?;
+    stream.sender.finish();
+    let mut json = Vec::new();
+    while let Some(chunk) = stream.receiver.recv().await.ok()? {
+        json.extend_from_slice(&chunk.data);
+        if json.len() > ANSWER_BYTES_MAX {
+            return None;
+        }
+    }
+    serde_json::from_slice(&json).ok()
+}
+
+fn item(entry: &Entry, usage: &Usage) -> Option<Value> {
+    let object = response::decode(&entry.value).ok()?;
+    let mut metadata = response::partial(object)["metadata"].take();
+    let shown = ["name", "namespace", "labels", "creationTimestamp"];
+    metadata
+        .as_object_mut()?
+        .retain(|key, _| shown.contains(&key.as_str()));
+    let (key, content) = match metadata["namespace"].as_str() {
+        None => ("usage", amounts(usage.node?)),
+        Some(namespace) => {
+            let mut pods = usage.pods.iter();
+            let pod =
+                pods.find(|pod| pod.namespace == namespace && pod.name == entry.key.name())?;
+            let containers = pod.containers.iter();
+            let containers =
+                containers.map(|(name, rates)| json!({"name": name, "usage": amounts(*rates)}));
+            ("containers", containers.collect())
+        }
+    };
+    let window = format!("{}s", usage.window_ms as f64 / 1000.0);
+    Some(json!({"metadata": metadata, "timestamp": usage.time, "window": window, key: content}))
+}
+
+fn amounts(rates: Rates) -> Value {
+    json!({
+        "cpu": format!("{}n", rates.cpu_nanocores),
+        "memory": format!("{}Ki", rates.memory_bytes / 1024),
+    })
+}
