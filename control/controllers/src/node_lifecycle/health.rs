@@ -7,6 +7,12 @@ use k8s_openapi::{
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+/// The conditions that keep new pods away while they are true, and their taints.
+const PRESSURES: [(&str, &str); 3] = [
+    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
+    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
+    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
+];
 
 /// What is known of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +91,14 @@ pub(super) fn apply(node: &mut Node, health: Health, leaving: Leaving, now: Time
             condition.last_transition_time = Some(Time(now));
         }
     }
+    let pressures = PRESSURES.map(|(condition, key)| {
+        let mut conditions = node
+            .status
+            .iter()
+            .flat_map(|all| all.conditions.iter().flatten());
+        let is_short = conditions.any(|one| one.type_ == condition && one.status == "True");
+        (key, "NoSchedule", is_short)
+    });
     let spec = node.spec.get_or_insert_default();
     let is_unschedulable = spec.unschedulable.unwrap_or(false);
     let taints = spec.taints.get_or_insert_default();
@@ -102,7 +116,10 @@ pub(super) fn apply(node: &mut Node, health: Health, leaving: Leaving, now: Time
             is_left && health == Health::Unreachable,
         ),
         (UNSCHEDULABLE, "NoSchedule", is_unschedulable),
-    ] {
+    ]
+    .into_iter()
+    .chain(pressures)
+    {
         let has = taints
             .iter()
             .any(|taint| taint.key == key && taint.effect == effect);
