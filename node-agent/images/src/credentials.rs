@@ -27,6 +27,14 @@ pub struct PullSecret {
     pub keyring: Keyring,
 }
 
+/// A credential for a runtime that pulls by itself.
+pub struct Login {
+    /// `USERNAME:PASSWORD` in base64.
+    pub pair: String,
+    /// An OAuth 2 refresh token, or empty.
+    pub identity_token: String,
+}
+
 /// One way to log in.
 #[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]

@@ -24,7 +24,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 pub use blobs::Progress;
-pub use credentials::{Keyring, PullSecret};
+pub use credentials::{Keyring, Login, PullSecret};
 pub use fairlead_oci::ImageConfig;
 pub use node_registry::NodeRegistry;
 pub use push::push;

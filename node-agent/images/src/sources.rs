@@ -69,11 +69,8 @@ impl Access {
             let peer = Repository::at_peer(settings, &peer.to_string(), &name.repository);
             sources.add(peer, Some(&name.registry), None, Vec::new());
         }
-        let is_allowed =
-            |allow: &Vec<String>| allow.iter().any(|one| pattern::matches(one, &location));
-        if !settings.allow.as_ref().is_none_or(is_allowed) {
-            let problem = format!("images.allow in the node's agent.toml excludes {location}");
-            sources.problems.push(problem);
+        if let Err(excluded) = self.check_allowed(&location) {
+            sources.problems.push(excluded.to_string());
             return Ok(sources);
         }
         let registry = settings.registries.get(&name.registry);
@@ -95,6 +92,32 @@ impl Access {
         origin: Option<&str>,
         secrets: &[PullSecret],
     ) {
+        let logins = self.logins(location, secrets, &mut sources.problems).await;
+        let (host, name) = location.split_once('/').unwrap_or((location, ""));
+        for (proofs, credential) in logins {
+            let repository = Repository::new(&self.settings, host, name);
+            sources.add(repository, origin, credential, proofs);
+        }
+    }
+
+    pub(crate) fn check_allowed(&self, location: &str) -> Result<(), Error> {
+        let is_allowed =
+            |allow: &Vec<String>| allow.iter().any(|one| pattern::matches(one, location));
+        if self.settings.allow.as_ref().is_none_or(is_allowed) {
+            return Ok(());
+        }
+        Err(Error::Other(format!(
+            "images.allow in the node's agent.toml excludes {location}"
+        )))
+    }
+
+    /// The pod's credentials with their proofs, then the node's; or else one anonymous login.
+    pub(crate) async fn logins(
+        &self,
+        location: &str,
+        secrets: &[PullSecret],
+        problems: &mut Vec<String>,
+    ) -> Vec<(Vec<String>, Option<Credential>)> {
         let mut logins = Vec::new();
         for secret in secrets {
             for credential in secret.keyring.lookup(location) {
@@ -108,17 +131,13 @@ impl Access {
         for found in own {
             match found {
                 Ok(found) => logins.extend(found.into_iter().map(|one| (Vec::new(), Some(one)))),
-                Err(error) => sources.problems.push(error.to_string()),
+                Err(error) => problems.push(error.to_string()),
             }
         }
         if logins.is_empty() {
             logins.push((Vec::new(), None));
         }
-        let (host, name) = location.split_once('/').unwrap_or((location, ""));
-        for (proofs, credential) in logins {
-            let repository = Repository::new(&self.settings, host, name);
-            sources.add(repository, origin, credential, proofs);
-        }
+        logins
     }
 }
 

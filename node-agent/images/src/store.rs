@@ -22,7 +22,7 @@ pub(crate) use self::index::Index;
 use crate::blobs::Blobs;
 use crate::sources::Access;
 use crate::unpack::{EMPTY_LAYER, LAYERS_DIR};
-use crate::{Error, Image, PullSecret, Settings, blocking, cannot};
+use crate::{Error, Image, Login, PullSecret, Settings, blocking, cannot};
 
 /// In a node's data directory: the archives to import.
 pub(crate) const ARCHIVES_DIR: &str = "images";
@@ -164,6 +164,30 @@ impl Images {
         // Its archive may have arrived this moment, or be in the middle of its import.
         self.scan().await;
         Ok(find())
+    }
+
+    /// The logins to try for an image, in order. `None` is the anonymous one.
+    ///
+    /// # Errors
+    /// The name is malformed, or the node may not pull it.
+    pub async fn logins(
+        &self,
+        name: &str,
+        secrets: &[PullSecret],
+    ) -> Result<Vec<Option<Login>>, Error> {
+        let (location, mut problems) = (name.parse::<Reference>()?.location(), Vec::new());
+        self.access.check_allowed(&location)?;
+        let logins = self.access.logins(&location, secrets, &mut problems).await;
+        for problem in problems {
+            tracing::warn!(problem, "cannot get the node's credentials");
+        }
+        let logins = logins.into_iter().map(|(_, credential)| {
+            credential.map(|credential| Login {
+                pair: credential.basic().trim_start_matches("Basic ").to_owned(),
+                identity_token: credential.identity_token,
+            })
+        });
+        Ok(logins.collect())
     }
 
     /// Lays out an image's files in the new directory `target`, which must be mounted read-only.
