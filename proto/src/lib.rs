@@ -1,5 +1,5 @@
-//! Messages and services between the parts: `node` (control plane ↔ agent) and `raft` (member ↔
-//! member).
+//! Messages and services between the parts: `node` (control plane ↔ agent), `raft` (member ↔
+//! member) and `device_plugin` (agent ↔ plugin).
 //!
 //! The Rust code under `generated/` is made from `proto/*.proto` and kept in the repository, so
 //! that a plain build needs no `protoc`; a test regenerates it and fails on a difference
@@ -15,6 +15,12 @@ use prost::bytes::Bytes;
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in node.proto
 pub mod node {
     include!("generated/fairlead.node.v1.rs");
+}
+
+/// Agent ↔ device plugin.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in device_plugin.proto
+pub mod device_plugin {
+    include!("generated/v1beta1.rs");
 }
 
 /// Member ↔ member of the control plane.

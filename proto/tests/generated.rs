@@ -11,11 +11,11 @@ fn generated_code_is_current() {
         .emit_rerun_if_changed(false)
         .bytes(".")
         .compile_protos(
-            &[root.join("proto/node.proto"), root.join("proto/raft.proto")],
+            &["node", "raft", "device_plugin"].map(|name| root.join(format!("proto/{name}.proto"))),
             &[root.join("proto")],
         )
         .expect("protoc accepts the files (Debian: protobuf-compiler)");
-    for name in ["fairlead.node.v1.rs", "fairlead.raft.v1.rs"] {
+    for name in ["fairlead.node.v1.rs", "fairlead.raft.v1.rs", "v1beta1.rs"] {
         let made = fs::read_to_string(out.path().join(name)).expect("protoc wrote the file");
         let kept_at = root.join("src/generated").join(name);
         if std::env::var_os("FAIRLEAD_BLESS").is_some() {

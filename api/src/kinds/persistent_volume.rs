@@ -80,8 +80,9 @@ fn default(volume: &mut Value) {
 fn warnings(new: &Value) -> Vec<String> {
     let mut warnings = volume::warnings(new, &["spec.capacity"]);
     let spec = &new["spec"];
-    let unmountable = sources::names()
-        .filter(|name| !spec[name].is_null() && !["hostPath", "local", "csi"].contains(name));
+    let unmountable = sources::names().filter(|name| {
+        !spec[name].is_null() && !["hostPath", "local", "csi", "nfs", "iscsi"].contains(name)
+    });
     warnings.extend(unmountable.map(|name| {
         format!("spec.{name}: nodes refuse to mount this kind of volume: use its CSI driver")
     }));

@@ -7,6 +7,7 @@ mod environment;
 mod ephemeral;
 mod gates;
 mod lifecycle;
+pub mod mirror;
 mod network;
 mod placement;
 mod probes;

@@ -32,8 +32,8 @@ pub static RUNTIME_CLASS: Builtin = Builtin::new(|| {
 /// does not depend on its class after it is created.
 pub const HANDLER_ANNOTATION: &str = "node.fairlead.io/runtime-handler";
 
-/// The names of the one runtime that nodes have. It isolates containers as runc does.
-const HANDLERS: [&str; 2] = ["fairlead", "runc"];
+/// The names of the runtime that every node has. It isolates containers as runc does.
+pub const EMBEDDED_HANDLERS: [&str; 2] = ["fairlead", "runc"];
 
 const COLUMNS: &[Column] = &[
     NAME,
@@ -41,10 +41,10 @@ const COLUMNS: &[Column] = &[
     AGE,
 ];
 
-/// Explains why nodes do not start the pods of a handler; `None` if they do.
+/// Says what a node needs to start the pods of a handler; `None` if every node does.
 pub fn missing_handler(handler: &str) -> Option<String> {
-    (!HANDLERS.contains(&handler)).then(|| {
-        format!("no runtime for {handler:?} is configured: nodes start only pods with the handlers {HANDLERS:?}")
+    (!EMBEDDED_HANDLERS.contains(&handler)).then(|| {
+        format!("no runtime for {handler:?} is built in: a node needs [runtimes.{handler}] in its agent.toml")
     })
 }
 

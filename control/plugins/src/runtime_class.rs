@@ -44,7 +44,7 @@ pub(crate) fn inherit(old: &Value, pod: &mut Value) {
     set_handler(pod, old["metadata"]["annotations"].get(HANDLER_ANNOTATION));
 }
 
-/// Tells the client that no node will start its pod.
+/// Tells the client that not every node can start its pod.
 pub(crate) fn warning(pod: &Value) -> Option<String> {
     let handler = pod["metadata"]["annotations"][HANDLER_ANNOTATION].as_str()?;
     missing_handler(handler).map(|why| format!("spec.runtimeClassName: {why}"))

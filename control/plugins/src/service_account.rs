@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use fairlead_api::{
     json::{items, list, text},
+    kinds::pod::mirror,
     metadata,
 };
 use serde_json::{Value, json};
@@ -20,6 +21,9 @@ const TOKEN_LIFETIME_S: i64 = 3607;
 const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) -> Result<(), String> {
+    if mirror::static_uid(pod).is_some() {
+        return mirror::check_references(pod);
+    }
     let account = account(write, pod)?;
     let spec = &mut pod["spec"];
     let asks = |object: &Value| object["automountServiceAccountToken"].as_bool();

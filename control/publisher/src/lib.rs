@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod abilities;
 mod announcements;
 mod balancing;
 mod compile;

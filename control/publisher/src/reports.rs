@@ -1,6 +1,7 @@
 //! What agents report, written to the store: nodes, leases, pods' statuses, events. An agent can
 //! write only about its own node and the pods bound to it.
 
+mod mirrors;
 mod storage;
 
 use fairlead_access::node::is_reserved_label;
@@ -192,16 +193,12 @@ impl Reports {
         let status: PodStatus = self.decode("a pod's status", &report.status_json)?;
         let name = ObjectName::new(&report.namespace, &report.name);
         let change = |pod: &mut Pod| {
-            if self.is_ours(pod) {
+            if self.is_ours(pod) && mirrors::stands_for(pod, &report.uid) {
                 let old = pod.status.take().unwrap_or_default();
                 pod.status = Some(merged(old, status.clone()));
             }
         };
-        self.done(
-            self.writer
-                .update::<Pod>(&name, Some(&report.uid), change)
-                .await,
-        )
+        self.done(self.writer.update::<Pod>(&name, None, change).await)
     }
 
     /// Nothing is left of a pod on its node: if it was to go, it goes now.
@@ -239,7 +236,7 @@ impl Reports {
                 let Some(pod) = pod.filter(|pod| self.is_ours(pod)) else {
                     return Ok(());
                 };
-                if uid.is_empty() {
+                if uid.is_empty() || mirrors::stands_for(&pod, &uid) {
                     uid = pod.uid().to_owned();
                 }
                 name

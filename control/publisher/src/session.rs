@@ -14,6 +14,7 @@ use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
 use crate::{
+    abilities::Abilities,
     delta::{self, Differences},
     departures::Departures,
     liveness::Liveness,
@@ -21,7 +22,6 @@ use crate::{
     progress::Progress,
     reports::Reports,
     state::{Compiled, NodeState},
-    tokens,
 };
 
 /// How many messages wait for a slow agent. While it is full no delta is made: the next one leads
@@ -42,7 +42,7 @@ pub(crate) type Outgoing = mpsc::Sender<Result<ControlMessage, Status>>;
 /// What a session works with.
 pub(crate) struct Session {
     pub(crate) node: String,
-    pub(crate) mounts_tokens: bool,
+    pub(crate) abilities: Abilities,
     pub(crate) outgoing: Outgoing,
     /// The newest state; `None` once this member no longer leads.
     pub(crate) states: watch::Receiver<Option<Arc<Compiled>>>,
@@ -68,7 +68,7 @@ impl Session {
         let (queue, reported) = mpsc::channel(REPORTS_MAX);
         let node = self.node.as_str();
         let sending = send(
-            (node, self.mounts_tokens),
+            (node, self.abilities),
             &self.outgoing,
             self.states,
             self.tunnels,
@@ -137,7 +137,7 @@ impl End {
 }
 
 async fn send(
-    (node, mounts_tokens): (&str, bool),
+    (node, abilities): (&str, Abilities),
     outgoing: &Outgoing,
     mut states: watch::Receiver<Option<Arc<Compiled>>>,
     mut tunnels: mpsc::Receiver<OpenTunnel>,
@@ -195,9 +195,7 @@ async fn send(
         };
         match message {
             Some(mut message) => {
-                if !mounts_tokens {
-                    tokens::omit_automounted(&mut message);
-                }
+                abilities.adapt(&mut message);
                 progress.sent(node, next.generation);
                 permit.send(Ok(ControlMessage {
                     message: Some(message),
@@ -312,6 +310,7 @@ async fn take(
             agent_message::Message::PodGone(gone) => reports.pod_gone(&gone).await,
             agent_message::Message::VolumeStatus(status) => reports.volume_status(&status).await,
             agent_message::Message::NodeStorage(storage) => reports.node_storage(&storage).await,
+            agent_message::Message::StaticPods(pods) => reports.static_pods(&pods).await,
             agent_message::Message::Event(event) => reports.event(&event).await,
             agent_message::Message::Hello(_) | agent_message::Message::Loads(_) => Ok(()),
         };

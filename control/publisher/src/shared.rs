@@ -162,7 +162,7 @@ impl Shared {
         info!(node, generation = held.0, "session begins");
         let session = Session {
             node: node.clone(),
-            mounts_tokens: hello.mounts_tokens,
+            abilities: crate::abilities::Abilities::of(hello),
             outgoing,
             states: self.states.subscribe(),
             tunnels,

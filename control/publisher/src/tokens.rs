@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fairlead_access::token::{Claims, TokenSpec, Tokens};
 use fairlead_objects::{Object, ObjectName, Writer};
-use fairlead_proto::node::{TokenRequest, control_message::Message};
+use fairlead_proto::node::TokenRequest;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use serde_json::Value;
@@ -62,20 +62,7 @@ fn mounts(spec: &PodSpec, request: &TokenRequest) -> bool {
 
 /// Removes the tokens that admission added, for an agent that cannot mount them and would start no pod at all.
 /// A token that the pod's author asked for stays, and that pod waits for a newer agent.
-pub(crate) fn omit_automounted(message: &mut Message) {
-    let pods = match message {
-        Message::Snapshot(snapshot) => &mut snapshot.pods,
-        Message::Delta(delta) => &mut delta.pods,
-        Message::OpenTunnel(_) | Message::Loads(_) => return,
-    };
-    for pod in pods {
-        if let Some(json) = without_automounted(&pod.pod_json) {
-            pod.pod_json = json;
-        }
-    }
-}
-
-fn without_automounted(pod_json: &[u8]) -> Option<Bytes> {
+pub(crate) fn without_automounted(pod_json: &[u8]) -> Option<Bytes> {
     let mut pod: Value = serde_json::from_slice(pod_json).ok()?;
     for volume in pod.pointer_mut("/spec/volumes")?.as_array_mut()? {
         let name = volume["name"].as_str().unwrap_or_default();

@@ -66,7 +66,10 @@ pub struct TokenResponse {
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentMessage {
-    #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21")]
+    #[prost(
+        oneof = "agent_message::Message",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22"
+    )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
 /// Nested message and enum types in `AgentMessage`.
@@ -94,6 +97,8 @@ pub mod agent_message {
         VolumeStatus(super::VolumeStatus),
         #[prost(message, tag = "21")]
         NodeStorage(super::NodeStorage),
+        #[prost(message, tag = "22")]
+        StaticPods(super::StaticPods),
     }
 }
 /// The first message of a session.
@@ -113,6 +118,9 @@ pub struct Hello {
     /// that admission added.
     #[prost(bool, tag = "4")]
     pub mounts_tokens: bool,
+    /// Whether the agent obeys `hostUsers: false` and AppArmor profiles. If not, it gets no pod that has them.
+    #[prost(bool, tag = "5")]
+    pub confines_pods: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -198,6 +206,14 @@ pub struct NodeStorage {
     /// As in a Node's status.volumesInUse.
     #[prost(string, repeated, tag = "2")]
     pub volumes_in_use: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// All pods that the node runs from its own files. The control plane keeps a mirror pod for each.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StaticPods {
+    /// Each a v1.Pod as JSON. Reports about the pod name this uid, not its mirror's.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub pods_json: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// A driver's answer to NodeGetInfo.
 #[allow(clippy::all)]

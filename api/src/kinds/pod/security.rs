@@ -25,6 +25,7 @@ pub(super) fn of_pod(spec: &Located<'_>) -> Vec<FieldError> {
             rule,
         ));
     }
+    errors.extend(user_namespace(spec));
     let mut seen = BTreeSet::new();
     for sysctl in context.get("sysctls").items() {
         let name = sysctl.get("name");
@@ -48,6 +49,32 @@ pub(super) fn of_pod(spec: &Located<'_>) -> Vec<FieldError> {
             .get("supplementalGroupsPolicy")
             .one_of(&["Merge", "Strict"]),
     );
+    errors
+}
+
+/// Checks what depends on `hostUsers`.
+fn user_namespace(spec: &Located<'_>) -> Vec<FieldError> {
+    let is_own = spec.value["hostUsers"] == false;
+    let mut errors = Vec::new();
+    for flag in ["hostNetwork", "hostPID", "hostIPC"] {
+        if is_own && spec.value[flag] == true {
+            errors.push(spec.get(flag).forbidden("when `hostUsers` is false"));
+        }
+    }
+    for list in ["initContainers", "containers", "ephemeralContainers"] {
+        for container in spec.get(list).items() {
+            let (devices, proc) = (
+                container.get("volumeDevices"),
+                container.get("securityContext.procMount"),
+            );
+            errors.extend(proc.one_of(&["Default", "Unmasked"]));
+            if is_own && !devices.is_empty() {
+                errors.push(devices.forbidden("when `hostUsers` is false"));
+            } else if !is_own && proc.text() == "Unmasked" {
+                errors.push(proc.invalid("`hostUsers` must be false to use `Unmasked`"));
+            }
+        }
+    }
     errors
 }
 

@@ -35,7 +35,7 @@ struct Support {
 #[derive(Clone, Debug, PartialEq)]
 struct Finding {
     verdict: Verdict,
-    /// `spec.hostUsers`.
+    /// `spec.os.name`.
     path: String,
     value: Value,
     why: &'static str,
@@ -224,8 +224,8 @@ mod tests {
     #[test]
     fn what_is_not_honoured_is_refused_or_told_by_path() {
         check(
-            json!({ "hostUsers": false, "containers": [{ "name": "a", "securityContext": { "seLinuxOptions": { "type": "a" } } }] }),
-            &["spec.hostUsers: Forbidden: user namespaces are not offered yet"],
+            json!({ "os": { "name": "windows" }, "containers": [{ "name": "a", "securityContext": { "seLinuxOptions": { "type": "a" } } }] }),
+            &["spec.os.name: Forbidden: nodes run Linux"],
             &[
                 "spec.containers[0].securityContext.seLinuxOptions has no effect: containers get no SELinux labels",
             ],
@@ -233,11 +233,11 @@ mod tests {
         check(
             json!({
                 "resourceClaims": [{ "name": "gpu" }],
-                "volumes": [{ "name": "v", "nfs": { "server": "a" } }],
+                "volumes": [{ "name": "v", "fc": { "lun": 1 } }],
             }),
             &[
-                "spec.resourceClaims: Forbidden: devices are not offered yet",
-                "spec.volumes[0].nfs: Forbidden: nodes do not mount this kind of volume",
+                "spec.resourceClaims: Forbidden: devices come from device plugins",
+                "spec.volumes[0].fc: Forbidden: nodes do not mount this kind of volume",
             ],
             &[],
         );

@@ -56,6 +56,7 @@ pub(super) fn content(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         errors.push(FieldError::forbidden("spec.nodeName", why));
     }
     if let Some(old) = old {
+        errors.extend(super::mirror::update(new, old));
         errors.extend(gates::update(&spec, &old["spec"]));
         if let Some(changed) = status_rules::changed(new, Some(old)) {
             errors.extend(status::update(&changed, old));

@@ -67,7 +67,10 @@ fn source(kind: &str, source: &Located<'_>) -> Vec<FieldError> {
     let mut errors = Vec::from_iter(mode(&source.get("defaultMode")));
     match kind {
         "emptyDir" => {
-            let limit = source.get("sizeLimit");
+            let (medium, limit) = (source.get("medium"), source.get("sizeLimit"));
+            if !medium.text().starts_with("HugePages-") {
+                errors.extend(medium.one_of(&["", "HugePages", "Memory"]));
+            }
             if limit.quantity().is_some_and(Quantity::is_negative) {
                 errors.push(limit.forbidden("SizeLimit field must be a valid resource quantity"));
             }
@@ -79,6 +82,12 @@ fn source(kind: &str, source: &Located<'_>) -> Vec<FieldError> {
         "secret" => errors.extend(keys(source, "secretName")),
         "configMap" => errors.extend(keys(source, "name")),
         "persistentVolumeClaim" => errors.extend(source.get("claimName").not_empty("")),
+        "nfs" => {
+            errors.extend(source.get("server").not_empty(""));
+            errors.extend(source.get("path").required_name(|path| {
+                (!path.starts_with('/')).then(|| "must be an absolute path".to_owned())
+            }));
+        }
         "csi" => errors.extend(source.get("driver").not_empty("")),
         "image" => {
             errors.extend(source.get("reference").not_empty(""));

@@ -146,6 +146,7 @@ impl Node {
             node_json: node.to_string().into(),
             generation: 0,
             mounts_tokens: true,
+            confines_pods: true,
         };
         sender
             .send(message(agent_message::Message::Hello(hello)))

@@ -47,6 +47,8 @@ pub(super) fn is_related(snapshot: &Snapshot, node: &str, objects: &Objects<'_>)
         let pods = snapshot.range(&Key::prefix("", "pods", Some(namespace)), None);
         pods.filter(|pod| is_on(pod, node))
             .map(|pod| decode(Some(pod)))
+            // The node itself has chosen what these say.
+            .filter(|pod| fairlead_api::kinds::pod::mirror::static_uid(pod).is_none())
             .any(|pod| {
                 names(&pod["spec"], resource, name) || (resource == CLAIMS && generates(&pod, name))
             })

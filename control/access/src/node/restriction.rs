@@ -64,7 +64,7 @@ pub fn restrict_action(node: &str, action: &Action<'_>, snapshot: &Snapshot) -> 
         ("", "pods", "status", _) if !is_own_pod() => foreign_status(node),
         ("", "pods", "", "delete") | ("", "pods", "status" | "eviction", _) => return Ok(()),
         ("", "pods", "", _) => {
-            format!("node {node:?} cannot {verb} pods: there are no mirror pods in this cluster")
+            format!("node {node:?} cannot {verb} pods: the control plane writes its mirror pods")
         }
         ("", "pods", other, _) => {
             format!(

@@ -93,7 +93,7 @@ pub(super) fn objects(cache: &Cache, node: &Node) -> BTreeMap<ObjectKey, Bytes> 
     objects
 }
 
-/// The Secrets that a pod's node passes to CSI drivers, whether or not they exist.
+/// The Secrets that a pod's node passes to CSI drivers and iSCSI targets, whether or not they exist.
 pub(super) fn secrets(cache: &Cache, pod: &Pod) -> Vec<ObjectKey> {
     let inline = storage::volumes(pod)
         .filter_map(|volume| volume.csi.as_ref()?.node_publish_secret_ref.as_ref());
@@ -106,7 +106,9 @@ pub(super) fn secrets(cache: &Cache, pod: &Pod) -> Vec<ObjectKey> {
             &source.node_expand_secret_ref,
         ]
     });
+    let targets = volumes(cache, pod).filter_map(|volume| volume.spec.as_ref()?.iscsi.as_ref());
     let named = named
+        .chain(targets.map(|target| &target.secret_ref))
         .flatten()
         .filter_map(|secret| secret.namespace.clone().zip(secret.name.clone()));
     inline

@@ -243,6 +243,7 @@ impl Agent {
             node_json: node.to_string().into(),
             generation: 0,
             mounts_tokens,
+            confines_pods: mounts_tokens,
         };
         outgoing
             .send(AgentMessage {

@@ -1,0 +1,89 @@
+//! What an older agent cannot do, and what it is sent instead.
+
+use fairlead_proto::node::{Hello, control_message::Message};
+use serde_json::Value;
+
+use crate::tokens::without_automounted;
+
+/// As in the agent's [`Hello`].
+#[derive(Clone, Copy)]
+pub(crate) struct Abilities {
+    mounts_tokens: bool,
+    confines_pods: bool,
+}
+
+impl Abilities {
+    pub(crate) fn of(hello: &Hello) -> Self {
+        Self {
+            mounts_tokens: hello.mounts_tokens,
+            confines_pods: hello.confines_pods,
+        }
+    }
+
+    pub(crate) fn adapt(self, message: &mut Message) {
+        let pods = match message {
+            Message::Snapshot(snapshot) => &mut snapshot.pods,
+            Message::Delta(delta) => &mut delta.pods,
+            Message::OpenTunnel(_) | Message::Loads(_) => return,
+        };
+        if !self.confines_pods {
+            // Pod Security allows root in a user namespace, and such an agent would make it the node's root.
+            pods.retain(|pod| {
+                !serde_json::from_slice(&pod.pod_json)
+                    .is_ok_and(|pod: Value| is_confined(&pod["spec"]))
+            });
+        }
+        for pod in pods.iter_mut().filter(|_| !self.mounts_tokens) {
+            if let Some(json) = without_automounted(&pod.pod_json) {
+                pod.pod_json = json;
+            }
+        }
+    }
+}
+
+fn is_confined(spec: &Value) -> bool {
+    let containers = ["initContainers", "containers"]
+        .into_iter()
+        .filter_map(|list| spec[list].as_array())
+        .flatten();
+    let has_profile =
+        |part: &Value| part["securityContext"]["appArmorProfile"]["type"] == "Localhost";
+    spec["hostUsers"] == false || containers.chain([spec]).any(has_profile)
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_proto::node::{Pod, Snapshot};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn older_agent_gets_no_pod_that_it_would_run_unconfined() {
+        let profile = json!({"securityContext": {"appArmorProfile": {"type": "Localhost"}}});
+        let specs = [
+            json!({"hostUsers": true}),
+            json!({"hostUsers": false}),
+            json!({"containers": [profile]}),
+        ];
+        let pods = specs.map(|spec| Pod {
+            pod_json: json!({"spec": spec}).to_string().into(),
+            ..Pod::default()
+        });
+        let snapshot = |pods: &[Pod]| {
+            Message::Snapshot(Snapshot {
+                pods: pods.to_vec(),
+                ..Snapshot::default()
+            })
+        };
+        for (confines_pods, kept) in [(false, 1), (true, 3)] {
+            let mut message = snapshot(&pods);
+            Abilities {
+                mounts_tokens: true,
+                confines_pods,
+            }
+            .adapt(&mut message);
+            assert_eq!(message, snapshot(&pods[..kept]));
+        }
+    }
+}

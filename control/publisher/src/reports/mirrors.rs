@@ -1,0 +1,109 @@
+//! Keeps a mirror pod for each static pod of a node.
+
+use fairlead_api::kinds::{
+    POD,
+    pod::mirror::{self, MIRROR_ANNOTATION},
+};
+use fairlead_objects::{About, EventType, Grace, Object, ObjectName, WriteError};
+use fairlead_proto::node::StaticPods;
+use fairlead_store::Key;
+use k8s_openapi::api::core::v1::{Node, Pod, Toleration};
+use serde_json::{Value, json};
+
+use super::{Error, Reports};
+
+impl Reports {
+    /// Removes the node's mirror pods that are outdated or were deleted, and creates the missing ones.
+    pub(crate) async fn static_pods(&self, report: &StaticPods) -> Result<(), Error> {
+        let pods = report.pods_json.iter();
+        let mut wanted: Vec<Value> = pods
+            .map(|json| self.decode("a static pod", json))
+            .collect::<Result<_, _>>()?;
+        for pod in self.mirrors() {
+            let metadata = &pod["metadata"];
+            let shown = wanted.iter().position(|one| {
+                one["metadata"]["uid"].as_str() == mirror::static_uid(&pod)
+                    && one["metadata"]["name"] == metadata["name"]
+            });
+            match shown.filter(|_| metadata["deletionTimestamp"].is_null()) {
+                Some(index) => drop(wanted.swap_remove(index)),
+                None => {
+                    let (name, uid) = (name_of(&pod), metadata["uid"].as_str());
+                    self.done(self.writer.delete(&POD, &name, uid, Grace::Immediate).await)?;
+                }
+            }
+        }
+        let node = self.writer.get::<Node>(&ObjectName::cluster(&self.node));
+        let Some(node) = node.map_err(|source| self.not_written(source))? else {
+            return Ok(());
+        };
+        for pod in wanted {
+            let name = name_of(&pod);
+            // A refusal must not end the session: the pod runs all the same, and the agent asks again.
+            if let Err(why) = self.create_mirror(pod, &node).await {
+                let message = format!("Cannot create the mirror pod {name}: {why}");
+                let (about, reason) = (About::object(&node), "FailedMirrorPod");
+                let recording = self
+                    .recorder
+                    .record(&about, EventType::Warning, reason, message);
+                recording.await;
+            }
+        }
+        Ok(())
+    }
+
+    fn mirrors(&self) -> Vec<Value> {
+        let snapshot = self.writer.store().snapshot();
+        let pods = snapshot.range(&Key::prefix(&POD.group, &POD.plural, None), None);
+        pods.filter(|pod| pod.index.fields.get("spec.nodeName") == Some(self.node.as_str()))
+            .filter_map(|pod| serde_json::from_slice(&pod.value).ok())
+            .filter(|pod| mirror::static_uid(pod).is_some())
+            .collect()
+    }
+
+    async fn create_mirror(&self, mut pod: Value, node: &Node) -> Result<(), String> {
+        mirror::check_references(&pod)?;
+        let given = pod.get_mut("metadata").map(Value::take).unwrap_or_default();
+        let owner = json!({
+            "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.uid(), "controller": true,
+        });
+        let metadata = json!({
+            "namespace": given["namespace"], "name": given["name"], "ownerReferences": [owner],
+            "labels": given["labels"], "annotations": given["annotations"],
+        });
+        let mut pod = json!({"metadata": metadata, "spec": pod["spec"]});
+        // The control plane's own writes are not validated, but this one is a node's.
+        (POD.default)(&mut pod);
+        if let Some(error) = (POD.validate)(&pod, None).first() {
+            return Err(error.to_string());
+        }
+        let mut pod: Pod = serde_json::from_value(pod).map_err(|error| error.to_string())?;
+        let uid = given["uid"].as_str().unwrap_or_default().to_owned();
+        let annotations = pod.metadata.annotations.get_or_insert_default();
+        annotations.insert(MIRROR_ANNOTATION.to_owned(), uid);
+        let spec = pod.spec.get_or_insert_default();
+        spec.node_name = Some(self.node.clone());
+        // An evicted mirror would come back at once.
+        spec.tolerations.get_or_insert_default().push(Toleration {
+            operator: Some("Exists".to_owned()),
+            effect: Some("NoExecute".to_owned()),
+            ..Toleration::default()
+        });
+        let created = self.writer.create(pod).await;
+        created
+            .map(drop)
+            .map_err(|error: WriteError| fairlead_api::error_chain(&error))
+    }
+}
+
+/// Whether a node means this pod by `uid`: it is the pod's own, or that of the static pod that it mirrors.
+pub(super) fn stands_for(pod: &Pod, uid: &str) -> bool {
+    let annotations = pod.metadata.annotations.as_ref();
+    let mirrored = annotations.and_then(|all| all.get(MIRROR_ANNOTATION));
+    pod.uid() == uid || mirrored.is_some_and(|mirrored| mirrored == uid)
+}
+
+fn name_of(pod: &Value) -> ObjectName {
+    let text = |key: &str| pod["metadata"][key].as_str().unwrap_or_default();
+    ObjectName::new(text("namespace"), text("name"))
+}
