@@ -4,6 +4,7 @@
 //! container is also put into a v2 group of its own: cgroup-BPF programs see only that, and
 //! `cgroup.kill` ends everything in it at once.
 
+pub(crate) mod devices;
 mod limits;
 
 use std::fs;
@@ -11,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use fairlead_usage::Group;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use limits::{CPU_PERIOD_US, Limit, Limits};
@@ -63,7 +65,7 @@ impl PodCgroups {
         (!self.legacy_mounts.is_empty()).then(|| self.unified.join(container))
     }
 
-    /// The v2 group of something else of the pod's than a container.
+    /// The v2 group of a container, or of something else of the pod's.
     pub(crate) fn unified_of(&self, name: &str) -> PathBuf {
         self.unified.join(name)
     }
@@ -78,6 +80,35 @@ impl PodCgroups {
             .into_iter()
             .filter_map(|name| Some((name, self.legacy_of(name)?.join(container))))
             .collect()
+    }
+
+    /// Where the usage of a container, or of the whole pod, is counted.
+    pub(crate) fn counted(&self, container: Option<&str>) -> Group {
+        let below = |pod: PathBuf| pod.join(container.unwrap_or_default());
+        if self.is_unified() {
+            return Group::Unified(below(self.unified.clone()));
+        }
+        let [cpu, cpuacct, memory, blkio, pids] = ["cpu", "cpuacct", "memory", "blkio", "pids"]
+            .map(|controller| self.legacy_of(controller).map(below).unwrap_or_default());
+        Group::Legacy {
+            cpu,
+            cpuacct,
+            memory,
+            blkio,
+            pids,
+        }
+    }
+
+    /// Whether the machine has only version 2.
+    pub(crate) fn is_unified(&self) -> bool {
+        self.legacy_mounts.is_empty()
+    }
+
+    /// Whether runtimes can limit huge pages. They use only version 1 where it is mounted.
+    pub(crate) fn limits_huge_pages(&self) -> bool {
+        let controllers = || fs::read_to_string(self.unified_mount.join("cgroup.controllers"));
+        self.legacy_of("hugetlb").is_some()
+            || (self.is_unified() && controllers().is_ok_and(|all| all.contains("hugetlb")))
     }
 
     /// The pod's group in the v1 hierarchy of a controller. A shared hierarchy has a name like `cpu,cpuacct`.

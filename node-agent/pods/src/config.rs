@@ -1,12 +1,16 @@
 //! What the agent tells this crate about its node.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use fairlead_api::NodeName;
 
+use crate::cgroup::{Mounts, PodCgroups};
 use crate::shim::SHIM_ARGUMENT;
+use crate::{RuntimeSettings, Settings};
 
 /// Where a node's pods live and what they are told about it.
 #[derive(Clone, Debug)]
@@ -25,8 +29,10 @@ pub struct Config {
     pub cgroup_prefix: String,
     /// The node's cgroup v2 directory.
     pub cgroup_v2: PathBuf,
-    /// How many pods the node takes.
-    pub max_pods: u32,
+    /// What the administrator has chosen.
+    pub settings: Settings,
+    /// The runtimes of the CRI, by the handler that a RuntimeClass names.
+    pub runtimes: BTreeMap<String, RuntimeSettings>,
     /// Whom the node asks for names, in the form of resolv.conf(5); some pods ask the same.
     pub resolv_conf: PathBuf,
     /// How images are pulled and collected.
@@ -46,6 +52,27 @@ impl Config {
     /// The pod's directory below `run_dir`: shim, containers, network namespace.
     pub(crate) fn pod_run_dir(&self, uid: &str) -> PathBuf {
         self.run_dir.join("pods").join(uid)
+    }
+
+    pub(crate) fn device_plugins_dir(&self) -> PathBuf {
+        let chosen = self.settings.device_plugins_dir.clone();
+        chosen.unwrap_or_else(|| self.data_dir.join("device-plugins"))
+    }
+
+    /// The pod's cgroups.
+    pub(crate) fn groups_of(&self, uid: &str) -> io::Result<PodCgroups> {
+        let mounts = Mounts::discover()?;
+        Ok(PodCgroups::of_pod(
+            &mounts,
+            &self.cgroup_prefix,
+            &self.cgroup_v2,
+            uid,
+        ))
+    }
+
+    /// Where the pod's network namespace is pinned.
+    pub(crate) fn pod_netns(&self, uid: &str) -> PathBuf {
+        self.pod_run_dir(uid).join("netns")
     }
 
     /// The pod's directory below `data_dir`: writable layers, volumes, generated files.

@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+
+use nix::mount::{MntFlags, umount2};
 
 /// Replaces `path` by a file that holds `bytes`. Survives a crash of the process at any point;
 /// whether it survives one of the machine is left to the caller, who mostly must not wait for it.
@@ -29,4 +32,23 @@ pub(crate) fn remove_file_if_any(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
+}
+
+/// Whether another file system than its directory's is mounted at `path`.
+pub(crate) fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    device(path).is_some_and(|own| Some(own) != path.parent().and_then(device))
+}
+
+/// Detaches whatever is mounted at `path`.
+pub(crate) fn unmount_all(path: &Path) -> io::Result<()> {
+    while is_mount_point(path) {
+        umount2(path, MntFlags::MNT_DETACH)?;
+    }
+    Ok(())
+}
+
+/// Removes a file on which a namespace may be mounted.
+pub(crate) fn remove_pin(path: &Path) -> io::Result<()> {
+    unmount_all(path).and_then(|()| remove_file_if_any(path))
 }

@@ -6,8 +6,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use fairlead_api::footprint::{self, Amounts, INFEASIBLE};
 use tokio::sync::watch;
 
-use crate::machine::Machine;
-
 /// The resources of a [`Demand`], in its order.
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
@@ -31,10 +29,9 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    pub(crate) fn new(machine: &Machine) -> Self {
-        let memory_bytes = i64::try_from(machine.memory_bytes).unwrap_or(i64::MAX);
+    pub(crate) fn new(allocatable: &Amounts) -> Self {
         Self {
-            capacity: [machine.cpu_milli(), memory_bytes],
+            capacity: demand(allocatable),
             held: Mutex::default(),
             freed: watch::Sender::new(()),
         }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use k8s_openapi::api::core::v1::NodeSystemInfo;
+use fairlead_api::{footprint, quantity};
+use fairlead_usage::{Filesystem, MachineSample};
+use k8s_openapi::api::core::v1::{NodeSwapStatus, NodeSystemInfo};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 /// Linux' capabilities in the order of their numbers (linux/capability.h).
@@ -54,7 +56,7 @@ pub(crate) const CAPABILITIES: [&str; 41] = [
 
 /// What of a container's wishes this machine can grant. What it cannot is left out rather than
 /// failing the pod.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Machine {
     /// Bit n is capability number n.
     bounding_set: u64,
@@ -62,6 +64,10 @@ pub(crate) struct Machine {
     oom_score_adj: i32,
     pub(crate) memory_bytes: u64,
     cpu_count: u32,
+    pub(crate) swap_bytes: u64,
+    /// The sizes of huge pages, each with the size of its pool. Both are in bytes.
+    pub(crate) huge_pages: BTreeMap<u64, u64>,
+    pub(crate) has_apparmor: bool,
 }
 
 impl Machine {
@@ -75,16 +81,21 @@ impl Machine {
             .ok()
             .and_then(|text| text.trim().parse().ok())
             .unwrap_or(0);
-        let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let memory_bytes = field(&memory, "MemTotal")
-            .and_then(|text| text.trim_end_matches(" kB").trim().parse::<u64>().ok())
-            .map_or(0, |kibibytes| kibibytes * 1024);
+        let MachineSample {
+            memory_bytes,
+            swap_bytes,
+            ..
+        } = MachineSample::take();
+        let apparmor = fs::read_to_string("/sys/module/apparmor/parameters/enabled");
         let cpu_count = std::thread::available_parallelism().map_or(1, |count| count.get() as u32);
         Self {
             bounding_set,
             oom_score_adj,
             memory_bytes,
             cpu_count,
+            swap_bytes,
+            huge_pages: huge_pages(),
+            has_apparmor: apparmor.is_ok_and(|text| text.starts_with('Y')),
         }
     }
 
@@ -123,21 +134,80 @@ fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
         .find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim()))
 }
 
-/// What a node has to give: `status.capacity` (and, nothing being set aside, `allocatable`).
-///
-/// Keys are `cpu`, `memory`, `pods` and `ephemeral-storage`, the latter of the file system of
-/// `data_dir`.
+fn huge_pages() -> BTreeMap<u64, u64> {
+    let pools = fs::read_dir("/sys/kernel/mm/hugepages")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let pools = pools.filter_map(|pool| {
+        let name = pool.file_name().into_string().ok()?;
+        let kibibytes: u64 = name
+            .strip_prefix("hugepages-")?
+            .strip_suffix("kB")?
+            .parse()
+            .ok()?;
+        let count = fs::read_to_string(pool.path().join("nr_hugepages")).ok()?;
+        Some((
+            kibibytes * 1024,
+            kibibytes * 1024 * count.trim().parse::<u64>().ok()?,
+        ))
+    });
+    pools.collect()
+}
+
+/// A size in the largest binary unit that divides it: `2Mi`.
+pub(crate) fn binary(bytes: u64) -> String {
+    let units = [("Gi", 30), ("Mi", 20), ("Ki", 10)];
+    match units
+        .into_iter()
+        .find(|(_, shift)| bytes != 0 && bytes.trailing_zeros() >= *shift)
+    {
+        Some((unit, shift)) => format!("{}{unit}", bytes >> shift),
+        None => bytes.to_string(),
+    }
+}
+
+/// What a node has: `status.capacity`. `ephemeral-storage` is the file system of `data_dir`.
 pub fn node_resources(data_dir: &Path, max_pods: u32) -> BTreeMap<String, Quantity> {
     let machine = Machine::probe();
-    let storage_bytes = nix::sys::statvfs::statvfs(data_dir)
-        .map_or(0, |system| system.blocks() * system.fragment_size());
-    let kibibytes = |bytes: u64| Quantity(format!("{}Ki", bytes / 1024));
-    BTreeMap::from([
-        ("cpu".to_owned(), Quantity(machine.cpu_count.to_string())),
-        ("memory".to_owned(), kibibytes(machine.memory_bytes)),
-        ("ephemeral-storage".to_owned(), kibibytes(storage_bytes)),
-        ("pods".to_owned(), Quantity(max_pods.to_string())),
-    ])
+    let storage_bytes = Filesystem::at(data_dir).unwrap_or_default().capacity_bytes;
+    let kibibytes = |bytes: u64| format!("{}Ki", bytes / 1024);
+    let basic = [
+        ("cpu", machine.cpu_count.to_string()),
+        ("memory", kibibytes(machine.memory_bytes)),
+        ("ephemeral-storage", kibibytes(storage_bytes)),
+        ("pods", max_pods.to_string()),
+    ];
+    let pools = machine.huge_pages.iter();
+    let pools = pools.map(|(page, pool)| (format!("hugepages-{}", binary(*page)), binary(*pool)));
+    let all = basic
+        .into_iter()
+        .map(|(name, amount)| (name.to_owned(), amount));
+    all.chain(pools)
+        .map(|(name, amount)| (name, Quantity(amount)))
+        .collect()
+}
+
+/// What pods can request: the capacity without what is reserved. Huge pages are not ordinary memory.
+pub fn allocatable(
+    capacity: &BTreeMap<String, Quantity>,
+    reserved: &BTreeMap<String, String>,
+) -> BTreeMap<String, Quantity> {
+    let amounts = footprint::read(Some(capacity));
+    let reserved = reserved
+        .iter()
+        .filter_map(|(name, text)| Some((name.as_str(), quantity::Quantity::parse(text).ok()?)));
+    let pools = amounts
+        .iter()
+        .filter(|(name, pool)| name.starts_with("hugepages-") && pool.value() > 0);
+    let mut left = capacity.clone();
+    for (name, taken) in reserved.chain(pools.map(|(_, pool)| ("memory", *pool))) {
+        if let Some(amount) = left.get_mut(name) {
+            let before = quantity::Quantity::from_field(amount).unwrap_or(quantity::Quantity::ZERO);
+            *amount = Quantity((before - taken).max(quantity::Quantity::ZERO).to_string());
+        }
+    }
+    left
 }
 
 /// Linux' capabilities that no container of this machine can have, however it asks.
@@ -169,6 +239,9 @@ pub fn node_info() -> NodeSystemInfo {
         operating_system: "linux".to_owned(),
         os_image: os_image.to_owned(),
         system_uuid: read("/sys/class/dmi/id/product_uuid"),
+        swap: Some(NodeSwapStatus {
+            capacity: Some(MachineSample::take().swap_bytes.cast_signed()),
+        }),
         ..NodeSystemInfo::default()
     }
 }
@@ -182,14 +255,33 @@ mod tests {
         let machine = Machine {
             bounding_set: 1,
             oom_score_adj: 0,
-            memory_bytes: 0,
-            cpu_count: 1,
+            ..Machine::default()
         };
         assert_eq!(machine.clamp_oom_score_adj(-997), 0);
         assert_eq!(machine.clamp_oom_score_adj(500), 500);
         assert!(machine.grants("CAP_CHOWN"));
         assert!(!machine.grants("CAP_KILL"));
         assert_eq!(machine.missing(), CAPABILITIES[1..]);
+    }
+
+    #[test]
+    fn reserve_and_huge_pages_are_not_allocatable() {
+        let list = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
+            pairs
+                .iter()
+                .map(|(name, amount)| ((*name).into(), (*amount).into()))
+                .collect()
+        };
+        let capacity = list(&[("cpu", "2"), ("memory", "8Gi"), ("hugepages-2Mi", "1Gi")]);
+        let capacity = capacity
+            .into_iter()
+            .map(|(name, text)| (name, Quantity(text)));
+        let left = allocatable(
+            &capacity.collect(),
+            &list(&[("cpu", "3"), ("memory", "512Mi")]),
+        );
+        let left = Vec::from_iter(left.into_values().map(|amount| amount.0));
+        assert_eq!(left, ["0", "1Gi", "6656Mi"]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ pub(crate) mod ephemeral;
 mod failure;
 mod plan;
 mod probe;
+mod recall;
 mod sizes;
 mod status;
 
@@ -19,6 +20,7 @@ use crate::shim::protocol::{ContainerState, Phase};
 pub(crate) use failure::{Failure, failure};
 pub(crate) use plan::{Action, StopReason, plan};
 pub(crate) use probe::{ProbeCounter, ProbeKind};
+pub(crate) use recall::recall;
 pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
 pub(crate) use status::{StatusContext, status};
 
@@ -128,6 +130,25 @@ impl View<'_> {
                 failed: None,
             }
         })
+    }
+
+    /// Whether a run must give way to one with another image or other resources, whatever its restart policy says.
+    pub(crate) fn replaces(&self, run: &ContainerState) -> bool {
+        self.sizes.replaces(run) || self.has_new_image(run)
+    }
+
+    pub(crate) fn has_new_image(&self, run: &ContainerState) -> bool {
+        let mut lasting = self.roles().filter(|(role, _)| *role != Role::Init);
+        let spec = lasting.find(|(_, container)| container.name == run.record.name);
+        let image = spec.and_then(|(_, container)| container.image.as_ref());
+        self.alive && image.is_some_and(|image| *image != run.record.image)
+    }
+
+    /// Whether one of the pod's own containers has run in this sandbox. Its init containers are done for good then.
+    pub(crate) fn has_begun(&self) -> bool {
+        let main = self.roles().filter(|(role, _)| *role == Role::Main);
+        let mut runs = main.filter_map(|(_, container)| self.latest(&container.name));
+        runs.any(|run| !run.record.is_of_earlier_sandbox)
     }
 
     /// Whether the container's latest run runs and has passed its startup probe.

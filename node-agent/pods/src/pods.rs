@@ -1,6 +1,8 @@
 //! All pods of a node: a worker for each that is assigned or still here.
 
 mod connect;
+mod leftovers;
+mod oversight;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,29 +12,35 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fairlead_api::footprint;
 use fairlead_images::Images;
+use fairlead_usage::Recorder;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use tokio::sync::{Mutex, mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
-use crate::Config;
 use crate::cgroup::Mounts;
-use crate::files::remove_tree_if_any;
+use crate::devices::Devices;
+use crate::eviction::is_static;
 use crate::ledger::Ledger;
 use crate::logs::{self, LogRequest};
-use crate::machine::Machine;
+use crate::machine::{Machine, allocatable, node_resources};
 use crate::objects::Objects;
+use crate::pod::Failure;
 use crate::report::{PodNetwork, Report};
-use crate::runtime::{EmbeddedRuntime, PodState, Runtime, RuntimeError};
-use crate::shim::protocol::{Phase, Sandbox};
+use crate::runtime::{PodState, Runtime, RuntimeError, Runtimes, layers_in_use};
+use crate::shim::protocol::Phase;
 use crate::storage::Storage;
 use crate::tokens::TokenIssuer;
-use crate::worker::{Desired, Shared, Worker};
+use crate::worker::{Desired, Ending, Shared, Worker};
+use crate::{Config, Pressure, cni};
 
 /// Why the node's pods could not be taken up or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// A setting is invalid.
+    #[error("{0}")]
+    Setting(String),
     /// A directory of the configuration cannot be used.
     #[error("cannot prepare {}", path.display())]
     Directory {
@@ -44,6 +52,9 @@ pub enum Error {
     /// The store of images cannot be opened.
     #[error(transparent)]
     Images(#[from] fairlead_images::Error),
+    /// The plugin for the runtimes of the CRI cannot be installed.
+    #[error("cannot install the CNI plugin; see pods.cni_conf_dir and pods.cni_bin_dir")]
+    Cni(#[source] io::Error),
     /// The machine's cgroup hierarchies cannot be found.
     #[error("cannot find the cgroup hierarchies")]
     Cgroups(#[source] io::Error),
@@ -72,10 +83,20 @@ pub enum Error {
 pub struct Pods {
     shared: Arc<Shared>,
     roster: Mutex<Roster>,
-    image_watch: JoinHandle<()>,
-    /// The objects that `storage_watch` follows.
+    /// The objects that the storage follows.
     objects: watch::Sender<Arc<Objects>>,
-    storage_watch: JoinHandle<()>,
+    recorder: std::sync::Mutex<Recorder>,
+    /// Dropping it ends the node's tasks.
+    _tasks: JoinSet<()>,
+}
+
+/// What the node can offer to pods, as far as that changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Offer {
+    /// What it is short of.
+    pub pressure: Pressure,
+    /// By resource: all devices, and the healthy ones.
+    pub devices: BTreeMap<String, (usize, usize)>,
 }
 
 #[derive(Default)]
@@ -85,13 +106,32 @@ struct Roster {
     left_behind: BTreeMap<String, Pod>,
     /// Gone, but still assigned: their going is reported until the control plane has heard.
     gone: BTreeSet<String>,
+    /// A pod that arrives now fails at once.
+    is_shutting_down: bool,
     /// As they were assigned last.
     objects: Arc<Objects>,
+}
+
+impl Roster {
+    /// Makes all other workers remove their pods.
+    fn keep(&mut self, named: &BTreeSet<String>) {
+        for (_, entry) in self.workers.iter().filter(|(uid, _)| !named.contains(*uid)) {
+            entry.desired.send_if_modified(|desired| {
+                let is_news = !desired.removed;
+                (desired.leaving, desired.removed) = (true, true);
+                is_news
+            });
+        }
+        self.gone.retain(|uid| named.contains(uid));
+        self.workers
+            .retain(|uid, entry| named.contains(uid) || !entry.task.is_finished());
+    }
 }
 
 struct Entry {
     desired: watch::Sender<Desired>,
     state: watch::Receiver<PodState>,
+    runtime: Arc<dyn Runtime>,
     task: JoinHandle<()>,
 }
 
@@ -107,6 +147,7 @@ impl Pods {
         issuer: Arc<dyn TokenIssuer>,
         reports: mpsc::Sender<Report>,
     ) -> Result<Self, Error> {
+        config.check().map_err(Error::Setting)?;
         let config = Arc::new(config);
         for path in [
             &config.data_dir,
@@ -114,52 +155,52 @@ impl Pods {
             &config.log_dir,
             &config.cgroup_v2,
         ] {
-            fs::create_dir_all(path).map_err(|source| Error::Directory {
-                path: path.clone(),
-                source,
-            })?;
+            fs::create_dir_all(path).map_err(unusable(path))?;
         }
         // Specs of containers hold what Secrets gave their environments.
         for path in [config.run_dir.join("pods"), config.data_dir.join("pods")] {
-            create_private(&path).map_err(|source| Error::Directory { path, source })?;
+            create_private(&path).map_err(unusable(&path))?;
         }
-        let embedded = Arc::new(EmbeddedRuntime::new(Arc::clone(&config)));
-        let runtime: Arc<dyn Runtime> = embedded.clone();
-        let images = Arc::new(Images::open(
-            &config.data_dir,
-            config.images.clone(),
-            config.shim_command.clone(),
-            Arc::new(move || embedded.layers_in_use()),
-        )?);
-        let sandboxes = runtime.sandboxes().await?;
+        let images = open_images(&config)?;
+        let runtimes = Arc::new(Runtimes::new(&config, &images)?);
         let storage = Arc::new(open_storage(&config)?);
-        // After a reboot, a pod's volumes may be all that is left of it.
-        let holders = storage.holders().into_iter().map(|uid| {
-            let mut pod = Pod::default();
-            pod.metadata.uid = Some(uid.clone());
-            (uid, pod)
-        });
-        let running = sandboxes
-            .iter()
-            .map(|sandbox| (sandbox.uid.clone(), pod_of(sandbox)));
-        let left_behind = holders.chain(running).collect();
+        let left_behind = leftovers::find(&config, &storage)?;
         let (objects, followed) = watch::channel(Arc::default());
-        let serving = Arc::clone(&storage).serve(followed, reports.clone());
-        let machine = Machine::probe();
+        let offer = watch::Sender::new(Offer::default());
+        let (devices, registrar) = Devices::open(&config, offer.clone())
+            .map_err(unusable(&config.device_plugins_dir()))?;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(registrar);
+        tasks.spawn(Arc::clone(&storage).serve(followed, reports.clone()));
+        let (maintained, followed) = (Arc::clone(&images), Arc::clone(&runtimes));
+        tasks.spawn(async move { maintained.maintain().await });
+        tasks.spawn(async move { followed.follow().await });
+        if !config.runtimes.is_empty() {
+            let listener = cni::server::install(&config).map_err(Error::Cni)?;
+            tasks.spawn(cni::server::serve(
+                listener,
+                Arc::clone(&config),
+                Arc::clone(&network),
+            ));
+        }
+        let capacity = node_resources(&config.data_dir, config.settings.max);
+        let allocatable = footprint::read(Some(&allocatable(&capacity, &config.settings.reserved)));
         let shared = Arc::new(Shared {
             cgroups: Mounts::discover().map_err(Error::Cgroups)?,
-            ledger: Ledger::new(&machine),
-            machine,
+            ledger: Ledger::new(&allocatable),
+            machine: Machine::probe(),
             layers_dir: images.layers_dir(),
-            images: Arc::clone(&images),
+            allocatable,
+            images,
             config,
-            runtime,
+            runtimes,
+            devices,
+            offer,
             network,
             issuer,
             storage,
             reports,
         });
-        let image_watch = tokio::spawn(async move { images.maintain().await });
         let roster = Mutex::new(Roster {
             left_behind,
             ..Roster::default()
@@ -167,10 +208,32 @@ impl Pods {
         Ok(Self {
             shared,
             roster,
-            image_watch,
             objects,
-            storage_watch: tokio::spawn(serving),
+            recorder: std::sync::Mutex::default(),
+            _tasks: tasks,
         })
+    }
+
+    /// The node's offer and its changes.
+    pub fn offer(&self) -> watch::Receiver<Offer> {
+        self.shared.offer.subscribe()
+    }
+
+    /// Runs these pods before the first [`Pods::assign`], and leaves those of an earlier agent as they are.
+    pub async fn begin(&self, pods: Vec<Pod>) {
+        let mut roster = self.roster.lock().await;
+        roster.keep(
+            &pods
+                .iter()
+                .filter_map(|pod| pod.metadata.uid.clone())
+                .collect(),
+        );
+        for pod in pods {
+            let uid = pod.metadata.uid.clone().unwrap_or_default();
+            roster.left_behind.remove(&uid);
+            self.settle(&mut roster, uid, Desired::new(pod, Arc::default()))
+                .await;
+        }
     }
 
     /// The node's images.
@@ -202,50 +265,34 @@ impl Pods {
                 continue;
             };
             named.insert(uid.clone());
-            let leaving = pod.metadata.deletion_timestamp.is_some();
-            let desired = Desired {
-                pod: Arc::new(pod),
-                leaving,
-                removed: false,
-                objects: Arc::clone(&objects),
-            };
+            let desired = Desired::new(pod, Arc::clone(&objects));
             roster.left_behind.remove(&uid);
             self.settle(&mut roster, uid, desired).await;
         }
         // What an earlier agent left and nobody wants: known by no more than its sandbox.
         for (uid, pod) in std::mem::take(&mut roster.left_behind) {
-            let pod = Arc::new(pod);
             let desired = Desired {
-                pod,
                 leaving: true,
                 removed: true,
-                objects: Arc::clone(&objects),
+                ..Desired::new(pod, Arc::clone(&objects))
             };
             self.settle(&mut roster, uid, desired).await;
         }
-        for (uid, entry) in &roster.workers {
-            if !named.contains(uid) {
-                entry.desired.send_if_modified(|desired| {
-                    let is_news = !desired.removed;
-                    (desired.leaving, desired.removed) = (true, true);
-                    is_news
-                });
-            }
-        }
-        roster.gone.retain(|uid| named.contains(uid));
-        roster
-            .workers
-            .retain(|uid, entry| named.contains(uid) || !entry.task.is_finished());
+        roster.keep(&named);
     }
 
     /// Hands what is wanted to the pod's worker, or starts one.
-    async fn settle(&self, roster: &mut Roster, uid: String, desired: Desired) {
+    async fn settle(&self, roster: &mut Roster, uid: String, mut desired: Desired) {
         if let Some(entry) = roster.workers.get(&uid) {
             if !entry.task.is_finished() {
                 // A pod that is leaving cannot come back.
                 entry.desired.send_if_modified(|present| {
                     let leaving = present.leaving || desired.leaving;
-                    let next = Desired { leaving, ..desired };
+                    let next = Desired {
+                        leaving,
+                        ending: present.ending.clone(),
+                        ..desired
+                    };
                     let differs = next != *present;
                     *present = next;
                     differs
@@ -253,19 +300,28 @@ impl Pods {
                 return;
             }
             roster.workers.remove(&uid);
-            roster.gone.insert(uid.clone());
+            // The same file makes the same pod again.
+            if !is_static(&desired.pod) || desired.leaving {
+                roster.gone.insert(uid.clone());
+            }
         }
         if roster.gone.contains(&uid) {
             report_gone(&self.shared.reports, &desired.pod).await;
             return;
         }
+        desired.ending = roster.is_shutting_down.then(|| Ending {
+            failure: Failure::shutdown(),
+            grace_s: 0,
+        });
         let pod = Arc::clone(&desired.pod);
         let (desired_sender, desired_receiver) = watch::channel(desired);
         let (state_sender, state) = watch::channel(PodState::default());
         let shared = Arc::clone(&self.shared);
+        let (runtime, missing) = shared.runtimes.of(&pod);
+        let chosen = (Arc::clone(&runtime), missing);
         let task = tokio::spawn(async move {
             let reports = shared.reports.clone();
-            if Worker::run(shared, desired_receiver, state_sender).await {
+            if Worker::run(shared, chosen, desired_receiver, state_sender).await {
                 report_gone(&reports, &pod).await;
             }
         });
@@ -274,6 +330,7 @@ impl Pods {
             Entry {
                 desired: desired_sender,
                 state,
+                runtime,
                 task,
             },
         );
@@ -332,63 +389,10 @@ impl Pods {
         tokio::spawn(logs::send(path, request, runs, sender));
         Ok(receiver)
     }
-
-    /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,
-    /// cgroups, logs. No [`Pods`] of this configuration may be alive. Images and the data of volumes stay.
-    ///
-    /// # Errors
-    /// At the first thing that cannot be removed; calling it again goes on from there.
-    pub async fn destroy(config: &Config, network: &dyn PodNetwork) -> Result<(), Error> {
-        let config = Arc::new(config.clone());
-        let runtime = EmbeddedRuntime::new(Arc::clone(&config));
-        let storage = open_storage(&config)?;
-        let mut uids = BTreeSet::from_iter(storage.holders());
-        for dir in [config.run_dir.join("pods"), config.data_dir.join("pods")] {
-            let fail = |source| Error::Directory {
-                path: dir.clone(),
-                source,
-            };
-            match fs::read_dir(&dir) {
-                Ok(entries) => {
-                    for entry in entries {
-                        let name = entry.map_err(fail)?.file_name();
-                        uids.insert(name.to_string_lossy().into_owned());
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(fail(error)),
-            }
-        }
-        for uid in uids {
-            runtime.stop_sandbox(&uid).await?;
-            let netns = config.pod_run_dir(&uid).join("netns");
-            network
-                .detach(&uid, &netns)
-                .await
-                .map_err(|source| Error::Network {
-                    uid: uid.clone(),
-                    source,
-                })?;
-            runtime.remove_sandbox(&uid).await?;
-            // The drivers were pods too.
-            if let Err(why) = storage.release(&uid, true).await {
-                return Err(Error::Volume { uid, why });
-            }
-            let path = config.pod_data_dir(&uid);
-            remove_tree_if_any(&path).map_err(|source| Error::Directory { path, source })?;
-        }
-        let path = config.log_dir.clone();
-        remove_tree_if_any(&path).map_err(|source| Error::Directory { path, source })?;
-        Mounts::discover()
-            .and_then(|mounts| mounts.remove_node(&config.cgroup_prefix, &config.cgroup_v2))
-            .map_err(Error::Cgroups)
-    }
 }
 
 impl Drop for Pods {
     fn drop(&mut self) {
-        self.image_watch.abort();
-        self.storage_watch.abort();
         for entry in self.roster.get_mut().workers.values() {
             entry.task.abort();
         }
@@ -402,24 +406,23 @@ fn create_private(path: &Path) -> io::Result<()> {
 }
 
 fn open_storage(config: &Config) -> Result<Storage, Error> {
-    let opened = Storage::open(&config.data_dir, config.node_name.as_str());
-    opened.map_err(|source| Error::Directory {
-        path: config.data_dir.clone(),
-        source,
-    })
+    Storage::open(&config.data_dir, config.node_name.as_str()).map_err(unusable(&config.data_dir))
 }
 
-/// As much of a pod as its sandbox tells.
-fn pod_of(sandbox: &Sandbox) -> Pod {
-    Pod {
-        metadata: ObjectMeta {
-            namespace: Some(sandbox.namespace.clone()),
-            name: Some(sandbox.name.clone()),
-            uid: Some(sandbox.uid.clone()),
-            ..ObjectMeta::default()
-        },
-        ..Pod::default()
-    }
+fn open_images(config: &Arc<Config>) -> Result<Arc<Images>, Error> {
+    let own = Arc::clone(config);
+    let in_use = Arc::new(move || layers_in_use(&own));
+    Ok(Arc::new(Images::open(
+        &config.data_dir,
+        config.images.clone(),
+        config.shim_command.clone(),
+        in_use,
+    )?))
+}
+
+fn unusable(path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
+    let path = path.to_owned();
+    |source| Error::Directory { path, source }
 }
 
 async fn report_gone(reports: &mpsc::Sender<Report>, pod: &Pod) {

@@ -1,65 +1,134 @@
-use std::{fs, path::Path};
+//! Whether the node is short of memory, disk or process ids.
 
-/// Kubelet's default threshold `memory.available`.
-const MEMORY_BYTES_MIN: u64 = 100 << 20;
-/// Kubelet's default thresholds `nodefs.available` and `nodefs.inodesFree`.
-const DISK_PERCENT_MIN: u64 = 10;
-const INODES_PERCENT_MIN: u64 = 5;
-/// Of all process ids; below it a fork may fail any moment.
-const PROCESSES_PERCENT_MIN: u64 = 5;
+use std::time::{Duration, Instant};
 
-/// What a node is short of.
+use fairlead_api::quantity::Quantity;
+use fairlead_usage::{Filesystem, MachineSample};
+
+use crate::Eviction;
+use crate::machine::binary;
+
+/// What a node is short of, or was a short time ago.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
-    /// Less than 100 MiB can be had without swapping.
+    /// Memory.
     pub memory: bool,
-    /// Less than a tenth of the file system of pods' data is free, or few inodes.
+    /// Space or inodes on the file system of pods' data.
     pub disk: bool,
-    /// Few process ids are left.
+    /// Process ids.
     pub processes: bool,
 }
 
-impl Pressure {
-    /// Looks at the machine, and at the file system that holds `data_dir`. What cannot be read is
-    /// taken to be plenty.
-    pub fn probe(data_dir: &Path) -> Self {
-        let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        let disk = nix::sys::statvfs::statvfs(data_dir).is_ok_and(|system| {
-            is_short(system.blocks_available(), system.blocks(), DISK_PERCENT_MIN)
-                || is_short(system.files_available(), system.files(), INODES_PERCENT_MIN)
-        });
-        Self {
-            memory: available_bytes(&read("/proc/meminfo"))
-                .is_some_and(|bytes| bytes < MEMORY_BYTES_MIN),
-            disk,
-            processes: processes_short(&read("/proc/loadavg"), &read("/proc/sys/kernel/pid_max")),
-        }
+/// A resource that can run out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scarce {
+    Memory,
+    Disk,
+    Inodes,
+    Processes,
+}
+
+/// A threshold that is crossed now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortage {
+    pub(crate) of: Scarce,
+    threshold: u64,
+    available: u64,
+}
+
+/// When each of the conditions of [`Pressure`] last had its cause.
+#[derive(Default)]
+pub(crate) struct Memory([Option<Instant>; 3]);
+
+impl Shortage {
+    /// In kubelet's words.
+    pub(crate) fn message(self) -> String {
+        let (name, show): (_, fn(u64) -> String) = match self.of {
+            Scarce::Memory => ("memory", |bytes| binary(bytes & !1023)),
+            Scarce::Disk => ("ephemeral-storage", |bytes| binary(bytes & !1023)),
+            Scarce::Inodes => ("inodes", |count| count.to_string()),
+            Scarce::Processes => ("pids", |count| count.to_string()),
+        };
+        format!(
+            "The node was low on resource: {name}. Threshold quantity: {}, available: {}.",
+            show(self.threshold),
+            show(self.available)
+        )
     }
 }
 
-/// File systems without a limit say that they have 0 in all.
-fn is_short(free: u64, total: u64, percent_min: u64) -> bool {
-    total > 0 && free.saturating_mul(100) < total.saturating_mul(percent_min)
+/// The crossed thresholds, the most urgent first. `left_for_pods_bytes` is the allocatable memory that pods do not
+/// use, if any memory is reserved.
+pub(crate) fn shortages(
+    settings: &Eviction,
+    machine: &MachineSample,
+    disk: &Filesystem,
+    left_for_pods_bytes: Option<u64>,
+) -> Vec<Shortage> {
+    let memory =
+        Quantity::parse(&settings.memory).map_or(0, |amount| amount.value().unsigned_abs());
+    // A file system without a limit says that it has 0 in all.
+    let share = |total: u64, percent: u8| total / 100 * u64::from(percent);
+    let free_ids = machine.tasks_max.saturating_sub(machine.tasks);
+    let all = [
+        (
+            Scarce::Memory,
+            memory,
+            machine
+                .available_bytes
+                .min(left_for_pods_bytes.unwrap_or(u64::MAX)),
+        ),
+        (
+            Scarce::Processes,
+            share(machine.tasks_max, settings.processes_percent),
+            free_ids,
+        ),
+        (
+            Scarce::Disk,
+            share(disk.capacity_bytes, settings.disk_percent),
+            disk.available_bytes,
+        ),
+        (
+            Scarce::Inodes,
+            share(disk.inodes, settings.inodes_percent),
+            disk.inodes_free,
+        ),
+    ];
+    let all = all.map(|(of, threshold, available)| Shortage {
+        of,
+        threshold,
+        available,
+    });
+    all.into_iter()
+        .filter(|one| one.available < one.threshold)
+        .collect()
 }
 
-fn available_bytes(meminfo: &str) -> Option<u64> {
-    let line = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    let kibibytes: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
-    Some(kibibytes * 1024)
-}
-
-/// `loadavg` is `0.20 0.18 0.12 1/80 11206`: running and all tasks in its fourth field.
-fn processes_short(loadavg: &str, pid_max: &str) -> bool {
-    let tasks = loadavg
-        .split_whitespace()
-        .nth(3)
-        .and_then(|tasks| tasks.split_once('/')?.1.parse::<u64>().ok());
-    let (Some(tasks), Ok(total)) = (tasks, pid_max.trim().parse::<u64>()) else {
-        return false;
-    };
-    is_short(total.saturating_sub(tasks), total, PROCESSES_PERCENT_MIN)
+impl Memory {
+    /// A condition outlasts its cause by `hold`, so that the scheduler does not refill the node at once.
+    pub(crate) fn update(
+        &mut self,
+        shortages: &[Shortage],
+        now: Instant,
+        hold: Duration,
+    ) -> Pressure {
+        for shortage in shortages {
+            let index = match shortage.of {
+                Scarce::Memory => 0,
+                Scarce::Disk | Scarce::Inodes => 1,
+                Scarce::Processes => 2,
+            };
+            self.0[index] = Some(now);
+        }
+        let [memory, disk, processes] = self
+            .0
+            .map(|last| last.is_some_and(|last| now - last <= hold));
+        Pressure {
+            memory,
+            disk,
+            processes,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -67,19 +136,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shortage_is_read_from_what_the_kernel_says() {
-        let meminfo = "MemTotal:       1000000 kB\nMemAvailable:     90000 kB\n";
-        assert_eq!(available_bytes(meminfo), Some(90_000 * 1024));
-        assert_eq!(available_bytes("nonsense"), None);
-        for (loadavg, pid_max, expected) in [
-            ("0.20 0.18 0.12 1/80 11206", "32768\n", false),
-            ("0.20 0.18 0.12 1/32000 11206", "32768\n", true),
-            ("", "", false),
-        ] {
-            assert_eq!(processes_short(loadavg, pid_max), expected, "{loadavg}");
-        }
-        assert!(is_short(9, 100, 10));
-        assert!(!is_short(10, 100, 10));
-        assert!(!is_short(0, 0, 10));
+    fn pressure_begins_at_its_threshold_and_outlasts_it() {
+        let mut machine = MachineSample::default();
+        machine.available_bytes = 1 << 30;
+        let disk = Filesystem {
+            capacity_bytes: 1000,
+            available_bytes: 100,
+            ..Filesystem::default()
+        };
+        let find = |disk, left| shortages(&Eviction::default(), &machine, &disk, left);
+        assert_eq!(find(disk, None), []);
+        let both = find(
+            Filesystem {
+                available_bytes: 99,
+                ..disk
+            },
+            Some(3 << 20),
+        );
+        assert_eq!(
+            Vec::from_iter(both.iter().map(|one| one.of)),
+            [Scarce::Memory, Scarce::Disk]
+        );
+        assert!(
+            both[0]
+                .message()
+                .ends_with("memory. Threshold quantity: 100Mi, available: 3Mi.")
+        );
+
+        let (mut memory, start, hold) =
+            (Memory::default(), Instant::now(), Duration::from_secs(300));
+        assert!(memory.update(&both, start, hold).disk);
+        assert!(memory.update(&[], start + hold, hold).memory);
+        assert_eq!(
+            memory.update(&[], start + hold * 2, hold),
+            Pressure::default()
+        );
     }
 }

@@ -3,21 +3,30 @@
 //! The pod's worker decides and calls this; whether a shim of our own or a daemon holds the
 //! containers is not its business.
 
+mod choice;
 mod connection;
+mod cri;
 mod embedded;
 
 use std::collections::HashMap;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use fairlead_images::{Image, Progress, Request};
+use fairlead_stream::Stream;
 use fairlead_stream::pod::StdioOptions;
+use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::watch;
 
 use crate::shim::protocol::{ContainerRecord, ContainerState, Descriptor, Executed, Sandbox};
+use crate::spec::{Ingredients, SpecError};
 
-pub(crate) use embedded::EmbeddedRuntime;
+pub(crate) use choice::Runtimes;
+pub(crate) use embedded::{layers_in_use, read_sandbox};
 
 /// Why the runtime did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +43,15 @@ impl RuntimeError {
             message: message.to_string(),
         }
     }
+}
+
+/// Why a container was not created.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error(transparent)]
+    Spec(#[from] SpecError),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
 }
 
 /// What holds a pod's containers, and what they do.
@@ -54,21 +72,34 @@ pub(crate) struct Process {
 /// A container runtime. Calls that manage sandboxes and containers are idempotent.
 #[async_trait]
 pub(crate) trait Runtime: Send + Sync {
-    /// Makes what the pod's containers share and keeps it (RunPodSandbox).
-    async fn run_sandbox(&self, sandbox: &Sandbox) -> Result<(), RuntimeError>;
+    /// The image, if the request may use it without a pull (ImageStatus).
+    async fn present(&self, request: &Request) -> Result<Option<Arc<Image>>, String>;
+
+    /// Pulls an image (PullImage).
+    async fn pull(&self, request: &Request, progress: &Progress) -> Result<Arc<Image>, String>;
+
+    /// Makes those namespaces that must exist before the pod is connected (RunPodSandbox).
+    async fn make_namespaces(&self, sandbox: &Sandbox, pod: &Pod) -> Result<(), RuntimeError>;
+
+    /// Completes the sandbox of a connected pod. It is alive from then on.
+    async fn run_sandbox(
+        &self,
+        sandbox: &Sandbox,
+        addresses: &[IpAddr],
+    ) -> Result<(), RuntimeError>;
 
     /// The pod's state and its changes (ListContainers, GetContainerEvents). A sandbox that died
     /// is cleaned up first: its containers are killed and have an exit.
     async fn watch(&self, uid: &str) -> Result<watch::Receiver<PodState>, RuntimeError>;
 
     /// Creates and starts a container (CreateContainer, StartContainer). Why it could not start
-    /// is found in its state. `spec` is an OCI runtime spec.
+    /// is found in its state.
     async fn start_container(
         &self,
         uid: &str,
         record: &ContainerRecord,
-        spec: &serde_json::Value,
-    ) -> Result<(), RuntimeError>;
+        from: &Ingredients<'_>,
+    ) -> Result<(), StartError>;
 
     /// Asks a container to end and makes it when the grace is over (StopContainer). Returns at
     /// once.
@@ -86,32 +117,20 @@ pub(crate) trait Runtime: Send + Sync {
         timeout_ms: u64,
     ) -> Result<Executed, RuntimeError>;
 
-    /// Starts a client's command in a container (Exec).
-    async fn spawn(
+    /// Runs a client's command in a container (Exec), or with an empty `argv` joins its main process (Attach).
+    /// Serves `stream` until the process or the client ends. Failures go to `stream`.
+    async fn serve(
         &self,
         uid: &str,
-        id: &str,
+        run: &ContainerRecord,
         argv: &[String],
         stdio: StdioOptions,
-    ) -> Result<Process, RuntimeError>;
-
-    /// Joins a container's main process (Attach).
-    async fn attach(
-        &self,
-        uid: &str,
-        id: &str,
-        stdio: StdioOptions,
-    ) -> Result<Process, RuntimeError>;
-
-    /// Describes one sandbox (PodSandboxStatus).
-    async fn sandbox(&self, uid: &str) -> Result<Sandbox, RuntimeError>;
+        stream: Stream,
+    );
 
     /// Ends the sandbox and what runs in it; its exits stay known (StopPodSandbox).
     async fn stop_sandbox(&self, uid: &str) -> Result<(), RuntimeError>;
 
     /// Removes what is left of a stopped sandbox (RemovePodSandbox).
     async fn remove_sandbox(&self, uid: &str) -> Result<(), RuntimeError>;
-
-    /// Every sandbox there is, stopped ones too (ListPodSandbox).
-    async fn sandboxes(&self) -> Result<Vec<Sandbox>, RuntimeError>;
 }

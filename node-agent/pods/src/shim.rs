@@ -19,10 +19,11 @@ mod execution;
 pub(crate) mod grafts;
 mod identity;
 mod interactive;
-mod log_file;
+pub(crate) mod log_file;
+mod owners;
 mod processes;
 pub(crate) mod protocol;
-mod rootfs;
+pub(crate) mod rootfs;
 mod serve;
 mod session;
 mod startup;
@@ -51,6 +52,7 @@ pub fn shim_main(args: &[OsString]) -> i32 {
         }
         [step, pod_dir] if step == "processes" => processes::share(Path::new(pod_dir)),
         [step, pod_dir] if step == "first-process" => processes::first(Path::new(pod_dir)),
+        [step] if step == crate::users::STEP => crate::users::hold(),
         [step, ..] if fairlead_images::STEPS.iter().any(|known| step == known) => {
             fairlead_images::step_main(args).map_err(|error| error.to_string())
         }

@@ -3,28 +3,35 @@
 //! Pure but for reading `/etc/passwd` of the image. What the machine cannot grant (capabilities,
 //! OOM scores) is clamped here, never a reason to fail.
 
+pub(crate) mod apparmor;
+mod devices;
 mod environment;
 mod fields;
+mod grafts;
 mod links;
-mod seccomp;
+mod resources;
+pub(crate) mod seccomp;
 mod user;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use fairlead_api::qos::QosClass;
-use fairlead_api::quantity::Quantity;
 use fairlead_images::Image;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use serde_json::{Value, json};
 
-use crate::cgroup::{CPU_PERIOD_US, Limits};
+use crate::cgroup::PodCgroups;
 use crate::machine::{CAPABILITIES, Machine};
 use crate::objects::ReferenceError;
 use crate::report::ClusterService;
+use crate::settings::Swap;
+use crate::users::{IDS, Users};
+pub(crate) use devices::Device;
 pub(crate) use environment::DEFAULT_TERM;
 pub(crate) use environment::Environment;
 pub(crate) use fields::{field, resource};
+pub(crate) use resources::Resources;
 
 /// The capabilities a container has unless it asks otherwise (as containerd's and Docker's).
 const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -43,6 +50,27 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
     "CAP_KILL",
     "CAP_AUDIT_WRITE",
 ];
+/// What an unprivileged container cannot read, and what it cannot write.
+pub(crate) const MASKED_PATHS: [&str; 10] = [
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/sys/firmware",
+];
+pub(crate) const READ_ONLY_PATHS: [&str; 5] = [
+    "/proc/bus",
+    "/proc/fs",
+    "/proc/irq",
+    "/proc/sys",
+    "/proc/sysrq-trigger",
+];
+
 /// Begins an annotation of an OCI spec that says where a mount is below its source: followed by the mount's
 /// destination.
 pub(crate) const SUB_PATH_OF: &str = "net.fairlead.io/sub-path-of:";
@@ -90,24 +118,40 @@ pub(crate) enum SpecError {
     UnknownGroup(String),
     #[error("container has runAsNonRoot and image will run as root")]
     Root,
+    #[error("id {0} is not in the pod's user namespace, which ends at 65535")]
+    Unmapped(u32),
+    /// A profile, a device or a mount cannot be used.
     #[error("{0}")]
-    Seccomp(String),
+    Unusable(String),
 }
 
 /// A directory or file of the node that appears in the container.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BindMount {
     pub(crate) source: PathBuf,
     pub(crate) target: String,
     pub(crate) read_only: bool,
     /// Whether what the node mounts below it later appears as well.
     pub(crate) follows_node: bool,
+    /// Whether the node also sees what the container mounts below it.
+    pub(crate) is_shared: bool,
     /// Whether what is mounted below it is read-only too, if it is.
     pub(crate) read_only_below: bool,
     /// Where below `source` it is, if that can be found out only where the memory volume is mounted.
     pub(crate) place_in_memory: Option<String>,
     /// `noexec`, `nodev`, `nosuid`.
     pub(crate) restrictions: Vec<String>,
+}
+
+/// What a container gets of the node's hardware.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Hardware {
+    pub(crate) devices: Vec<Device>,
+    /// Names of the Container Device Interface, and annotations. Only a runtime of the CRI acts on them.
+    pub(crate) cdi_devices: Vec<String>,
+    pub(crate) annotations: BTreeMap<String, String>,
+    /// The NUMA node that it is confined to.
+    pub(crate) numa_node: Option<i64>,
 }
 
 /// Everything the spec of a container is made from.
@@ -121,9 +165,11 @@ pub(crate) struct Ingredients<'a> {
     pub(crate) environment: &'a Environment,
     pub(crate) machine: &'a Machine,
     pub(crate) namespaces: &'a Namespaces,
-    pub(crate) cgroup: &'a Path,
-    /// See [`PodCgroups::visible_to`](crate::cgroup::PodCgroups::visible_to).
-    pub(crate) visible_cgroups: &'a [(&'static str, PathBuf)],
+    /// The run's id, which names its cgroup.
+    pub(crate) id: &'a str,
+    pub(crate) groups: &'a PodCgroups,
+    pub(crate) swap: Option<Swap>,
+    pub(crate) hardware: &'a Hardware,
     pub(crate) mounts: &'a [BindMount],
 }
 
@@ -136,6 +182,8 @@ pub(crate) struct Namespaces {
     pub(crate) processes: Processes,
     /// Whether it shares the node's IPC rather than its pod's.
     pub(crate) host_ipc: bool,
+    /// The pod's users; `None` for the node's.
+    pub(crate) users: Option<Users>,
 }
 
 /// Whose processes a container sees.
@@ -143,8 +191,10 @@ pub(crate) struct Namespaces {
 pub(crate) enum Processes {
     /// Its own.
     Own,
-    /// Those of an existing namespace: its pod's, or that of the container that it targets.
+    /// Its pod's. The embedded runtime has that namespace at this path.
     Pods(PathBuf),
+    /// Those of the container run that it targets.
+    Targets { id: String, pid: i32 },
     /// All of the node's.
     Nodes,
 }
@@ -155,6 +205,9 @@ impl Namespaces {
         match &self.processes {
             Processes::Own => namespaces.push(json!({"type": "pid"})),
             Processes::Pods(path) => namespaces.push(json!({"type": "pid", "path": path})),
+            Processes::Targets { pid, .. } => {
+                namespaces.push(json!({"type": "pid", "path": format!("/proc/{pid}/ns/pid")}));
+            }
             Processes::Nodes => {}
         }
         if !self.host_ipc {
@@ -181,6 +234,17 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
         .and_then(|spec| spec.security_context.as_ref());
     let privileged = security.and_then(|security| security.privileged) == Some(true);
     let user = user::resolve(from.pod, container, from.image, from.layers_dir)?;
+    let first_id = from.namespaces.users.as_ref().map(|users| users.first_id);
+    let on_node = |id: u32| match first_id {
+        Some(_) if id >= IDS => Err(SpecError::Unmapped(id)),
+        _ => Ok(first_id.unwrap_or(0) + id),
+    };
+    let groups: Result<Vec<_>, _> = user.additional_gids.iter().map(|id| on_node(*id)).collect();
+    let mut environment = from.environment.to_list();
+    if first_id.is_some() && !environment.iter().any(|one| one.starts_with("HOME=")) {
+        // The runtime would look for the node's id in the image's accounts.
+        environment.push(format!("HOME={}", user.home));
+    }
     let capabilities = capabilities(container, from.machine, privileged);
     // An unprivileged user keeps no capability across exec but those of the bounding set.
     let effective = if user.uid == 0 {
@@ -203,33 +267,23 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
         .collect();
     // The runtime passes over what single mounts say of this: it holds for all of a container's.
     let follows_node = from.mounts.iter().any(|mount| mount.follows_node);
+    let resources = Resources::of(from);
     let mut linux = json!({
         "rootfsPropagation": if follows_node { "slave" } else { "private" },
-        "cgroupsPath": from.cgroup,
+        "cgroupsPath": from.groups.oci_path(from.id),
         "namespaces": from.namespaces.to_list(),
-        "resources": resources(container, privileged),
+        "resources": resources.to_oci(),
         "sysctl": sysctls,
     });
-    if !privileged {
-        linux["maskedPaths"] = json!([
-            "/proc/acpi",
-            "/proc/asound",
-            "/proc/kcore",
-            "/proc/keys",
-            "/proc/latency_stats",
-            "/proc/timer_list",
-            "/proc/timer_stats",
-            "/proc/sched_debug",
-            "/proc/scsi",
-            "/sys/firmware",
-        ]);
-        linux["readonlyPaths"] = json!([
-            "/proc/bus",
-            "/proc/fs",
-            "/proc/irq",
-            "/proc/sys",
-            "/proc/sysrq-trigger",
-        ]);
+    devices::add(
+        &mut linux,
+        (&from.hardware.devices, from.mounts),
+        privileged,
+        (on_node(user.uid)?, on_node(user.gid)?),
+    )?;
+    if !privileged && !is_unmasked(container) {
+        linux["maskedPaths"] = json!(MASKED_PATHS);
+        linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
     if !privileged {
         let profile = seccomp::profile(from.pod, container, &capabilities, from.seccomp_dir)?;
@@ -246,19 +300,19 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
             Value::from(place.clone()),
         ))
     });
-    Ok(json!({
+    let mut spec = json!({
         "ociVersion": "1.0.2",
         "annotations": serde_json::Map::from_iter(places),
         "root": {"path": "rootfs", "readonly": read_only},
         "process": {
             "terminal": container.tty == Some(true),
             "user": {
-                "uid": user.uid,
-                "gid": user.gid,
-                "additionalGids": user.additional_gids,
+                "uid": on_node(user.uid)?,
+                "gid": on_node(user.gid)?,
+                "additionalGids": groups?,
             },
             "args": args,
-            "env": from.environment.to_list(),
+            "env": environment,
             "cwd": cwd,
             "capabilities": {
                 "bounding": capabilities,
@@ -266,16 +320,27 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
                 "effective": effective,
             },
             "noNewPrivileges": no_new_privileges,
-            "oomScoreAdj": oom_score_adj(from.pod, container, from.machine),
+            "oomScoreAdj": resources.oom_score_adj,
         },
         "mounts": mounts(from, privileged),
         "linux": linux,
-    }))
+    });
+    if let Some(profile) = apparmor::profile(from)?.filter(|_| !privileged) {
+        spec["process"]["apparmorProfile"] = profile.into();
+    }
+    grafts::separate(&mut spec, from.mounts)?;
+    Ok(spec)
+}
+
+/// Whether the container asks for all of `/proc`.
+fn is_unmasked(container: &Container) -> bool {
+    let security = container.security_context.as_ref();
+    security.and_then(|it| it.proc_mount.as_deref()) == Some("Unmasked")
 }
 
 /// `command` replaces the image's entrypoint and then its cmd counts no more; `args` replaces
 /// cmd.
-fn arguments(
+pub(crate) fn arguments(
     container: &Container,
     image: &Image,
     environment: &Environment,
@@ -339,39 +404,6 @@ fn capabilities(container: &Container, machine: &Machine, privileged: bool) -> V
     }))
 }
 
-fn resources(container: &Container, privileged: bool) -> Value {
-    let limits = Limits::of_container(container.resources.as_ref());
-    let mut cpu = json!({"shares": limits.shares});
-    if let Some(quota_us) = limits.quota_us {
-        cpu["period"] = CPU_PERIOD_US.into();
-        cpu["quota"] = quota_us.into();
-    }
-    let mut value = json!({"cpu": cpu, "devices": [{"allow": privileged, "access": "rwm"}]});
-    if let Some(bytes) = limits.memory_bytes {
-        value["memory"] = json!({"limit": bytes});
-    }
-    value
-}
-
-/// Whom the kernel kills first when memory runs out (kubelet's qos/policy.go).
-fn oom_score_adj(pod: &Pod, container: &Container, machine: &Machine) -> i32 {
-    let wanted = match QosClass::of(pod) {
-        QosClass::Guaranteed => -997,
-        QosClass::BestEffort => 1000,
-        QosClass::Burstable => {
-            let resources = container.resources.as_ref();
-            let requests = resources.and_then(|resources| resources.requests.as_ref());
-            let limits = resources.and_then(|resources| resources.limits.as_ref());
-            let request = Quantity::from_list(requests, "memory")
-                .or_else(|| Quantity::from_list(limits, "memory"))
-                .map_or(0, Quantity::value);
-            let share = 1000 * i128::from(request) / i128::from(machine.memory_bytes.max(1));
-            (1000 - share).clamp(3, 999) as i32
-        }
-    };
-    machine.clamp_oom_score_adj(wanted)
-}
-
 fn mounts(from: &Ingredients<'_>, privileged: bool) -> Vec<Value> {
     let sys_access = if privileged { "rw" } else { "ro" };
     let mut mounts = vec![
@@ -387,18 +419,15 @@ fn mounts(from: &Ingredients<'_>, privileged: bool) -> Vec<Value> {
         json!({"destination": "/sys", "type": "sysfs", "source": "sysfs",
                "options": ["nosuid", "noexec", "nodev", sys_access]}),
     ];
+    let visible_cgroups = from.groups.visible_to(from.id);
     // Bind mounts, because the runtime's own mount type `cgroup` would let a container raise its v1 limits.
-    if from
-        .visible_cgroups
-        .iter()
-        .any(|(name, _)| !name.is_empty())
-    {
+    if visible_cgroups.iter().any(|(name, _)| !name.is_empty()) {
         mounts.push(
             json!({"destination": CGROUP_ROOT, "type": "tmpfs", "source": "tmpfs",
                            "options": ["nosuid", "noexec", "nodev", "mode=755", "size=4k"]}),
         );
     }
-    mounts.extend(from.visible_cgroups.iter().map(|(name, group)| {
+    mounts.extend(visible_cgroups.iter().map(|(name, group)| {
         let destination: PathBuf = Path::new(CGROUP_ROOT).join(name).components().collect();
         json!({"destination": destination, "type": "bind", "source": group,
                "options": ["bind", "nosuid", "noexec", "nodev", sys_access]})

@@ -7,6 +7,7 @@ mod chores;
 mod csi;
 mod filesystem;
 mod image;
+mod iscsi;
 mod objects;
 mod ownership;
 mod record;
@@ -31,6 +32,7 @@ pub(crate) use self::record::Record;
 use self::record::{Backing, Records};
 pub(crate) use self::resolve::is_managed;
 use self::resolve::{Source, Wanted};
+pub(crate) use self::tool::PATH as TOOLS_PATH;
 use crate::objects::Objects;
 
 /// How long an operation waits for another one on the same volume.
@@ -170,6 +172,32 @@ impl Storage {
                 )
                 .await?;
             }
+            Source::Nfs(export) => {
+                tool::require("mount.nfs", "nfs-common")?;
+                self.records.put(&record).await?;
+                let how = wanted.read_only.then_some("ro");
+                filesystem::mount(
+                    Path::new(export),
+                    &record.path,
+                    Some("nfs"),
+                    how,
+                    &wanted.options,
+                )
+                .await?;
+            }
+            Source::Iscsi(disk) => {
+                self.records.put(&record).await?;
+                let device = disk.attach().await?;
+                if wanted.is_block {
+                    record.path = device;
+                    self.records.put(&record).await?;
+                } else {
+                    let (kind, mut options) = (disk.filesystem.as_deref(), wanted.options.clone());
+                    options.extend(wanted.read_only.then(|| "ro".to_owned()));
+                    filesystem::mount_path(name, &device, None, kind, &record.path, &options)
+                        .await?;
+                }
+            }
             Source::Csi(volume) => {
                 let driver = self.drivers.get(&volume.driver)?;
                 record.path = csi::target(&self.root, &record);
@@ -213,7 +241,21 @@ impl Storage {
                 Image::at(&self.root, handle)?.detach().await?
             }
             Backing::Image(_) | Backing::Path(_) if record.is_block => {}
-            Backing::Image(_) | Backing::Path(_) => filesystem::remove(&record.path).await?,
+            Backing::Image(_) | Backing::Path(_) | Backing::Nfs(_) => {
+                filesystem::remove(&record.path).await?
+            }
+            Backing::Iscsi { target, .. } => {
+                if !record.is_block {
+                    filesystem::remove(&record.path).await?;
+                }
+                // One session serves all disks of a target.
+                let users = self.records.matching(
+                    |other| matches!(&other.backing, Backing::Iscsi { target: same, .. } if same.name == target.name),
+                );
+                if users.len() <= 1 {
+                    target.log_out().await?;
+                }
+            }
             Backing::Csi {
                 driver,
                 handle,
@@ -239,6 +281,14 @@ impl Storage {
     }
 
     async fn turn(&self, backing: &Backing) -> Result<OwnedMutexGuard<()>, String> {
+        let backing = &match backing.clone() {
+            // A logout must not overtake the login for another disk of the target.
+            Backing::Iscsi { target, .. } => Backing::Iscsi {
+                target: target.by_name(),
+                lun: 0,
+            },
+            other => other,
+        };
         let turn = {
             let mut turns = locked(&self.turns);
             turns.retain(|_, turn| turn.strong_count() > 0);

@@ -187,3 +187,81 @@ pub(crate) fn attach_mounts(tree: BorrowedFd<'_>, path: &Path) -> io::Result<()>
     }
     Ok(())
 }
+
+/// Makes the owners of a detached tree appear as `users` maps them (mount_setattr(2)).
+pub(crate) fn map_owners(tree: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
+    let attributes = libc::mount_attr {
+        attr_set: libc::MOUNT_ATTR_IDMAP,
+        attr_clr: 0,
+        propagation: 0,
+        userns_fd: users.as_raw_fd() as u64,
+    };
+    let (flags, size) = (
+        libc::AT_EMPTY_PATH | libc::AT_RECURSIVE,
+        size_of_val(&attributes),
+    );
+    // SAFETY: the string and the attributes live for the call, and `size` is theirs.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            tree.as_raw_fd(),
+            c"".as_ptr(),
+            flags,
+            &raw const attributes,
+            size,
+        )
+    };
+    if result < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(())
+}
+
+/// Has a program decide about the devices of a cgroup, for as long as that exists (bpf(2)).
+pub(crate) fn restrict_devices(group: BorrowedFd<'_>, program: &[[u8; 8]]) -> io::Result<()> {
+    const PROG_LOAD: i32 = 5;
+    const PROG_ATTACH: i32 = 8;
+    const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
+    const CGROUP_DEVICE: u32 = 6;
+    const F_ALLOW_MULTI: u32 = 2;
+    /// The beginning of `union bpf_attr` for `PROG_LOAD`.
+    #[repr(C)]
+    struct Load {
+        kind: u32,
+        count: u32,
+        instructions: u64,
+        license: u64,
+    }
+    let load = Load {
+        kind: PROG_TYPE_CGROUP_DEVICE,
+        count: program.len().try_into().map_err(io::Error::other)?,
+        instructions: program.as_ptr() as u64,
+        license: c"Apache-2.0".as_ptr() as u64,
+    };
+    // SAFETY: the attributes and what they point to live for the call. The kernel takes absent members as 0.
+    let fd = unsafe { libc::syscall(libc::SYS_bpf, PROG_LOAD, &raw const load, size_of::<Load>()) };
+    if fd < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the kernel just created this descriptor, and nothing else owns it.
+    let loaded = unsafe { OwnedFd::from_raw_fd(fd as i32) };
+    let attach = [
+        group.as_raw_fd() as u32,
+        loaded.as_raw_fd() as u32,
+        CGROUP_DEVICE,
+        F_ALLOW_MULTI,
+    ];
+    // SAFETY: these four words are the beginning of `union bpf_attr` for `PROG_ATTACH`.
+    if unsafe {
+        libc::syscall(
+            libc::SYS_bpf,
+            PROG_ATTACH,
+            attach.as_ptr(),
+            size_of_val(&attach),
+        )
+    } < 0
+    {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(())
+}

@@ -1,6 +1,5 @@
 //! Volumes of a pod: made, renewed, and mounted into its containers.
 
-mod extras;
 mod place;
 mod projection;
 
@@ -10,15 +9,17 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
+use self::place::is_on_shared_mount;
 pub(crate) use self::place::{check_host_path, sub_directory};
 use self::projection::write_projection;
 use crate::objects::{Objects, ReferenceError};
 use crate::pod::roles;
 use crate::shim::protocol::Tmpfs;
-use crate::spec::{BindMount, Environment, Surroundings};
+use crate::spec::{BindMount, Device, Environment, Surroundings};
 use crate::storage::{Record, is_managed};
 use crate::tokens::Tokens;
 
@@ -111,21 +112,59 @@ impl Volumes<'_> {
             })
     }
 
-    /// Memory volumes, to be mounted by the shim.
-    pub(crate) fn memory_volumes(&self) -> Vec<Tmpfs> {
-        self.volumes()
-            .filter_map(|volume| {
-                let empty_dir = volume.empty_dir.as_ref()?;
-                is_in_memory(volume).then(|| Tmpfs {
-                    path: self.path(&volume.name),
-                    size_bytes: empty_dir
-                        .size_limit
-                        .as_ref()
-                        .and_then(Quantity::from_field)
-                        .and_then(|size| u64::try_from(size.value()).ok()),
-                })
+    /// Memory volumes, to be mounted by the runtime.
+    pub(crate) fn memory_volumes(&self) -> Result<Vec<Tmpfs>, VolumeError> {
+        let in_memory = self.volumes().filter(|volume| is_in_memory(volume));
+        let mounts = in_memory.map(|volume| {
+            let source = volume.empty_dir.clone().unwrap_or_default();
+            let limit = source.size_limit.as_ref().and_then(Quantity::from_field);
+            let pages = source.medium.unwrap_or_default();
+            let pages = pages
+                .strip_prefix("HugePages")
+                .map(|size| self.huge_pages(&volume.name, size));
+            let (page, requested) = pages.transpose()?.unzip();
+            let bytes = |amount: Quantity| u64::try_from(amount.value()).ok();
+            Ok(Tmpfs {
+                path: self.path(&volume.name),
+                size_bytes: limit.into_iter().chain(requested).min().and_then(bytes),
+                page_bytes: page.and_then(bytes),
             })
-            .collect()
+        });
+        mounts.collect()
+    }
+
+    /// The size of the pages that a medium with this `suffix` means, and how much of them the pod requests.
+    fn huge_pages(&self, volume: &str, suffix: &str) -> Result<(Quantity, Quantity), VolumeError> {
+        let wanted = suffix.strip_prefix('-').map(Quantity::parse);
+        let limits = footprint::total(self.pod, |one| Side::Limits.of(one.resources.as_ref()));
+        let sizes = limits.into_iter().filter_map(|(name, amount)| {
+            let size = Quantity::parse(name.strip_prefix("hugepages-")?).ok()?;
+            wanted
+                .is_none_or(|wanted| wanted == Ok(size))
+                .then_some((size, amount))
+        });
+        match Vec::from_iter(sizes)[..] {
+            [only] => Ok(only),
+            _ => Err(VolumeError::Unusable {
+                volume: volume.to_owned(),
+                why: format!(
+                    "the medium HugePages{suffix} needs a limit for exactly one such size of pages"
+                ),
+            }),
+        }
+    }
+
+    /// The container's block devices.
+    pub(crate) fn devices(&self, container: &Container) -> Result<Vec<Device>, VolumeError> {
+        let devices = container.volume_devices.iter().flatten().map(|device| {
+            let record = self.record(&device.name)?;
+            Ok(Device {
+                source: record.path.clone(),
+                target: Path::new("/").join(&device.device_path),
+                access: if record.read_only { "r" } else { "rw" }.to_owned(),
+            })
+        });
+        devices.collect()
     }
 
     /// The container's mounts of them. `environment` is the container's.
@@ -174,7 +213,18 @@ impl Volumes<'_> {
                     .mounted
                     .get(&volume.name)
                     .is_some_and(|record| !record.read_only);
+            let is_shared = mount.mount_propagation.as_deref() == Some("Bidirectional");
+            if is_shared && !is_on_shared_mount(&source) {
+                return Err(VolumeError::Unusable {
+                    volume: volume.name.clone(),
+                    why: format!(
+                        "path {} is not on a shared mount: run `mount --make-rshared /` on the node",
+                        source.display()
+                    ),
+                });
+            }
             mounts.push(BindMount {
+                is_shared,
                 source,
                 target: environment.expand(&mount.mount_path),
                 read_only: mount.read_only == Some(true) || !writable,
@@ -249,7 +299,7 @@ pub(crate) fn is_in_memory(volume: &Volume) -> bool {
         .empty_dir
         .as_ref()
         .and_then(|empty_dir| empty_dir.medium.as_deref());
-    medium == Some("Memory")
+    medium.is_some_and(|medium| !medium.is_empty())
 }
 
 fn mode(bits: u32) -> fs::Permissions {

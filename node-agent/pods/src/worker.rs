@@ -1,5 +1,6 @@
 //! The task of one pod: looks, asks the plan, does what it says, reports what changed.
 
+mod desired;
 mod events;
 mod images;
 mod resize;
@@ -20,17 +21,18 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
-use crate::Config;
+use crate::cgroup::PodCgroups;
 use crate::ledger::Ledger;
 use crate::machine::Machine;
-use crate::objects::Objects;
 use crate::pod::{Action, Failure, StatusContext, View, Wait, failure, plan, status};
 use crate::probes::Probes;
 use crate::report::{PodNetwork, Report};
-use crate::runtime::{PodState, Runtime};
+use crate::runtime::{PodState, Runtime, Runtimes};
 use crate::shim::protocol::{ContainerState, Phase};
 use crate::spec::Surroundings;
 use crate::tokens::{Renewal, TokenIssuer};
+use crate::{Config, Offer};
+pub(crate) use desired::{Desired, Ending};
 use events::Events;
 use resize::Resizing;
 
@@ -42,7 +44,11 @@ const REMOVAL_RETRY: Duration = Duration::from_secs(1);
 /// What all workers of a node share.
 pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
-    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) runtimes: Arc<Runtimes>,
+    pub(crate) devices: crate::devices::Devices,
+    pub(crate) offer: watch::Sender<Offer>,
+    /// What all pods together may request.
+    pub(crate) allocatable: fairlead_api::footprint::Amounts,
     pub(crate) images: Arc<fairlead_images::Images>,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
@@ -54,19 +60,25 @@ pub(crate) struct Shared {
     pub(crate) cgroups: crate::cgroup::Mounts,
 }
 
-/// What the control plane wants of a pod.
-#[derive(Clone, PartialEq)]
-pub(crate) struct Desired {
-    pub(crate) pod: Arc<Pod>,
-    pub(crate) leaving: bool,
-    /// The control plane names the pod no more.
-    pub(crate) removed: bool,
-    pub(crate) objects: Arc<Objects>,
+impl Shared {
+    pub(crate) fn groups_of(&self, uid: &str) -> PodCgroups {
+        PodCgroups::of_pod(
+            &self.cgroups,
+            &self.config.cgroup_prefix,
+            &self.config.cgroup_v2,
+            uid,
+        )
+    }
 }
 
 /// One pod's task.
 pub(crate) struct Worker {
     shared: Arc<Shared>,
+    runtime: Arc<dyn Runtime>,
+    /// Why the pod cannot start, if the node lacks the runtime that it asks for.
+    missing_runtime: Option<String>,
+    /// The runs that a reboot has taken from the runtime.
+    recalled: Vec<ContainerState>,
     uid: String,
     namespace: String,
     name: String,
@@ -110,6 +122,7 @@ impl Worker {
     /// nothing is left of the pod (true), or when nobody wants to know any more (false).
     pub(crate) async fn run(
         shared: Arc<Shared>,
+        (runtime, missing_runtime): (Arc<dyn Runtime>, Option<String>),
         mut desired: watch::Receiver<Desired>,
         published: watch::Sender<PodState>,
     ) -> bool {
@@ -118,7 +131,7 @@ impl Worker {
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         let name = pod.metadata.name.clone().unwrap_or_default();
         let events = Events::new(shared.reports.clone(), &namespace, &name, &uid);
-        let probes = Probes::new(&uid, Arc::clone(&shared.runtime), events.on_probe_failure());
+        let probes = Probes::new(&uid, Arc::clone(&runtime), events.on_probe_failure());
         let known = pod
             .status
             .as_ref()
@@ -126,6 +139,9 @@ impl Worker {
         let tokens = Renewal::new(&pod, &shared.config.pod_data_dir(&uid));
         let resizing = Resizing::load(&pod, &shared.config.pod_data_dir(&uid));
         let mut worker = Self {
+            runtime,
+            missing_runtime,
+            recalled: Vec::new(),
             uid,
             namespace,
             name,
@@ -165,7 +181,7 @@ impl Worker {
         self.adopt().await;
         let (mut images, mut pulls) = (self.shared.images.changes(), self.pulls.changes());
         let mut verdicts = self.probes.changes();
-        let mut room = self.shared.ledger.changes();
+        let (mut room, mut offer) = (self.shared.ledger.changes(), self.shared.offer.subscribe());
         loop {
             let wake_at = match self.step().await {
                 Step::Gone => return true,
@@ -188,6 +204,7 @@ impl Worker {
                 Ok(()) = self.state.changed() => {}
                 Ok(()) = verdicts.changed() => {}
                 Ok(()) = room.changed(), if self.resizing.refusal().is_some() => {}
+                Ok(()) = offer.changed(), if !self.waits.is_empty() => self.retry_creation(),
                 Ok(()) = tokens.changed() => self.tokens_changed(),
                 Ok(()) = images.changed() => self.retry_images(),
                 Ok(()) = pulls.changed() => self.retry_images(),
@@ -198,7 +215,10 @@ impl Worker {
 
     /// Looks once and does what is to be done.
     async fn step(&mut self) -> Step {
-        let desired = self.desired.borrow().clone();
+        let desired = self.desired.borrow().clone().hurried();
+        if let Some(ending) = desired.ending.as_ref().filter(|_| !self.has_finished) {
+            self.evicted.get_or_insert_with(|| ending.failure.clone());
+        }
         let state = self.observe(&desired).await;
         if let Err(message) = self.release_if_ended(&desired, &state).await {
             return self.cannot_remove(message).await;
@@ -251,9 +271,7 @@ impl Worker {
                     false
                 }
                 Action::Remove { id } => {
-                    if let Err(error) = self.shared.runtime.remove_container(&self.uid, &id).await {
-                        tracing::warn!(pod = self.name, %error, "cannot remove an old container");
-                    }
+                    self.remove_run(&id).await;
                     false
                 }
                 Action::StopSandbox => match self.stop_sandbox().await {
@@ -307,7 +325,7 @@ impl Worker {
 
     /// The pod's state now; the dead are buried, and what is new is told.
     async fn observe(&mut self, desired: &Desired) -> PodState {
-        let mut state = self.state.borrow_and_update().clone();
+        let mut state = self.latest_state();
         let before = self.published.borrow().clone();
         if before.alive && !state.alive {
             tracing::warn!(pod = self.name, uid = self.uid, "the pod's shim is gone");
@@ -315,7 +333,7 @@ impl Worker {
                 .warning("SandboxChanged", "the pod's shim died; restarting it")
                 .await;
             self.rewatch().await;
-            state = self.state.borrow_and_update().clone();
+            state = self.latest_state();
         }
         if state != before {
             self.tell_changes(desired, &before, &state).await;
@@ -328,6 +346,13 @@ impl Worker {
             self.hooks.remove(&exited.record.id);
         }
         self.probe(desired, &state);
+        state
+    }
+
+    /// The runtime's state, after the recalled runs.
+    fn latest_state(&mut self) -> PodState {
+        let mut state = self.state.borrow_and_update().clone();
+        state.containers.splice(..0, self.recalled.iter().cloned());
         state
     }
 
@@ -352,7 +377,7 @@ impl Worker {
                 .find(|(_, spec)| spec.name == container.record.name);
             if let (Some((_, spec)), Some(address)) = (spec, self.reached_at()) {
                 running.push(id);
-                let known = known_verdict(&desired.pod, id);
+                let known = known_verdict(&desired.pod, &container.record.url());
                 self.probes.begin(id, spec, address, started_at, known);
             }
         }
@@ -535,7 +560,7 @@ fn has_ended(pod: &Pod) -> bool {
 
 /// What the API knows of a container run: `(started, ready)`. An agent that was restarted goes
 /// on from there, instead of taking a serving pod out of its services.
-fn known_verdict(pod: &Pod, id: &str) -> Option<(bool, bool)> {
+fn known_verdict(pod: &Pod, url: &str) -> Option<(bool, bool)> {
     let status = pod.status.as_ref()?;
     let statuses = status
         .container_statuses
@@ -543,6 +568,6 @@ fn known_verdict(pod: &Pod, id: &str) -> Option<(bool, bool)> {
         .chain(&status.init_container_statuses);
     let known = statuses
         .flatten()
-        .find(|known| known.container_id.as_deref() == Some(format!("fairlead://{id}").as_str()))?;
+        .find(|known| known.container_id.as_deref() == Some(url))?;
     Some((known.started.unwrap_or(known.ready), known.ready))
 }

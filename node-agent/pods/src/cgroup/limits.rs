@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use fairlead_api::footprint::{self, Amounts, Side};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
@@ -123,7 +123,11 @@ impl PodCgroups {
         let mut group = pod.ok_or(io::ErrorKind::NotFound)?;
         group.extend(container);
         if let Limit::Memory { bytes: Some(bytes) } = limit {
-            let used = working_set(&group, is_legacy)?;
+            let used = self
+                .counted(container)
+                .counters()?
+                .working_set_bytes
+                .cast_signed();
             if used >= bytes {
                 let why = format!("memory limit ({bytes}) below current usage ({used})");
                 return Err(io::Error::other(why));
@@ -168,20 +172,6 @@ fn weight(shares: i64) -> i64 {
     let log = (shares as f64).log2();
     let exponent = (log * log + 125.0 * log) / 612.0 - 7.0 / 34.0;
     (10f64.powf(exponent).ceil() as i64).clamp(1, 10_000)
-}
-
-/// The bytes that a group uses, without the file cache that the kernel drops first.
-fn working_set(group: &Path, is_legacy: bool) -> io::Result<i64> {
-    let (usage, idle) = if is_legacy {
-        ("memory.usage_in_bytes", "total_inactive_file ")
-    } else {
-        ("memory.current", "inactive_file ")
-    };
-    let number = |text: &str| text.trim().parse::<i64>().map_err(io::Error::other);
-    let usage = number(&fs::read_to_string(group.join(usage))?)?;
-    let statistics = fs::read_to_string(group.join("memory.stat"))?;
-    let idle = statistics.lines().find_map(|line| line.strip_prefix(idle));
-    Ok(usage - idle.map_or(Ok(0), number)?)
 }
 
 #[cfg(test)]

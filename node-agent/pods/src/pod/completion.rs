@@ -41,11 +41,11 @@ pub(super) fn ended(view: &View<'_>) -> Option<Outcome> {
     })
 }
 
-/// Whether an exited container runs again: it was stopped for a resize, or its own policy says so, else its pod's.
+/// Whether an exited container runs again: it was stopped to be replaced, or its own policy says so, else its pod's.
 pub(crate) fn restarts(view: &View<'_>, role: Role, container: &Container, exit: &Exit) -> bool {
     if view
         .latest(&container.name)
-        .is_some_and(|run| view.sizes.replaces(run))
+        .is_some_and(|run| view.replaces(run))
     {
         return true;
     }

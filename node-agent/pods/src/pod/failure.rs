@@ -14,6 +14,32 @@ pub(crate) struct Failure {
     pub(crate) message: String,
 }
 
+impl Failure {
+    /// The reason of a pod that used too much, or whose node ran short.
+    pub(crate) const EVICTED: &str = "Evicted";
+    /// The reason of a pod whose node has shut down.
+    pub(crate) const TERMINATED: &str = "Terminated";
+
+    pub(crate) fn pressure(message: String) -> Self {
+        Self {
+            reason: Self::EVICTED,
+            message,
+        }
+    }
+
+    pub(crate) fn shutdown() -> Self {
+        Self {
+            reason: Self::TERMINATED,
+            message: "Pod was terminated in response to imminent node shutdown.".to_owned(),
+        }
+    }
+
+    /// Whether the node is to blame, and not the pod. A Job need not count such a failure.
+    pub(super) fn is_disruption(&self) -> bool {
+        self.reason == Self::TERMINATED || self.message.starts_with("The node was low")
+    }
+}
+
 /// Why the pod has failed, if that is not for its containers to say.
 pub(crate) fn failure(view: &View<'_>) -> Option<Failure> {
     let refused = view.evicted.cloned().or_else(|| forbidden_sysctl(view.pod));

@@ -51,6 +51,8 @@ pub(crate) enum StopReason {
     Probe(super::ProbeKind),
     /// Its `resizePolicy` asks for a new run.
     Resize,
+    /// The spec names another image.
+    NewImage,
 }
 
 /// What to do, and when to ask again should nothing happen before.
@@ -126,7 +128,7 @@ pub(crate) fn restart_due(
     state: &ContainerState,
     exit: &Exit,
 ) -> (Timestamp, u32) {
-    if view.sizes.replaces(state) {
+    if view.replaces(state) || state.record.is_of_earlier_sandbox {
         return (exit.finished_at, 0);
     }
     let ran = exit
@@ -218,10 +220,7 @@ fn stop_all(view: &View<'_>, plan: &mut Plan, reason: StopReason, grace_s: i64) 
 
 /// Brings the pod forward: init containers one after the other, then all of its own at once.
 fn advance(view: &View<'_>, plan: &mut Plan) {
-    // Once the pod's own containers have run, its init containers are done for good.
-    let initialized = view
-        .roles()
-        .any(|(role, container)| role == Role::Main && view.latest(&container.name).is_some());
+    let initialized = view.has_begun();
     for (role, container) in view.roles() {
         if role == Role::Init && initialized {
             continue;
@@ -238,7 +237,11 @@ fn advance(view: &View<'_>, plan: &mut Plan) {
                     check_running(view, plan, state);
                     role == Role::Sidecar && view.has_started(name)
                 }
-                Phase::Exited(exit) if restarts(view, role, container, exit) => {
+                // A new sandbox has lost what an init container has prepared in memory or in the network.
+                Phase::Exited(exit)
+                    if restarts(view, role, container, exit)
+                        || (role == Role::Init && state.record.is_of_earlier_sandbox) =>
+                {
                     let (due, backoff_s) = restart_due(view, state, exit);
                     if due <= view.now {
                         start(view, plan, name, state.record.attempt + 1, backoff_s);
@@ -272,12 +275,13 @@ fn start(view: &View<'_>, plan: &mut Plan, name: &str, attempt: u32, backoff_s: 
     }
 }
 
-/// Stops a run that has failed its probe, or that a resize replaces.
+/// Stops a run that has failed its probe, or that is to be replaced.
 fn check_running(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
     let id = &state.record.id;
     let (reason, grace_s) = match view.verdict(state).failed {
         Some(failure) => (StopReason::Probe(failure.kind), failure.grace_s),
         None if view.sizes.replaces(state) => (StopReason::Resize, None),
+        None if view.has_new_image(state) => (StopReason::NewImage, None),
         None => return,
     };
     if view.stopping.contains_key(id) {

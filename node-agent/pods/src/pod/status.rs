@@ -113,7 +113,7 @@ fn container_status(
         status.resources = Some(view.sizes.actual(container));
     }
     if let Some(state) = latest {
-        status.container_id = Some(container_id(state));
+        status.container_id = Some(state.record.url());
         status.image = state.record.image.clone();
         status.image_id = state.record.image_id.clone();
         status.restart_count = i32::try_from(state.record.attempt).unwrap_or(i32::MAX);
@@ -263,7 +263,7 @@ fn terminated(
         (None, false, _) => "Error",
     };
     ContainerStateTerminated {
-        container_id: Some(container_id(state)),
+        container_id: Some(state.record.url()),
         exit_code: exit.code,
         // Upstream leaves `signal` to runtimes that report one apart from the code.
         signal: None,
@@ -272,10 +272,6 @@ fn terminated(
         started_at: exit.started_at.map(Time),
         finished_at: Some(Time(exit.finished_at)),
     }
-}
-
-fn container_id(state: &ContainerState) -> String {
-    format!("fairlead://{}", state.record.id)
 }
 
 fn pod_name(view: &View<'_>) -> String {
@@ -290,10 +286,12 @@ fn pod_name(view: &View<'_>) -> String {
 
 /// Whether all init containers have done their work and all sidecars have started.
 fn initialized(view: &View<'_>) -> bool {
-    let begun = view
-        .roles()
-        .any(|(role, container)| role == Role::Main && view.latest(&container.name).is_some());
-    begun
+    let has_failed_later = outcome(view).is_some()
+        && view
+            .roles()
+            .any(|(role, one)| role == Role::Main && view.latest(&one.name).is_some());
+    view.has_begun()
+        || has_failed_later
         || view
             .roles()
             .all(|(role, container)| is_done(view, role, &container.name))
@@ -306,6 +304,7 @@ fn is_done(view: &View<'_>, role: Role, name: &str) -> bool {
         Role::Sidecar => view.has_started(name),
         Role::Init => view
             .latest(name)
+            .filter(|state| !state.record.is_of_earlier_sandbox)
             .is_some_and(|state| matches!(&state.phase, Phase::Exited(exit) if exit.code == 0)),
     }
 }
@@ -401,6 +400,13 @@ fn conditions(
     }
     if outcome.is_none() {
         conditions.extend(resize_conditions(view, context, previous));
+    }
+    if let Some(failure) = view.evicted.filter(|failure| failure.is_disruption()) {
+        conditions.push(PodCondition {
+            reason: Some("TerminationByKubelet".to_owned()),
+            message: Some(failure.message.clone()),
+            ..condition(previous, "DisruptionTarget", Ok(()), view.now)
+        });
     }
     // Others' conditions: readiness gates as the API has them now, PodScheduled for ever.
     let api = view

@@ -1,50 +1,29 @@
 //! Finds the pod and the container for `exec`, `attach` and `port-forward`.
 
+use std::sync::Arc;
+
 use fairlead_stream::Stream;
 use fairlead_stream::pod::{PortRequest, ProcessRequest};
 
 use super::Pods;
-use crate::runtime::PodState;
-use crate::shim::protocol::{ContainerRecord, Phase};
+use crate::runtime::{PodState, Runtime, read_sandbox};
+use crate::shim::protocol::Phase;
 use crate::streams::port;
-use crate::streams::process::{self, InputEnd};
 
 impl Pods {
     /// Runs a command in a container, and ends it if `stream` is cancelled. Failures go to `stream`.
     pub async fn exec(&self, request: ProcessRequest, stream: Stream) {
-        let started = async {
-            let record = self.running_container(&request).await?;
-            let runtime = &self.shared.runtime;
-            let process = runtime.spawn(&request.uid, &record.id, &request.command, request.stdio);
-            process.await.map_err(|error| error.to_string())
-        };
-        match started.await {
-            Ok(process) => {
-                process::relay(process, request.stdio.stdout, InputEnd::Close, stream).await
-            }
-            Err(reason) => stream.sender.fail(reason),
+        if request.command.is_empty() {
+            return stream.sender.fail("the command is empty");
         }
+        self.serve(request, stream).await;
     }
 
     /// Connects `stream` to a container's main process. Failures go to `stream`.
     pub async fn attach(&self, request: ProcessRequest, stream: Stream) {
-        let record = match self.running_container(&request).await {
-            Ok(record) => record,
-            Err(reason) => return stream.sender.fail(reason),
-        };
-        let input_end = if record.closes_stdin() {
-            InputEnd::Close
-        } else {
-            InputEnd::Detach
-        };
-        let runtime = &self.shared.runtime;
-        match runtime
-            .attach(&request.uid, &record.id, request.stdio)
-            .await
-        {
-            Ok(process) => process::relay(process, request.stdio.stdout, input_end, stream).await,
-            Err(error) => stream.sender.fail(error.to_string()),
-        }
+        let command = Vec::new();
+        self.serve(ProcessRequest { command, ..request }, stream)
+            .await;
     }
 
     /// Connects `stream` to a TCP port in a pod. Failures go to `stream`.
@@ -52,7 +31,7 @@ impl Pods {
         let PortRequest { uid, port, address } = request;
         let connected = async {
             self.running_pod(&uid).await?;
-            let sandbox = self.shared.runtime.sandbox(&uid).await;
+            let sandbox = read_sandbox(&self.shared.config.pod_run_dir(&uid));
             let netns = sandbox.map_err(|error| error.to_string())?.netns;
             let socket = port::connect(netns, address, port).await;
             let host = address.map_or("localhost".to_owned(), |address| address.to_string());
@@ -64,24 +43,36 @@ impl Pods {
         }
     }
 
-    async fn running_pod(&self, uid: &str) -> Result<PodState, String> {
-        let roster = self.roster.lock().await;
-        let state = roster
-            .workers
-            .get(uid)
-            .map(|entry| entry.state.borrow().clone());
-        state
-            .filter(|state| state.alive)
-            .ok_or_else(|| "the pod is not running".to_owned())
+    async fn serve(&self, request: ProcessRequest, stream: Stream) {
+        let (runtime, state) = match self.running_pod(&request.uid).await {
+            Ok(found) => found,
+            Err(reason) => return stream.sender.fail(reason),
+        };
+        let mut running = state
+            .containers
+            .iter()
+            .filter(|run| matches!(run.phase, Phase::Running { .. }));
+        let Some(run) = running.find(|run| run.record.name == request.container) else {
+            return stream
+                .sender
+                .fail(format!("container {} is not running", request.container));
+        };
+        let served = runtime.serve(
+            &request.uid,
+            &run.record,
+            &request.command,
+            request.stdio,
+            stream,
+        );
+        served.await;
     }
 
-    async fn running_container(&self, request: &ProcessRequest) -> Result<ContainerRecord, String> {
-        let containers = self.running_pod(&request.uid).await?.containers;
-        containers
-            .into_iter()
-            .filter(|container| matches!(container.phase, Phase::Running { .. }))
-            .map(|container| container.record)
-            .find(|record| record.name == request.container)
-            .ok_or_else(|| format!("container {} is not running", request.container))
+    async fn running_pod(&self, uid: &str) -> Result<(Arc<dyn Runtime>, PodState), String> {
+        let roster = self.roster.lock().await;
+        let entry = roster.workers.get(uid);
+        let found = entry.map(|entry| (Arc::clone(&entry.runtime), entry.state.borrow().clone()));
+        found
+            .filter(|(_, state)| state.alive)
+            .ok_or_else(|| "the pod is not running".to_owned())
     }
 }

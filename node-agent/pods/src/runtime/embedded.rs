@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fairlead_images::{Image, Images, Progress};
+use fairlead_stream::Stream;
 use fairlead_stream::pod::StdioOptions;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -19,7 +23,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::connection::Connection;
-use super::{PodState, Process, Runtime, RuntimeError};
+use super::{PodState, Process, Runtime, RuntimeError, StartError};
 use crate::Config;
 use crate::files::{remove_tree_if_any, write_atomically};
 use crate::seccomp;
@@ -30,6 +34,9 @@ use crate::shim::protocol::{
     IDENTITY_FILE, Phase, READY, RECORD_FILE, Request, Response, SANDBOX_FILE, SPEC_FILE,
     STEPS_CONFINEMENT, STEPS_STREAMS, Sandbox,
 };
+use crate::spec::{self, Ingredients, SpecError};
+use crate::streams::process::{InputEnd, relay};
+use crate::users::Users;
 
 /// How long a shim may take to begin or to end.
 const SHIM_WAIT_MAX: Duration = Duration::from_secs(15);
@@ -39,21 +46,22 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Pods held by shims of this very program.
 pub(crate) struct EmbeddedRuntime {
     config: Arc<Config>,
+    images: Arc<Images>,
+}
+
+/// The image layers of all its containers on the node, including those that have exited.
+pub(crate) fn layers_in_use(config: &Config) -> io::Result<BTreeSet<String>> {
+    let mut layers = BTreeSet::new();
+    for pod in fs::read_dir(config.run_dir.join("pods"))? {
+        let records = records(&pod?.path())?;
+        layers.extend(records.into_iter().flat_map(|record| record.layers));
+    }
+    Ok(layers)
 }
 
 impl EmbeddedRuntime {
-    pub(crate) fn new(config: Arc<Config>) -> Self {
-        Self { config }
-    }
-
-    /// The image layers of all containers on the node, including those that have exited.
-    pub(crate) fn layers_in_use(&self) -> io::Result<BTreeSet<String>> {
-        let mut layers = BTreeSet::new();
-        for pod in fs::read_dir(self.config.run_dir.join("pods"))? {
-            let records = records(&pod?.path())?;
-            layers.extend(records.into_iter().flat_map(|record| record.layers));
-        }
-        Ok(layers)
+    pub(crate) fn new(config: Arc<Config>, images: Arc<Images>) -> Self {
+        Self { config, images }
     }
 
     fn dir(&self, uid: &str) -> PathBuf {
@@ -158,11 +166,49 @@ impl EmbeddedRuntime {
 
 #[async_trait]
 impl Runtime for EmbeddedRuntime {
-    async fn run_sandbox(&self, sandbox: &Sandbox) -> Result<(), RuntimeError> {
+    async fn present(
+        &self,
+        request: &fairlead_images::Request,
+    ) -> Result<Option<Arc<Image>>, String> {
+        self.images
+            .present(request)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    async fn pull(
+        &self,
+        request: &fairlead_images::Request,
+        progress: &Progress,
+    ) -> Result<Arc<Image>, String> {
+        let pulled = self
+            .images
+            .pull(&request.name, &request.secrets, progress)
+            .await;
+        pulled.map_err(|error| error.to_string())
+    }
+
+    async fn make_namespaces(&self, sandbox: &Sandbox, _: &Pod) -> Result<(), RuntimeError> {
+        let (Some(users), Some(netns)) = (sandbox.users.clone(), sandbox.netns.clone()) else {
+            return Ok(());
+        };
+        let config = Arc::clone(&self.config);
+        let made = tokio::task::spawn_blocking(move || users.create(&config, &netns)).await;
+        let made = made.map_err(io::Error::other).flatten();
+        made.map_err(|error| RuntimeError::new("cannot make the pod's user namespace", error))
+    }
+
+    async fn run_sandbox(
+        &self,
+        sandbox: &Sandbox,
+        addresses: &[IpAddr],
+    ) -> Result<(), RuntimeError> {
         let dir = self.dir(&sandbox.uid);
         if self.living_shim(&sandbox.uid).is_some() {
             return Ok(());
         }
+        let chained = crate::cni::chain::add(&self.config, sandbox, addresses).await;
+        chained.map_err(|why| RuntimeError::new("cannot set up the pod's network", why))?;
         let fail = |error: io::Error| RuntimeError::new("cannot start the pod's sandbox", error);
         let bytes = serde_json::to_vec(sandbox).expect("a sandbox is plain data");
         // Before a new shim reads what the old one left.
@@ -225,14 +271,22 @@ impl Runtime for EmbeddedRuntime {
         &self,
         uid: &str,
         record: &ContainerRecord,
-        spec: &Value,
-    ) -> Result<(), RuntimeError> {
+        from: &Ingredients<'_>,
+    ) -> Result<(), StartError> {
+        if let Some(name) = from.hardware.cdi_devices.first() {
+            let why = format!(
+                "the CDI device {name} needs a runtime of the CRI: choose one by a RuntimeClass"
+            );
+            return Err(SpecError::Unusable(why).into());
+        }
         let operation = format!("cannot start container {}", record.name);
         let dir = record.dir(&self.dir(uid));
         let fail = |error: &dyn std::fmt::Display| RuntimeError::new(&operation, error);
         let sandbox = read_sandbox(&self.dir(uid)).map_err(|error| fail(&error))?;
-        let mut spec = spec.clone();
-        let confinement = for_steps(&mut spec, sandbox.steps).map_err(|error| fail(&error))?;
+        let mut spec = spec::build(from)?;
+        let users = sandbox.users.as_ref().map(Users::of_processes);
+        let confinement =
+            for_steps(&mut spec, sandbox.steps, users).map_err(|error| fail(&error))?;
         let write = || -> io::Result<()> {
             fs::create_dir_all(&dir)?;
             write_atomically(&dir.join(SPEC_FILE), &serde_json::to_vec(&spec)?)?;
@@ -244,11 +298,10 @@ impl Runtime for EmbeddedRuntime {
         };
         write().map_err(|error| RuntimeError::new(&operation, error))?;
         let request = Request::Start {
-            record: record.clone(),
+            record: Box::new(record.clone()),
         };
-        self.ask(&operation, uid, &request, ANSWER_WAIT_MAX)
-            .await
-            .map(drop)
+        self.ask(&operation, uid, &request, ANSWER_WAIT_MAX).await?;
+        Ok(())
     }
 
     async fn stop_container(&self, uid: &str, id: &str, grace_ms: u64) -> Result<(), RuntimeError> {
@@ -298,34 +351,31 @@ impl Runtime for EmbeddedRuntime {
         }
     }
 
-    async fn spawn(
+    async fn serve(
         &self,
         uid: &str,
-        id: &str,
+        run: &ContainerRecord,
         argv: &[String],
         stdio: StdioOptions,
-    ) -> Result<Process, RuntimeError> {
-        let (id, argv) = (id.to_owned(), argv.to_vec());
-        self.open_process(uid, &Request::Spawn { id, argv, stdio })
-            .await
-            .map_err(|error| RuntimeError::new("cannot run the command", error))
-    }
-
-    async fn attach(
-        &self,
-        uid: &str,
-        id: &str,
-        stdio: StdioOptions,
-    ) -> Result<Process, RuntimeError> {
-        let id = id.to_owned();
-        self.open_process(uid, &Request::Attach { id, stdio })
-            .await
-            .map_err(|error| RuntimeError::new("cannot attach to the container", error))
-    }
-
-    async fn sandbox(&self, uid: &str) -> Result<Sandbox, RuntimeError> {
-        read_sandbox(&self.dir(uid))
-            .map_err(|error| RuntimeError::new("cannot read the pod's sandbox", error))
+        stream: Stream,
+    ) {
+        let (id, argv) = (run.id.clone(), argv.to_vec());
+        let (operation, request) = if argv.is_empty() {
+            (
+                "cannot attach to the container",
+                Request::Attach { id, stdio },
+            )
+        } else {
+            ("cannot run the command", Request::Spawn { id, argv, stdio })
+        };
+        let input_end = match request {
+            Request::Attach { .. } if !run.closes_stdin() => InputEnd::Detach,
+            _ => InputEnd::Close,
+        };
+        match self.open_process(uid, &request).await {
+            Ok(process) => relay(process, stdio.stdout, input_end, stream).await,
+            Err(error) => stream.sender.fail(format!("{operation}: {error}")),
+        }
     }
 
     async fn stop_sandbox(&self, uid: &str) -> Result<(), RuntimeError> {
@@ -361,33 +411,19 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn remove_sandbox(&self, uid: &str) -> Result<(), RuntimeError> {
-        remove_tree_if_any(&self.dir(uid))
+        let dir = self.dir(uid);
+        Users::remove(&dir)
+            .and_then(|()| remove_tree_if_any(&dir))
             .map_err(|error| RuntimeError::new("cannot remove the pod's sandbox", error))
-    }
-
-    async fn sandboxes(&self) -> Result<Vec<Sandbox>, RuntimeError> {
-        let pods = self.config.run_dir.join("pods");
-        let read = || -> io::Result<Vec<Sandbox>> {
-            let mut sandboxes = Vec::new();
-            for entry in fs::read_dir(&pods)? {
-                match read_sandbox(&entry?.path()) {
-                    Ok(sandbox) => sandboxes.push(sandbox),
-                    // A directory without a sandbox is of a pod that never had one.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            Ok(sandboxes)
-        };
-        match read() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            other => other.map_err(|error| RuntimeError::new("cannot list sandboxes", error)),
-        }
     }
 }
 
 /// Makes a spec one that a shim's steps of this version understand: what they see to themselves is taken out.
-fn for_steps(spec: &mut Value, steps: u32) -> Result<Option<Confinement>, String> {
+fn for_steps(
+    spec: &mut Value,
+    steps: u32,
+    users: Option<PathBuf>,
+) -> Result<Option<Confinement>, String> {
     let linux = spec["linux"].as_object_mut();
     let profile = linux.and_then(|linux| linux.remove("seccomp"));
     if steps < STEPS_STREAMS {
@@ -401,14 +437,19 @@ fn for_steps(spec: &mut Value, steps: u32) -> Result<Option<Confinement>, String
         // Unfiltered, as its containers were before.
         return Ok(None);
     }
-    let Some(profile) = profile else {
+    if profile.is_none() && users.is_none() {
         return Ok(None);
-    };
+    }
     let text = |error: serde_json::Error| error.to_string();
-    let profile = serde_json::from_value(profile).map_err(text)?;
+    let filter = match profile {
+        Some(profile) => seccomp::compile(&serde_json::from_value(profile).map_err(text)?)?,
+        None => Vec::new(),
+    };
     let capabilities = spec["process"]["capabilities"].take();
     Ok(Some(Confinement {
-        filter: seccomp::compile(&profile)?,
+        filter,
+        users,
+        opened_users: None,
         capabilities: serde_json::from_value(capabilities).map_err(text)?,
     }))
 }
@@ -439,7 +480,8 @@ fn bury(dir: &Path) -> io::Result<Vec<ContainerState>> {
     Ok(containers)
 }
 
-fn read_sandbox(dir: &Path) -> io::Result<Sandbox> {
+/// What the pod in `dir` was made of.
+pub(crate) fn read_sandbox(dir: &Path) -> io::Result<Sandbox> {
     Ok(serde_json::from_slice(&fs::read(dir.join(SANDBOX_FILE))?)?)
 }
 

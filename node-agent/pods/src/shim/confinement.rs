@@ -2,9 +2,10 @@
 //! leaves system calls to a C library, and those of later commands to nobody.
 
 use std::collections::HashMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use libcontainer::capabilities::drop_privileges;
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Spec};
@@ -13,6 +14,7 @@ use libcontainer::workload::default::get_executor;
 use libcontainer::workload::{
     Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError,
 };
+use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
 
 use super::protocol::CONFINEMENT_FILE;
@@ -23,21 +25,31 @@ use crate::sys;
 /// no filter any more.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Confinement {
+    /// Empty if all system calls are allowed.
     pub(crate) filter: Vec<Instruction>,
     pub(crate) capabilities: LinuxCapabilities,
+    /// The user namespace to join first. The process has its ids already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) users: Option<PathBuf>,
+    /// The same, opened while its path can still be reached.
+    #[serde(skip)]
+    pub(crate) opened_users: Option<Arc<File>>,
 }
 
 impl Confinement {
-    /// That of the container in `container_dir`; `None` if it has no filter.
+    /// That of the container in `container_dir`; `None` if it has neither a filter nor a user namespace.
     pub(super) fn load(container_dir: &Path) -> Result<Option<Self>, String> {
         let path = container_dir.join(CONFINEMENT_FILE);
         let fail =
             |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
-        match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| fail(&error)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(fail(&error)),
-        }
+        let mut own: Self = match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| fail(&error))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(fail(&error)),
+        };
+        let users = own.users.as_ref().map(File::open).transpose();
+        own.opened_users = users.map_err(|error| fail(&error))?.map(Arc::new);
+        Ok(Some(own))
     }
 }
 
@@ -46,7 +58,14 @@ impl Executor for Confinement {
         let other = |what: &str, error: &dyn std::fmt::Display| {
             ExecutorError::Other(format!("cannot {what}: {error}"))
         };
+        if let Some(users) = &self.opened_users {
+            setns(users, CloneFlags::CLONE_NEWUSER)
+                .map_err(|error| other("join the pod's users", &error))?;
+        }
         let filter = || {
+            if self.filter.is_empty() {
+                return Ok(());
+            }
             sys::install_filter(&self.filter).map_err(|error| other("filter system calls", &error))
         };
         let drop = || {

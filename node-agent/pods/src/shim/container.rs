@@ -104,7 +104,7 @@ impl Container {
 
     fn begin(&mut self, sandbox: &Sandbox) -> Result<(), String> {
         let record = &self.state.record;
-        rootfs::mount_overlay(record, &self.dir, &sandbox.layers_dir)?;
+        rootfs::mount_overlay(record, &self.dir, sandbox)?;
         let log = LogFile::open(&record.log_path, Rotation::default())
             .map_err(|error| format!("cannot open {}: {error}", record.log_path.display()))?;
         let fail = |error: &dyn std::fmt::Display| format!("cannot start the create step: {error}");

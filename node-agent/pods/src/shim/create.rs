@@ -4,6 +4,7 @@
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
+use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
 
 use libcontainer::container::builder::ContainerBuilder;
@@ -13,6 +14,7 @@ use serde_json::Value;
 use super::confinement::Confinement;
 use super::protocol::{ContainerRecord, RECORD_FILE, SANDBOX_FILE, SPEC_FILE, Sandbox};
 use super::terminal::ConsoleSocket;
+use crate::cgroup::devices;
 use crate::files::write_atomically;
 use crate::spec::SUB_PATH_OF;
 use crate::sys;
@@ -41,7 +43,15 @@ fn create(container_dir: &Path) -> Result<(), String> {
     let (sandbox, record) = load(container_dir)?;
     join_unified(&sandbox, &record)?;
     sys::reset_signals().map_err(|error| format!("cannot reset signals: {error}"))?;
-    let spec = place_mounts(container_dir)?;
+    let mut spec = place_mounts(container_dir)?;
+    if let Some(users) = &sandbox.users {
+        super::owners::map_volumes(users, &mut spec, container_dir)?;
+        write_spec(container_dir, &spec)?;
+    }
+    for output in [io::stdout().as_fd(), io::stderr().as_fd()] {
+        // Only a pipe's owner can reopen it as /dev/stdout. A container can do without that.
+        let _ = fchown(output, process_uid(&spec["process"]), None);
+    }
     let state_dir = container_dir.join(STATE_DIR);
     fs::create_dir_all(&state_dir)
         .map_err(|error| format!("cannot make {}: {error}", state_dir.display()))?;
@@ -71,6 +81,11 @@ fn create(container_dir: &Path) -> Result<(), String> {
             .and_then(|master| sys::send_with_fds(io::stdin().as_fd(), &[0], &[master]))
             .map_err(no_terminal)?;
     }
+    if let Some(program) = devices::program(&spec["linux"]["resources"]["devices"]) {
+        fs::File::open(sandbox.cgroups.unified_of(&record.id))
+            .and_then(|group| sys::restrict_devices(group.as_fd(), &program))
+            .map_err(|error| format!("cannot restrict the container's devices: {error}"))?;
+    }
     super::grafts::apply(&spec, pid.as_raw())
         .map_err(|error| format!("cannot share a mount with the node: {error}"))?;
     container
@@ -86,8 +101,7 @@ pub(super) fn process_uid(process: &Value) -> Option<u32> {
 /// Finds the places in memory volumes that mounts are to begin at: these are mounted here, not where the agent is.
 /// Returns the container's spec with them.
 fn place_mounts(container_dir: &Path) -> Result<Value, String> {
-    let path = container_dir.join(SPEC_FILE);
-    let mut spec: Value = read(path.clone())?;
+    let mut spec: Value = read(container_dir.join(SPEC_FILE))?;
     let annotations = spec["annotations"].as_object().cloned().unwrap_or_default();
     let places = annotations.iter().filter_map(|(key, place)| {
         let destination = key.strip_prefix(SUB_PATH_OF)?;
@@ -107,9 +121,14 @@ fn place_mounts(container_dir: &Path) -> Result<Value, String> {
             mount["source"] = found.to_string_lossy().into();
         }
     }
-    write_atomically(&path, spec.to_string().as_bytes())
-        .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    write_spec(container_dir, &spec)?;
     Ok(spec)
+}
+
+fn write_spec(container_dir: &Path, spec: &Value) -> Result<(), String> {
+    let path = container_dir.join(SPEC_FILE);
+    write_atomically(&path, spec.to_string().as_bytes())
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
 /// Reads what the agent and the shim wrote about a container and its pod.

@@ -122,18 +122,22 @@ impl LogFile {
         Ok(())
     }
 
-    /// Moves the present file to `N.log.TIMESTAMP`, as a kubelet does, and drops the oldest. A
-    /// container may fill a file in less than a millisecond: the names tell nanoseconds apart.
     fn rotate(&mut self) -> io::Result<()> {
-        let stamp = Timestamp::now().strftime("%Y%m%d-%H%M%S%9f");
-        let mut moved = self.path.clone().into_os_string();
-        moved.push(format!(".{stamp}"));
-        fs::rename(&self.path, moved)?;
-        self.reopen()?;
-        let mut old = rotated(&self.path)?;
-        let excess = (old.len() + 1).saturating_sub(self.rotation.file_count);
-        old.drain(..excess).try_for_each(fs::remove_file)
+        move_away(&self.path, self.rotation)?;
+        self.reopen()
     }
+}
+
+/// Moves a log to `N.log.TIMESTAMP`, as a kubelet does, and drops the oldest. A container may fill a
+/// file in less than a millisecond: the names tell nanoseconds apart.
+pub(crate) fn move_away(path: &Path, rotation: Rotation) -> io::Result<()> {
+    let stamp = Timestamp::now().strftime("%Y%m%d-%H%M%S%9f");
+    let mut moved = path.as_os_str().to_owned();
+    moved.push(format!(".{stamp}"));
+    fs::rename(path, moved)?;
+    let mut old = rotated(path)?;
+    let excess = (old.len() + 1).saturating_sub(rotation.file_count);
+    old.drain(..excess).try_for_each(fs::remove_file)
 }
 
 /// Removes the log at `path` and what was rotated out of it.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::log_file;
 use crate::cgroup::PodCgroups;
 use crate::files::{remove_file_if_any, remove_tree_if_any};
+use crate::users::Users;
 
 /// The shim's control socket, in the pod's directory.
 pub(crate) const SOCKET: &str = "shim.sock";
@@ -57,6 +58,9 @@ pub(crate) struct Sandbox {
     /// What the shim's steps understand: [`STEPS`] of the agent that started it, 0 of one that did not say.
     #[serde(default)]
     pub(crate) steps: u32,
+    /// The pod's user namespace, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) users: Option<Users>,
     /// Mounted before the first container: memory volumes and /dev/shm.
     pub(crate) tmpfs: Vec<Tmpfs>,
     pub(crate) cgroups: PodCgroups,
@@ -71,10 +75,13 @@ pub(crate) struct Sandbox {
 pub(crate) struct Tmpfs {
     pub(crate) path: PathBuf,
     pub(crate) size_bytes: Option<u64>,
+    /// If set, it is a hugetlbfs with pages of this size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) page_bytes: Option<u64>,
 }
 
 /// One run of one container: what it was started as.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ContainerRecord {
     /// Unique on the node; 64 hexadecimal digits.
     pub(crate) id: String,
@@ -106,9 +113,35 @@ pub(crate) struct ContainerRecord {
     #[serde(default)]
     pub(crate) tty: bool,
     pub(crate) created_at: Timestamp,
+    /// What a runtime of the CRI calls it.
+    #[serde(skip)]
+    pub(crate) foreign: Option<Foreign>,
+    /// Whether it ran before the pod's present sandbox, such as before a reboot.
+    #[serde(skip)]
+    pub(crate) is_of_earlier_sandbox: bool,
+}
+
+/// A container's names in a runtime of the CRI.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Foreign {
+    /// `containerd://ID`.
+    pub(crate) url: String,
+    /// Its cgroup below the pod's.
+    pub(crate) group: String,
 }
 
 impl ContainerRecord {
+    /// The status' `containerID`.
+    pub(crate) fn url(&self) -> String {
+        let foreign = self.foreign.as_ref();
+        foreign.map_or_else(|| format!("fairlead://{}", self.id), |it| it.url.clone())
+    }
+
+    /// The name of its cgroup below the pod's.
+    pub(crate) fn group(&self) -> &str {
+        self.foreign.as_ref().map_or(&self.id, |it| &it.group)
+    }
+
     /// Whether its input ends with the first client's. A terminal stays open for later clients.
     pub(crate) fn closes_stdin(&self) -> bool {
         self.stdin_once && !self.tty
@@ -164,7 +197,7 @@ pub(crate) struct Exit {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Starts the container whose directory holds a record and an OCI `config.json`.
-    Start { record: ContainerRecord },
+    Start { record: Box<ContainerRecord> },
     /// Asks the container to end, and kills it when the grace is over.
     Stop { id: String, grace_ms: u64 },
     /// Forgets an ended container.

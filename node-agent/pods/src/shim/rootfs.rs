@@ -7,10 +7,11 @@ use fairlead_images::overlay_options;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::chdir;
 
-use super::protocol::{ContainerRecord, Tmpfs};
+use super::owners;
+use super::protocol::{ContainerRecord, Sandbox, Tmpfs};
 
 /// Mounts a memory volume.
-pub(super) fn mount_tmpfs(tmpfs: &Tmpfs) -> Result<(), String> {
+pub(crate) fn mount_tmpfs(tmpfs: &Tmpfs) -> Result<(), String> {
     let fail = |error: &dyn std::fmt::Display| {
         format!("cannot mount a tmpfs on {}: {error}", tmpfs.path.display())
     };
@@ -19,11 +20,16 @@ pub(super) fn mount_tmpfs(tmpfs: &Tmpfs) -> Result<(), String> {
     if let Some(size) = tmpfs.size_bytes {
         options.push_str(&format!(",size={size}"));
     }
+    let mut kind = "tmpfs";
+    if let Some(bytes) = tmpfs.page_bytes {
+        kind = "hugetlbfs";
+        options.push_str(&format!(",pagesize={bytes}"));
+    }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(
-        Some("tmpfs"),
+        Some(kind),
         &tmpfs.path,
-        Some("tmpfs"),
+        Some(kind),
         flags,
         Some(options.as_str()),
     )
@@ -37,7 +43,7 @@ pub(super) fn mount_tmpfs(tmpfs: &Tmpfs) -> Result<(), String> {
 pub(super) fn mount_overlay(
     record: &ContainerRecord,
     container_dir: &Path,
-    layers_dir: &Path,
+    sandbox: &Sandbox,
 ) -> Result<PathBuf, String> {
     let target = container_dir.join("rootfs");
     let fail = |what: &str, error: &dyn std::fmt::Display| {
@@ -49,7 +55,16 @@ pub(super) fn mount_overlay(
         fs::create_dir_all(dir).map_err(|error| fail("make the root's directories", &error))?;
     }
     let options = overlay_options(&record.layers, &upper, &work);
-    chdir(layers_dir).map_err(|error| fail("enter the layer store", &error))?;
+    let _mapped_layers = match &sandbox.users {
+        Some(users) => {
+            let layers = owners::enter_layers(users, &sandbox.layers_dir, &upper);
+            Some(layers.map_err(|error| fail("map the owners of the image", &error))?)
+        }
+        None => {
+            chdir(&sandbox.layers_dir).map_err(|error| fail("enter the layer store", &error))?;
+            None
+        }
+    };
     let mounted = mount(
         Some("overlay"),
         &target,

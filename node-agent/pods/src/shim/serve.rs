@@ -248,7 +248,7 @@ impl Shim {
             }
         };
         let (result, changed) = match request {
-            Request::Start { record } => (self.start(record), true),
+            Request::Start { record } => (self.start(*record), true),
             Request::Stop { id, grace_ms } => (
                 self.container(&id).map(|container| {
                     container.stop(Duration::from_millis(grace_ms));

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
 
 use super::{Surroundings, fields, links};
+use crate::eviction::is_static;
 use crate::objects::{Objects, ReferenceError, Source};
 
 /// What a container without a PATH gets; a runtime could find no command without one.
@@ -44,6 +45,8 @@ impl Environment {
             }
         }
         let services = surroundings.services.as_deref();
+        // A static pod must start without a control plane.
+        let services = services.or(is_static(pod).then_some(&[]));
         let services = services.ok_or(ReferenceError::Services)?;
         let spec = pod.spec.as_ref();
         let wants_links = spec.and_then(|spec| spec.enable_service_links) != Some(false);
@@ -82,7 +85,8 @@ impl Environment {
         Ok(environment)
     }
 
-    fn set(&mut self, name: &str, value: String) {
+    /// Adds a variable, or replaces its value.
+    pub(crate) fn set(&mut self, name: &str, value: String) {
         if let Some(place) = self.places.get(name) {
             self.variables[*place].1 = value;
         } else {
@@ -122,6 +126,11 @@ impl Environment {
         } else {
             Err(Vec::from_iter(missing).join(", "))
         }
+    }
+
+    /// Names and values.
+    pub(crate) fn variables(&self) -> &[(String, String)] {
+        &self.variables
     }
 
     /// As an OCI spec lists it.

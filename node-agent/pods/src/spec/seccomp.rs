@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::{Container, Pod, SeccompProfile};
 use libcontainer::oci_spec::runtime::LinuxSeccomp;
 use serde_json::{Value, json};
 
@@ -24,14 +24,7 @@ pub(super) fn profile(
     capabilities: &[String],
     dir: &Path,
 ) -> Result<Option<Value>, SpecError> {
-    let own = container.security_context.as_ref();
-    let pods = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.security_context.as_ref());
-    let asked = own
-        .and_then(|context| context.seccomp_profile.as_ref())
-        .or_else(|| pods.and_then(|context| context.seccomp_profile.as_ref()));
+    let asked = asked(pod, container);
     match asked.map(|profile| (&*profile.type_, profile.localhost_profile.as_deref())) {
         Some(("RuntimeDefault", _)) => Ok(Some(default(capabilities))),
         Some(("Localhost", Some(name))) => local(&dir.join(name)).map(Some),
@@ -39,9 +32,23 @@ pub(super) fn profile(
     }
 }
 
+/// The container's own `seccompProfile`, or else its pod's.
+pub(crate) fn asked<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a SeccompProfile> {
+    let own = container.security_context.as_ref();
+    let own = own.and_then(|context| context.seccomp_profile.as_ref());
+    own.or_else(|| {
+        pod.spec
+            .as_ref()?
+            .security_context
+            .as_ref()?
+            .seccomp_profile
+            .as_ref()
+    })
+}
+
 fn local(path: &Path) -> Result<Value, SpecError> {
     let fail = |why: &dyn std::fmt::Display| {
-        SpecError::Seccomp(format!("seccomp profile {}: {why}", path.display()))
+        SpecError::Unusable(format!("seccomp profile {}: {why}", path.display()))
     };
     let bytes = fs::read(path).map_err(|error| fail(&error))?;
     let profile: Value = serde_json::from_slice(&bytes).map_err(|error| fail(&error))?;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::cgroup::Mounts;
 use fairlead_images::ImageConfig;
 
 fn spec(container: Value) -> Result<Value, SpecError> {
@@ -26,9 +27,12 @@ fn spec(container: Value) -> Result<Value, SpecError> {
             network: Some("/run/netns".into()),
             processes: Processes::Own,
             host_ipc: false,
+            users: None,
         },
-        cgroup: Path::new("/a/b"),
-        visible_cgroups: &[],
+        id: "b",
+        groups: &PodCgroups::of_pod(&Mounts::discover().unwrap(), "a", Path::new("/a"), "p"),
+        swap: None,
+        hardware: &Hardware::default(),
         mounts: &[],
     })
 }

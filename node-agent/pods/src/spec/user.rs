@@ -21,6 +21,7 @@ pub(super) struct User {
     pub(super) uid: u32,
     pub(super) gid: u32,
     pub(super) additional_gids: Vec<u32>,
+    pub(super) home: String,
 }
 
 /// The container's user: its own settings, then the pod's, then the image's.
@@ -77,7 +78,11 @@ pub(super) fn resolve(
         .collect();
     additional_gids.sort_unstable();
     additional_gids.dedup();
+    let id = uid.to_string();
+    let account = files.line("etc/passwd", |fields| fields.get(2) == Some(&id.as_str()));
+    let home = account.and_then(|fields| fields.into_iter().nth(5));
     Ok(User {
+        home: home.unwrap_or_else(|| "/".to_owned()),
         uid,
         gid,
         additional_gids,

@@ -88,7 +88,7 @@ impl Storage {
                         handle,
                         is_inline: false,
                     } => Some(storage::unique_name(&driver, &handle)),
-                    Backing::Csi { .. } | Backing::Image(_) | Backing::Path(_) => None,
+                    _ => None,
                 });
             let report = Report::Storage {
                 drivers: self.drivers.infos(),

@@ -39,7 +39,9 @@ pub(super) async fn mount_path(
         .await
         .map_err(|why| format!("{}: {why}", source.display()))?;
     if kind.is_block_device() && !is_host_path {
-        format_if_blank(source, filesystem.unwrap_or(image::FILESYSTEM)).await?;
+        if !options.iter().any(|option| option == "ro") {
+            format_if_blank(source, filesystem.unwrap_or(image::FILESYSTEM)).await?;
+        }
         mount(source, target, filesystem, None, options).await
     } else if kind.is_dir() {
         mount(source, target, None, Some("bind,private"), options).await

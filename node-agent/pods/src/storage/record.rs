@@ -9,6 +9,7 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
+use super::iscsi::Target;
 use super::{blocking, locked};
 use crate::files::remove_file_if_any;
 
@@ -19,6 +20,12 @@ pub(crate) enum Backing {
     Image(String),
     /// A directory or a device of the node.
     Path(PathBuf),
+    /// `SERVER:PATH`.
+    Nfs(String),
+    Iscsi {
+        target: Target,
+        lun: i32,
+    },
     Csi {
         driver: String,
         handle: String,

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 
 use fairlead_api::storage::{self, local};
 use k8s_openapi::api::core::v1::{
-    CSIVolumeSource, HostPathVolumeSource, PersistentVolume, Pod, SecretReference, Volume,
+    CSIVolumeSource, HostPathVolumeSource, NFSVolumeSource, PersistentVolume, Pod, SecretReference,
+    Volume,
 };
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
 
+use super::iscsi::Disk;
 use super::ownership::Group;
 use super::record::Backing;
 use crate::objects::{self, Objects};
@@ -37,6 +39,9 @@ pub(super) enum Source {
         host: Option<HostPathVolumeSource>,
         filesystem: Option<String>,
     },
+    /// `SERVER:PATH`.
+    Nfs(String),
+    Iscsi(Disk),
     Csi(CsiVolume),
 }
 
@@ -63,6 +68,11 @@ impl Source {
         match self {
             Self::Image { handle, .. } => Backing::Image(handle.clone()),
             Self::Path { path, .. } => Backing::Path(path.clone()),
+            Self::Nfs(export) => Backing::Nfs(export.clone()),
+            Self::Iscsi(disk) => Backing::Iscsi {
+                target: disk.target.clone(),
+                lun: disk.lun,
+            },
             Self::Csi(volume) => Backing::Csi {
                 driver: volume.driver.clone(),
                 handle: volume.handle.clone(),
@@ -74,7 +84,10 @@ impl Source {
 
 /// Whether a volume is mounted here, and not made in the pod's own directory.
 pub(crate) fn is_managed(volume: &Volume) -> bool {
-    volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some() || volume.csi.is_some()
+    volume.persistent_volume_claim.is_some()
+        || volume.ephemeral.is_some()
+        || volume.csi.is_some()
+        || volume.nfs.is_some()
 }
 
 /// # Errors
@@ -87,6 +100,16 @@ pub(super) fn volume(
 ) -> Result<Wanted, String> {
     if let Some(source) = &own.csi {
         return inline(pod, &own.name, source, objects);
+    }
+    if let Some(source) = &own.nfs {
+        return Ok(Wanted {
+            source: Source::Nfs(export(source)),
+            is_block: false,
+            read_only: source.read_only == Some(true),
+            is_exclusive: false,
+            options: Vec::new(),
+            group: None,
+        });
     }
     let known = &objects.storage;
     let name = storage::claim_name(pod, own).unwrap_or_default();
@@ -110,6 +133,10 @@ pub(super) fn volume(
         .persistent_volume_claim
         .as_ref()
         .is_some_and(|source| source.read_only == Some(true));
+    let target = volume.spec.as_ref().and_then(|spec| spec.iscsi.as_ref());
+    if let (Some(source), Source::Iscsi(disk)) = (target, &mut wanted.source) {
+        disk.secrets = secrets(objects, source.secret_ref.as_ref())?;
+    }
     if let (Some(source), Source::Csi(csi)) = (storage::csi(volume), &mut wanted.source) {
         let driver = known.drivers.get(&source.driver);
         complete(
@@ -148,11 +175,13 @@ pub(super) fn persistent(
     group: Option<Group>,
 ) -> Result<Wanted, String> {
     let spec = volume.spec.clone().unwrap_or_default();
-    let group = group.filter(|_| spec.host_path.is_none());
-    let read_only = spec
-        .csi
-        .as_ref()
-        .is_some_and(|source| source.read_only == Some(true));
+    let group = group.filter(|_| spec.host_path.is_none() && spec.nfs.is_none());
+    let read_only = [
+        spec.csi.as_ref().and_then(|source| source.read_only),
+        spec.nfs.as_ref().and_then(|source| source.read_only),
+        spec.iscsi.as_ref().and_then(|source| source.read_only),
+    ];
+    let read_only = read_only.contains(&Some(true));
     let source = if let Some(source) = local::source(volume) {
         let bytes = storage::capacity_bytes(volume);
         let is_behind = local::confirmed_bytes(volume).is_some_and(|confirmed| confirmed < bytes);
@@ -186,6 +215,10 @@ pub(super) fn persistent(
             host: Some(source),
             filesystem: None,
         }
+    } else if let Some(source) = &spec.nfs {
+        Source::Nfs(export(source))
+    } else if let Some(source) = spec.iscsi {
+        Source::Iscsi(Disk::of(source)?)
     } else {
         return Err("nodes do not mount this kind of volume: use its CSI driver".to_owned());
     };
@@ -197,6 +230,14 @@ pub(super) fn persistent(
         options: spec.mount_options.unwrap_or_default(),
         group,
     })
+}
+
+fn export(NFSVolumeSource { server, path, .. }: &NFSVolumeSource) -> String {
+    if server.contains(':') && !server.starts_with('[') {
+        format!("[{server}]:{path}")
+    } else {
+        format!("{server}:{path}")
+    }
 }
 
 fn inline(

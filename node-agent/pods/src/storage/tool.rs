@@ -6,7 +6,7 @@ use std::process::{Output, Stdio};
 use tokio::process::Command;
 
 /// Where the tools are, whatever environment the agent was started in.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A tool is never killed: it may be in the middle of changing a file system.
 pub(super) async fn output(
@@ -44,4 +44,17 @@ pub(super) fn failure(program: &str, output: &Output) -> String {
     let said = String::from_utf8_lossy(&output.stderr);
     let said = Vec::from_iter(said.split_whitespace()).join(" ");
     format!("{program} failed ({}): {said}", output.status)
+}
+
+/// Checks that the node has a program that `mount` would only miss with a confusing message.
+pub(super) fn require(program: &str, package: &str) -> Result<(), String> {
+    if PATH
+        .split(':')
+        .any(|dir| std::path::Path::new(dir).join(program).exists())
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "{program} is missing: install the package {package} on the node"
+    ))
 }

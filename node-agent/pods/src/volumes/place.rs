@@ -97,6 +97,24 @@ pub(crate) fn sub_directory(
     Ok(place)
 }
 
+/// Whether mounts below `path` propagate to its other views.
+pub(super) fn is_on_shared_mount(path: &Path) -> bool {
+    let (Ok(path), Ok(table)) = (
+        fs::canonicalize(path),
+        fs::read_to_string("/proc/self/mountinfo"),
+    ) else {
+        return false;
+    };
+    let mounts = table.lines().filter_map(|line| {
+        let point = line.split(' ').nth(4)?.replace("\\040", " ");
+        let is_shared = line.split(" - ").next()?.contains(" shared:");
+        path.starts_with(&point).then_some((point.len(), is_shared))
+    });
+    mounts
+        .max_by_key(|(length, _)| *length)
+        .is_some_and(|(_, is_shared)| is_shared)
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::{PermissionsExt, symlink};

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairlead_images::{Image, Images, Keyring, Policy, Progress, PullSecret, Request};
+use fairlead_images::{Image, Keyring, Policy, Progress, PullSecret, Request};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -19,6 +19,7 @@ use super::start::Obstacle;
 use super::{Desired, Worker};
 use crate::objects::Source;
 use crate::pod::{BACKOFF_S_MAX, Wait, next_backoff_s};
+use crate::runtime::Runtime;
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -82,7 +83,10 @@ impl Worker {
             let dir = self.data_dir().join("volumes").join(&mount.name);
             if !dir.exists() {
                 let wanted = (source.reference.as_deref(), source.pull_policy.as_deref());
-                let Some(image) = self.obtain(desired, &container.name, wanted).await else {
+                // A runtime of the CRI cannot lay an image out, so the node's own store pulls it.
+                let store = self.shared.runtimes.embedded();
+                let Some(image) = self.obtain(&store, desired, &container.name, wanted).await
+                else {
                     return Ok(None);
                 };
                 let laid_out = self.shared.images.flatten(image, dir.clone()).await;
@@ -100,7 +104,9 @@ impl Worker {
             container.image.as_deref(),
             container.image_pull_policy.as_deref(),
         );
-        Ok(self.obtain(desired, &container.name, wanted).await)
+        Ok(self
+            .obtain(&Arc::clone(&self.runtime), desired, &container.name, wanted)
+            .await)
     }
 
     /// Lets the containers that wait for an image look again. This starts no pull before its back-off ends.
@@ -115,6 +121,7 @@ impl Worker {
     /// Returns the image, or leaves a [`Wait`] for the container.
     async fn obtain(
         &mut self,
+        store: &Arc<dyn Runtime>,
         desired: &Desired,
         container: &str,
         (name, policy): (Option<&str>, Option<&str>),
@@ -137,7 +144,7 @@ impl Worker {
             delay_s: 0,
             retry_at: Timestamp::MIN,
         });
-        match self.advance(&mut attempt, &unusable).await {
+        match self.advance(store, &mut attempt, &unusable).await {
             Ok(Some(image)) => return Some(image),
             Ok(None) => {}
             Err(obstacle) => self.back_off(container, &mut attempt, obstacle).await,
@@ -163,6 +170,7 @@ impl Worker {
     /// Takes a pull's outcome, finds the image on the node, or starts a pull. An error is a new failure.
     async fn advance(
         &self,
+        store: &Arc<dyn Runtime>,
         attempt: &mut Attempt,
         unusable_secrets: &[String],
     ) -> Result<Option<Arc<Image>>, Obstacle> {
@@ -183,7 +191,7 @@ impl Worker {
             // Only an import overtakes a running pull.
             request.policy = Policy::Always;
         }
-        match self.shared.images.present(&request).await {
+        match store.present(&request).await {
             Ok(Some(image)) => {
                 let message = format!(
                     "Container image {name:?} already present on machine and can be accessed by the pod"
@@ -203,13 +211,21 @@ impl Worker {
                 ),
             }),
             Ok(None) => {
-                attempt.pull = Some(self.start_pull(request, unusable_secrets).await);
+                attempt.pull = Some(
+                    self.start_pull(Arc::clone(store), request, unusable_secrets)
+                        .await,
+                );
                 Ok(None)
             }
         }
     }
 
-    async fn start_pull(&self, request: Request, unusable_secrets: &[String]) -> Pull {
+    async fn start_pull(
+        &self,
+        store: Arc<dyn Runtime>,
+        request: Request,
+        unusable_secrets: &[String],
+    ) -> Pull {
         if !unusable_secrets.is_empty() {
             let message = format!(
                 "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
@@ -218,12 +234,12 @@ impl Worker {
             let reason = "FailedToRetrieveImagePullSecret";
             self.events.warning(reason, message).await;
         }
-        let (images, reporter) = (Arc::clone(&self.shared.images), self.events.reporter());
+        let reporter = self.events.reporter();
         let ended = self.pulls.ended.clone();
         let (sender, outcome) = oneshot::channel();
         let task = tokio::spawn(async move {
             // Nobody receives it if the pod has gone.
-            let _ = sender.send(pull(&images, &request, &reporter).await);
+            let _ = sender.send(pull(&*store, &request, &reporter).await);
             ended.send_replace(());
         });
         let task = task.abort_handle();
@@ -259,15 +275,19 @@ impl Worker {
     }
 }
 
-async fn pull(images: &Images, request: &Request, events: &Reporter) -> Result<Arc<Image>, String> {
+async fn pull(
+    store: &dyn Runtime,
+    request: &Request,
+    events: &Reporter,
+) -> Result<Arc<Image>, String> {
     let (name, started, progress) = (&request.name, Instant::now(), Progress::default());
     events
         .normal("Pulling", format!("Pulling image {name:?}"))
         .await;
-    let mut pulling = Box::pin(images.pull(name, &request.secrets, &progress));
+    let mut pulling = store.pull(request, &progress);
     let image = loop {
         match tokio::time::timeout(PROGRESS_INTERVAL, &mut pulling).await {
-            Ok(outcome) => break outcome.map_err(|error| error.to_string())?,
+            Ok(outcome) => break outcome?,
             Err(_) => {
                 let (received, total) = progress.bytes();
                 let message = format!("Pulling image {name:?}: {received} of {total} bytes");

@@ -186,7 +186,10 @@ impl Worker {
     async fn apply(&mut self, step: &Adjustment) -> io::Result<()> {
         match step {
             Adjustment::Container { name, id, limit } => {
-                self.write(Some(id.clone()), vec![*limit]).await?;
+                let runs = self.state.borrow().containers.clone();
+                let run = runs.iter().find(|run| run.record.id == *id);
+                let group = run.map_or(id.as_str(), |run| run.record.group());
+                self.write(Some(group.to_owned()), vec![*limit]).await?;
                 self.resizing.sizes.applied(name, limit.resource());
             }
             Adjustment::Pod(limits) => {

@@ -2,21 +2,23 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use fairlead_api::cluster_dns;
-use fairlead_api::kinds::runtime_class::{HANDLER_ANNOTATION, missing_handler};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodSpec;
 
 use super::{Desired, Worker};
 use crate::cgroup::PodCgroups;
+use crate::cni;
 use crate::files::{remove_tree_if_any, write_atomically};
 use crate::names::Names;
 use crate::network_files::{hosts_file, resolv_conf};
-use crate::pod::Failure;
+use crate::pod::{Failure, recall};
 use crate::runtime::PodState;
 use crate::shim::protocol::{STEPS, Sandbox, Tmpfs};
 use crate::spec::Surroundings;
+use crate::users::Users;
 use crate::volumes::Volumes;
 
 /// Size of a pod's /dev/shm, as with other runtimes.
@@ -33,8 +35,17 @@ const ADDRESS_FILE: &str = "address";
 impl Worker {
     /// Takes up what an earlier agent left running.
     pub(super) async fn adopt(&mut self) {
-        self.rewatch().await;
-        let state = self.state.borrow_and_update().clone();
+        let is_known = self.rewatch().await;
+        let desired = self.desired.borrow().clone();
+        let known = self.state.borrow().clone();
+        if is_known && !super::has_ended(&desired.pod) {
+            self.recalled = recall(&desired.pod, &known.containers, Timestamp::now());
+        }
+        if is_known && !known.alive && known.containers.is_empty() {
+            // After a reboot, nothing else remembers the writable layers.
+            self.remove_data("containers").await;
+        }
+        let state = self.latest_state();
         if !state.alive && state.containers.is_empty() {
             return;
         }
@@ -46,7 +57,6 @@ impl Worker {
             .lines()
             .filter_map(|line| line.trim().parse().ok())
             .collect();
-        let desired = self.desired.borrow().clone();
         if state.alive && host_network(&desired) {
             if let Err(error) = self.shared.network.join_host(&self.uid) {
                 tracing::warn!(pod = self.name, %error, "the pod's host ports are another's");
@@ -67,9 +77,11 @@ impl Worker {
         }
     }
 
-    /// Learns the pod's state anew; the containers of a dead shim are buried.
-    pub(super) async fn rewatch(&mut self) {
-        match self.shared.runtime.watch(&self.uid).await {
+    /// Learns the pod's state anew; the containers of a dead shim are buried. Returns whether the runtime has answered.
+    pub(super) async fn rewatch(&mut self) -> bool {
+        let watched = self.runtime.watch(&self.uid).await;
+        let is_known = watched.is_ok();
+        match watched {
             Ok(state) => self.state = state,
             Err(error) => {
                 tracing::warn!(pod = self.name, %error, "cannot learn the pod's state");
@@ -81,6 +93,7 @@ impl Worker {
                 self.state = tokio::sync::watch::Sender::new(lost).subscribe();
             }
         }
+        is_known
     }
 
     /// Makes the sandbox, or says why not and when it is tried again.
@@ -142,10 +155,8 @@ impl Worker {
                 format!("Failed to create pod sandbox: {error}"),
             )
         };
-        let annotations = desired.pod.metadata.annotations.as_ref();
-        let handler = annotations.and_then(|annotations| annotations.get(HANDLER_ANNOTATION));
-        if let Some(why) = handler.and_then(|handler| missing_handler(handler)) {
-            return Err(failed(&why));
+        if let Some(why) = &self.missing_runtime {
+            return Err(failed(why));
         }
         let pod_dir = self.shared.config.pod_run_dir(&self.uid);
         for dir in [&pod_dir, &self.data_dir()] {
@@ -154,8 +165,13 @@ impl Worker {
         self.mount_volumes(desired)
             .await
             .map_err(|message| ("FailedMount", message))?;
-        let netns = (!host_network(desired)).then(|| self.netns());
-        self.pod_ips = match &netns {
+        let names = self.names(desired).map_err(|error| failed(&error))?;
+        let mut sandbox = self
+            .sandbox(desired, &names)
+            .map_err(|error| failed(&error))?;
+        let made = self.runtime.make_namespaces(&sandbox, &desired.pod).await;
+        made.map_err(|error| failed(&error))?;
+        self.pod_ips = match &sandbox.netns {
             Some(netns) => self
                 .shared
                 .network
@@ -174,18 +190,17 @@ impl Worker {
         self.tokens.first_answers().await;
         let surroundings = self.surroundings();
         let volumes = self.volumes(desired, &surroundings);
-        if let Err(error) = volumes.prepare() {
-            self.awaits_volume = true;
-            let message = format!("MountVolume.SetUp failed for {error}");
-            return Err(("FailedMount", message));
+        match volumes.prepare().and_then(|()| volumes.memory_volumes()) {
+            Ok(tmpfs) => sandbox.tmpfs.extend(tmpfs),
+            Err(error) => {
+                self.awaits_volume = true;
+                return Err((
+                    "FailedMount",
+                    format!("MountVolume.SetUp failed for {error}"),
+                ));
+            }
         }
         self.record_tokens(&volumes);
-        let mut tmpfs = volumes.memory_volumes();
-        tmpfs.push(Tmpfs {
-            path: self.data_dir().join("shm"),
-            size_bytes: Some(SHM_BYTES),
-        });
-        let names = self.names(desired).map_err(|error| failed(&error))?;
         let dns = self.shared.network.dns();
         let node_file = &self.shared.config.resolv_conf;
         let (resolv_conf, problems) =
@@ -203,28 +218,52 @@ impl Worker {
         for (name, content) in files {
             fs::write(self.data_dir().join(name), content).map_err(|error| failed(&error))?;
         }
+        let ran = self.runtime.run_sandbox(&sandbox, &self.pod_ips).await;
+        ran.map_err(|error| failed(&error))
+    }
+
+    /// The pod's sandbox, still without its memory volumes.
+    fn sandbox(&self, desired: &Desired, names: &Names) -> std::io::Result<Sandbox> {
         let step_args = self.shared.config.shim_command.iter().skip(1);
-        let sandbox = Sandbox {
+        Ok(Sandbox {
             uid: self.uid.clone(),
             namespace: self.namespace.clone(),
             name: self.name.clone(),
-            hostname: names.kernel,
-            netns,
+            hostname: names.kernel.clone(),
+            netns: (!host_network(desired)).then(|| self.netns()),
             host_ipc: spec_says(desired, |spec| spec.host_ipc),
             shares_processes: spec_says(desired, |spec| spec.share_process_namespace),
             steps: STEPS,
-            tmpfs,
+            users: self.users(desired)?,
+            tmpfs: vec![Tmpfs {
+                path: self.data_dir().join("shm"),
+                size_bytes: Some(SHM_BYTES),
+                page_bytes: None,
+            }],
             cgroups: self.cgroups(),
             layers_dir: self.shared.layers_dir.clone(),
             step_args: step_args
                 .map(|arg| arg.to_string_lossy().into_owned())
                 .collect(),
-        };
-        self.shared
-            .runtime
-            .run_sandbox(&sandbox)
-            .await
-            .map_err(|error| failed(&error))
+        })
+    }
+
+    pub(super) fn users(&self, desired: &Desired) -> std::io::Result<Option<Users>> {
+        let has_own = spec_says(desired, |spec| spec.host_users.map(|shared| !shared));
+        has_own
+            .then(|| Users::allocate(&self.shared.config, &self.uid))
+            .transpose()
+    }
+
+    /// Removes a directory below the pod's. If that fails, it goes with the pod.
+    async fn remove_data(&self, name: &str) {
+        let dir = self.data_dir().join(name);
+        if dir.exists()
+            && let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || remove_tree_if_any(&dir)).await
+        {
+            tracing::warn!(pod = self.name, %error, "cannot remove the pod's {name}");
+        }
     }
 
     /// Lets go of the sandbox of a pod whose work is done; what is known of its exits stays.
@@ -233,11 +272,25 @@ impl Worker {
     /// What would not go, and why; the caller tries again.
     pub(super) async fn stop_sandbox(&mut self) -> Result<(), String> {
         self.tokens.end();
-        let stopped = self.shared.runtime.stop_sandbox(&self.uid).await;
+        let stopped = self.runtime.stop_sandbox(&self.uid).await;
         stopped.map_err(|error| fairlead_api::error_chain(&error))?;
         self.rewatch().await;
-        let state = self.state.borrow().clone();
+        let state = self.latest_state();
         self.published.send_replace(state);
+        if self
+            .evicted
+            .as_ref()
+            .is_some_and(|failure| failure.reason == Failure::EVICTED)
+        {
+            // An eviction for disk space must free it. The logs stay.
+            self.remove_data("containers").await;
+            let pod = Arc::clone(&self.desired.borrow().pod);
+            for volume in
+                fairlead_api::storage::volumes(&pod).filter(|volume| volume.empty_dir.is_some())
+            {
+                self.remove_data(&format!("volumes/{}", volume.name)).await;
+            }
+        }
         self.detach_network().await
     }
 
@@ -246,10 +299,10 @@ impl Worker {
     /// # Errors
     /// What would not go, and why; the caller tries again.
     pub(super) async fn tear_down(&mut self) -> Result<(), String> {
-        let stopped = self.shared.runtime.stop_sandbox(&self.uid).await;
+        let stopped = self.runtime.stop_sandbox(&self.uid).await;
         stopped.map_err(|error| fairlead_api::error_chain(&error))?;
         self.detach_network().await?;
-        let removed = self.shared.runtime.remove_sandbox(&self.uid).await;
+        let removed = self.runtime.remove_sandbox(&self.uid).await;
         removed.map_err(|error| fairlead_api::error_chain(&error))?;
         // First, or the removal of the pod's directory would reach into its volumes.
         self.release_volumes().await?;
@@ -263,6 +316,7 @@ impl Worker {
     }
 
     async fn detach_network(&self) -> Result<(), String> {
+        cni::chain::delete(&self.shared.config, &self.uid).await;
         // Also for a pod of the node's own network: it never had one, and that is no error.
         let detached = self.shared.network.detach(&self.uid, &self.netns()).await;
         detached.map_err(|error| format!("cannot detach the network: {error}"))
@@ -295,17 +349,11 @@ impl Worker {
     }
 
     pub(super) fn netns(&self) -> PathBuf {
-        self.shared.config.pod_run_dir(&self.uid).join("netns")
+        self.shared.config.pod_netns(&self.uid)
     }
 
     pub(super) fn cgroups(&self) -> PodCgroups {
-        let config = &self.shared.config;
-        PodCgroups::of_pod(
-            &self.shared.cgroups,
-            &config.cgroup_prefix,
-            &config.cgroup_v2,
-            &self.uid,
-        )
+        self.shared.groups_of(&self.uid)
     }
 
     /// What the pod calls itself; a pod in the node's network goes by the node's name.

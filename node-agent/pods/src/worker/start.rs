@@ -1,19 +1,21 @@
 //! Starting a container: its image, its spec, its record.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_images::Image;
 use fairlead_oci::Digest;
+use fairlead_proto::device_plugin::Allocation;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 
 use super::sandbox::{host_network, spec_says};
 use super::{Desired, Worker};
 use crate::pod::{self, Wait, ephemeral, next_backoff_s};
+use crate::runtime::StartError;
 use crate::shim::protocol::{ContainerRecord, PROCESSES, Phase};
-use crate::spec::{self, BindMount, Environment, Ingredients, Namespaces, Processes};
+use crate::spec::{BindMount, Device, Environment, Hardware, Ingredients, Namespaces, Processes};
 
 /// How long the shim may take to show a container it has been told to start.
 const SHOWN_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -114,16 +116,9 @@ impl Worker {
             stdin_once: container.stdin_once == Some(true),
             tty: container.tty == Some(true),
             created_at: Timestamp::now(),
+            ..ContainerRecord::default()
         };
-        let spec = self.describe(desired, container, image, &record)?;
-        self.shared
-            .runtime
-            .start_container(&self.uid, &record, &spec)
-            .await
-            .map_err(|error| Obstacle {
-                reason: "CreateContainerError",
-                message: error.to_string(),
-            })?;
+        self.create(desired, container, image, &record).await?;
         self.events
             .normal("Created", format!("Container created: {}", container.name))
             .await;
@@ -140,53 +135,98 @@ impl Worker {
     }
 
     fn processes_of(&self, target: &str) -> Result<Processes, Obstacle> {
-        match pod::latest(&self.state.borrow().containers, target).map(|run| &run.phase) {
-            Some(Phase::Running { pid, .. }) => {
-                Ok(Processes::Pods(format!("/proc/{pid}/ns/pid").into()))
-            }
-            Some(Phase::Creating | Phase::Exited(_)) | None => Err(Obstacle {
+        match pod::latest(&self.state.borrow().containers, target)
+            .map(|run| (&run.record.id, &run.phase))
+        {
+            Some((id, Phase::Running { pid, .. })) => Ok(Processes::Targets {
+                id: id.clone(),
+                pid: *pid,
+            }),
+            _ => Err(Obstacle {
                 reason: NO_TARGET,
                 message: format!("target container {target:?} is not running"),
             }),
         }
     }
 
-    /// Prepares the files of a run and makes its OCI spec.
-    fn describe(
+    /// Prepares the files and devices of a run, and hands it to the runtime.
+    async fn create(
         &self,
         desired: &Desired,
         container: &Container,
         image: &Image,
         record: &ContainerRecord,
-    ) -> Result<serde_json::Value, Obstacle> {
-        let unusable = |error: &dyn std::fmt::Display| Obstacle {
-            reason: "CreateContainerConfigError",
-            message: error.to_string(),
-        };
+    ) -> Result<(), Obstacle> {
+        let grant = self
+            .shared
+            .devices
+            .grant(&desired.pod, container)
+            .await
+            .map_err(unusable)?;
         let surroundings = self.surroundings();
-        let names = self.names(desired).map_err(|error| unusable(&error))?;
+        let names = self.names(desired).map_err(unusable)?;
+        let of_image = image.config.env.iter().flatten().cloned();
+        let of_devices = grant.allocations.iter().flat_map(|one| &one.envs);
+        let inherited = Vec::from_iter(
+            of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),
+        );
         let environment = Environment::of(
             container,
             &desired.pod,
-            image.config.env.as_deref().unwrap_or_default(),
+            &inherited,
             &names.kernel,
             &desired.objects,
             &surroundings,
         )
-        .map_err(|error| unusable(&error))?;
+        .map_err(unusable)?;
         let volumes = self.volumes(desired, &surroundings);
-        volumes.prepare().map_err(|error| unusable(&error))?;
-        let mut mounts = volumes
-            .mounts(container, &environment)
-            .map_err(|error| unusable(&error))?;
-        let message = &record.termination_message;
-        make_empty_file(message).map_err(|error| unusable(&error))?;
-        let message_path = container
-            .termination_message_path
-            .as_deref()
-            .unwrap_or(TERMINATION_MESSAGE_PATH);
-        let host_ipc = spec_says(desired, |spec| spec.host_ipc);
-        let shared_memory = if host_ipc {
+        volumes.prepare().map_err(unusable)?;
+        let mut mounts = volumes.mounts(container, &environment).map_err(unusable)?;
+        let mut hardware = Hardware {
+            devices: volumes.devices(container).map_err(unusable)?,
+            numa_node: grant.numa_node,
+            ..Hardware::default()
+        };
+        for allocation in grant.allocations {
+            equip(allocation, &mut hardware, &mut mounts);
+        }
+        make_empty_file(&record.termination_message).map_err(unusable)?;
+        self.add_own_mounts(desired, container, record, &mut mounts);
+        let from = Ingredients {
+            pod: &desired.pod,
+            container,
+            image,
+            layers_dir: &self.shared.layers_dir,
+            seccomp_dir: &self.shared.config.data_dir.join(SECCOMP_DIR),
+            environment: &environment,
+            machine: &self.shared.machine,
+            namespaces: &self.namespaces(desired, container)?,
+            id: &record.id,
+            groups: &self.cgroups(),
+            swap: self.shared.config.settings.swap,
+            hardware: &hardware,
+            mounts: &mounts,
+        };
+        let started = self.runtime.start_container(&self.uid, record, &from).await;
+        started.map_err(|error| match error {
+            StartError::Spec(error) => unusable(error),
+            StartError::Runtime(error) => Obstacle {
+                reason: "CreateContainerError",
+                message: error.to_string(),
+            },
+        })
+    }
+
+    /// Adds the files that every container has, and puts all mounts in order.
+    fn add_own_mounts(
+        &self,
+        desired: &Desired,
+        container: &Container,
+        record: &ContainerRecord,
+        mounts: &mut Vec<BindMount>,
+    ) {
+        let message_path = container.termination_message_path.as_deref();
+        let shared_memory = if spec_says(desired, |spec| spec.host_ipc) {
             "/dev/shm".into()
         } else {
             self.data_dir().join("shm")
@@ -196,7 +236,10 @@ impl Worker {
             (self.data_dir().join("hostname"), "/etc/hostname"),
             (self.data_dir().join("resolv.conf"), "/etc/resolv.conf"),
             (shared_memory, "/dev/shm"),
-            (message.clone(), message_path),
+            (
+                record.termination_message.clone(),
+                message_path.unwrap_or(TERMINATION_MESSAGE_PATH),
+            ),
         ];
         for (source, target) in own {
             // What the pod mounts itself goes before what it would find there.
@@ -204,19 +247,18 @@ impl Worker {
                 mounts.push(BindMount {
                     source,
                     target: target.to_owned(),
-                    read_only: false,
-                    follows_node: false,
-                    read_only_below: false,
-                    place_in_memory: None,
-                    restrictions: Vec::new(),
+                    ..BindMount::default()
                 });
             }
         }
-        drop_covered_token(&mut mounts);
+        drop_covered_token(mounts);
         // A parent must be mounted before what lies below it.
         mounts.sort_by_key(|mount| mount.target.matches('/').count());
+    }
+
+    fn namespaces(&self, desired: &Desired, container: &Container) -> Result<Namespaces, Obstacle> {
         let shared = self.shared.config.pod_run_dir(&self.uid).join(PROCESSES);
-        let namespaces = Namespaces {
+        Ok(Namespaces {
             network: (!host_network(desired)).then(|| self.netns()),
             processes: if spec_says(desired, |spec| spec.host_pid) {
                 Processes::Nodes
@@ -228,28 +270,49 @@ impl Worker {
             } else {
                 Processes::Own
             },
-            host_ipc,
-        };
-        let cgroup = self.cgroups().oci_path(&record.id);
-        let mut spec = spec::build(&Ingredients {
-            pod: &desired.pod,
-            container,
-            image,
-            layers_dir: &self.shared.layers_dir,
-            seccomp_dir: &self.shared.config.data_dir.join(SECCOMP_DIR),
-            environment: &environment,
-            machine: &self.shared.machine,
-            namespaces: &namespaces,
-            cgroup: &cgroup,
-            visible_cgroups: &self.cgroups().visible_to(&record.id),
-            mounts: &mounts,
+            host_ipc: spec_says(desired, |spec| spec.host_ipc),
+            users: self.users(desired).map_err(unusable)?,
         })
-        .map_err(|error| unusable(&error))?;
-        volumes
-            .complete(container, &mut spec)
-            .map_err(|error| unusable(&error))?;
-        Ok(spec)
     }
+}
+
+fn unusable(error: impl ToString) -> Obstacle {
+    Obstacle {
+        reason: "CreateContainerConfigError",
+        message: error.to_string(),
+    }
+}
+
+/// Adds what a device plugin asks for.
+fn equip(allocation: Allocation, hardware: &mut Hardware, mounts: &mut Vec<BindMount>) {
+    for device in allocation.devices {
+        let target = PathBuf::from(device.container_path);
+        // Devices may share a control device.
+        if !hardware.devices.iter().any(|known| known.target == target) {
+            hardware.devices.push(Device {
+                source: device.host_path.into(),
+                target,
+                access: device.permissions,
+            });
+        }
+    }
+    for mount in allocation.mounts {
+        if !mounts
+            .iter()
+            .any(|known| known.target == mount.container_path)
+        {
+            mounts.push(BindMount {
+                source: mount.host_path.into(),
+                target: mount.container_path,
+                read_only: mount.read_only,
+                ..BindMount::default()
+            });
+        }
+    }
+    hardware.annotations.extend(allocation.annotations);
+    hardware
+        .cdi_devices
+        .extend(allocation.cdi_devices.into_iter().map(|device| device.name));
 }
 
 fn make_empty_file(path: &Path) -> std::io::Result<()> {

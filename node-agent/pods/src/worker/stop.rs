@@ -47,6 +47,9 @@ impl Worker {
         let message = match reason {
             StopReason::Leaving | StopReason::Done => format!("Stopping container {name}"),
             StopReason::Resize => format!("Container {name} resize requires restart"),
+            StopReason::NewImage => {
+                format!("Container {name} definition changed, will be restarted")
+            }
             StopReason::Probe(kind) => format!(
                 "Container {name} failed {} probe, will be restarted",
                 kind.name().to_lowercase()
@@ -61,7 +64,7 @@ impl Worker {
             self.stop_now(id, grace).await;
             return;
         };
-        let runtime = Arc::clone(&self.shared.runtime);
+        let runtime = Arc::clone(&self.runtime);
         let reports = self.events.reporter();
         // Not in the worker's own task: other containers must not wait for the hook.
         let stopped = tokio::spawn(async move {
@@ -79,15 +82,23 @@ impl Worker {
 
     async fn stop_now(&mut self, id: &str, grace: Duration) {
         let grace_ms = grace.as_millis() as u64;
-        if let Err(error) = self
-            .shared
-            .runtime
-            .stop_container(&self.uid, id, grace_ms)
-            .await
-        {
+        if let Err(error) = self.runtime.stop_container(&self.uid, id, grace_ms).await {
             // The next look tries again.
             self.stopping.remove(id);
             tracing::warn!(pod = self.name, container = id, %error, "cannot stop a container");
+        }
+    }
+
+    /// Forgets an old run.
+    pub(super) async fn remove_run(&mut self, id: &str) {
+        if self
+            .recalled
+            .extract_if(.., |run| run.record.id == id)
+            .count()
+            == 0
+            && let Err(error) = self.runtime.remove_container(&self.uid, id).await
+        {
+            tracing::warn!(pod = self.name, %error, "cannot remove an old container");
         }
     }
 
@@ -100,7 +111,7 @@ impl Worker {
         let (Some(hook), Some(target)) = (hook, self.target(desired, &container.record.id)) else {
             return;
         };
-        let runtime = Arc::clone(&self.shared.runtime);
+        let runtime = Arc::clone(&self.runtime);
         let reports = self.events.reporter();
         tokio::spawn(async move {
             let Err(error) = run_hook(&hook, &target, &*runtime, POST_START_MAX).await else {

@@ -62,6 +62,8 @@ impl Worker {
             .and_then(|status| status.phase.as_deref());
         let is_over = has_ended(&desired.pod) || matches!(phase, Some("Succeeded" | "Failed"));
         if is_over && !state.alive {
+            let freed = self.shared.devices.release(&self.uid);
+            freed.map_err(|error| format!("cannot free the devices: {error}"))?;
             self.release_volumes().await
         } else {
             Ok(())

@@ -1,8 +1,6 @@
 //! What a pod writes to its node's disk, against what it may: `emptyDir.sizeLimit` and the limits of
 //! `ephemeral-storage`.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use fairlead_api::quantity::Quantity;
@@ -17,8 +15,6 @@ use crate::volumes::is_in_memory;
 
 /// Time between two looks, as with kubelet's eviction manager.
 const PERIOD: SignedDuration = SignedDuration::from_secs(10);
-/// Why a pod that wrote too much has failed.
-const REASON: &str = "Evicted";
 
 /// A limit, and what counts towards it.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,13 +45,16 @@ impl Worker {
         }
         let exceeded = tokio::task::spawn_blocking(move || {
             limits.into_iter().find(|limit| {
-                let used = limit.paths.iter().map(|path| disk_usage(path));
+                let used = limit
+                    .paths
+                    .iter()
+                    .map(|path| fairlead_usage::tree_bytes(path));
                 used.sum::<u64>() > limit.bytes
             })
         });
         // An error is the runtime's end.
         self.evicted = exceeded.await.ok().flatten().map(|limit| Failure {
-            reason: REASON,
+            reason: Failure::EVICTED,
             message: limit.message,
         });
         self.usage_check_at = now + PERIOD;
@@ -66,7 +65,12 @@ impl Worker {
 /// Why the API says that the pod was evicted or rejected, if it does: a pod does not come back from that.
 pub(super) fn known_eviction(pod: &Pod) -> Option<Failure> {
     let status = pod.status.as_ref()?;
-    let mut reasons = [REASON, super::sandbox::HOST_PORT_TAKEN].into_iter();
+    let mut reasons = [
+        Failure::EVICTED,
+        Failure::TERMINATED,
+        super::sandbox::HOST_PORT_TAKEN,
+    ]
+    .into_iter();
     Some(Failure {
         reason: reasons.find(|reason| status.reason.as_deref() == Some(reason))?,
         message: status.message.clone().unwrap_or_default(),
@@ -123,20 +127,6 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
     volumes.chain(containers).collect()
 }
 
-/// How much of the disk a tree takes. What vanishes while it is being read takes none.
-fn disk_usage(path: &Path) -> u64 {
-    let Ok(metadata) = fs::symlink_metadata(path) else {
-        return 0;
-    };
-    // Blocks have 512 bytes here, whatever the file system's (stat(2)).
-    let own = metadata.blocks() * 512;
-    if !metadata.is_dir() {
-        return own;
-    }
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    own + entries.map(|entry| disk_usage(&entry.path())).sum::<u64>()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -165,16 +155,5 @@ mod tests {
                 .message
                 .contains(r#"volume "disk" exceeds the limit "1Mi""#)
         );
-    }
-
-    #[test]
-    fn usage_is_what_is_on_the_disk_not_what_files_claim() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("a")).unwrap();
-        fs::write(dir.path().join("a/full"), vec![1; 1 << 20]).unwrap();
-        let sparse = fs::File::create(dir.path().join("sparse")).unwrap();
-        sparse.set_len(1 << 30).unwrap();
-        let used = disk_usage(dir.path());
-        assert!((1 << 20..1 << 21).contains(&used), "{used}");
     }
 }

@@ -77,6 +77,7 @@ impl Case {
             stdin_once: false,
             tty: false,
             created_at: at(0),
+            ..ContainerRecord::default()
         };
         self.containers.push(ContainerState { record, phase });
         self

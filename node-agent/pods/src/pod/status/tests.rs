@@ -30,6 +30,7 @@ fn state(name: &str, attempt: u32, phase: Phase) -> ContainerState {
         stdin_once: false,
         tty: false,
         created_at: at(0),
+        ..ContainerRecord::default()
     };
     ContainerState { record, phase }
 }

@@ -10,12 +10,14 @@ fn capabilities_stay_in_the_spec_for_steps_that_know_no_confinement() {
         "annotations": {},
     });
     let (mut old, mut new) = (original.clone(), original);
-    assert!(for_steps(&mut old, 0).unwrap().is_none());
+    assert!(for_steps(&mut old, 0, None).unwrap().is_none());
     assert_eq!(
         old["process"]["capabilities"]["bounding"],
         json!(["CAP_CHOWN"])
     );
-    let confinement = for_steps(&mut new, STEPS_CONFINEMENT).unwrap().unwrap();
+    let confinement = for_steps(&mut new, STEPS_CONFINEMENT, None)
+        .unwrap()
+        .unwrap();
     assert_eq!(
         confinement.capabilities.bounding().as_ref().unwrap().len(),
         1
@@ -24,7 +26,7 @@ fn capabilities_stay_in_the_spec_for_steps_that_know_no_confinement() {
     assert_eq!(new["process"]["terminal"], false);
     old["annotations"] = json!({"net.fairlead.io/sub-path-of:/v": "a"});
     assert!(
-        for_steps(&mut old, 0)
+        for_steps(&mut old, 0, None)
             .unwrap_err()
             .contains("delete the pod")
     );

@@ -1,0 +1,222 @@
+//! Takes the registrations of device plugins, and follows their devices.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use fairlead_api::kinds::is_extended;
+use fairlead_proto::device_plugin::device_plugin_client::DevicePluginClient;
+use fairlead_proto::device_plugin::registration_server::{Registration, RegistrationServer};
+use fairlead_proto::device_plugin::{Device, DevicePluginOptions, Empty, RegisterRequest};
+use tokio::net::UnixListener;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio_stream::wrappers::UnixListenerStream;
+use tonic::transport::{Channel, Endpoint, Server};
+use tonic::{Request, Response, Status};
+
+use super::choice::HEALTHY;
+use crate::files::write_atomically;
+use crate::{Config, Offer};
+
+const VERSION: &str = "v1beta1";
+const SOCKET: &str = "kubelet.sock";
+/// In the data directory: the resources that have ever had a plugin, one a line. A pod that asks for one of them
+/// waits for the plugin, and does not start without its devices.
+const KNOWN_FILE: &str = "device-resources";
+const CALL_MAX: Duration = Duration::from_secs(30);
+
+/// A plugin that is connected.
+#[derive(Clone)]
+pub(super) struct Plugin {
+    pub(super) resource: String,
+    pub(super) options: DevicePluginOptions,
+    pub(super) devices: Vec<Device>,
+    channel: Channel,
+}
+
+pub(super) struct Registry {
+    dir: PathBuf,
+    known_file: PathBuf,
+    /// By resource.
+    slots: Mutex<BTreeMap<String, Slot>>,
+    offer: watch::Sender<Offer>,
+}
+
+#[derive(Default)]
+struct Slot {
+    plugin: Option<Plugin>,
+    follower: Option<AbortHandle>,
+}
+
+impl Plugin {
+    pub(super) fn client(&self) -> DevicePluginClient<Channel> {
+        DevicePluginClient::new(self.channel.clone())
+    }
+
+    /// Awaits a call, and names it in its failure.
+    pub(super) async fn call<T>(
+        &self,
+        method: &str,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, String> {
+        let answer = tokio::time::timeout(CALL_MAX, call).await;
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+        let failure = |status: Status| {
+            format!(
+                "{method} of the device plugin for {}: {}",
+                self.resource,
+                status.message()
+            )
+        };
+        answer.map(Response::into_inner).map_err(failure)
+    }
+}
+
+impl Registry {
+    /// Removes all sockets, which tells the plugins to register again.
+    pub(super) fn open(
+        config: &Config,
+        offer: watch::Sender<Offer>,
+    ) -> io::Result<(Arc<Self>, UnixListener)> {
+        let dir = config.device_plugins_dir();
+        fs::create_dir_all(&dir)?;
+        for entry in fs::read_dir(&dir)?.flatten() {
+            if entry.file_type()?.is_socket() {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        // By way of the directory's descriptor, because the path of a socket has at most 107 bytes.
+        let opened = fs::File::open(&dir)?;
+        let short = format!(
+            "/proc/self/fd/{}/{SOCKET}",
+            std::os::fd::AsRawFd::as_raw_fd(&opened)
+        );
+        let listener = UnixListener::from_std(fairlead_config::bind_private(short.as_ref())?)?;
+        let known_file = config.data_dir.join(KNOWN_FILE);
+        let known = fs::read_to_string(&known_file).unwrap_or_default();
+        let registry = Self {
+            dir,
+            known_file,
+            slots: Mutex::default(),
+            offer,
+        };
+        known
+            .lines()
+            .for_each(|resource| registry.set(resource, None));
+        Ok((Arc::new(registry), listener))
+    }
+
+    pub(super) async fn serve(self: Arc<Self>, listener: UnixListener) {
+        let served = Server::builder().serve_with_incoming(
+            RegistrationServer::new(Registrar(self)),
+            UnixListenerStream::new(listener),
+        );
+        if let Err(error) = served.await {
+            tracing::error!(%error, "device plugins cannot register any more");
+        }
+    }
+
+    /// `None` if the resource has never had a plugin: an operator may advertise it by hand.
+    pub(super) fn plugin(&self, resource: &str) -> Option<Result<Plugin, String>> {
+        let plugin = self.slots().get(resource)?.plugin.clone();
+        Some(
+            plugin.ok_or_else(|| {
+                format!("the device plugin for {resource} is not running on this node")
+            }),
+        )
+    }
+
+    fn set(&self, resource: &str, plugin: Option<Plugin>) {
+        let devices = plugin.iter().flat_map(|plugin| &plugin.devices);
+        let counts = (
+            devices.clone().count(),
+            devices.filter(|device| device.health == HEALTHY).count(),
+        );
+        self.slots().entry(resource.to_owned()).or_default().plugin = plugin;
+        self.offer.send_if_modified(|offer| {
+            offer.devices.insert(resource.to_owned(), counts) != Some(counts)
+        });
+    }
+
+    async fn follow(&self, mut plugin: Plugin) -> Result<(), String> {
+        plugin.options = plugin
+            .call(
+                "GetDevicePluginOptions",
+                plugin.client().get_device_plugin_options(Empty {}),
+            )
+            .await?;
+        let mut lists = plugin
+            .client()
+            .list_and_watch(Empty {})
+            .await
+            .map_err(|status| status.to_string())?
+            .into_inner();
+        while let Some(list) = lists.message().await.map_err(|status| status.to_string())? {
+            plugin.devices = list.devices;
+            self.set(&plugin.resource, Some(plugin.clone()));
+        }
+        Ok(())
+    }
+
+    fn slots(&self) -> MutexGuard<'_, BTreeMap<String, Slot>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct Registrar(Arc<Registry>);
+
+#[tonic::async_trait]
+impl Registration for Registrar {
+    async fn register(&self, request: Request<RegisterRequest>) -> Result<Response<Empty>, Status> {
+        let RegisterRequest {
+            version,
+            endpoint,
+            resource_name: resource,
+        } = request.into_inner();
+        if version != VERSION {
+            return Err(Status::invalid_argument(format!(
+                "version {version:?} is not supported, only {VERSION}"
+            )));
+        }
+        if !is_extended(&resource) || resource.contains('\n') {
+            return Err(Status::invalid_argument(format!(
+                "the ResourceName {resource:?} is invalid"
+            )));
+        }
+        let address =
+            Endpoint::from_shared(format!("unix://{}", self.0.dir.join(&endpoint).display()));
+        let address = address.ok().filter(|_| !endpoint.contains('/'));
+        let address = address.ok_or_else(|| {
+            Status::invalid_argument(format!("the endpoint {endpoint:?} is no file name"))
+        })?;
+        let plugin = Plugin {
+            resource: resource.clone(),
+            options: DevicePluginOptions::default(),
+            devices: Vec::new(),
+            channel: address.connect_lazy(),
+        };
+        let (registry, mut slots) = (Arc::clone(&self.0), self.0.slots());
+        let follower = tokio::spawn(async move {
+            let resource = plugin.resource.clone();
+            let why = registry.follow(plugin).await.err();
+            tracing::warn!(resource, why, "a device plugin is gone");
+            registry.set(&resource, None);
+        });
+        if let Some(earlier) = slots
+            .entry(resource)
+            .or_default()
+            .follower
+            .replace(follower.abort_handle())
+        {
+            earlier.abort();
+        }
+        let known = Vec::from_iter(slots.keys().map(String::as_str)).join("\n");
+        write_atomically(&self.0.known_file, known.as_bytes())?;
+        Ok(Response::new(Empty {}))
+    }
+}

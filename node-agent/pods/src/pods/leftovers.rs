@@ -1,0 +1,77 @@
+//! Finds the pods that an earlier agent has left, and removes them all when a node is cleaned up.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Pod;
+
+use super::{Error, Pods, open_images, open_storage, unusable};
+use crate::cgroup::Mounts;
+use crate::files::remove_tree_if_any;
+use crate::runtime::Runtimes;
+use crate::storage::Storage;
+use crate::{Config, PodNetwork, cni};
+
+impl Pods {
+    /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,
+    /// cgroups, logs. No [`Pods`] of this configuration may be alive. Images and the data of volumes stay.
+    ///
+    /// # Errors
+    /// At the first thing that cannot be removed; calling it again goes on from there.
+    pub async fn destroy(config: &Config, network: &dyn PodNetwork) -> Result<(), Error> {
+        let config = Arc::new(config.clone());
+        let storage = open_storage(&config)?;
+        let runtimes = Runtimes::new(&config, &open_images(&config)?)?;
+        for (uid, pod) in find(&config, &storage)? {
+            let (runtime, _) = runtimes.of(&pod);
+            runtime.stop_sandbox(&uid).await?;
+            cni::chain::delete(&config, &uid).await;
+            if let Err(source) = network.detach(&uid, &config.pod_netns(&uid)).await {
+                return Err(Error::Network { uid, source });
+            }
+            runtime.remove_sandbox(&uid).await?;
+            // The drivers were pods too.
+            if let Err(why) = storage.release(&uid, true).await {
+                return Err(Error::Volume { uid, why });
+            }
+            let path = config.pod_data_dir(&uid);
+            remove_tree_if_any(&path).map_err(unusable(&path))?;
+        }
+        remove_tree_if_any(&config.log_dir).map_err(unusable(&config.log_dir))?;
+        Mounts::discover()
+            .and_then(|mounts| mounts.remove_node(&config.cgroup_prefix, &config.cgroup_v2))
+            .map_err(Error::Cgroups)
+    }
+}
+
+/// Every pod of which anything is on the node, by uid. After a reboot that may be a directory or a volume.
+pub(super) fn find(config: &Config, storage: &Storage) -> Result<BTreeMap<String, Pod>, Error> {
+    let mut uids = storage.holders();
+    uids.extend(names(&config.run_dir.join("pods"))?);
+    uids.extend(names(&config.data_dir.join("pods"))?);
+    let logs = names(&config.log_dir)?;
+    let pods = uids.into_iter().map(|uid| {
+        let mut pod = Pod::default();
+        let named = logs
+            .iter()
+            .find_map(|dir| dir.strip_suffix(&uid)?.strip_suffix('_')?.split_once('_'));
+        (pod.metadata.namespace, pod.metadata.name) = named
+            .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
+            .unzip();
+        pod.metadata.uid = Some(uid.clone());
+        (uid, pod)
+    });
+    Ok(pods.collect())
+}
+
+fn names(dir: &Path) -> Result<Vec<String>, Error> {
+    let name =
+        |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
+    match fs::read_dir(dir).and_then(|entries| entries.map(name).collect()) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed.map_err(unusable(dir)),
+    }
+}

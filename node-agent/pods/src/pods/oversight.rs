@@ -1,0 +1,240 @@
+//! Watches over the whole node: what its pods use, evictions under pressure, and its shutdown.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use fairlead_api::footprint;
+use fairlead_usage::{
+    ContainerPlace, Filesystem, MachineSample, PodPlace, Recorder, Sample, VolumePlace,
+};
+use fairlead_views::usage::{PageRequest, Usage};
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use tokio::task::spawn_blocking;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use super::{Entry, Pods};
+use crate::eviction::{is_critical, victim};
+use crate::pod::Failure;
+use crate::pressure::{Memory, Scarce, Shortage, shortages};
+use crate::shim::protocol::Phase;
+use crate::volumes::is_in_memory;
+use crate::worker::{Ending, Shared};
+
+/// After its grace, a pod needs this long to be killed and reported.
+const END_WAIT: Duration = Duration::from_secs(3);
+
+impl Pods {
+    /// Samples the usage and evicts pods under pressure. Never returns.
+    pub async fn watch_over(&self) {
+        tokio::join!(self.record_usage(), self.relieve_pressure());
+    }
+
+    /// The latest rates of the node and its pods.
+    pub fn usage(&self) -> Usage {
+        self.recorder().usage().clone()
+    }
+
+    /// One of kubelet's pages.
+    pub async fn page(&self, request: &PageRequest) -> String {
+        let config = &self.shared.config;
+        let render = self
+            .recorder()
+            .page(request, config.node_name.as_str(), &config.data_dir);
+        let places = self.places().await;
+        let rendered = spawn_blocking(move || render(&Sample::take(places)));
+        rendered.await.unwrap_or_default()
+    }
+
+    /// Ends all pods because the machine shuts down: ordinary ones first, then critical ones.
+    pub async fn shut_down(&self) {
+        self.roster.lock().await.is_shutting_down = true;
+        let times = self.shared.config.settings.shutdown;
+        for (critical, seconds) in [
+            (false, times.ordinary_seconds),
+            (true, times.critical_seconds),
+        ] {
+            let roster = self.roster.lock().await;
+            let entries = roster.workers.values();
+            let entries =
+                entries.filter(|entry| is_critical(&entry.desired.borrow().pod) == critical);
+            let ended = Vec::from_iter(entries.map(|entry| {
+                entry.end(Failure::shutdown(), seconds.into());
+                let mut state = entry.state.clone();
+                // An error means that the pod is gone.
+                async move { drop(state.wait_for(|state| !state.alive).await) }
+            }));
+            drop(roster);
+            // What is still there is the machine's to kill.
+            let _late = timeout(
+                Duration::from_secs(seconds.into()) + END_WAIT,
+                join_all(ended),
+            )
+            .await;
+        }
+    }
+
+    /// Takes new pods again, because the shutdown was cancelled.
+    pub async fn resume(&self) {
+        self.roster.lock().await.is_shutting_down = false;
+    }
+
+    async fn record_usage(&self) {
+        let mut ticks = interval(fairlead_usage::PERIOD);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let sample = self.sample().await;
+            self.recorder().record(sample);
+        }
+    }
+
+    async fn relieve_pressure(&self) {
+        let config = &self.shared.config;
+        let settings = &config.settings.eviction;
+        let mut memory = Memory::default();
+        let mut ticks = interval(Duration::from_secs(settings.period_seconds.get().into()));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let mut left_for_pods_bytes = None;
+            if config.settings.reserved.contains_key("memory") {
+                let pods = self.sample().await.pods;
+                let used = pods.iter().map(|pod| pod.counters.working_set_bytes).sum();
+                let all = footprint::of(&self.shared.allocatable, "memory").value();
+                left_for_pods_bytes = Some(all.unsigned_abs().saturating_sub(used));
+            }
+            let disk = Filesystem::at(&config.data_dir).unwrap_or_default();
+            let found = shortages(settings, &MachineSample::take(), &disk, left_for_pods_bytes);
+            let hold = Duration::from_secs(settings.hold_seconds.into());
+            let pressure = memory.update(&found, Instant::now(), hold);
+            self.shared.offer.send_if_modified(|offer| {
+                std::mem::replace(&mut offer.pressure, pressure) != pressure
+            });
+            if let Some(shortage) = found.first() {
+                self.evict(*shortage).await;
+            }
+        }
+    }
+
+    async fn evict(&self, shortage: Shortage) {
+        let places = self.places().await;
+        let used = spawn_blocking(move || {
+            let pods = Sample::take(places).pods.into_iter();
+            Vec::from_iter(pods.map(|pod| {
+                let used = match shortage.of {
+                    Scarce::Memory => pod.counters.working_set_bytes,
+                    Scarce::Disk | Scarce::Inodes => pod.place.ephemeral_bytes(),
+                    Scarce::Processes => pod.place.group.tasks(),
+                };
+                (pod.place.uid, used)
+            }))
+        });
+        let used = used.await.unwrap_or_default();
+        let roster = self.roster.lock().await;
+        let mut pods = Vec::new();
+        for (uid, used) in used {
+            let Some(entry) = roster.workers.get(&uid) else {
+                continue;
+            };
+            let desired = entry.desired.borrow();
+            if desired.ending.is_some() {
+                // The last victim has not yet given back what it holds.
+                return;
+            }
+            pods.push((Arc::clone(&desired.pod), used));
+        }
+        let chosen = victim(shortage.of, pods.iter().map(|(pod, used)| (&**pod, *used)));
+        if let Some(entry) = chosen.and_then(|pod| roster.workers.get(pod.metadata.uid.as_ref()?)) {
+            tracing::warn!(?shortage, "evicting a pod");
+            entry.end(Failure::pressure(shortage.message()), 0);
+        }
+    }
+
+    async fn sample(&self) -> Sample {
+        let places = self.places().await;
+        let sample = spawn_blocking(move || Sample::take(places));
+        sample.await.unwrap_or_default()
+    }
+
+    async fn places(&self) -> Vec<PodPlace> {
+        let roster = self.roster.lock().await;
+        let places = roster
+            .workers
+            .iter()
+            .map(|(uid, entry)| entry.place(uid, &self.shared));
+        places
+            .filter(|place| !place.containers.is_empty())
+            .collect()
+    }
+
+    fn recorder(&self) -> MutexGuard<'_, Recorder> {
+        self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entry {
+    /// Makes the pod fail, unless it is ending already.
+    fn end(&self, failure: Failure, grace_s: i64) {
+        self.desired.send_modify(|desired| {
+            desired.ending.get_or_insert(Ending { failure, grace_s });
+        });
+    }
+
+    fn place(&self, uid: &str, shared: &Shared) -> PodPlace {
+        let (pod, state) = (Arc::clone(&self.desired.borrow().pod), self.state.borrow());
+        let groups = shared.groups_of(uid);
+        let running = state.containers.iter().filter_map(|run| {
+            let (Phase::Running { pid, started_at }, record) = (&run.phase, &run.record) else {
+                return None;
+            };
+            Some(ContainerPlace {
+                name: record.name.clone(),
+                id: record.id.clone(),
+                image: record.image.clone(),
+                pid: *pid,
+                started: *started_at,
+                group: groups.counted(Some(record.group())),
+                writable: record.writable_dir.clone(),
+                logs: record.log_path.parent()?.to_owned(),
+            })
+        });
+        let created = state.containers.iter().map(|run| run.record.created_at);
+        PodPlace {
+            namespace: pod.metadata.namespace.clone().unwrap_or_default(),
+            name: pod.metadata.name.clone().unwrap_or_default(),
+            uid: uid.to_owned(),
+            started: created.min().unwrap_or_default(),
+            group: groups.counted(None),
+            has_network: pod
+                .spec
+                .as_ref()
+                .is_some_and(|spec| spec.host_network != Some(true)),
+            containers: running.collect(),
+            volumes: volumes(&pod, uid, shared),
+        }
+    }
+}
+
+fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
+    let mounted = shared.storage.of_pod(uid);
+    let places = fairlead_api::storage::volumes(pod).filter_map(|volume| {
+        let claim = fairlead_api::storage::claim_name(pod, volume);
+        let path = match &claim {
+            Some(_) => mounted
+                .get(&volume.name)
+                .filter(|record| !record.is_block)?
+                .path
+                .clone(),
+            None if volume.empty_dir.is_some() && !is_in_memory(volume) => shared
+                .config
+                .pod_data_dir(uid)
+                .join("volumes")
+                .join(&volume.name),
+            None => return None,
+        };
+        let name = volume.name.clone();
+        Some(VolumePlace { name, path, claim })
+    });
+    places.collect()
+}

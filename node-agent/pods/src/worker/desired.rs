@@ -1,0 +1,53 @@
+//! What is wanted of a pod.
+
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Pod;
+
+use crate::objects::Objects;
+use crate::pod::Failure;
+
+/// What the control plane and the node want of a pod.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Desired {
+    pub(crate) pod: Arc<Pod>,
+    pub(crate) leaving: bool,
+    /// The control plane names the pod no more.
+    pub(crate) removed: bool,
+    pub(crate) ending: Option<Ending>,
+    pub(crate) objects: Arc<Objects>,
+}
+
+/// The node's decision that a pod must fail.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Ending {
+    pub(crate) failure: Failure,
+    /// The pod gets no more than this, whatever its own grace period.
+    pub(crate) grace_s: i64,
+}
+
+impl Desired {
+    pub(crate) fn new(pod: Pod, objects: Arc<Objects>) -> Self {
+        Self {
+            leaving: pod.metadata.deletion_timestamp.is_some(),
+            removed: false,
+            ending: None,
+            pod: Arc::new(pod),
+            objects,
+        }
+    }
+
+    /// Puts the grace of an [`Ending`] into the pod, where the plan reads it.
+    pub(super) fn hurried(mut self) -> Self {
+        if let Some(Ending { grace_s, .. }) = self.ending {
+            let pod = Arc::make_mut(&mut self.pod);
+            let own = pod
+                .spec
+                .as_ref()
+                .and_then(|spec| spec.termination_grace_period_seconds);
+            let asked = &mut pod.metadata.deletion_grace_period_seconds;
+            *asked = Some(asked.or(own).map_or(grace_s, |own| own.min(grace_s)));
+        }
+        self
+    }
+}
