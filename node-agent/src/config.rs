@@ -1,21 +1,19 @@
 //! What a node knows before it has spoken to anybody: `agent.toml` and its certificate.
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, bail};
-use fairlead_api::{NodeName, VpcId, cluster_dns};
+use fairlead_api::{NodeName, VpcId, cluster_dns, names};
 use fairlead_dataplane::Tc;
 use fairlead_dns::Listen;
 use fairlead_images::{NodeCertificate, Proxies, Settings};
 use fairlead_plan::local::FlowLimits;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
-
-/// How many pods a node takes, as upstream's kubelet.
-pub(crate) const PODS_MAX: u32 = 110;
 
 /// Where a machine says whom it asks for names.
 pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -54,6 +52,13 @@ pub(crate) struct Config {
     pub(crate) xdp: bool,
     #[serde(default, skip_serializing_if = "Settings::is_default")]
     pub(crate) images: Settings,
+    /// Put on the Node at every start.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) labels: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "fairlead_pods::Settings::is_default")]
+    pub(crate) pods: fairlead_pods::Settings,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) runtimes: BTreeMap<String, fairlead_pods::RuntimeSettings>,
 }
 
 pub(crate) fn default_xdp() -> bool {
@@ -181,7 +186,8 @@ impl Config {
             log_dir: self.log_dir.clone(),
             cgroup_prefix: self.cgroup_prefix.clone(),
             cgroup_v2: self.cgroup.clone(),
-            max_pods: PODS_MAX,
+            settings: self.pods.clone(),
+            runtimes: self.runtimes.clone(),
             resolv_conf: self.resolv_conf.clone(),
             images: self.images(layout),
             shim_command: fairlead_pods::Config::default_shim_command(),
@@ -252,6 +258,11 @@ impl Layout {
         self.0.join("agent.sock")
     }
 
+    /// The files of static pods.
+    pub(crate) fn manifests(&self) -> PathBuf {
+        self.0.join("manifests")
+    }
+
     /// Pod addresses in use, names of the cluster.
     pub(crate) fn state(&self) -> PathBuf {
         self.0.join("state")
@@ -274,12 +285,22 @@ impl Layout {
 
     pub(crate) fn load_config(&self) -> anyhow::Result<Config> {
         let path = self.config();
-        fairlead_config::load(&path)?.with_context(|| {
+        let config: Config = fairlead_config::load(&path)?.with_context(|| {
             format!(
                 "{} does not exist: run `fairlead-agent join` first",
                 path.display()
             )
-        })
+        })?;
+        for (key, value) in &config.labels {
+            if let Some(why) = names::qualified_name(key)
+                .into_iter()
+                .chain(names::label_value(value))
+                .next()
+            {
+                bail!("{}: labels.{key:?}: {why}", path.display());
+            }
+        }
+        Ok(config)
     }
 
     /// Written last by join: a directory with a configuration is complete.

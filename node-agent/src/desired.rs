@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::Generation;
+use fairlead_api::{Generation, kinds::pod::mirror};
 use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_dns::Changes as NameChanges;
 use fairlead_plan::desired::Changes;
@@ -128,6 +128,39 @@ impl Workload {
     /// The pods bound to this node, as v1.Pod JSON.
     pub(crate) fn pods(&self) -> impl Iterator<Item = &[u8]> {
         self.pods.values().map(|pod| pod.pod_json.as_ref())
+    }
+
+    /// Puts the static pods in the place of their mirrors. Also returns the static pods' uids by those of all mirrors.
+    pub(crate) fn with_static(&self, pods: &[Value]) -> (Self, BTreeMap<String, String>) {
+        let (mut workload, mut pods, mut mirrors) = (self.clone(), pods.to_vec(), BTreeMap::new());
+        workload.pods.retain(|_, pod| {
+            let object: Value = serde_json::from_slice(&pod.pod_json).unwrap_or_default();
+            let Some(uid) = mirror::static_uid(&object) else {
+                return true;
+            };
+            // A mirror that is being deleted stands for nothing, and so gets replaced.
+            let is_shown = object["metadata"]["deletionTimestamp"].is_null();
+            let own = object["metadata"]["uid"].as_str().unwrap_or_default();
+            mirrors.insert(own.to_owned(), if is_shown { uid } else { own }.to_owned());
+            // The status tells a restarted agent what was ready. A static pod that has failed runs again.
+            if let Some(pod) = pods.iter_mut().find(|pod| pod["metadata"]["uid"] == uid)
+                && object["status"]["phase"] == "Running"
+            {
+                pod["status"] = object["status"].clone();
+            }
+            false
+        });
+        workload.pods.extend(pods.iter().map(|pod| {
+            let key = (String::new(), pod["metadata"]["uid"].to_string());
+            (
+                key,
+                Pod {
+                    pod_json: pod.to_string().into(),
+                    ..Pod::default()
+                },
+            )
+        }));
+        (workload, mirrors)
     }
 
     /// The objects that they and the node's volumes need.

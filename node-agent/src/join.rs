@@ -45,6 +45,9 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         tunnel_sources: Vec::new(),
         flows: Flows::default(),
         xdp: default_xdp(),
+        labels: Default::default(),
+        pods: Default::default(),
+        runtimes: Default::default(),
         images: fairlead_images::Settings {
             allow: join.allow_images,
             ..Default::default()

@@ -18,8 +18,10 @@ mod outbox;
 mod renewal;
 mod run;
 mod session;
+mod shutdown;
 mod socket;
 mod standalone;
+mod static_pods;
 mod tokens;
 mod trouble;
 mod tunnel;
@@ -168,6 +170,9 @@ fn main() -> ExitCode {
         return ExitCode::from(
             u8::try_from(fairlead_pods::shim_main(&arguments[2..])).unwrap_or(1),
         );
+    }
+    if fairlead_pods::is_cni_call() {
+        return ExitCode::from(u8::try_from(fairlead_pods::cni_main()).unwrap_or(1));
     }
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)

@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use fairlead_api::Generation;
-use fairlead_pods::Pressure;
+use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
+use fairlead_pods::{Offer, Pressure};
 use fairlead_proto::node::Event;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 
-use crate::config::{Config, PODS_MAX};
+use crate::config::Config;
 
 /// Whether the node can take pods, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub(crate) enum Readiness {
     DataplaneFailed(String),
     /// A setting or device on this host disconnects pods from the network.
     PodsCutOff(String),
+    /// The machine shuts down.
+    ShuttingDown,
 }
 
 impl Readiness {
@@ -47,6 +51,7 @@ impl Readiness {
             ),
             Self::DataplaneFailed(error) => ("False", "DataplaneFailed", error.clone()),
             Self::PodsCutOff(why) => ("False", "PodsCutOff", why.clone()),
+            Self::ShuttingDown => ("False", "KubeletNotReady", "node is shutting down".into()),
         };
         condition("Ready", status, reason, &message, now)
     }
@@ -145,22 +150,23 @@ fn condition(
 }
 
 /// Builds the v1.Node that the agent registers.
-pub(crate) fn object(config: &Config, data_dir: &Path, readiness: &Readiness) -> Value {
+pub(crate) fn object(config: &Config, status: Value) -> Value {
     let name = config.node_name.as_str();
     let info = fairlead_pods::node_info();
+    let mut labels = config.labels.clone();
+    for (key, value) in [
+        ("kubernetes.io/hostname", name),
+        ("kubernetes.io/os", &info.operating_system),
+        ("kubernetes.io/arch", &info.architecture),
+    ] {
+        labels.insert(key.to_owned(), value.to_owned());
+    }
     json!({
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": {
-            "name": name,
-            "labels": {
-                "kubernetes.io/hostname": name,
-                "kubernetes.io/os": info.operating_system,
-                "kubernetes.io/arch": info.architecture,
-            },
-        },
+        "metadata": {"name": name, "labels": labels},
         "spec": {},
-        "status": status(config, data_dir, readiness, jiff::Timestamp::now()),
+        "status": status,
     })
 }
 
@@ -169,14 +175,27 @@ pub(crate) fn status(
     config: &Config,
     data_dir: &Path,
     readiness: &Readiness,
-    now: jiff::Timestamp,
+    offer: &Offer,
 ) -> Value {
-    let resources = fairlead_pods::node_resources(data_dir, PODS_MAX);
+    let now = jiff::Timestamp::now();
+    let mut capacity = fairlead_pods::node_resources(data_dir, config.pods.max);
+    let mut allocatable = fairlead_pods::allocatable(&capacity, &config.pods.reserved);
+    for (resource, (all, healthy)) in &offer.devices {
+        capacity.insert(resource.clone(), Quantity(all.to_string()));
+        allocatable.insert(resource.clone(), Quantity(healthy.to_string()));
+    }
+    let names = ["", EMBEDDED_HANDLERS[0]]
+        .into_iter()
+        .chain(config.runtimes.keys().map(String::as_str));
+    let handlers = names.map(|name| {
+        let is_embedded = if name.is_empty() { config.pods.default_runtime.is_none() } else { name == EMBEDDED_HANDLERS[0] };
+        json!({"name": name, "features": {"recursiveReadOnlyMounts": is_embedded, "userNamespaces": is_embedded}})
+    });
     let internal = config
         .addresses()
         .map(|address| json!({"type": "InternalIP", "address": address}));
     let name = json!({"type": "Hostname", "address": config.node_name.as_str()});
-    let mut conditions = pressure_conditions(Pressure::probe(data_dir), now).to_vec();
+    let mut conditions = pressure_conditions(offer.pressure, now).to_vec();
     conditions.push(capabilities_condition(
         &fairlead_pods::missing_capabilities(),
         now,
@@ -185,8 +204,9 @@ pub(crate) fn status(
     conditions.push(readiness.condition(now));
     json!({
         "addresses": internal.chain([name]).collect::<Vec<_>>(),
-        "capacity": resources,
-        "allocatable": resources,
+        "capacity": capacity,
+        "allocatable": allocatable,
+        "runtimeHandlers": Vec::from_iter(handlers),
         "conditions": conditions,
         "nodeInfo": fairlead_pods::node_info(),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto::node::{
-    Acknowledgement, AgentMessage, Event, NodeStatus, NodeStorage, PodGone, PodStatus,
+    Acknowledgement, AgentMessage, Event, NodeStatus, NodeStorage, PodGone, PodStatus, StaticPods,
     VolumeStatus, agent_message::Message,
 };
 
@@ -41,6 +41,8 @@ pub(crate) struct Outbox {
     gone: BTreeMap<String, PodGone>,
     node_status: Option<NodeStatus>,
     node_storage: Option<NodeStorage>,
+    /// Sent once, and put again until their mirrors exist.
+    static_pods: Option<StaticPods>,
     /// By uid. Sent once: the work is repeated until the control plane has heard.
     volumes: BTreeMap<String, VolumeStatus>,
     acknowledgement: Option<Acknowledgement>,
@@ -86,6 +88,16 @@ impl Outbox {
     pub(crate) fn put_node_storage(&mut self, storage: NodeStorage) {
         self.node_storage = Some(storage);
         self.mark(Unsent::NodeStorage);
+    }
+
+    /// All static pods.
+    pub(crate) fn put_static_pods(&mut self, pods: StaticPods) {
+        self.static_pods = Some(pods);
+    }
+
+    /// Sends a pod's latest status again.
+    pub(crate) fn repeat_status(&mut self, uid: &str) {
+        self.mark(Unsent::Status(uid.to_owned()));
     }
 
     /// The outcome of work on a volume.
@@ -147,6 +159,10 @@ impl Outbox {
             if message.is_some() {
                 return Some(AgentMessage { message });
             }
+        }
+        if let Some(pods) = self.static_pods.take() {
+            let message = Some(Message::StaticPods(pods));
+            return Some(AgentMessage { message });
         }
         if let Some((_, status)) = self.volumes.pop_first() {
             let message = Some(Message::VolumeStatus(status));

@@ -23,7 +23,7 @@ use crate::{
     node::{self, Readiness},
     outbox::Outbox,
     session::Session,
-    socket,
+    shutdown, socket, static_pods,
     tokens::SessionTokens,
     work::Node,
 };
@@ -68,6 +68,8 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         told: Notify::new(),
         readiness: Mutex::new(Readiness::of_adopted(dataplane.generation())),
         trouble: Mutex::default(),
+        is_shutting_down: false.into(),
+        mirrors: watch::Sender::default(),
         config,
     });
     node.tell(|outbox| outbox.put_event(node::starting(&node.config)));
@@ -85,14 +87,18 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         node.config.addresses().collect(),
         tell,
     );
+    let (static_pods, following) = static_pods::follow(&node, layout.manifests());
     tracing::info!(node = %node.config.node_name, "running");
 
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
         () = session.run() => {}
-        () = node.work(received) => {}
-        () = node.watch_pressure() => {}
+        () = node.work(received, static_pods) => {}
+        () = following => {}
+        () = node.watch_offer() => {}
+        () = node.pods.watch_over() => {}
+        () = shutdown::guard(&node) => {}
         () = node.watch_policies() => {}
         () = node.watch_network() => {}
         () = node.watch_source_ports() => {}

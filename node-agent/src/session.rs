@@ -265,13 +265,13 @@ impl Session {
 
     fn hello(&self) -> AgentMessage {
         let node = &self.node;
-        let readiness = node.readiness();
-        let object = node::object(&node.config, &node.data_dir, &readiness);
+        let object = node::object(&node.config, node.status());
         let hello = Hello {
             node_name: node.config.node_name.as_str().to_owned(),
             node_json: object.to_string().into(),
             generation: node.dataplane.generation().0,
             mounts_tokens: true,
+            confines_pods: true,
         };
         AgentMessage {
             message: Some(agent_message::Message::Hello(hello)),

@@ -1,4 +1,4 @@
-//! Serves the streams that the control plane opens to this node: logs, queries, `exec`, `attach` and
+//! Serves the streams that the control plane opens to this node: logs, queries, usage, `exec`, `attach` and
 //! `port-forward`.
 
 use std::sync::Arc;
@@ -6,14 +6,15 @@ use std::sync::Arc;
 use fairlead_pods::LogRequest;
 use fairlead_proto::node::OpenTunnel;
 use fairlead_stream::{Sender, Stream, pod, tunnel};
-use fairlead_views::query::Relayed;
+use fairlead_views::{query::Relayed, usage};
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
 
 use crate::work::Node;
 
 /// Answers one request and ends.
-pub(crate) async fn serve(node: Arc<Node>, channel: Channel, open: OpenTunnel) {
+pub(crate) async fn serve(node: Arc<Node>, channel: Channel, mut open: OpenTunnel) {
+    unmirror(&node, &mut open);
     let stream = tunnel::connect(channel, &open);
     let pods = &node.pods;
     match open.kind.as_str() {
@@ -31,6 +32,18 @@ pub(crate) async fn serve(node: Arc<Node>, channel: Channel, open: OpenTunnel) {
             .await
         }
         _ => one_way(&node, &open, stream).await,
+    }
+}
+
+/// Turns a request for a mirror pod into one for its static pod.
+fn unmirror(node: &Node, open: &mut OpenTunnel) {
+    if let Ok(mut request) = parse::<serde_json::Value>(open)
+        && let Some(uid) = request["uid"]
+            .as_str()
+            .and_then(|uid| node.mirrors.borrow().get(uid).cloned())
+    {
+        request["uid"] = uid.into();
+        open.request_json = request.to_string().into();
     }
 }
 
@@ -58,7 +71,7 @@ async fn one_way(node: &Node, open: &OpenTunnel, Stream { sender, receiver }: St
 }
 
 async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), String> {
-    match open.kind.as_str() {
+    let whole = match open.kind.as_str() {
         "logs" => {
             let request: LogRequest = parse(open)?;
             let mut lines = node.pods.logs(request).await?;
@@ -67,19 +80,23 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
                     break;
                 }
             }
-            Ok(())
+            return Ok(());
         }
         "query" => {
             let query: Relayed = parse(open)?;
-            let view = node.views().of(query.view, query.params).await?;
-            // An error means that the asker is gone.
-            let _asker_gone = sender.send(view.to_string()).await;
-            Ok(())
+            node.views().of(query.view, query.params).await?.to_string()
         }
-        other => Err(format!(
-            "the agent knows no {other:?}: it is older than the control plane"
-        )),
-    }
+        usage::USAGE => serde_json::to_string(&node.pods.usage()).expect("usage is plain data"),
+        usage::PAGE => node.pods.page(&parse(open)?).await,
+        other => {
+            return Err(format!(
+                "the agent knows no {other:?}: it is older than the control plane"
+            ));
+        }
+    };
+    // An error means that the asker is gone.
+    let _asker_gone = sender.send(whole).await;
+    Ok(())
 }
 
 fn parse<R: DeserializeOwned>(open: &OpenTunnel) -> Result<R, String> {

@@ -6,19 +6,23 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use fairlead_api::error_chain;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::{Changes as NameChanges, Keeper};
-use fairlead_pods::{Objects, Pods, Pressure, StorageObjects};
-use fairlead_proto::node::{Acknowledgement, Event, NodeStatus};
+use fairlead_pods::{Objects, Pods, StorageObjects};
+use fairlead_proto::node::{Acknowledgement, Event, NodeStatus, StaticPods};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1;
 use serde::de::DeserializeOwned;
-use tokio::sync::{Notify, mpsc};
+use serde_json::Value;
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::{
     config::Config,
@@ -29,8 +33,8 @@ use crate::{
     view::Views,
 };
 
-/// How often the machine is looked at; as kubelet's eviction manager does.
-const PRESSURE_PERIOD: Duration = Duration::from_secs(10);
+/// How often drops are counted, and static pods are looked after.
+const LOOK_PERIOD: Duration = Duration::from_secs(10);
 
 /// The node's parts, and what it has to tell.
 pub(crate) struct Node {
@@ -46,6 +50,9 @@ pub(crate) struct Node {
     pub(crate) readiness: Mutex<Readiness>,
     /// What cuts off the node's pods, see [`Node::watch_network`].
     pub(crate) trouble: Mutex<Option<String>>,
+    pub(crate) is_shutting_down: AtomicBool,
+    /// The uids of static pods, by those of their mirrors.
+    pub(crate) mirrors: watch::Sender<BTreeMap<String, String>>,
 }
 
 impl Node {
@@ -68,30 +75,91 @@ impl Node {
     }
 
     /// Applies the newest desired state, again and again, until the sender is gone.
-    pub(crate) async fn work(&self, mut updates: mpsc::Receiver<Update>) {
+    pub(crate) async fn work(
+        &self,
+        mut updates: mpsc::Receiver<Update>,
+        mut files: watch::Receiver<Vec<Value>>,
+    ) {
         let mut desired = Desired::default();
-        let mut assigned = None;
-        while let Some(update) = updates.recv().await {
-            desired.take(update);
-            while let Ok(update) = updates.try_recv() {
+        let mut assigned: Option<Arc<Workload>> = None;
+        files.mark_changed();
+        let mut look = tokio::time::interval(LOOK_PERIOD);
+        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let update = tokio::select! {
+                update = updates.recv() => match update {
+                    Some(update) => Some(update),
+                    None => return,
+                },
+                Ok(()) = files.changed() => None,
+                // A mirror may have been refused, or a pod whose file came back may have been stopping still.
+                _ = look.tick(), if !files.borrow().is_empty() || !self.has_mirrors(&[]) => None,
+            };
+            let static_pods = files.borrow().clone();
+            let has_update = update.is_some();
+            if !has_update && assigned.is_none() {
+                // Without the control plane's state, only a pod of the host's network can start.
+                let early = static_pods
+                    .into_iter()
+                    .filter(|pod| pod["spec"]["hostNetwork"] == true);
+                self.pods
+                    .begin(
+                        early
+                            .filter_map(|pod| serde_json::from_value(pod).ok())
+                            .collect(),
+                    )
+                    .await;
+                continue;
+            }
+            for update in update
+                .into_iter()
+                .chain(std::iter::from_fn(|| updates.try_recv().ok()))
+            {
                 desired.take(update);
             }
-            let is_assigned = assigned
-                .as_ref()
-                .is_some_and(|workload| Arc::ptr_eq(workload, &desired.workload));
-            if !is_assigned {
+            let is_assigned = has_update
+                && assigned
+                    .as_ref()
+                    .is_some_and(|workload| Arc::ptr_eq(workload, &desired.workload));
+            let news = (!is_assigned).then(|| desired.workload.with_static(&static_pods));
+            if let Some((workload, _)) = &news {
                 // Before the first state is applied: the host ports of pods that run are in the maps, and stay.
-                self.set_host_ports(&desired.workload).await;
+                self.set_host_ports(workload).await;
             }
-            if self.apply(&desired).await {
+            if has_update && self.apply(&desired).await {
                 desired.changes = Arc::default();
                 desired.names = NameChanges::default();
             }
-            if !is_assigned {
-                self.assign(&desired.workload).await;
+            if let Some((workload, mirrors)) = news {
+                self.assign(&workload).await;
+                self.mirror(&static_pods, mirrors);
                 assigned = Some(Arc::clone(&desired.workload));
             }
         }
+    }
+
+    /// Gives new mirror pods their status, and asks for the missing ones.
+    fn mirror(&self, static_pods: &[Value], mirrors: BTreeMap<String, String>) {
+        let before = self.mirrors.send_replace(mirrors.clone());
+        for (_, uid) in mirrors
+            .iter()
+            .filter(|(mirror, _)| !before.contains_key(*mirror))
+        {
+            self.tell(|outbox| outbox.repeat_status(uid));
+        }
+        if !self.has_mirrors(static_pods) {
+            let pods_json = static_pods
+                .iter()
+                .map(|pod| pod.to_string().into())
+                .collect();
+            self.tell(|outbox| outbox.put_static_pods(StaticPods { pods_json }));
+        }
+    }
+
+    fn has_mirrors(&self, static_pods: &[Value]) -> bool {
+        let mirrors = self.mirrors.borrow();
+        let is_shown = |pod: &Value| mirrors.values().any(|uid| pod["metadata"]["uid"] == **uid);
+        mirrors.len() == static_pods.len() && static_pods.iter().all(is_shown)
     }
 
     /// Whether the dataplane and the DNS took it.
@@ -207,18 +275,12 @@ impl Node {
             .await;
     }
 
-    /// Says what the machine runs short of, whenever that changed.
-    pub(crate) async fn watch_pressure(&self) {
-        let mut look = tokio::time::interval(PRESSURE_PERIOD);
-        let mut told = Pressure::probe(&self.data_dir);
-        loop {
-            look.tick().await;
-            let pressure = Pressure::probe(&self.data_dir);
-            if pressure != told {
-                tracing::warn!(?pressure, "what the machine runs short of changed");
-                told = pressure;
-                self.report();
-            }
+    /// Reports the node's status whenever its pressure or its devices change.
+    pub(crate) async fn watch_offer(&self) {
+        let mut offer = self.pods.offer();
+        while offer.changed().await.is_ok() {
+            tracing::info!(offer = ?*offer.borrow(), "the node's offer changed");
+            self.report();
         }
     }
 
@@ -249,7 +311,7 @@ impl Node {
 
     /// Says when pods found no port to leave by.
     pub(crate) async fn watch_source_ports(&self) {
-        let mut look = tokio::time::interval(PRESSURE_PERIOD);
+        let mut look = tokio::time::interval(LOOK_PERIOD);
         let mut known = None;
         loop {
             look.tick().await;
@@ -298,16 +360,21 @@ impl Node {
         let held = "nothing panics while it is held";
         let readiness = self.readiness.lock().expect(held).clone();
         match (&readiness, &*self.trouble.lock().expect(held)) {
+            _ if self.is_shutting_down.load(Ordering::Relaxed) => Readiness::ShuttingDown,
             (Readiness::Ready, Some(trouble)) => Readiness::PodsCutOff(trouble.clone()),
             _ => readiness,
         }
     }
 
+    /// A v1.NodeStatus as JSON.
+    pub(crate) fn status(&self) -> Value {
+        let offer = self.pods.offer().borrow().clone();
+        node::status(&self.config, &self.data_dir, &self.readiness(), &offer)
+    }
+
     /// Tells the node's status.
     pub(crate) fn report(&self) {
-        let now = jiff::Timestamp::now();
-        let status = node::status(&self.config, &self.data_dir, &self.readiness(), now);
-        let status_json = status.to_string().into();
+        let status_json = self.status().to_string().into();
         self.tell(|outbox| outbox.put_node_status(NodeStatus { status_json }));
     }
 }
