@@ -5,6 +5,7 @@
 
 mod client_go;
 mod clients;
+mod containerd;
 mod debian;
 pub(crate) mod kernels;
 mod kubectl;
@@ -109,7 +110,13 @@ const NEEDS_OF_KERNELS: [Need; 2] = [
 ];
 
 /// The tools that only the tests of clients, images and packages need.
-const NEEDS_OF_TESTS: [Need; 6] = [
+const NEEDS_OF_TESTS: [Need; 7] = [
+    Need {
+        name: "containerd",
+        purpose: "a runtime of the CRI, with runc and CNI plugins, in target/tools/containerd",
+        find: containerd::find,
+        install: containerd::install,
+    },
     Need {
         name: "docker-registry",
         purpose: "nodes pull images from it, in target/tools/bin/docker-registry",

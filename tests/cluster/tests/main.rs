@@ -10,6 +10,7 @@ mod images;
 mod kubectl;
 mod matrix;
 mod network_policy;
+mod node;
 mod packages;
 mod services;
 mod serving;

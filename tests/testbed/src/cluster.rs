@@ -5,6 +5,7 @@ mod baseline;
 mod fixture;
 mod layout;
 mod network;
+mod node;
 mod pod;
 mod remains;
 mod spec;

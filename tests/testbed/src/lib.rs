@@ -10,6 +10,7 @@
 
 pub mod cgroup;
 pub mod cluster;
+mod containerd;
 mod deadline;
 mod kubectl;
 pub mod machine;
@@ -26,6 +27,7 @@ pub mod table;
 pub mod traffic;
 mod workspace;
 
+pub use containerd::Containerd;
 pub use deadline::Deadline;
 pub use kubectl::{Kubectl, Outcome};
 pub use netns::{NetNs, NetNsHandle};

@@ -78,3 +78,19 @@ fn apt(verb: &[&str], packages: &[&str]) -> Result<()> {
         .args(packages);
     run_to_end(&mut command, &format!("apt-get {}", verb.join(" "))).context("install packages")
 }
+
+/// Unpacks a package into `root` without installing it.
+///
+/// # Errors
+/// Debian's packages are out of reach.
+pub(super) fn unpack(
+    workspace: &testbed::Workspace,
+    package: &str,
+    root: &std::path::Path,
+) -> Result<()> {
+    let folder = super::fresh_folder(workspace, package)?;
+    download(package, &folder)?;
+    let mut dpkg = Command::new("dpkg");
+    dpkg.arg("-x").arg(super::only_file(&folder)?).arg(root);
+    crate::cargo::run_to_end(&mut dpkg, &format!("unpack {package}"))
+}

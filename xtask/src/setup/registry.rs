@@ -1,13 +1,12 @@
 //! Debian's docker-registry, unpacked for tests. Installing the package would start a service.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 use testbed::{Registry, Workspace};
 
 use super::packages;
-use crate::cargo::{probe, run_to_end};
+use crate::cargo::probe;
 
 const PACKAGE: &str = "docker-registry";
 
@@ -20,14 +19,8 @@ pub(super) fn find(workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// Debian's packages are out of reach.
 pub(super) fn install(workspace: &Workspace) -> Result<()> {
-    let folder = super::fresh_folder(workspace, PACKAGE)?;
-    packages::download(PACKAGE, &folder)?;
-    let mut unpack = Command::new("dpkg");
-    unpack
-        .arg("-x")
-        .arg(super::only_file(&folder)?)
-        .arg(&folder);
-    run_to_end(&mut unpack, &format!("unpack {PACKAGE}"))?;
+    let folder = super::fresh_folder(workspace, "registry")?;
+    packages::unpack(workspace, PACKAGE, &folder)?;
     let program = Registry::program(workspace);
     fs::create_dir_all(workspace.tools())
         .and_then(|()| fs::rename(folder.join("usr/bin").join(PACKAGE), &program))

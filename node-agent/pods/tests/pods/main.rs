@@ -2,8 +2,12 @@
 
 mod changes;
 mod csi;
+mod devices;
 mod images;
+mod isolation;
 mod node;
+mod oversight;
+mod runtimes;
 mod storage;
 mod streams;
 mod tokens;

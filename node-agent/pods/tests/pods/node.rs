@@ -15,11 +15,11 @@ use async_trait::async_trait;
 use fairlead_api::NodeName;
 use fairlead_pods::{
     ClusterDns, ClusterService, ClusterServicePort, Config, LogRequest, NetworkError, Objects,
-    PodNetwork, Pods, Report, SHIM_ARGUMENT,
+    PodNetwork, Pods, Report, SHIM_ARGUMENT, Settings,
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -43,6 +43,8 @@ pub(crate) struct Node {
     pub(crate) events: Vec<(&'static str, String)>,
     /// The reports about volumes and drivers.
     pub(crate) storage: Vec<Report>,
+    /// Dropped after the pods are destroyed, which needs it.
+    pub(crate) containerd: Option<testbed::Containerd>,
     dir: tempfile::TempDir,
 }
 
@@ -93,7 +95,12 @@ impl Node {
             cgroup_v2: unified.join(&cgroup_prefix),
             cgroup_prefix,
             resolv_conf: "/etc/resolv.conf".into(),
-            max_pods: 110,
+            settings: Settings {
+                cni_conf_dir: dir.path().join("net.d"),
+                cni_bin_dir: dir.path().join("cni"),
+                ..Settings::default()
+            },
+            runtimes: BTreeMap::new(),
             // No name that a test misses may lead to a registry outside.
             images: fairlead_images::Settings {
                 allow: Some(vec!["127.0.0.1:*".to_owned()]),
@@ -121,6 +128,7 @@ impl Node {
             ever_ready: BTreeSet::new(),
             events: Vec::new(),
             storage: Vec::new(),
+            containerd: None,
             dir,
         }
     }
@@ -137,6 +145,20 @@ impl Node {
                 .await
                 .unwrap(),
         );
+    }
+
+    /// Ends the agent, and takes from a pod of the embedded runtime what a reboot takes.
+    pub(crate) async fn lose_power(&mut self, pod: &Pod) {
+        self.pods = None;
+        let (uid, kept) = (
+            pod.metadata.uid.as_ref().unwrap(),
+            self.dir.path().join("kept"),
+        );
+        let data = self.config.data_dir.join("pods").join(uid);
+        let copied = Command::new("cp").arg("-ax").args([&data, &kept]).status();
+        assert!(copied.unwrap().success());
+        Pods::destroy(&self.config, &*self.network).await.unwrap();
+        fs::rename(kept, data).unwrap();
     }
 
     /// Lays the test program's image into the node's archive directory.
@@ -213,12 +235,12 @@ impl Node {
             .any(|(known, message)| *known == reason && message.contains(text))
     }
 
-    /// Waits until an Event of this reason with this text has come.
     /// Makes the network hold on to every pod, or let go again.
     pub(crate) fn hold_networks(&self, hold: bool) {
         self.network.refuses.store(hold, Ordering::SeqCst);
     }
 
+    /// Waits until an Event of this reason with this text has come.
     pub(crate) async fn wait_for_event(&mut self, reason: &str, text: &str) {
         tokio::time::timeout(DEADLINE, async {
             while !self.has_event(reason, text) {
@@ -327,7 +349,9 @@ impl Node {
         for entry in fs::read_dir("/proc").unwrap().flatten() {
             let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
             let command = String::from_utf8_lossy(&command);
-            let ours = command.contains(here) && !command.contains("nextest");
+            let ours = command.contains(here)
+                && !command.contains("nextest")
+                && !command.contains("--config");
             assert!(!ours, "a process is left: {command}");
         }
     }
@@ -400,12 +424,16 @@ impl PodNetwork for Network {
         }
         let number = self.last.fetch_add(1, Ordering::SeqCst) + 1;
         let here = nix::unistd::gettid();
-        fs::File::create(netns).unwrap();
         let path = netns.to_owned();
         std::thread::spawn(move || {
-            unshare(CloneFlags::CLONE_NEWNET).unwrap();
-            let source = Some("/proc/thread-self/ns/net");
-            mount(source, &path, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+            if let Ok(given) = fs::File::open(&path) {
+                setns(given, CloneFlags::CLONE_NEWNET).unwrap();
+            } else {
+                fs::File::create(&path).unwrap();
+                unshare(CloneFlags::CLONE_NEWNET).unwrap();
+                let source = Some("/proc/thread-self/ns/net");
+                mount(source, &path, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+            }
             ip("link set lo up");
             ip(&format!(
                 "link add eth0 type veth peer name pod{number} netns {here}"
@@ -552,7 +580,7 @@ pub(crate) fn image() -> Vec<u8> {
     let compressed = compressed.finish().unwrap();
     let config = json!({
         "architecture": "amd64", "os": "linux",
-        "config": {"Entrypoint": ["/program"], "Env": ["FROM_IMAGE=yes"]},
+        "config": {"Entrypoint": ["/program"], "Cmd": ["sleep"], "Env": ["FROM_IMAGE=yes"]},
         "rootfs": {"type": "layers", "diff_ids": [
             format!("sha256:{}", digest(&lower)), format!("sha256:{}", digest(&upper))]},
     })

@@ -308,8 +308,8 @@ fn disk_is_formatted_once_and_directories_are_used_in_place() {
                 "node affinity",
             ),
             (
-                "nfs",
-                json!({"nfs": {"server": "127.0.0.1", "path": "/"}}),
+                "ceph",
+                json!({"cephfs": {"monitors": ["127.0.0.1"]}}),
                 "use its CSI driver",
             ),
             (

@@ -21,6 +21,10 @@ fn main() {
             "env" => println!("{argument}={}", std::env::var(argument).unwrap_or_default()),
             "touch" => std::fs::write(argument, "").unwrap(),
             "fill" => std::fs::write(argument, vec![1; 2 << 20]).unwrap(),
+            "open" => match std::fs::File::open(argument) {
+                Ok(_) => println!("opened"),
+                Err(error) => println!("{:?}", error.kind()),
+            },
             "input" => {
                 let _ = std::io::stdin().read_to_end(&mut Vec::new());
                 println!("input ended");

@@ -8,6 +8,7 @@ fn main() {
         Some((first, rest)) if first == fairlead_pods::SHIM_ARGUMENT => {
             fairlead_pods::shim_main(rest)
         }
+        _ if fairlead_pods::is_cni_call() => fairlead_pods::cni_main(),
         _ => {
             eprintln!(
                 "usage: fairlead-pods-shim {} STEP …",

@@ -159,7 +159,8 @@ impl Cluster {
             arguments.extend([*name, value.as_str()]);
         }
         self.exec(node, self.workspace.binary("fairlead-agent")?, &arguments)?;
-        Ok(())
+        // A developer's disk is often fuller than a node's may be.
+        self.append_settings(node, "[pods.eviction]\ndisk_percent = 0\n")
     }
 
     fn make_control(&mut self, control: Host) -> Result<()> {

@@ -1,0 +1,134 @@
+//! A device plugin with two devices.
+
+use std::collections::HashMap;
+
+use fairlead_proto::device_plugin::device_plugin_server::{DevicePlugin, DevicePluginServer};
+use fairlead_proto::device_plugin::registration_client::RegistrationClient;
+use fairlead_proto::device_plugin::*;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use serde_json::json;
+use tokio::net::UnixListener;
+use tokio_stream::wrappers::UnixListenerStream;
+use tonic::transport::Server;
+use tonic::{Request, Response, Status};
+
+use crate::node::{DEADLINE, Node, on_node, pod};
+
+const RESOURCE: &str = "example.com/loop";
+
+type Answer<T> = Result<Response<T>, Status>;
+
+struct Plugin;
+
+#[tonic::async_trait]
+impl DevicePlugin for Plugin {
+    type ListAndWatchStream = BoxStream<'static, Result<ListAndWatchResponse, Status>>;
+
+    async fn get_device_plugin_options(&self, _: Request<Empty>) -> Answer<DevicePluginOptions> {
+        Ok(Response::new(DevicePluginOptions {
+            pre_start_required: true,
+            get_preferred_allocation_available: true,
+        }))
+    }
+
+    async fn list_and_watch(&self, _: Request<Empty>) -> Answer<Self::ListAndWatchStream> {
+        let devices = [
+            ("one", "Healthy"),
+            ("two", "Healthy"),
+            ("broken", "Unhealthy"),
+        ];
+        let devices = devices.map(|(id, health)| Device {
+            id: id.to_owned(),
+            health: health.to_owned(),
+            topology: None,
+        });
+        let list = stream::iter([Ok(ListAndWatchResponse {
+            devices: devices.into(),
+        })]);
+        Ok(Response::new(list.chain(stream::pending()).boxed()))
+    }
+
+    async fn get_preferred_allocation(
+        &self,
+        _: Request<PreferredAllocationRequest>,
+    ) -> Answer<PreferredAllocationResponse> {
+        Ok(Response::new(PreferredAllocationResponse {
+            containers: vec![DeviceIds {
+                ids: vec!["two".to_owned()],
+            }],
+        }))
+    }
+
+    async fn allocate(&self, request: Request<AllocateRequest>) -> Answer<AllocateResponse> {
+        let allocation = Allocation {
+            envs: HashMap::from([(
+                "GIVEN".to_owned(),
+                request.get_ref().containers[0].ids.join(","),
+            )]),
+            devices: vec![DeviceSpec {
+                container_path: "/dev/given".to_owned(),
+                host_path: "/dev/loop-control".to_owned(),
+                permissions: "rw".to_owned(),
+            }],
+            ..Allocation::default()
+        };
+        Ok(Response::new(AllocateResponse {
+            containers: vec![allocation],
+        }))
+    }
+
+    async fn pre_start_container(&self, _: Request<DeviceIds>) -> Answer<Empty> {
+        Ok(Response::new(Empty {}))
+    }
+}
+
+async fn register(node: &Node) {
+    let dir = node.config.data_dir.join("device-plugins");
+    let sockets = UnixListenerStream::new(UnixListener::bind(dir.join("p.sock")).unwrap());
+    tokio::spawn(Server::builder().serve_with_incoming(DevicePluginServer::new(Plugin), sockets));
+    let mut agent = RegistrationClient::connect(format!("unix://{}/kubelet.sock", dir.display()))
+        .await
+        .unwrap();
+    let request = |name: &str| RegisterRequest {
+        version: "v1beta1".to_owned(),
+        endpoint: "p.sock".to_owned(),
+        resource_name: name.to_owned(),
+    };
+    assert!(agent.register(request("cpu")).await.is_err());
+    agent.register(request(RESOURCE)).await.unwrap();
+    let mut offer = node.pods.as_ref().unwrap().offer();
+    let offered = offer.wait_for(|offer| offer.devices.get(RESOURCE) == Some(&(3, 2)));
+    tokio::time::timeout(DEADLINE, offered)
+        .await
+        .unwrap()
+        .unwrap();
+}
+
+#[test]
+fn device_belongs_to_one_pod_across_a_restart_of_the_agent() {
+    on_node(|mut node| async move {
+        node.add_image();
+        register(&node).await;
+        let [first, second, third] = ["first", "second", "third"].map(|name| {
+            pod(name, json!({"containers": [{"name": "a", "args": ["env", "GIVEN", "open", "/dev/given", "sleep"], "resources": {"limits": {RESOURCE: "1"}}}]}))
+        });
+        node.assign(&[&first]).await;
+        node.wait_until_ready(&first).await;
+        node.wait_for_log(&first, "GIVEN=two\nopened\n").await;
+
+        node.restart_agent().await;
+        node.assign(&[&first, &second]).await;
+        node.wait_for_event(
+            "Failed",
+            "the device plugin for example.com/loop is not running",
+        )
+        .await;
+        register(&node).await;
+        node.wait_until_ready(&second).await;
+        node.wait_for_log(&second, "GIVEN=one\nopened\n").await;
+
+        node.assign(&[&first, &second, &third]).await;
+        node.wait_for_event("Failed", "Requested: 1, Available: 0")
+            .await;
+    });
+}

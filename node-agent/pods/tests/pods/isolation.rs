@@ -1,0 +1,74 @@
+//! User namespaces, and the node's devices.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+
+use serde_json::json;
+
+use crate::node::{on_node, pod};
+use crate::streams::converse_with;
+use crate::wishes::{run, status_line};
+
+#[test]
+fn root_of_a_user_namespace_is_nobody_on_the_node() {
+    on_node(|mut node| async move {
+        let spec = json!({
+            "hostUsers": false,
+            "containers": [{
+                "name": "a", "args": ["touch", "/in-the-image", "touch", "/work/made", "serve", "80"],
+                "volumeMounts": [{"name": "work", "mountPath": "/work"}],
+                "readinessProbe": {"httpGet": {"port": 80}, "periodSeconds": 1},
+            }],
+            "volumes": [{"name": "work", "emptyDir": {}}],
+        });
+        let first = run(&mut node, "p", spec.clone()).await;
+        let second = pod("q", spec);
+        node.assign(&[&first, &second]).await;
+        node.wait_until_ready(&second).await;
+        let owners = [&first, &second].map(|pod| status_line(node.pid(pod, "a-0"), "Uid"));
+        assert!(
+            owners[0] != owners[1] && !owners[0].starts_with('0'),
+            "{owners:?}"
+        );
+        let (inside, _) = converse_with(&node, "a", "/program cat /proc/self/status", false)
+            .await
+            .unwrap();
+        assert!(inside.contains("Uid:\t0\t0"), "{inside}");
+        // Files keep the ids of the pod, so a later pod with another range can use them.
+        let made = fs::metadata(node.config.data_dir.join("pods/p-uid/volumes/work/made"));
+        assert_eq!(made.unwrap().uid(), 0);
+        node.assign(&[]).await;
+        for pod in [&first, &second] {
+            node.wait_until_gone(pod).await;
+        }
+        node.assert_nothing_left();
+    });
+}
+
+#[test]
+fn only_a_privileged_container_opens_a_device_of_the_node() {
+    on_node(|mut node| async move {
+        let mounts = json!([{"name": "device", "mountPath": "/device"}, {"name": "device", "mountPath": "/dev/kmsg"}]);
+        let spec = json!({
+            "containers": [
+                {"name": "a", "volumeMounts": mounts},
+                {"name": "b", "volumeMounts": mounts, "securityContext": {"privileged": true}},
+            ],
+            "volumes": [{"name": "device", "hostPath": {"path": "/dev/loop-control"}}],
+        });
+        run(&mut node, "p", spec).await;
+        for (name, expected) in [
+            ("a", "PermissionDenied\nNotFound\nopened\n"),
+            ("b", "opened\nopened\nopened\n"),
+        ] {
+            let said = converse_with(
+                &node,
+                name,
+                "/program open /device open /dev/loop-control open /dev/null",
+                false,
+            )
+            .await;
+            assert_eq!(said, Ok((expected.to_owned(), 0)), "{name}");
+        }
+    });
+}

@@ -1,0 +1,150 @@
+//! What happens to pods when their node runs short, shuts down or reboots.
+
+use std::num::NonZero;
+
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use serde_json::json;
+
+use crate::node::{DEADLINE, container, on_node, pod};
+use crate::wishes::run;
+
+fn with_priority(name: &str, priority: i32) -> Pod {
+    pod(
+        name,
+        json!({"priority": priority, "containers": [{"name": "a"}]}),
+    )
+}
+
+fn finished_at(status: &PodStatus) -> jiff::Timestamp {
+    container(status)
+        .state
+        .clone()
+        .unwrap()
+        .terminated
+        .unwrap()
+        .finished_at
+        .unwrap()
+        .0
+}
+
+#[test]
+fn node_under_pressure_evicts_by_priority_and_spares_critical_pods() {
+    on_node(|mut node| async move {
+        let eviction = &mut node.config.settings.eviction;
+        (eviction.memory, eviction.period_seconds) = ("1Ei".to_owned(), NonZero::<u32>::MIN);
+        node.restart_agent().await;
+        node.add_image();
+        let [high, low, critical] = [("high", 9), ("low", 1), ("critical", 2_000_000_000)]
+            .map(|(name, priority)| with_priority(name, priority));
+        node.assign(&[&high, &low, &critical]).await;
+        for pod in [&high, &low, &critical] {
+            node.wait_until_ready(pod).await;
+        }
+        let pods = node.pods.take().unwrap();
+        let ended = async {
+            [
+                node.wait_until_ended(&low).await,
+                node.wait_until_ended(&high).await,
+            ]
+        };
+        let [first, second] = tokio::select! {
+            statuses = ended => statuses,
+            () = pods.watch_over() => unreachable!(),
+        };
+        assert!(pods.offer().borrow().pressure.memory);
+        assert_eq!(first.reason.as_deref(), Some("Evicted"));
+        assert!(
+            first
+                .message
+                .as_ref()
+                .unwrap()
+                .starts_with("The node was low on resource: memory")
+        );
+        assert!(finished_at(&first) < finished_at(&second));
+        assert!(
+            !node
+                .config
+                .data_dir
+                .join("pods/low-uid/containers")
+                .exists()
+        );
+        assert!(container(&node.wait_for(&critical, "its status", |_| true).await).ready);
+    });
+}
+
+#[test]
+fn shutdown_ends_critical_pods_last() {
+    on_node(|mut node| async move {
+        node.config.settings.shutdown = fairlead_pods::Shutdown {
+            ordinary_seconds: 20,
+            critical_seconds: 20,
+        };
+        node.restart_agent().await;
+        node.add_image();
+        let (ordinary, critical) = (
+            with_priority("ordinary", 0),
+            with_priority("critical", 2_000_000_000),
+        );
+        node.assign(&[&critical, &ordinary]).await;
+        for pod in [&ordinary, &critical] {
+            node.wait_until_ready(pod).await;
+        }
+        tokio::time::timeout(DEADLINE, node.pods.as_ref().unwrap().shut_down())
+            .await
+            .unwrap();
+        let (first, last) = (
+            node.wait_until_ended(&ordinary).await,
+            node.wait_until_ended(&critical).await,
+        );
+        assert_eq!(last.reason.as_deref(), Some("Terminated"));
+        assert!(finished_at(&first) < finished_at(&last));
+    });
+}
+
+#[test]
+fn pods_come_back_from_a_reboot_as_their_policy_says() {
+    for (policy, phase, restarts) in [("Always", "Running", 1), ("Never", "Failed", 0)] {
+        on_node(|mut node| async move {
+            let spec = json!({"restartPolicy": policy, "initContainers": [{"name": "i", "args": ["exit", "0"]}], "containers": [{"name": "a"}]});
+            let mut pod = run(&mut node, "p", spec).await;
+            pod.status = Some(node.wait_until_ready(&pod).await);
+            node.lose_power(&pod).await;
+            node.restart_agent().await;
+            node.assign(&[&pod]).await;
+            let status = node
+                .wait_for(&pod, phase, |status| {
+                    status.phase.as_deref() == Some(phase)
+                        && container(status).restart_count == restarts
+                })
+                .await;
+            assert_eq!(
+                status.init_container_statuses.as_ref().unwrap()[0].restart_count,
+                restarts
+            );
+            let lost = [&container(&status).state, &container(&status).last_state]
+                .into_iter()
+                .flatten()
+                .find_map(|state| state.terminated.as_ref());
+            assert_eq!(lost.unwrap().exit_code, 255);
+        });
+    }
+}
+
+#[test]
+fn new_image_restarts_its_container_only() {
+    on_node(|mut node| async move {
+        let mut pod = run(
+            &mut node,
+            "p",
+            json!({"containers": [{"name": "a"}, {"name": "b"}]}),
+        )
+        .await;
+        let other = node.pid(&pod, "b-0");
+        pod.spec.as_mut().unwrap().containers[0].image = Some("test/program:2".to_owned());
+        node.assign(&[&pod]).await;
+        node.wait_for_event("Killing", "Container a definition changed")
+            .await;
+        node.wait_for_event("Failed", "test/program:2").await;
+        assert!(std::path::Path::new(&format!("/proc/{other}")).exists());
+    });
+}

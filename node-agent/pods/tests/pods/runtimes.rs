@@ -1,0 +1,227 @@
+//! One suite of behaviours against the embedded runtime and containerd, and chained CNI plugins.
+
+use std::fs;
+use std::process::Command;
+
+use fairlead_pods::{Objects, RuntimeSettings};
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use serde_json::{Value, json};
+use testbed::{Containerd, Workspace};
+
+use crate::node::{self, IMAGE, Node, container, on_node, waiting};
+use crate::streams::converse_with;
+
+const FOREIGN_IMAGE: &str = "127.0.0.1:1/test/program:1";
+
+#[test]
+fn embedded_runtime_behaves() {
+    on_node(|node| async move {
+        node.add_image();
+        Suite {
+            node,
+            scheme: "fairlead://",
+            image: IMAGE,
+        }
+        .run()
+        .await;
+    });
+}
+
+#[test]
+fn containerd_behaves() {
+    on_node(|mut node| async move {
+        let folder = node.config.data_dir.with_file_name("cri");
+        let runtime = RuntimeSettings {
+            socket: Containerd::socket(&folder),
+            handler: String::new(),
+        };
+        node.config
+            .runtimes
+            .insert("containerd".to_owned(), runtime);
+        let settings = &mut node.config.settings;
+        settings.default_runtime = Some("containerd".to_owned());
+        (settings.cni_conf_dir, settings.cni_bin_dir) = (folder.join("net.d"), folder.join("cni"));
+        node.restart_agent().await;
+        start_containerd(&mut node);
+        let archive = folder.join("image.tar");
+        fs::write(&archive, node::image()).unwrap();
+        node.containerd
+            .as_ref()
+            .unwrap()
+            .import(&archive, FOREIGN_IMAGE)
+            .unwrap();
+        Suite {
+            node,
+            scheme: "containerd://",
+            image: FOREIGN_IMAGE,
+        }
+        .run()
+        .await;
+    });
+}
+
+fn start_containerd(node: &mut Node) {
+    let (workspace, folder) = (
+        Workspace::locate().unwrap(),
+        node.config.data_dir.with_file_name("cri"),
+    );
+    let command = Command::new(Containerd::program(&workspace));
+    node.containerd = None;
+    node.containerd = Some(Containerd::start(command, &workspace, &folder, FOREIGN_IMAGE).unwrap());
+}
+
+struct Suite {
+    node: Node,
+    scheme: &'static str,
+    image: &'static str,
+}
+
+impl Suite {
+    async fn run(mut self) {
+        self.server_is_probed_entered_and_adopted().await;
+        self.job_gets_its_environment_and_volumes().await;
+        self.failures_are_told().await;
+        self.node.assert_nothing_left();
+    }
+
+    fn pod(&self, name: &str, spec: Value) -> Pod {
+        let text = serde_json::to_string(&node::pod(name, spec)).unwrap();
+        serde_json::from_str(&text.replace(IMAGE, self.image)).unwrap()
+    }
+
+    async fn remove(&mut self, pods: &[&Pod]) {
+        self.node.assign(&[]).await;
+        for pod in pods {
+            self.node.wait_until_gone(pod).await;
+        }
+    }
+
+    async fn server_is_probed_entered_and_adopted(&mut self) {
+        let mut pod = self.pod("p", json!({"containers": [{
+            "name": "a", "args": ["serve", "8080"],
+            "startupProbe": {"exec": {"command": ["/program", "exit", "0"]}, "periodSeconds": 1},
+            "readinessProbe": {"httpGet": {"port": 8080}, "periodSeconds": 1},
+        }]}));
+        let node = &mut self.node;
+        node.assign(&[&pod]).await;
+        let status = node.wait_until_ready(&pod).await;
+        let id = container(&status).container_id.clone().unwrap();
+        assert!(id.starts_with(self.scheme), "{id}");
+        node.wait_for_log(&pod, "serving\n").await;
+        let said = converse_with(node, "a", "/program cat /etc/hostname exit 3", false).await;
+        assert_eq!(said, Ok(("p\n".to_owned(), 3)));
+
+        pod.status = Some(status.clone());
+        if node.containerd.is_some() {
+            start_containerd(node);
+        }
+        node.restart_agent().await;
+        node.assign(&[&pod]).await;
+        let after = node.wait_for(&pod, "any status", |_| true).await;
+        assert!(container(&after).ready, "{after:?}");
+        assert_eq!(
+            (&container(&after).container_id, after.pod_ip.as_ref()),
+            (&Some(id), status.pod_ip.as_ref())
+        );
+        self.remove(&[&pod]).await;
+    }
+
+    async fn job_gets_its_environment_and_volumes(&mut self) {
+        let work = json!({"name": "work", "mountPath": "/work"});
+        let pod = self.pod("job", json!({
+            "restartPolicy": "Never",
+            "initContainers": [{"name": "i", "args": ["touch", "/work/made"], "volumeMounts": [work]}],
+            "containers": [{
+                "name": "a", "args": ["env", "FROM_IMAGE", "env", "OWN", "cat", "/config/key", "exists", "/work/made"],
+                "env": [{"name": "OWN", "value": "1"}],
+                "volumeMounts": [work, {"name": "config", "mountPath": "/config"}],
+            }],
+            "volumes": [{"name": "work", "emptyDir": {"medium": "Memory"}}, {"name": "config", "configMap": {"name": "m"}}],
+        }));
+        let map =
+            json!({"metadata": {"name": "m", "namespace": "default"}, "data": {"key": "value\n"}});
+        self.node
+            .assign_with(
+                &[&pod],
+                Objects::new([serde_json::from_value(map).unwrap()], []),
+            )
+            .await;
+        let status = self.node.wait_until_ended(&pod).await;
+        assert_eq!(status.phase.as_deref(), Some("Succeeded"), "{status:?}");
+        let logs = self
+            .node
+            .logs(&pod, |request| request.container = Some("a".to_owned()))
+            .await;
+        assert_eq!(logs, "FROM_IMAGE=yes\nOWN=1\nvalue\n");
+        self.remove(&[&pod]).await;
+    }
+
+    async fn failures_are_told(&mut self) {
+        let once = |container: Value| json!({"restartPolicy": "Never", "containers": [container]});
+        let crashing = self.pod("crashing", json!({"containers": [{"name": "a", "args": ["print", "bye", "last-words", "broken", "exit", "3"]}]}));
+        let hungry = self.pod("hungry", once(json!({"name": "a", "args": ["allocate", "256"], "resources": {"limits": {"memory": "32Mi"}}})));
+        let mistyped = self.pod(
+            "mistyped",
+            once(json!({"name": "a", "command": ["/nothing"]})),
+        );
+        let (pods, node) = ([&crashing, &hungry, &mistyped], &mut self.node);
+        node.assign(&pods).await;
+        let status = node
+            .wait_for(&crashing, "a crash loop", |status| {
+                waiting(status) == Some("CrashLoopBackOff")
+            })
+            .await;
+        let last = container(&status)
+            .last_state
+            .clone()
+            .unwrap()
+            .terminated
+            .unwrap();
+        assert_eq!(
+            (last.exit_code, last.message.as_deref()),
+            (3, Some("broken"))
+        );
+        assert_eq!(
+            node.logs(&crashing, |request| request.previous = true)
+                .await,
+            "bye\n"
+        );
+        for (pod, code) in [(&hungry, 137), (&mistyped, 128)] {
+            assert_eq!(exit_code(&node.wait_until_ended(pod).await), code);
+        }
+        self.remove(&pods).await;
+    }
+}
+
+fn exit_code(status: &PodStatus) -> i32 {
+    container(status)
+        .state
+        .clone()
+        .unwrap()
+        .terminated
+        .unwrap()
+        .exit_code
+}
+
+#[test]
+fn chained_plugin_tunes_the_pods_network_once_it_is_installed() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let settings = node.config.settings.clone();
+        let tuning = json!({"type": "tuning", "sysctl": {"net.core.somaxconn": "777"}, "dataDir": node.config.run_dir.join("tuning")});
+        let list = json!({"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "fairlead"}, tuning]});
+        fs::create_dir(&settings.cni_conf_dir).unwrap();
+        fs::write(settings.cni_conf_dir.join("10.conflist"), list.to_string()).unwrap();
+        let pod = node::pod(
+            "p",
+            json!({"containers": [{"name": "a", "args": ["cat", "/proc/sys/net/core/somaxconn", "sleep"]}]}),
+        );
+        node.assign(&[&pod]).await;
+        node.wait_for_event("FailedCreatePodSandBox", "CNI plugin tuning in")
+            .await;
+        let plugins = Containerd::root(&Workspace::locate().unwrap()).join("usr/lib/cni");
+        std::os::unix::fs::symlink(plugins, &settings.cni_bin_dir).unwrap();
+        node.wait_until_ready(&pod).await;
+        node.wait_for_log(&pod, "777\n").await;
+    });
+}

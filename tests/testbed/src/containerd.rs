@@ -1,0 +1,118 @@
+//! Debian's containerd with runc, with all its files in one folder.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{Deadline, Workspace};
+
+/// A running daemon. Dropping it kills the daemon, and leaves its containers.
+pub struct Containerd {
+    process: Child,
+    folder: PathBuf,
+    programs: PathBuf,
+}
+
+impl Containerd {
+    /// Where its packages are unpacked.
+    pub fn root(workspace: &Workspace) -> PathBuf {
+        workspace.target().join("tools/containerd")
+    }
+
+    /// The daemon's program.
+    pub fn program(workspace: &Workspace) -> PathBuf {
+        Self::root(workspace).join("usr/bin/containerd")
+    }
+
+    /// The socket of a daemon that has `folder`.
+    pub fn socket(folder: &Path) -> PathBuf {
+        folder.join("cri.sock")
+    }
+
+    /// Starts `command`, which runs [`Self::program`]. It takes its CNI lists from `net.d` and its plugins from
+    /// `cni` in `folder`. A sandbox runs the image `pause`.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub fn start(
+        mut command: Command,
+        workspace: &Workspace,
+        folder: &Path,
+        pause: &str,
+    ) -> Result<Self> {
+        fs::create_dir_all(folder)?;
+        let (at, socket, root) = (
+            folder.display(),
+            Self::socket(folder),
+            Self::root(workspace),
+        );
+        let config = format!(
+            r#"version = 2
+root = "{at}/root"
+state = "{at}/state"
+disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.aufs"]
+grpc.address = {socket:?}
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "{pause}"
+restrict_oom_score_adj = true
+netns_mounts_under_state_dir = true
+cni = {{ conf_dir = "{at}/net.d", bin_dir = "{at}/cni" }}
+containerd.runtimes.runc = {{ runtime_type = "io.containerd.runc.v2", options = {{ Root = "{at}/runc" }} }}
+"#
+        );
+        let (path, log) = (folder.join("config.toml"), folder.join("log"));
+        fs::write(&path, config)?;
+        let output = File::create(&log)?;
+        let search = format!(
+            "{0}/usr/bin:{0}/usr/sbin:/usr/sbin:/usr/bin",
+            root.display()
+        );
+        command
+            .arg("--config")
+            .arg(path)
+            .env_clear()
+            .env("PATH", search);
+        let process = command.stdout(output.try_clone()?).stderr(output).spawn();
+        let containerd = Self {
+            process: process.context("start containerd (run `cargo xtask setup`)")?,
+            folder: folder.to_owned(),
+            programs: root.join("usr/bin"),
+        };
+        let said = || fs::read_to_string(&log).unwrap_or_default();
+        let booted = Deadline::seconds(60).until("containerd booted", || {
+            said().contains("successfully booted")
+        });
+        booted.with_context(said)?;
+        Ok(containerd)
+    }
+
+    /// Imports an archive with an OCI layout as `name`, which includes the registry.
+    ///
+    /// # Errors
+    /// `ctr` fails.
+    pub fn import(&self, archive: &Path, name: &str) -> Result<()> {
+        let mut ctr = Command::new(self.programs.join("ctr"));
+        ctr.arg("--address").arg(Self::socket(&self.folder));
+        ctr.args([
+            "--namespace",
+            "k8s.io",
+            "images",
+            "import",
+            "--index-name",
+            name,
+        ]);
+        let done = ctr.arg(archive).output()?;
+        ensure!(done.status.success(), "ctr images import: {done:?}");
+        Ok(())
+    }
+}
+
+impl Drop for Containerd {
+    fn drop(&mut self) {
+        // An error means that it has ended already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
