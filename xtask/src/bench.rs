@@ -2,6 +2,7 @@
 
 mod machine;
 mod network;
+mod pods;
 
 use std::ffi::OsString;
 use std::fs;
@@ -37,6 +38,8 @@ pub(crate) enum Subject {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// How fast pods start and what they cost a node, in the embedded runtime and in containerd.
+    Pods(pods::Options),
     /// Packets a second and latencies on real network cards: bench/nic.md.
     Nic {
         /// `--iface NAME --role gen|lb|sink`, what the role needs, and what is to be measured and
@@ -95,6 +98,7 @@ impl Part {
 pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress) -> Result<()> {
     match subject {
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
+        Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
         // These two start a control plane.
         Subject::Api { arguments } => separate(
