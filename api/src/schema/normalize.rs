@@ -1,7 +1,8 @@
 //! Brings an object into its stored form by the table of types. A Rust type per kind would give the same result,
 //! but its serde code is slow to compile and large.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
+use base64::{DecodeError, Engine, alphabet};
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
@@ -94,10 +95,7 @@ fn value(shape: &Shape, given: &Value) -> Result<Value, Unreadable> {
         (Shape::Scalar(Scalar::MicroTime), Value::String(text)) => {
             time(text, "%Y-%m-%dT%H:%M:%S%.6fZ")
         }
-        (Shape::Scalar(Scalar::Bytes), Value::String(text)) => {
-            STANDARD.decode(text).map_err(Unreadable::new)?;
-            Ok(given.clone())
-        }
+        (Shape::Scalar(Scalar::Bytes), Value::String(text)) => bytes(text),
         (Shape::Scalar(Scalar::IntOrString), Value::Number(number))
             if number
                 .as_i64()
@@ -107,6 +105,23 @@ fn value(shape: &Shape, given: &Value) -> Result<Value, Unreadable> {
         }
         (Shape::Scalar(_) | Shape::List(_) | Shape::Map(_), _) => Ok(given.clone()),
     }
+}
+
+/// Like Go, this ignores line breaks and the unused bits of the last symbol. The stored form has neither.
+fn bytes(text: &str) -> Result<Value, Unreadable> {
+    const LENIENT: GeneralPurpose = GeneralPurpose::new(
+        &alphabet::STANDARD,
+        PAD.with_decode_allow_trailing_bits(true),
+    );
+    let symbols = text.replace(['\r', '\n'], "");
+    let decoded = LENIENT.decode(&symbols).map_err(|error| {
+        let at = match error {
+            DecodeError::InvalidByte(at, _) => at,
+            _ => symbols.len() / 4 * 4,
+        };
+        Unreadable::new(format!("illegal base64 data at input byte {at}"))
+    })?;
+    Ok(STANDARD.encode(decoded).into())
 }
 
 fn time(text: &str, format: &str) -> Result<Value, Unreadable> {
@@ -196,6 +211,24 @@ mod tests {
         let status = k8s_openapi::api::core::v1::ServiceStatus::deserialize(&stored["status"]);
         let time = &status.unwrap().conditions.unwrap()[0].last_transition_time;
         assert_eq!(time.0.to_string(), ZERO_TIME);
+    }
+
+    #[test]
+    fn base64_is_read_as_go_reads_it() {
+        let read = |text: &str| {
+            normalize(
+                type_named("core.v1.Secret").unwrap(),
+                &json!({"data": {"p": text}}),
+            )
+        };
+        for text in ["aGVsbG8=", "aGVs\r\nbG8=\n", "aGVsbG9="] {
+            assert_eq!(read(text).unwrap()["data"]["p"], "aGVsbG8=", "{text:?}");
+        }
+        let error = read("hell!o==").unwrap_err().to_string();
+        assert!(
+            error.ends_with("illegal base64 data at input byte 4"),
+            "{error}"
+        );
     }
 
     #[test]
