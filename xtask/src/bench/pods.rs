@@ -53,10 +53,7 @@ struct Measured {
 pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
     setup::ensure_tests(workspace, progress)?;
     build::ebpf(workspace, progress)?;
-    cargo::run(
-        workspace,
-        "build --release --workspace --bin fairlead-control --bin fairlead-agent",
-    )?;
+    cargo::run(workspace, "build --release --workspace --bins")?;
     image::build(workspace, progress)?;
     let release = workspace.clone().with_profile("release");
     let mut cluster = TestCluster::up_in(&release, Spec::named("bench-pods").nodes(1))?;
