@@ -47,6 +47,12 @@ impl Disk {
                     .to_owned(),
             );
         }
+        if source.chap_auth_discovery == Some(true) {
+            return Err(
+                "spec.iscsi.chapAuthDiscovery: nodes log in without discovery; remove the field"
+                    .to_owned(),
+            );
+        }
         let portals = [source.target_portal]
             .into_iter()
             .chain(source.portals.into_iter().flatten());

@@ -313,6 +313,11 @@ fn disk_is_formatted_once_and_directories_are_used_in_place() {
                 "use its CSI driver",
             ),
             (
+                "discovered",
+                json!({"iscsi": {"targetPortal": "127.0.0.1", "iqn": "iqn.2001-04.com.example:a", "lun": 0, "chapAuthDiscovery": true}}),
+                "spec.iscsi.chapAuthDiscovery",
+            ),
+            (
                 "stolen",
                 json!({"local": {"path": dir}, "claimRef": {"uid": "other"}}),
                 "is not bound",
