@@ -1,4 +1,4 @@
-//! What a node and its pods use, as the API server asks for it.
+//! The API server's requests for a node's usage, and their answers.
 
 use serde::{Deserialize, Serialize};
 

@@ -24,7 +24,7 @@ pub enum Group {
     },
 }
 
-/// What a cgroup has used. A counter that the kernel lacks is 0.
+/// A cgroup's counters. A counter that the kernel lacks is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Processor time.
@@ -41,7 +41,7 @@ pub struct Counters {
     pub rss_bytes: u64,
     /// The file cache.
     pub cache_bytes: u64,
-    /// What is swapped out.
+    /// Memory that is swapped out.
     pub swap_bytes: u64,
     /// Reads and writes of block devices.
     pub operations: [u64; 2],

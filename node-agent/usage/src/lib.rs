@@ -1,4 +1,4 @@
-//! What a node and its pods use: reading the kernel's counters, keeping a day of them, and kubelet's pages.
+//! Reads the usage of a node and its pods from the kernel, keeps a day of it, and renders kubelet's pages.
 //!
 //! The caller says where each pod is ([`PodPlace`]). A [`Sample`] reads all counters once, and a [`Recorder`] turns
 //! consecutive samples into rates and history.

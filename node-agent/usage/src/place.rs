@@ -60,7 +60,7 @@ pub struct VolumePlace {
 }
 
 impl PodPlace {
-    /// What the pod takes of the node's own disk. This walks all its files.
+    /// The pod's bytes on the node's own disk. This walks all its files.
     pub fn ephemeral_bytes(&self) -> u64 {
         let containers = self
             .containers

@@ -26,7 +26,7 @@ pub struct MachineSample {
     pub(crate) cpu_ns: u64,
     /// All memory.
     pub memory_bytes: u64,
-    /// What can be had without swapping.
+    /// Memory that is available without swapping.
     pub available_bytes: u64,
     /// All swap space.
     pub swap_bytes: u64,
@@ -48,7 +48,7 @@ pub struct PodSample {
     pub(crate) interfaces: Vec<Interface>,
 }
 
-/// What a network interface has received and sent: bytes, packets and dropped packets.
+/// A network interface's bytes, packets and dropped packets, in both directions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Interface {
     pub(crate) name: String,
