@@ -4,8 +4,11 @@ mod field;
 mod label;
 pub mod node;
 
+mod written;
+
 pub use field::FieldSelector;
 pub use label::LabelSelector;
+pub use written::written;
 
 use crate::status::Status;
 
