@@ -32,7 +32,7 @@ pub use endpoint::{Endpoint, PodPort, Port};
 pub use error::{Cause, Error};
 pub use front_proxy::{FrontProxy, REMOTE_GROUP, REMOTE_USER};
 pub use holding::holding;
-pub use nodes::Nodes;
+pub use nodes::{Nodes, ask_nodes};
 pub use outbound::{ANSWER_BYTES_MAX, Body, Config, Outbound};
 pub use target::{Destination, Target};
 pub use tls::{Tls, Trust};

@@ -1,8 +1,21 @@
+//! The way to the agents, and one question to many of them.
+
+use std::{collections::BTreeMap, time::Duration};
+
 use async_trait::async_trait;
-use fairlead_api::{NodeName, status::Status};
+use fairlead_api::{Generation, NodeName, status::Status};
 use fairlead_stream::Stream;
 use fairlead_views::status::NodeProgress;
-use serde_json::Value;
+use futures::{StreamExt, stream};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+/// A node that takes longer is left out of the answers.
+const NODE_WAIT: Duration = Duration::from_secs(3);
+const NODES_AT_ONCE: usize = 64;
+/// The longest answer of a node. The usage of 110 pods has about 20 kB.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// The agents' connections, which end at the leader.
 #[async_trait]
@@ -16,4 +29,40 @@ pub trait Nodes: Send + Sync {
 
     /// Every node's desired and acknowledged generation, connection and lag.
     async fn status(&self) -> Vec<NodeProgress>;
+
+    /// Waits until every living node has this generation in its maps.
+    ///
+    /// # Errors
+    /// A sentence that says who is behind after `wait`.
+    async fn applied(&self, generation: Generation, wait: Duration) -> Result<(), String>;
+}
+
+/// Opens a stream of `kind` to each of the nodes `names`, and returns the JSON of those that answer.
+pub async fn ask_nodes<T: DeserializeOwned>(
+    nodes: &dyn Nodes,
+    names: Vec<String>,
+    kind: &str,
+) -> BTreeMap<String, T> {
+    let asked = stream::iter(names).map(|name| async move {
+        let answer = timeout(NODE_WAIT, ask(nodes, &name, kind)).await.ok()??;
+        Some((name, answer))
+    });
+    let answers: Vec<_> = asked.buffer_unordered(NODES_AT_ONCE).collect().await;
+    answers.into_iter().flatten().collect()
+}
+
+async fn ask<T: DeserializeOwned>(nodes: &dyn Nodes, name: &str, kind: &str) -> Option<T> {
+    let mut stream = nodes
+        .open(&NodeName::new(name), kind, json!({}))
+        .await
+        .ok()?;
+    stream.sender.finish();
+    let mut json = Vec::new();
+    while let Some(chunk) = stream.receiver.recv().await.ok()? {
+        json.extend_from_slice(&chunk.data);
+        if json.len() > ANSWER_BYTES_MAX {
+            return None;
+        }
+    }
+    serde_json::from_slice(&json).ok()
 }

@@ -68,6 +68,11 @@ impl Outbound {
         }
     }
 
+    /// The agents' connections.
+    pub fn nodes(&self) -> Option<&dyn Nodes> {
+        self.config.nodes.as_deref()
+    }
+
     /// The way to the leader's API server.
     pub fn front_proxy(&self) -> Option<&FrontProxy> {
         self.config.front_proxy.as_ref()

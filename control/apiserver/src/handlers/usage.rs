@@ -1,20 +1,17 @@
 //! `metrics.k8s.io`, the source of `kubectl top`. Nothing is stored: the leader asks the nodes for each request.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use fairlead_api::{
-    NodeName,
     kinds::{NODE, POD},
     resource::Resource,
     status::Status,
 };
+use fairlead_outbound::ask_nodes;
 use fairlead_store::{Entry, Key};
 use fairlead_views::usage::{Rates, USAGE, Usage};
-use futures::{StreamExt, stream};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use crate::{
     api::Api,
@@ -26,12 +23,6 @@ use crate::{
 pub(crate) const GROUP: &str = "metrics.k8s.io";
 /// They are identical. Autoscalers and older clients ask for the second.
 pub(crate) const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
-
-/// A node that takes longer is left out of the answer.
-const NODE_WAIT: Duration = Duration::from_secs(3);
-const NODES_AT_ONCE: usize = 64;
-/// The longest answer of a node. One for 110 pods has about 20 kB.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) fn serves(api: &Api, group: &str, version: &str) -> bool {
     group == GROUP && VERSIONS.contains(&version) && api.aggregation.leaves_usage()
@@ -82,7 +73,8 @@ pub(crate) async fn answer(
         .filter(|entry| selection.matches(&entry.index))
         .collect();
     let nodes = selected.iter().map(|entry| node_of(entry).to_owned());
-    let usages = ask_all(api, nodes.filter(|node| !node.is_empty()).collect()).await;
+    let nodes = BTreeSet::from_iter(nodes.filter(|node| !node.is_empty()));
+    let usages = ask_nodes::<Usage>(&*api.nodes, Vec::from_iter(nodes), USAGE).await;
     let mut items = selected
         .iter()
         .filter_map(|entry| item(entry, usages.get(node_of(entry))?));
@@ -111,29 +103,6 @@ pub(crate) async fn answer(
 fn node_of(entry: &Entry) -> &str {
     let node = entry.index.fields.get("spec.nodeName");
     node.unwrap_or(entry.key.name())
-}
-
-async fn ask_all(api: &Api, nodes: BTreeSet<String>) -> BTreeMap<String, Usage> {
-    let asked = stream::iter(nodes).map(|node| async move {
-        let usage = timeout(NODE_WAIT, ask(api, &node)).await.ok()??;
-        Some((node, usage))
-    });
-    let answers: Vec<_> = asked.buffer_unordered(NODES_AT_ONCE).collect().await;
-    answers.into_iter().flatten().collect()
-}
-
-async fn ask(api: &Api, node: &str) -> Option<Usage> {
-    let opened = api.nodes.open(&NodeName::new(node), USAGE, json!({})).await;
-    let mut stream = opened.ok()?;
-    stream.sender.finish();
-    let mut json = Vec::new();
-    while let Some(chunk) = stream.receiver.recv().await.ok()? {
-        json.extend_from_slice(&chunk.data);
-        if json.len() > ANSWER_BYTES_MAX {
-            return None;
-        }
-    }
-    serde_json::from_slice(&json).ok()
 }
 
 fn item(entry: &Entry, usage: &Usage) -> Option<Value> {
