@@ -36,6 +36,10 @@ pub const WEIGHT: &str = "net.fairlead.io/weight";
 /// Whether a node answers for the Service's external addresses (`spec.externalIPs`) as it does for
 /// addresses of the pools: `true` or `false`. They are routed to nodes by others otherwise.
 pub const ANNOUNCE_EXTERNAL_IPS: &str = "net.fairlead.io/announce-external-ips";
+/// With `false`, the pods of a Service of type LoadBalancer do not get the gate [`IN_LOAD_BALANCER`].
+pub const READINESS_GATE: &str = "net.fairlead.io/readiness-gate";
+/// The readiness gate that opens once all nodes have a pod in their maps.
+pub const IN_LOAD_BALANCER: &str = "net.fairlead.io/in-load-balancer";
 
 /// The key by which Services agree to share an address of the pools: those that name the same one do.
 pub const SHARED_ADDRESS: &str = "net.fairlead.io/shared-address";
@@ -80,6 +84,8 @@ pub struct Balancing {
     pub weights: Weights,
     /// Whether nodes answer for `spec.externalIPs`.
     pub announces_external_ips: bool,
+    /// Whether new pods get the gate [`IN_LOAD_BALANCER`].
+    pub gates_pods: bool,
 }
 
 /// Seconds a noted flow lives after its last packet; 0: the dataplane's default.
@@ -111,6 +117,7 @@ impl Balancing {
             health_check: reader.parsed(HEALTH_CHECK, HealthCheck::parse).flatten(),
             weights: reader.parsed(WEIGHTS, weights).unwrap_or_default(),
             announces_external_ips: reader.choice(ANNOUNCE_EXTERNAL_IPS),
+            gates_pods: reader.choice_or(READINESS_GATE, true),
         };
         (balancing, reader.errors)
     }
@@ -176,15 +183,19 @@ impl Reader<'_> {
 
     /// Reads a name in any case. An absent, empty or unknown name gives the default.
     fn choice<T: Choice + Default>(&mut self, key: &str) -> T {
+        self.choice_or(key, T::default())
+    }
+
+    fn choice_or<T: Choice>(&mut self, key: &str, default: T) -> T {
         let text = self.annotations.and_then(|all| all.get(key));
         let text = text.map_or("", |text| text.trim());
         if text.is_empty() {
-            return T::default();
+            return default;
         }
         T::from_name(&text.to_ascii_lowercase()).unwrap_or_else(|| {
             let error = FieldError::not_supported(field(key), text, T::NAMES);
             self.errors.push(error);
-            T::default()
+            default
         })
     }
 }

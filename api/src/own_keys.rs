@@ -22,6 +22,7 @@ const ANNOTATIONS: Keys = &[
     balancing::WEIGHT,
     balancing::ANNOUNCE_EXTERNAL_IPS,
     balancing::SHARED_ADDRESS,
+    balancing::READINESS_GATE,
     network::SILENT_SINCE,
 ];
 /// How alike two names are that may be meant for each other, of 1.

@@ -20,6 +20,8 @@ use crate::table::human_duration;
 
 /// The signer of users' certificates, which the control plane runs itself.
 pub const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
+/// The signer of the nodes' client certificates.
+pub const NODE_SIGNER: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 
 /// The kind CertificateSigningRequest.
 pub static CERTIFICATE_SIGNING_REQUEST: Builtin = Builtin::new(|| {
@@ -99,8 +101,9 @@ pub fn condition<'a>(request: &'a Value, kind: &str) -> Option<&'a Value> {
 
 fn warnings(request: &Value) -> Vec<String> {
     let signer = text(request, "/spec/signerName");
-    let is_missing = signer.starts_with("kubernetes.io/") && signer != CLIENT_SIGNER;
-    let warning = || format!("the control plane does not sign for {signer}: nodes join by token");
+    let is_missing =
+        signer.starts_with("kubernetes.io/") && ![CLIENT_SIGNER, NODE_SIGNER].contains(&signer);
+    let warning = || format!("the control plane does not sign for {signer}");
     Vec::from_iter(is_missing.then(warning))
 }
 

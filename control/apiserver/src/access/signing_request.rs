@@ -7,7 +7,7 @@ use fairlead_access::{Action, Objects, Policy, User};
 use fairlead_api::{
     kinds::{
         CERTIFICATE_SIGNING_REQUEST,
-        certificate_signing_request::{CLIENT_SIGNER, condition},
+        certificate_signing_request::{CLIENT_SIGNER, NODE_SIGNER, condition},
     },
     metadata,
     status::{FieldError, Status},
@@ -17,10 +17,7 @@ use fairlead_registry::Context;
 use serde_json::{Value, json};
 
 /// The signers whose certificates name nodes.
-const NODE_SIGNERS: [&str; 2] = [
-    "kubernetes.io/kube-apiserver-client-kubelet",
-    "kubernetes.io/kubelet-serving",
-];
+const NODE_SIGNERS: [&str; 2] = [NODE_SIGNER, "kubernetes.io/kubelet-serving"];
 
 /// Writes the sender into the spec of a new request. Returns whether the spec claimed anything else.
 pub(super) fn name_requester(user: &User, request: &mut Value) -> bool {
