@@ -5,6 +5,23 @@ kind: Namespace
 metadata:
   name: hello
 ---
+# The Service comes first, so that the pods get its readiness gate.
+apiVersion: v1
+kind: Service
+metadata:
+  name: hello
+  namespace: hello
+spec:
+  type: LoadBalancer
+  # An address of each family the cluster has.
+  ipFamilyPolicy: PreferDualStack
+  selector:
+    app: hello
+  ports:
+    - name: http
+      port: 80
+      targetPort: 8080
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -47,19 +64,3 @@ spec:
             requests:
               cpu: 50m
               memory: 16Mi
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: hello
-  namespace: hello
-spec:
-  type: LoadBalancer
-  # An address of each family the cluster has.
-  ipFamilyPolicy: PreferDualStack
-  selector:
-    app: hello
-  ports:
-    - name: http
-      port: 80
-      targetPort: 8080

@@ -6,6 +6,10 @@ pub(crate) const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// A request body beyond this is refused with 413.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
 
+/// After this answer a connection carries bytes in both directions, as a WebSocket does.
+pub(crate) const SWITCH_TO_ECHO: &[u8] =
+    b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n";
+
 /// What the server needs to know of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Head {

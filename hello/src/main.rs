@@ -2,7 +2,8 @@
 //!
 //! Over HTTP it answers every path with `{"pod", "node", "client", "local"}`, so that a person (or a
 //! test) in front of a load balancer can tell which pod a connection reached and whether the client's
-//! own address arrived with it. `/healthz` answers `ok` for probes. On the UDP port of the same number
+//! own address arrived with it. `/healthz` answers `ok` for probes, and `/echo` upgrades the
+//! connection to one that sends back what it gets. On the UDP port of the same number
 //! every datagram is answered with `{"pod", "node", "client", "said"}`: the same, and what it said.
 //!
 //! It knows nothing of Fairlead: it is an ordinary program to put in a container, small enough to
@@ -20,6 +21,7 @@ use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use identity::Identity;
 use server::Server;
@@ -33,6 +35,7 @@ Environment:
   PORT       port to listen on, TCP and UDP [default: 8080]
   POD_NAME   name to answer with [default: HOSTNAME, then the host's name]
   NODE_NAME  node to answer with [default: empty]
+  DRAIN      seconds that open connections may go on after SIGTERM [default: 0]
 ";
 
 fn main() -> ExitCode {
@@ -51,13 +54,11 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     }
-    let port = match std::env::var("PORT").map(|text| text.parse::<u16>()) {
-        Err(_) => 8080,
-        Ok(Ok(port)) => port,
-        Ok(Err(error)) => {
-            eprintln!("hello: PORT is not a port number: {error}");
-            return ExitCode::from(2);
-        }
+    let (Some(port), Some(drain_s)) = (
+        number("PORT", 8080, "a port number"),
+        number("DRAIN", 0, "a number of seconds"),
+    ) else {
+        return ExitCode::from(2);
     };
     // Before any thread exists, so that all of them inherit the mask and only `wait` below sees
     // the signals. As pid 1 a process gets no default action for them: they must be taken.
@@ -83,8 +84,15 @@ fn main() -> ExitCode {
         "hello: {name}, finishing {} connections",
         server.connection_count()
     ));
-    server.stop();
+    server.stop(Duration::from_secs(drain_s.into()));
     ExitCode::SUCCESS
+}
+
+/// Reads a variable of the environment, or prints that it is not `what` it should be.
+fn number(name: &str, default: u16, what: &str) -> Option<u16> {
+    let read = std::env::var(name).map_or(Ok(default), |text| text.parse());
+    read.inspect_err(|error| eprintln!("hello: {name} is not {what}: {error}"))
+        .ok()
 }
 
 /// A line on stderr, if anybody still reads it: `eprintln!` would panic where nobody does.

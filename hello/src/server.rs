@@ -6,7 +6,8 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::thread::JoinHandle;
+use std::time::Duration;
 
 use crate::http;
 use crate::identity::{Identity, plain};
@@ -33,6 +34,7 @@ struct Shared {
 pub(crate) struct Server {
     shared: Arc<Shared>,
     address: SocketAddr,
+    acceptor: JoinHandle<()>,
 }
 
 impl Server {
@@ -48,8 +50,12 @@ impl Server {
             ended: Condvar::new(),
         });
         let accepting = Arc::clone(&shared);
-        std::thread::spawn(move || accept(&listener, &accepting));
-        Self { shared, address }
+        let acceptor = std::thread::spawn(move || accept(&listener, &accepting));
+        Self {
+            shared,
+            address,
+            acceptor,
+        }
     }
 
     /// How many connections are open.
@@ -57,8 +63,9 @@ impl Server {
         lock(&self.shared).len()
     }
 
-    /// Stops accepting, lets requests that have arrived be answered, closes idle connections.
-    pub(crate) fn stop(self) {
+    /// Stops accepting, and gives open connections the time `drain` to end by themselves. Then it answers the
+    /// requests that have arrived, and closes the rest.
+    pub(crate) fn stop(self, drain: Duration) {
         self.shared.stopping.store(true, Ordering::SeqCst);
         // The accepting thread sleeps in accept(); a connection of our own wakes it, and it
         // drops the listener when it sees the flag.
@@ -69,26 +76,24 @@ impl Server {
             },
             self.address.port(),
         );
-        drop(TcpStream::connect_timeout(&wake, Duration::from_secs(1)));
-        let mut connections = lock(&self.shared);
-        for connection in connections.values() {
+        if TcpStream::connect_timeout(&wake, Duration::from_secs(1)).is_ok() {
+            self.shared.ended.notify_all();
+            let _panicked = self.acceptor.join();
+        }
+        for connection in wait_for_all(&self.shared, drain).values() {
             // What the kernel already received can still be read; an idle reader sees the end.
             let _ = connection.shutdown(Shutdown::Read);
         }
-        let deadline = Instant::now() + FINISH_MAX;
-        while !connections.is_empty() {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return;
-            }
-            connections = self
-                .shared
-                .ended
-                .wait_timeout(connections, left)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
-        }
+        drop(wait_for_all(&self.shared, FINISH_MAX));
     }
+}
+
+/// Waits until no connection is open, and returns those that still are after `limit`.
+fn wait_for_all(shared: &Shared, limit: Duration) -> MutexGuard<'_, HashMap<u64, TcpStream>> {
+    let waited = shared
+        .ended
+        .wait_timeout_while(lock(shared), limit, |open| !open.is_empty());
+    waited.unwrap_or_else(PoisonError::into_inner).0
 }
 
 fn lock(shared: &Shared) -> MutexGuard<'_, HashMap<u64, TcpStream>> {
@@ -101,18 +106,22 @@ fn lock(shared: &Shared) -> MutexGuard<'_, HashMap<u64, TcpStream>> {
 
 fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
     for id in 0.. {
-        let accepted = listener.accept();
-        if shared.stopping.load(Ordering::SeqCst) {
+        // The kernel would reset the connections that it has accepted already, so they are served first.
+        let is_stopping = shared.stopping.load(Ordering::SeqCst);
+        if is_stopping && listener.set_nonblocking(true).is_err() {
             return;
         }
-        let Ok((stream, client)) = accepted else {
+        let Ok((stream, client)) = listener.accept() else {
+            if is_stopping {
+                return;
+            }
             // Out of descriptors, or a client that left while it queued: neither is helped by
             // spinning.
             std::thread::sleep(Duration::from_millis(10));
             continue;
         };
         let mut connections = lock(shared);
-        while connections.len() >= CONNECTIONS_MAX {
+        while connections.len() >= CONNECTIONS_MAX && !shared.stopping.load(Ordering::SeqCst) {
             connections = shared
                 .ended
                 .wait(connections)
@@ -166,6 +175,11 @@ fn converse(mut stream: TcpStream, client: SocketAddr, shared: &Shared) -> std::
             }
         }
         input.drain(..request_bytes);
+        if head.path == "/echo" {
+            stream.write_all(http::SWITCH_TO_ECHO)?;
+            stream.write_all(&input)?;
+            return std::io::copy(&mut &stream, &mut &stream).map(drop);
+        }
         let keep_alive = head.keep_alive && !shared.stopping.load(Ordering::SeqCst);
         let (content_type, body) = match head.path.as_str() {
             "/healthz" => ("text/plain", "ok\n"),
