@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use testbed::traffic::{Ask, Datagrams, Flood, Kept, Load, Ping, Sink, Transfer, echo};
+use testbed::traffic::{Ask, Datagrams, Flood, Kept, Load, Mixed, Ping, Sink, Transfer, echo};
 
 /// Sends traffic and prints what became of it, as JSON.
 #[derive(Debug, Parser)]
@@ -56,6 +56,17 @@ enum Kind {
         /// How long an answer may take, in seconds.
         #[arg(long, default_value_t = 10)]
         timeout: u64,
+    },
+    /// A constant load of short, kept and upgraded connections, until standard input ends.
+    Mixed {
+        /// Where to, as ADDRESS:PORT.
+        target: SocketAddr,
+        /// Go on until at least so many requests were sent.
+        #[arg(long, default_value_t = 0)]
+        requests: u64,
+        /// How long an upgraded connection lasts, in seconds.
+        #[arg(long, default_value_t = 3)]
+        session: u64,
     },
     /// Numbered UDP datagrams, whose answers by hello are looked for by number.
     Datagrams {
@@ -177,6 +188,18 @@ fn main() -> Result<()> {
                 timeout: Duration::from_secs(timeout),
             };
             serde_json::to_string(&kept.run(std::io::stdin(), std::io::stderr())?)
+        }
+        Kind::Mixed {
+            target,
+            requests,
+            session,
+        } => {
+            let mixed = Mixed {
+                target,
+                requests_min: requests,
+                session: Duration::from_secs(session),
+            };
+            serde_json::to_string(&mixed.run(std::io::stdin(), std::io::stderr())?)
         }
         Kind::Datagrams {
             target,

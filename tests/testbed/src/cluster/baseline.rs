@@ -5,13 +5,14 @@
 //! the flow. Pods on other nodes are reached by routes.
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 
 use super::layout::address;
 use super::{Cluster, Host, Layout, Remains, Spec, network};
-use crate::{Deadline, Launch, NetNs, Workspace};
+use crate::{Deadline, Launch, NetNs, ProcessId, Workspace};
 
 /// The virtual address.
 const VIP: &str = "198.18.100.1";
@@ -21,6 +22,8 @@ const VIP: &str = "198.18.100.1";
 pub struct Baseline {
     layout: Layout,
     pods: Vec<NetNs>,
+    hello: PathBuf,
+    udp_port: u16,
 }
 
 impl Baseline {
@@ -36,18 +39,48 @@ impl Baseline {
         let mut baseline = Self {
             layout,
             pods: Vec::new(),
+            hello: workspace.hello_program(),
+            udp_port,
         };
         std::fs::create_dir_all(baseline.layout.folder()).context("make the baseline's folder")?;
         network::build_forwarding(&spec, &baseline.layout)?;
         for node in spec.node_hosts() {
-            let pod = baseline.make_pod(&spec, node, workspace)?;
+            let pod = baseline.make_pod(&spec, node)?;
             baseline.pods.push(pod);
+            baseline.start_server(node, 8080, 0)?;
         }
-        let rules = rules(&spec, udp_port);
-        for node in spec.node_hosts() {
-            baseline.load(node, &rules)?;
-        }
+        baseline.switch(&Vec::from_iter(spec.node_hosts().map(|node| (node, 8080))))?;
         Ok(baseline)
+    }
+
+    /// Starts a hello in a node's pod, with `drain_s` for its connections after SIGTERM. Returns when it listens.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub fn start_server(&self, node: Host, port: u16, drain_s: u16) -> Result<ProcessId> {
+        let (pod, address) = (&self.pods[usize::from(number(node)) - 1], pod_address(node));
+        let server = Launch::new(&self.hello)
+            .environment("POD_NAME", format!("pod-on-{node}"))
+            .environment("NODE_NAME", node.to_string())
+            .environment("PORT", port.to_string())
+            .environment("DRAIN", drain_s.to_string())
+            .netns(pod.file()?)
+            .cgroup(self.layout.process_cgroup(node))
+            .start(&self.layout.folder().join(format!("{node}-{port}.log")))?;
+        let listening = || pod.run(|| std::net::TcpStream::connect((address.as_str(), port)));
+        Deadline::seconds(10).wait_for("hello's port", || Ok(listening()?.ok().map(drop)))?;
+        Ok(server)
+    }
+
+    /// Replaces the rules of one node after the other, so that new TCP connections go to these servers.
+    ///
+    /// # Errors
+    /// nft refuses them.
+    pub fn switch(&self, servers: &[(Host, u16)]) -> Result<()> {
+        let spec = Spec::named(self.layout.name());
+        let rules = rules(&spec, servers, self.udp_port);
+        spec.node_hosts()
+            .try_for_each(|node| self.load(node, &rules))
     }
 
     /// The pods' network namespaces.
@@ -69,7 +102,7 @@ impl Baseline {
         Ok(Launch::new(program.as_ref()).netns(netns.file()?))
     }
 
-    fn make_pod(&self, spec: &Spec, node: Host, workspace: &Workspace) -> Result<NetNs> {
+    fn make_pod(&self, spec: &Spec, node: Host) -> Result<NetNs> {
         let netns = NetNs::open(&self.layout.netns(node))?;
         let pod = NetNs::unique("pod")?;
         let pod_ip = pod_address(node);
@@ -91,14 +124,6 @@ impl Baseline {
             format!("route add default via {gateway}"),
         ])?;
         pod.make_wire_like("eth0")?;
-        Launch::new(workspace.hello_program())
-            .environment("POD_NAME", format!("pod-on-{node}"))
-            .environment("NODE_NAME", node.to_string())
-            .netns(pod.file()?)
-            .cgroup(self.layout.process_cgroup(node))
-            .start(&self.layout.folder().join(format!("{node}.log")))?;
-        let listening = || pod.run(|| std::net::TcpStream::connect((pod_ip.as_str(), 8080)));
-        Deadline::seconds(10).wait_for("hello's port", || Ok(listening()?.ok().map(drop)))?;
         Ok(pod)
     }
 
@@ -150,13 +175,12 @@ fn gateway(node: Host) -> String {
 }
 
 /// One map lookup for each protocol, whatever the number of pods: nftables at its best.
-fn rules(spec: &Spec, udp_port: u16) -> String {
-    let pods: Vec<_> = spec.node_hosts().map(pod_address).collect();
-    let choice = |port: u16| {
+fn rules(spec: &Spec, servers: &[(Host, u16)], udp_port: u16) -> String {
+    let choice = |pods: &[(Host, u16)]| {
         let entries: Vec<_> = pods
             .iter()
             .enumerate()
-            .map(|(index, ip)| format!("{index} : {ip} . {port}"))
+            .map(|(index, (node, port))| format!("{index} : {} . {port}", pod_address(*node)))
             .collect();
         format!(
             "numgen inc mod {} map {{ {} }}",
@@ -165,7 +189,7 @@ fn rules(spec: &Spec, udp_port: u16) -> String {
         )
     };
     format!(
-        "table ip baseline {{\n\
+        "add table ip baseline\nflush table ip baseline\ntable ip baseline {{\n\
            chain prerouting {{\n\
              type nat hook prerouting priority dstnat;\n\
              ip daddr {VIP} tcp dport 80 dnat ip addr . port to {}\n\
@@ -176,8 +200,10 @@ fn rules(spec: &Spec, udp_port: u16) -> String {
              ct status dnat masquerade\n\
            }}\n\
          }}\n",
-        choice(8080),
-        choice(udp_port)
+        choice(servers),
+        choice(&Vec::from_iter(
+            spec.node_hosts().map(|node| (node, udp_port))
+        ))
     )
 }
 
@@ -187,7 +213,11 @@ mod tests {
 
     #[test]
     fn rules_choose_among_all_pods_with_one_lookup() {
-        let rules = rules(&Spec::named("a").nodes(2), 9);
+        let rules = rules(
+            &Spec::named("a").nodes(2),
+            &[(Host::Node(1), 8080), (Host::Node(2), 8080)],
+            9,
+        );
         assert!(
             rules.contains(
                 "tcp dport 80 dnat ip addr . port to numgen inc mod 2 map { 0 : 10.244.1.10 . \

@@ -1,6 +1,6 @@
 //! As much HTTP/1.1 as a client that counts answers needs: RFC 9112.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ pub struct Response {
     pub status: u16,
     /// The body.
     pub body: Vec<u8>,
+    /// Whether the server closes the connection after it.
+    pub is_last: bool,
 }
 
 /// A connection that sends one request after another.
@@ -52,6 +54,19 @@ impl Connection {
         self.send(path, "keep-alive")
     }
 
+    /// After an upgrade to hello's `/echo`: sends a line, and checks that it comes back.
+    ///
+    /// # Errors
+    /// It does not.
+    pub fn echo(&mut self, line: &str) -> io::Result<()> {
+        self.stream.get_mut().write_all(line.as_bytes())?;
+        let mut back = vec![0; line.len()];
+        self.stream.read_exact(&mut back)?;
+        (back == line.as_bytes())
+            .then_some(())
+            .ok_or_else(|| invalid(format!("{line:?} came back changed")))
+    }
+
     fn send(&mut self, path: &str, connection: &str) -> io::Result<Response> {
         let request = format!(
             "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: {connection}\r\n\r\n",
@@ -75,7 +90,7 @@ fn read_response(stream: &mut impl BufRead) -> io::Result<Response> {
         .strip_prefix("HTTP/1.")
         .and_then(|rest| rest.split(' ').nth(1)?.trim().parse().ok())
         .ok_or_else(|| invalid(format!("not a status line: {line:?}")))?;
-    let mut length = None;
+    let (mut length, mut is_last) = ((status == 101).then_some(0), false);
     loop {
         line.clear();
         stream.read_line(&mut line)?;
@@ -83,6 +98,7 @@ fn read_response(stream: &mut impl BufRead) -> io::Result<Response> {
         if header.is_empty() {
             break;
         }
+        is_last |= header.eq_ignore_ascii_case("connection: close");
         if let Some((name, value)) = header.split_once(':')
             && name.eq_ignore_ascii_case("content-length")
         {
@@ -100,7 +116,11 @@ fn read_response(stream: &mut impl BufRead) -> io::Result<Response> {
             stream.read_to_end(&mut body)?;
         }
     }
-    Ok(Response { status, body })
+    Ok(Response {
+        status,
+        body,
+        is_last,
+    })
 }
 
 fn invalid(message: String) -> io::Error {

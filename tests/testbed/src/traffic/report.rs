@@ -173,6 +173,7 @@ mod tests {
             Ok(Response {
                 status,
                 body: Vec::new(),
+                is_last: false,
             })
         };
         tally.count(response(200), Duration::ZERO);
