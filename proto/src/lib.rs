@@ -9,7 +9,7 @@
 
 use std::net::IpAddr;
 
-use prost::bytes::Bytes;
+use prost::{DecodeError, Message as _, bytes::Bytes};
 
 /// Control plane ↔ agent.
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in node.proto
@@ -34,5 +34,19 @@ pub fn octets(address: IpAddr) -> Bytes {
     match address {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+    }
+}
+
+impl node::control_message::Message {
+    /// Completes a Snapshot or a Delta with the joined pieces of [`node::ControlMessage::shared`].
+    ///
+    /// # Errors
+    /// They are not an encoded message of the same type.
+    pub fn merge_shared(&mut self, shared: &[u8]) -> Result<(), DecodeError> {
+        match self {
+            Self::Snapshot(snapshot) => snapshot.merge(shared),
+            Self::Delta(delta) => delta.merge(shared),
+            Self::OpenTunnel(_) | Self::Loads(_) => Ok(()),
+        }
     }
 }

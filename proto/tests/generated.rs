@@ -28,3 +28,37 @@ fn generated_code_is_current() {
         );
     }
 }
+
+/// Each field, value and call of a file, after the blocks that it is in.
+fn statements(text: &str) -> Vec<String> {
+    let (mut blocks, mut statements) = (Vec::new(), Vec::new());
+    for line in text
+        .lines()
+        .filter_map(|line| line.split("//").next())
+        .map(str::trim)
+    {
+        if let Some(block) = line.strip_suffix('{') {
+            blocks.push(block.trim());
+        } else if line == "}" {
+            blocks.pop();
+        } else if line.ends_with(';') {
+            statements.push(format!("{} > {line}", blocks.join(" > ")));
+        }
+    }
+    statements
+}
+
+/// Members and agents of the last release must understand this one, and the other way round.
+#[test]
+fn released_fields_keep_their_numbers_and_types() {
+    let node = statements(include_str!("../proto/node.proto"));
+    let raft = statements(include_str!("../proto/raft.proto"));
+    for line in include_str!("released.txt").lines() {
+        let (file, statement) = line.split_once(": ").expect("a line names its file");
+        let current = if file == "node" { &node } else { &raft };
+        assert!(
+            current.iter().any(|own| own == statement),
+            "changed or gone: {line}"
+        );
+    }
+}

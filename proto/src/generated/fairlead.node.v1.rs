@@ -121,6 +121,15 @@ pub struct Hello {
     /// Whether the agent obeys `hostUsers: false` and AppArmor profiles. If not, it gets no pod that has them.
     #[prost(bool, tag = "5")]
     pub confines_pods: bool,
+    /// Whether the agent reads `ControlMessage.shared`. If not, it gets each Snapshot and Delta in one piece.
+    #[prost(bool, tag = "6")]
+    pub reads_shared: bool,
+    /// The generation and the digest of the last state that this process received; 0 if it needs a whole one.
+    /// If the node's state still has that digest, the session begins with an empty Delta from that generation.
+    #[prost(uint64, tag = "7")]
+    pub received_generation: u64,
+    #[prost(fixed64, tag = "8")]
+    pub received_digest: u64,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -262,6 +271,14 @@ pub struct Event {
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ControlMessage {
+    /// A piece of the part that all nodes get alike, which the leader encodes only once. The pieces up to and
+    /// including those of the next Snapshot or Delta are one encoded message of that type, to be merged into it.
+    /// A message may consist of a piece alone.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub shared: ::prost::bytes::Bytes,
+    /// With a Snapshot or Delta: a hash of the state that it leads to. Only the control plane interprets it.
+    #[prost(fixed64, tag = "6")]
+    pub digest: u64,
     #[prost(oneof = "control_message::Message", tags = "1, 2, 3, 4")]
     pub message: ::core::option::Option<control_message::Message>,
 }
