@@ -21,6 +21,7 @@ mod pod;
 mod pod_security;
 mod priority;
 pub mod quota;
+mod readiness_gate;
 mod runtime_class;
 mod service_account;
 mod storage;
@@ -52,6 +53,7 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
     match (write.kind(), write.old) {
         (("", "pods"), None) => {
             limit_ranger::mutate(write, object);
+            readiness_gate::mutate(write, object);
             service_account::mutate(write, object)
                 .and_then(|()| priority::mutate(write, object))
                 .map(|()| default_tolerations::mutate(object))
