@@ -161,6 +161,14 @@ impl Client {
         self.request(Method::POST, path, Some(body)).await
     }
 
+    /// `PATCH path` with a merge patch (RFC 7386), the answer as JSON.
+    ///
+    /// # Errors
+    /// When there is no answer, or it is a refusal.
+    pub async fn patch(&self, path: &str, patch: &Value) -> Result<Value, Error> {
+        self.request(Method::PATCH, path, Some(patch)).await
+    }
+
     /// As [`post`](Self::post), but waits for the answer without a time limit.
     ///
     /// # Errors
@@ -242,12 +250,17 @@ where
     let bytes = body
         .map(|body| Bytes::from(body.to_string()))
         .unwrap_or_default();
+    let content_type = if method == Method::PATCH {
+        "application/merge-patch+json"
+    } else {
+        "application/json"
+    };
     let request = Request::builder()
         .method(method.clone())
         .uri(path)
         .header(header::HOST, authority)
         .header(header::ACCEPT, "application/json")
-        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::CONTENT_TYPE, content_type)
         .body(Full::new(bytes))
         .map_err(|error| http(error.into()))?;
     let response = sender

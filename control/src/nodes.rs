@@ -1,7 +1,9 @@
 //! Connects the API server to the publisher's sessions with the nodes.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
-use fairlead_api::{NodeName, status::Status};
+use fairlead_api::{Generation, NodeName, status::Status};
 use fairlead_apiserver::Nodes;
 use fairlead_publisher::Publisher;
 use fairlead_stream::Stream;
@@ -22,5 +24,12 @@ impl Nodes for ConnectedNodes {
 
     async fn status(&self) -> Vec<NodeProgress> {
         self.0.status()
+    }
+
+    async fn applied(&self, generation: Generation, wait: Duration) -> Result<(), String> {
+        self.0
+            .applied(generation, wait)
+            .await
+            .map_err(|error| error.to_string())
     }
 }

@@ -9,6 +9,7 @@ use fairlead_access::{
     oidc::{ALGORITHMS, Provider},
 };
 use fairlead_config::read;
+use fairlead_controllers::Profiles;
 use fairlead_outbound::{Target, Trust};
 use fairlead_store::Keys;
 use serde::{Deserialize, Serialize};
@@ -77,6 +78,9 @@ options! {
     /// Encrypt the store's files with the keys in this file, from `rotate encryption-key`.
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
+    /// A KubeSchedulerConfiguration with the scheduler's profiles [default: default-scheduler alone].
+    #[arg(long, value_name = "FILE")]
+    scheduler_config_file: Option<PathBuf>,
 }
 
 impl Options {
@@ -166,6 +170,13 @@ impl Options {
             );
         }
         Ok(Some(provider))
+    }
+
+    pub(crate) fn scheduler_profiles(&self) -> anyhow::Result<Profiles> {
+        let Some(file) = &self.scheduler_config_file else {
+            return Ok(Profiles::default());
+        };
+        Profiles::parse(read(file)?.as_bytes()).map_err(|why| anyhow!("{}: {why}", file.display()))
     }
 
     /// The keys of the store in the directory `store`.

@@ -10,6 +10,7 @@ use std::{
 use anyhow::Context;
 use fairlead_api::cluster_dns;
 use fairlead_apiserver::Nodes;
+use fairlead_objects::Informer;
 use fairlead_outbound::{FrontProxy, Outbound};
 use fairlead_pki::Clients;
 use fairlead_proto::node::{ClusterDns, Parameters};
@@ -17,6 +18,7 @@ use fairlead_registry::Registry;
 use fairlead_store::{Limits, MemberId, Store, Timing};
 use fairlead_stream::tunnel;
 use tokio::{
+    net::TcpSocket,
     signal::unix::{SignalKind, signal},
     sync::watch,
 };
@@ -38,6 +40,8 @@ const API_VERSION: &str = concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION"))
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long it may take to say so.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// When a leader dies, all nodes connect to the other members at once.
+const BACKLOG: u32 = 4096;
 /// RFC 7348 §5.
 const VXLAN_PORT: u32 = 4789;
 
@@ -46,6 +50,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let config = layout.load_config()?;
     let options = flags.or(config.options.clone());
     let (audit, oidc) = (options.audit_log()?, options.oidc_provider()?);
+    let profiles = options.scheduler_profiles()?;
     let keys = options.encryption_keys(&layout.store())?;
     let authorities = Arc::new(Authorities::load(&layout)?);
     authorities
@@ -77,6 +82,10 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         Some(peer) => store.join(peer).await.context("cannot join the cluster")?,
     }
 
+    let registry = Registry::default();
+    let informer = Informer::new(store.clone(), registry.clone());
+    let following = informer.clone();
+    let mut informer_task = tokio::spawn(async move { following.run().await });
     let enroller = Enroller {
         store: store.clone(),
         authorities: Arc::clone(&authorities),
@@ -85,6 +94,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     };
     let publisher = fairlead_publisher::Publisher::new(
         store.clone(),
+        informer.clone(),
         publisher_config(&config)?,
         Arc::new(enroller),
     );
@@ -112,12 +122,17 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
             aggregator: Some(authorities.aggregator()?),
         },
     );
-    let registry = Registry::default();
+    let controllers_config = fairlead_controllers::Config {
+        scheduler: profiles,
+        ..controllers_config(&config, &authorities)
+    };
+    let scheduler_metrics = Arc::clone(&controllers_config.scheduler_metrics);
     let mut controllers = tokio::spawn(fairlead_controllers::run(
         store.clone(),
         registry.clone(),
+        informer,
         outbound.clone(),
-        controllers_config(&config, &authorities),
+        controllers_config,
         stopped(stop.clone()),
     ));
     let clients = Arc::new(Clients::of_authority(
@@ -131,6 +146,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         registry,
         service_cidr: config.cluster.service_cidr,
         version: API_VERSION.to_owned(),
+        write_metrics: Box::new(move |page| scheduler_metrics.write(page)),
         audit,
         oidc,
         outbound,
@@ -151,6 +167,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         ended = &mut api_server => ended?.context("the API server ended")?,
         ended = &mut node_server => ended?.context("the agents' server ended")?,
         ended = &mut peer_server => ended?.context("the members' server ended")?,
+        ended = &mut informer_task => ended.context("the informer ended")?,
         ended = &mut publisher_task => ended.context("the publisher ended")?,
         ended = &mut controllers => ended.context("the controllers ended")?,
     }
@@ -190,13 +207,19 @@ fn api_listeners(config: &Config) -> anyhow::Result<Vec<TcpListener>> {
 
 fn bind(config: &Config, port: u16) -> anyhow::Result<TcpListener> {
     let address = config.member.listen(port);
-    let listener = TcpListener::bind(address).with_context(|| {
+    let listen = || {
+        let socket = if address.is_ipv4() {
+            TcpSocket::new_v4()
+        } else {
+            TcpSocket::new_v6()
+        }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)?.into_std()
+    };
+    listen().with_context(|| {
         format!("cannot listen on {address} (member.advertise must be an address of this host)")
-    })?;
-    listener
-        .set_nonblocking(true)
-        .context("cannot make a socket non-blocking")?;
-    Ok(listener)
+    })
 }
 
 fn incoming(listener: TcpListener) -> anyhow::Result<TcpIncoming> {

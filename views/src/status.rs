@@ -16,6 +16,9 @@ pub struct NodeProgress {
     pub acknowledged_generation: u64,
     /// Whether the agent has a session with this member.
     pub connected: bool,
+    /// When its latest session began, in RFC 3339. An older control plane does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connected_at: Option<String>,
     /// The age of the oldest unacknowledged message; 0 if the node is up to date.
     pub lag_ms: u64,
     /// The error from applying the last message; empty after a success.

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// The kind of stream that answers with a [`Usage`].
 pub const USAGE: &str = "usage";
+/// The kind of stream that answers with a list of [`Traffic`].
+pub const TRAFFIC: &str = "traffic";
 /// The kind of stream that answers a [`PageRequest`].
 pub const PAGE: &str = "page";
 
@@ -38,6 +40,21 @@ pub struct Rates {
     pub cpu_nanocores: u64,
     /// The working set at the window's end.
     pub memory_bytes: u64,
+}
+
+/// What one node sends to the backends of one port, as moving averages. Idle ports are not reported.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Traffic {
+    /// `namespace/name`, or `namespace/name:port` if the port has a name.
+    pub service: String,
+    /// Packets from clients.
+    pub packets_per_second: u64,
+    /// Their bytes.
+    pub bytes_per_second: u64,
+    /// New connections.
+    pub connections_per_second: u64,
+    /// Datagrams, and TCP segments that end a client's write.
+    pub requests_per_second: u64,
 }
 
 /// Asks for one of kubelet's pages.

@@ -26,12 +26,9 @@ pub static HORIZONTAL_POD_AUTOSCALER: Builtin = Builtin::new(|| {
         default: Box::new(default),
         prepare: Box::new(|new| set(new, "status", json!({"desiredReplicas": 0}))),
         validate: Box::new(validate),
-        warnings: Box::new(|_| vec![NOT_ENFORCED.to_owned()]),
         ..builtin::<HorizontalPodAutoscaler>()
     })
 });
-
-const NOT_ENFORCED: &str = "HorizontalPodAutoscaler is stored but not enforced yet: no metrics are read and nothing is scaled";
 
 const WINDOW_S_MAX: i64 = 3600;
 const PERIOD_S_MAX: i64 = 1800;
@@ -85,8 +82,14 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
     let spec = Located::root(new).get("spec");
     let (min, max) = (spec.get("minReplicas"), spec.get("maxReplicas"));
-    if min.number() < Some(1) {
-        errors.push(min.invalid("must be greater than or equal to 1"));
+    if min.number() < Some(0) {
+        errors.push(min.invalid("must be greater than or equal to 0"));
+    }
+    // The other metrics come from pods, and without pods nothing would scale up again.
+    let needs_no_pod = |metric: &Value| metric["type"] == "Object" || metric["type"] == "External";
+    if min.number() == Some(0) && !list(spec.value, "/metrics").iter().any(needs_no_pod) {
+        let rule = "must specify at least one Object or External metric to support scaling to zero replicas";
+        errors.push(spec.get("metrics").forbidden(rule));
     }
     match max.number().unwrap_or(0) {
         0 => errors.push(max.required("must be set and greater than 0")),

@@ -242,6 +242,13 @@
       apiGroups: [resource.k8s.io]
       resources: [resourceslices]
 
+- metadata:
+    name: system:controller:horizontal-pod-autoscaler
+  rules:
+    - verbs: [get, list]
+      apiGroups: [custom.metrics.k8s.io, external.metrics.k8s.io]
+      resources: ["*"]
+
 # Roles that add-ons bind their own accounts to.
 - metadata:
     name: system:node-bootstrapper

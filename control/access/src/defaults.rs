@@ -35,6 +35,11 @@ pub static BINDINGS: LazyLock<Vec<ClusterRoleBinding>> = LazyLock::new(|| {
     vec![
         binding("cluster-admin", &["system:masters"]),
         binding("system:basic-user", &["system:authenticated"]),
+        binding(
+            "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient",
+            &["system:nodes"],
+        ),
+        account_binding("horizontal-pod-autoscaler"),
         binding("system:discovery", &["system:authenticated"]),
         binding("system:monitoring", &["system:monitoring"]),
         // With `system:nodes` as its subject, every node could read every Secret.
@@ -123,6 +128,20 @@ fn binding(role: &str, groups: &[&str]) -> ClusterRoleBinding {
             name: role.to_owned(),
         },
         subjects: (!groups.is_empty()).then(|| groups.iter().map(subject).collect()),
+    }
+}
+
+/// Binds a controller's account in `kube-system`. Aggregated servers check its requests against this.
+fn account_binding(account: &str) -> ClusterRoleBinding {
+    let subject = Subject {
+        api_group: None,
+        kind: "ServiceAccount".to_owned(),
+        name: account.to_owned(),
+        namespace: Some("kube-system".to_owned()),
+    };
+    ClusterRoleBinding {
+        subjects: Some(vec![subject]),
+        ..binding(&format!("system:controller:{account}"), &[])
     }
 }
 

@@ -1,7 +1,12 @@
 //! An APIService that names a Service.
 
-use fairlead_api::{kinds::api_service, metadata};
+use fairlead_api::{
+    kinds::{API_SERVICE, api_service},
+    metadata,
+};
+use fairlead_objects::ObjectName;
 use fairlead_outbound::{Target, Trust};
+use fairlead_store::Snapshot;
 use serde_json::Value;
 
 /// A version of a group that another server serves.
@@ -31,6 +36,12 @@ pub struct Verdict {
 }
 
 impl Remote {
+    /// The server that an APIService hands a version to, if there is one.
+    pub fn find(snapshot: &Snapshot, group: &str, version: &str) -> Option<Self> {
+        let key = ObjectName::cluster(format!("{version}.{group}")).key(&API_SERVICE);
+        Self::of(&serde_json::from_slice(&snapshot.get(&key)?.value).ok()?)
+    }
+
     /// `None` for a local APIService.
     pub(crate) fn of(object: &Value) -> Option<Self> {
         let spec = &object["spec"];

@@ -26,6 +26,14 @@ impl Nodes for NoNodes {
         Err(Status::unavailable(format!("node {node} is not connected")))
     }
 
+    async fn applied(
+        &self,
+        _: fairlead_api::Generation,
+        _: std::time::Duration,
+    ) -> Result<(), String> {
+        Ok(())
+    }
+
     async fn status(&self) -> Vec<NodeProgress> {
         Vec::new()
     }
@@ -77,6 +85,7 @@ async fn main() -> anyhow::Result<()> {
         clients,
         registry: fairlead_registry::Registry::default(),
         service_cidr: "10.96.0.0/16".parse()?,
+        write_metrics: Box::new(|_| {}),
         version: concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION")).to_owned(),
         audit: None,
         oidc: None,

@@ -33,6 +33,7 @@ pub(crate) struct Api {
     pub(crate) aggregation: Aggregation,
     pub(crate) fairness: Fairness,
     pub(crate) metrics: Metrics,
+    pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,
     /// Cancelled at shutdown: watches and followed logs end then.
     pub(crate) stopping: CancellationToken,
 }

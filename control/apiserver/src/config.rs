@@ -2,6 +2,7 @@ use std::{net::TcpListener, sync::Arc};
 
 use fairlead_access::{audit::AuditLog, oidc::Provider};
 use fairlead_api::FamilyRanges;
+use fairlead_metrics::Page;
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 
@@ -23,6 +24,8 @@ pub struct Config {
     /// Reaches webhooks, pods and the leader. If it has no front proxy, a follower refuses the requests
     /// that only the leader can answer.
     pub outbound: Outbound,
+    /// Adds the member's other figures to `/metrics`.
+    pub write_metrics: Box<dyn Fn(&mut Page) + Send + Sync>,
     /// Where requests are recorded, if anywhere.
     pub audit: Option<AuditLog>,
     /// The OpenID Connect provider whose users are accepted, if any.

@@ -216,6 +216,7 @@ pub(crate) async fn scrape(api: &Api) -> Response {
     let mut page = counting.await.unwrap_or_default();
     api.metrics.write(&mut page);
     api.fairness.write_metrics(&mut page);
+    (api.write_metrics)(&mut page);
     response::whole(StatusCode::OK, CONTENT_TYPE, page.finish())
 }
 

@@ -74,6 +74,7 @@ pub async fn serve(
         aggregation: Aggregation::new(Arc::clone(&aggregator)),
         fairness: Fairness::new(store.clone()),
         metrics: Metrics::default(),
+        write_metrics: config.write_metrics,
         oidc: config.oidc.map(Oidc::new).map(Arc::new),
         audit: config.audit.map(Arc::new),
         store,

@@ -3,6 +3,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use fairlead_admission::Chain;
 use fairlead_api::Revision;
 use fairlead_objects::{Cache, Change, Informer, ObjectName, Recorder, WriteError, Writer};
+use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 use tokio::task::JoinSet;
 use tracing::{Instrument, debug, info_span, warn};
@@ -36,6 +37,7 @@ pub(crate) struct Context {
     pub(crate) config: Arc<Config>,
     pub(crate) admission: Chain,
     pub(crate) informer: Informer,
+    pub(crate) outbound: Outbound,
     pub(crate) registry: Registry,
     /// A [`Controller`] gets one that passes admission. Other tasks bypass webhooks and policies.
     pub(crate) writer: Writer,

@@ -3,7 +3,6 @@
 mod plan;
 mod target;
 
-use fairlead_api::{metadata, resource::Subresource};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -14,13 +13,13 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
-use serde_json::Value;
 
 use self::plan::{Scale, covers, plan};
 pub(crate) use self::target::{StaleTargets, TARGET, mark};
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,
+    scale::Scaled,
     workload::Pass,
 };
 
@@ -87,18 +86,9 @@ fn scale(
     let owner = set
         .and_then(|set| claim::controller(set.as_ref(), Deployment::KIND))
         .unwrap_or(owner);
-    let (group, version) = owner
-        .api_version
-        .split_once('/')
-        .unwrap_or(("", &owner.api_version));
-    let catalog = context.registry.catalog();
-    let resource = catalog.by_kind(group, version, &owner.kind)?;
-    let Subresource::Scale(paths) = resource.subresource("scale")? else {
-        return None;
-    };
-    let snapshot = context.writer.store().snapshot();
-    let stored = snapshot.get(&ObjectName::new(namespace, &owner.name).key(resource))?;
-    let object: Value = serde_json::from_slice(&stored.value).ok()?;
-    let replicas = i32::try_from(object.pointer(&paths.spec_replicas)?.as_i64()?).ok()?;
-    (metadata::text(&object, "uid") == Some(&owner.uid)).then(|| (owner.uid.clone(), replicas))
+    let name = ObjectName::new(namespace, &owner.name);
+    let scale = Scaled::find(context, &owner.api_version, &owner.kind, name)
+        .ok()?
+        .scale;
+    (scale.uid == owner.uid).then_some((scale.uid, scale.wanted))
 }

@@ -1,5 +1,6 @@
 //! Where a Service's traffic may go: EndpointSlices, and the older Endpoints beside them.
 
+mod gate;
 pub(crate) mod mirror;
 mod node_dns;
 mod slices;
@@ -13,9 +14,9 @@ use k8s_openapi::api::{
     discovery::v1::EndpointSlice,
 };
 
-pub(crate) use self::node_dns::NodeDnsController;
 use self::slices::Action;
 pub(crate) use self::slices::SERVICE_LABEL;
+pub(crate) use self::{gate::GateController, node_dns::NodeDnsController};
 use crate::controller::{Context, Controller, Outcome};
 
 /// The controller of EndpointSlices and Endpoints.

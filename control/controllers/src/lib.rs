@@ -4,11 +4,12 @@
 //! through the store. They run where the store's leader is, from one in-process cache, and stop
 //! when it moves.
 //!
-//! Refuses to know: HTTP, nodes' connections, the dataplane.
+//! Refuses to know: the HTTP server, the nodes' protocol, the dataplane.
 
 #![forbid(unsafe_code)]
 
 mod aggregation;
+mod autoscaler;
 mod bootstrap;
 mod controller;
 mod cron_job;
@@ -35,6 +36,7 @@ mod replication_controller;
 mod resource_quota;
 mod role_aggregation;
 mod root_ca;
+mod scale;
 mod scheduler;
 mod signer;
 mod stateful_set;
@@ -46,12 +48,15 @@ mod workload;
 use std::{sync::Arc, time::Duration};
 
 use fairlead_api::FamilyRanges;
+use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
 use fairlead_pki::Authority;
 use fairlead_registry::Registry;
 use fairlead_store::Store;
 use ipnetwork::IpNetwork;
 use tracing::{info, warn};
+
+pub use self::scheduler::{Profiles, SchedulerMetrics};
 
 /// How long controllers stay down when one of them ended that never should.
 const RESTART_WAIT: Duration = Duration::from_secs(1);
@@ -81,6 +86,12 @@ pub struct Config {
     pub event_lifetime: Duration,
     /// How many ended pods are kept for people to look at.
     pub ended_pods_max: usize,
+    /// How often each autoscaler reads its metrics.
+    pub autoscaler_period: Duration,
+    /// How the scheduler places the pods of each `schedulerName`.
+    pub scheduler: Profiles,
+    /// Where it counts its decisions.
+    pub scheduler_metrics: Arc<SchedulerMetrics>,
 }
 
 /// How fast pods leave nodes that are not ready, zone by zone. The defaults are those of upstream's
@@ -130,6 +141,9 @@ impl Config {
             eviction_rates: EvictionRates::default(),
             event_lifetime: Duration::from_secs(3600),
             ended_pods_max: 12_500,
+            autoscaler_period: Duration::from_secs(15),
+            scheduler: Profiles::default(),
+            scheduler_metrics: Arc::default(),
         }
     }
 }
@@ -145,6 +159,7 @@ pub fn node_prefix(range: IpNetwork) -> u8 {
 pub async fn run(
     store: Store,
     registry: Registry,
+    informer: Informer,
     outbound: Outbound,
     config: Config,
     shutdown: impl Future<Output = ()>,
@@ -164,7 +179,7 @@ pub async fn run(
         tokio::select! {
             () = &mut shutdown => return,
             () = lost => warn!("no longer leading: controllers stopped"),
-            () = term::run(store.clone(), registry.clone(), outbound.clone(), config.clone()) => {
+            () = term::run(store.clone(), registry.clone(), informer.clone(), outbound.clone(), config.clone()) => {
                 tokio::time::sleep(RESTART_WAIT).await;
             }
         }

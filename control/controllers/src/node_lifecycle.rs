@@ -128,7 +128,7 @@ impl Controller for NodeLifecycle {
         if health == Health::Unreachable {
             for pod in cache
                 .pods_on(&name.name)
-                .filter(|pod| pod_state::is_ready(pod))
+                .filter(|pod| pod_state::is_serving(pod))
             {
                 outcome.wrote(mark_not_ready(context, pod, now).await?);
             }

@@ -1,6 +1,9 @@
 //! Each node's own part of the cluster's ranges of pod addresses, one of each family.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use fairlead_api::FamilyRanges;
 use fairlead_objects::{About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError};
@@ -13,7 +16,11 @@ use crate::{
 };
 
 /// The controller of nodes' pod ranges.
-pub(crate) struct PodCidrController;
+#[derive(Default)]
+pub(crate) struct PodCidrController {
+    /// The nodes for which the last pass found no range. Each gets one event, not one for every pass.
+    starved: Mutex<BTreeSet<ObjectName>>,
+}
 
 impl Controller for PodCidrController {
     const NAME: &'static str = "pod-cidr";
@@ -25,7 +32,12 @@ impl Controller for PodCidrController {
 
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
         match &change.changed {
-            Changed::Node(_) => everything(),
+            Changed::Node(delta) => {
+                let ranges = |node: &Option<Arc<Node>>| node.as_deref().map(ranges_of);
+                // Heartbeats change nodes as well.
+                let is_same = ranges(&delta.previous) == ranges(&delta.current);
+                if is_same { Vec::new() } else { everything() }
+            }
             _ => Vec::new(),
         }
     }
@@ -34,9 +46,15 @@ impl Controller for PodCidrController {
         let cache = context.cache();
         let nodes: Vec<&Node> = cache.nodes.iter().map(|node| &**node).collect();
         let mut outcome = Outcome::default();
-        for Part { node: name, ranges } in plan(&nodes, context.config.cluster_cidr) {
+        let parts = plan(&nodes, context.config.cluster_cidr);
+        let starved = parts.iter().filter(|part| part.ranges.is_none());
+        let told = std::mem::replace(
+            &mut *self.starved.lock().unwrap_or_else(PoisonError::into_inner),
+            starved.map(|part| part.node.clone()).collect(),
+        );
+        for Part { node: name, ranges } in parts {
             let Some(ranges) = ranges else {
-                if let Some(node) = cache.nodes.get(&name) {
+                if let Some(node) = cache.nodes.get(&name).filter(|_| !told.contains(&name)) {
                     let recorder = context.recorder.speaking_as("node-ipam-controller", None);
                     let message = format!("Node {name} status is now: CIDRNotAvailable");
                     recorder

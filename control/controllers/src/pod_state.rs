@@ -1,5 +1,6 @@
 //! What a pod's status says, in the words controllers use.
 
+use fairlead_api::balancing::IN_LOAD_BALANCER;
 use fairlead_objects::Object;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
@@ -40,9 +41,33 @@ pub(crate) fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition
     conditions.iter().find(|condition| condition.type_ == kind)
 }
 
+/// Whether one of its conditions is `True`.
+pub(crate) fn holds(pod: &Pod, kind: &str) -> bool {
+    condition(pod, kind).is_some_and(|condition| condition.status == "True")
+}
+
+/// The types of the conditions that must hold before it is ready.
+pub(crate) fn gates(pod: &Pod) -> impl Iterator<Item = &str> {
+    let gates = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.readiness_gates.iter().flatten());
+    gates.map(|gate| gate.condition_type.as_str())
+}
+
 /// Whether its Ready condition holds.
 pub(crate) fn is_ready(pod: &Pod) -> bool {
-    condition(pod, "Ready").is_some_and(|ready| ready.status == "True")
+    holds(pod, "Ready")
+}
+
+/// Whether a pod is ready, or waits only for the gate that opens once it gets connections.
+pub(crate) fn is_serving(pod: &Pod) -> bool {
+    let reason = condition(pod, "Ready").and_then(|ready| ready.reason.as_deref());
+    let is_ours = |gate: &str| gate == IN_LOAD_BALANCER;
+    is_ready(pod)
+        || (reason == Some("ReadinessGatesNotReady")
+            && gates(pod).any(is_ours)
+            && gates(pod).all(|gate| is_ours(gate) || holds(pod, gate)))
 }
 
 /// Since when it is ready; `None` if it is not.

@@ -1,12 +1,16 @@
-//! Signs the approved certificate requests of users, and removes old requests of all signers.
+//! Signs the approved certificate requests of users and nodes, and removes old requests of all signers.
+
+mod nodes;
 
 use std::time::Duration;
 
+use fairlead_access::Authorizer;
 use fairlead_api::{
     error_chain,
     kinds::{
-        CERTIFICATE_SIGNING_REQUEST, api_service::AGGREGATOR_USER,
-        certificate_signing_request::CLIENT_SIGNER,
+        CERTIFICATE_SIGNING_REQUEST,
+        api_service::AGGREGATOR_USER,
+        certificate_signing_request::{CLIENT_SIGNER, NODE_SIGNER},
     },
 };
 use fairlead_objects::{Cache, Change, Grace, Object, ObjectName, WriteError};
@@ -30,7 +34,7 @@ const OPEN_LIFETIME: SignedDuration = SignedDuration::from_hours(24);
 /// How the names of members and nodes begin. Servers trust these names without a group.
 const RESERVED_USERS: [&str; 3] = ["system:fairlead:", "system:node:", AGGREGATOR_USER];
 
-pub(crate) struct Signer;
+pub(crate) struct Signer(pub(crate) Authorizer);
 
 impl Controller for Signer {
     const NAME: &'static str = "certificate";
@@ -52,6 +56,14 @@ impl Controller for Signer {
             return Ok(outcome);
         };
         outcome.again_after(left);
+        let policy = self.0.policy()?;
+        if nodes::deserves_approval(&request, |user, action| policy.allows(user, action)) {
+            outcome.wrote(
+                writer
+                    .update_uncounted(name, uid, |stored| nodes::approve(stored, now))
+                    .await?,
+            );
+        }
         if let Some(authority) = &context.config.client_authority
             && is_due(&request)
         {
@@ -81,7 +93,7 @@ fn is_issued(request: &Request) -> bool {
 }
 
 fn is_due(request: &Request) -> bool {
-    request.spec.signer_name == CLIENT_SIGNER
+    [CLIENT_SIGNER, NODE_SIGNER].contains(&request.spec.signer_name.as_str())
         && condition(request, "Approved").is_some()
         && condition(request, "Failed").is_none()
         && !is_issued(request)
@@ -104,7 +116,11 @@ fn expiry(request: &Request) -> Timestamp {
 fn sign(authority: &Authority, spec: &Spec) -> Result<String, String> {
     let usages = spec.usages.as_deref().unwrap_or_default();
     let request = SigningRequest::parse(&spec.request.0)?;
-    check(request.identity(), usages)?;
+    if spec.signer_name == NODE_SIGNER {
+        nodes::check(request.identity(), usages)?;
+    } else {
+        check(request.identity(), usages)?;
+    }
     let seconds = spec
         .expiration_seconds
         .and_then(|seconds| seconds.try_into().ok());
@@ -114,7 +130,7 @@ fn sign(authority: &Authority, spec: &Spec) -> Result<String, String> {
     signed.map_err(|error| error_chain(&error))
 }
 
-fn check(identity: Option<&Identity>, usages: &[String]) -> Result<(), String> {
+fn check_usages(usages: &[String]) -> Result<(), String> {
     let allowed = ["client auth", "digital signature", "key encipherment"];
     if let Some(usage) = usages
         .iter()
@@ -125,6 +141,11 @@ fn check(identity: Option<&Identity>, usages: &[String]) -> Result<(), String> {
     if !usages.iter().any(|usage| usage == "client auth") {
         return Err("missing required usage for client certificate: client auth".to_owned());
     }
+    Ok(())
+}
+
+fn check(identity: Option<&Identity>, usages: &[String]) -> Result<(), String> {
+    check_usages(usages)?;
     let Identity { user, groups } =
         identity.ok_or("the subject needs exactly one common name, and text in UTF-8")?;
     if groups.iter().any(|group| group == "system:masters") {

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use fairlead_access::token::Tokens;
+use fairlead_access::{Authorizer, token::Tokens};
 use fairlead_admission::Chain;
-use fairlead_objects::{Informer, Recorder, Writer};
+use fairlead_objects::{Cache, Change, Informer, Observer, Recorder, Writer};
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 use fairlead_store::Store;
@@ -12,14 +12,16 @@ use tokio::task::JoinSet;
 use tracing::{error, warn};
 
 use crate::{
-    Config, aggregation, bootstrap,
+    Config, aggregation,
+    autoscaler::AutoscalerController,
+    bootstrap,
     controller::{Context, Route, start},
     cron_job::CronJobController,
     custom_resource_definition::{CleanupController, NamingController},
     daemon_set::DaemonSetController,
     deployment::DeploymentController,
     disruption::{DisruptionController, StaleTargets},
-    endpoints::{EndpointsController, NodeDnsController},
+    endpoints::{EndpointsController, GateController, NodeDnsController},
     event_expiry,
     flow_control::FlowControlController,
     garbage::GarbageCollector,
@@ -47,21 +49,33 @@ use crate::{
 };
 
 /// Runs until it is dropped; its tasks end with it.
-pub(crate) async fn run(store: Store, registry: Registry, outbound: Outbound, config: Config) {
-    // What the last leader had acknowledged must be in the snapshot the first list is taken from.
-    while let Err(cause) = store.linearizable().await {
+pub(crate) async fn run(
+    store: Store,
+    registry: Registry,
+    informer: Informer,
+    outbound: Outbound,
+    config: Config,
+) {
+    // What the last leader had acknowledged must be in the cache that the controllers start from.
+    let confirmed = loop {
+        let cause = match store.linearizable().await {
+            Ok(snapshot) => break snapshot.revision(),
+            Err(cause) => cause,
+        };
         warn!(
             error = &cause as &dyn std::error::Error,
             "the lead is not confirmed yet"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    };
     registry.catch_up(&store);
+    informer.reached(confirmed).await;
     let writer = Writer::new(store.clone());
     let context = Context {
         config: Arc::new(config),
-        admission: Chain::new(store.clone(), registry.clone(), outbound),
-        informer: Informer::new(store, registry.clone()),
+        admission: Chain::new(store.clone(), registry.clone(), outbound.clone()),
+        informer,
+        outbound,
         registry,
         recorder: Recorder::new(writer.clone(), "fairlead-control"),
         writer,
@@ -83,6 +97,8 @@ pub(crate) async fn run(store: Store, registry: Registry, outbound: Outbound, co
         start(DisruptionController, &context, &mut tasks),
         start(StaleTargets, &context, &mut tasks),
         start(EndpointsController, &context, &mut tasks),
+        start(GateController, &context, &mut tasks),
+        start(AutoscalerController::default(), &context, &mut tasks),
         start(NodeDnsController, &context, &mut tasks),
         start(LoadBalancerController, &context, &mut tasks),
         start(NamespaceController::default(), &context, &mut tasks),
@@ -92,11 +108,11 @@ pub(crate) async fn run(store: Store, registry: Registry, outbound: Outbound, co
         start(QuotaController, &context, &mut tasks),
         start(FlowControlController, &context, &mut tasks),
         start(token_secrets, &context, &mut tasks),
-        start(Signer, &context, &mut tasks),
+        start(Signer(Authorizer::new(store)), &context, &mut tasks),
         start(PolicyStatusController, &context, &mut tasks),
         start(RoleAggregation, &context, &mut tasks),
         start(NodeLifecycle::default(), &context, &mut tasks),
-        start(PodCidrController, &context, &mut tasks),
+        start(PodCidrController::default(), &context, &mut tasks),
         start(VpcController::default(), &context, &mut tasks),
         start(SubnetController::default(), &context, &mut tasks),
         start(GatewayController, &context, &mut tasks),
@@ -108,22 +124,17 @@ pub(crate) async fn run(store: Store, registry: Registry, outbound: Outbound, co
         start(PodGarbageCollector::default(), &context, &mut tasks),
     ];
     routes.push(Scheduler::start(&context, &mut tasks));
+    let observer: Arc<Observer> = Arc::new(move |change: &Change, cache: &Cache| {
+        for route in &routes {
+            route(change, cache);
+        }
+    });
+    context.informer.observe(&observer).await;
     tasks.spawn(bootstrap::run(context.clone()));
     tasks.spawn(aggregation::run(context.clone()));
     tasks.spawn(tokens::rotate_keys(context.clone()));
     tasks.spawn(event_expiry::run(context.clone()));
 
-    let informer = context.informer.clone();
-    let watching = context.informer.run(|change| {
-        let cache = informer.cache();
-        for route in &routes {
-            route(change, &cache);
-        }
-    });
-    tokio::select! {
-        () = watching => {}
-        Some(ended) = tasks.join_next() => {
-            error!(?ended, "a controller ended; all start again");
-        }
-    }
+    let ended = tasks.join_next().await;
+    error!(?ended, "a controller ended; all start again");
 }

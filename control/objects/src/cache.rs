@@ -15,6 +15,7 @@ use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 use k8s_openapi::{
     api::{
         apps::v1::{ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet},
+        autoscaling::v2::HorizontalPodAutoscaler,
         batch::v1::{CronJob, Job},
         coordination::v1::Lease,
         core::v1::{
@@ -45,6 +46,13 @@ impl<K> Delta<K> {
     /// Both sides that exist, the older first.
     pub fn sides(&self) -> impl Iterator<Item = &Arc<K>> {
         self.previous.iter().chain(self.current.iter())
+    }
+
+    fn creation(object: &Arc<K>) -> Self {
+        Self {
+            previous: None,
+            current: Some(Arc::clone(object)),
+        }
     }
 
     fn map<T>(&self, of: impl Fn(&K) -> T) -> Delta<T> {
@@ -257,9 +265,24 @@ macro_rules! cache {
                 Ok(Some(Change { resource, name, changed: Changed::Other(Delta { previous, current }) }))
             }
 
+            /// Every object, as the change that would have brought it.
+            pub(crate) fn creations(&self, catalog: &Catalog) -> Vec<Change> {
+                let mut changes = Vec::new();
+                $(changes.extend(self.$table.objects.iter().map(|(name, object)| Change {
+                    resource: <$kind as Object>::resource().clone(),
+                    name: name.clone(),
+                    changed: Changed::$kind(Delta::creation(object)),
+                }));)+
+                changes.extend(self.others.iter().filter_map(|(key, object)| {
+                    let (resource, name) = parse(catalog, key)?;
+                    Some(Change { resource, name, changed: Changed::Other(Delta::creation(object)) })
+                }));
+                changes
+            }
+
             /// The keys of all objects held.
             pub(crate) fn keys(&self) -> Vec<Key> {
-                let mut keys: Vec<Key> = self.others.keys().cloned().collect();
+                let mut keys: Vec<Key> = self.others.iter().map(|(key, _)| key.clone()).collect();
                 $(keys.extend(self.$table.objects.keys().map(|name| name.key(<$kind as Object>::resource())));)+
                 keys
             }
@@ -313,6 +336,8 @@ cache! {
     jobs: Job,
     /// CronJobs.
     cron_jobs: CronJob,
+    /// HorizontalPodAutoscalers.
+    autoscalers: HorizontalPodAutoscaler,
     /// PodDisruptionBudgets.
     pod_disruption_budgets: PodDisruptionBudget,
     /// PersistentVolumeClaims.

@@ -1,6 +1,6 @@
 use std::{
     collections::HashSet,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, Weak},
     time::Duration,
 };
 
@@ -8,14 +8,23 @@ use bytes::Bytes;
 use fairlead_api::{Revision, catalog::Catalog};
 use fairlead_registry::{Registry, key_prefix};
 use fairlead_store::{Event, Key, Snapshot, Store, WatchError};
-use tokio::sync::watch;
+use tokio::{
+    sync::{Mutex, watch},
+    task::coop::consume_budget,
+};
 use tracing::{error, warn};
 
 use crate::{Cache, Change};
 
-const PREFIX: &str = "/registry/";
+/// All keys, so that the informer reaches every revision.
+const PREFIX: &str = "/";
+
+/// Is told of a change, together with a cache that holds it.
+pub type Observer = dyn Fn(&Change, &Cache) + Send + Sync;
 
 /// Keeps a [`Cache`] current from the store's watch, in process: no copy of the bytes, no wire.
+///
+/// Each member runs one, whether it leads or not. A new leader thus has nothing to decode.
 #[derive(Clone)]
 pub struct Informer {
     shared: Arc<Shared>,
@@ -26,8 +35,10 @@ struct Shared {
     registry: Registry,
     cache: RwLock<Cache>,
     revision: watch::Sender<Revision>,
-    /// Whether the observer knows only a part of a list.
+    /// Whether an observer knows only a part of a list.
     is_listing: watch::Sender<bool>,
+    /// The cache changes only while this is locked.
+    observers: Mutex<Vec<Weak<Observer>>>,
 }
 
 impl Informer {
@@ -39,6 +50,7 @@ impl Informer {
             cache: RwLock::new(Cache::default()),
             revision: watch::Sender::new(Revision(0)),
             is_listing: watch::Sender::new(true),
+            observers: Mutex::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -62,7 +74,7 @@ impl Informer {
         let _ = seen.wait_for(|at| *at >= revision).await;
     }
 
-    /// Waits until the observer has been told all of the latest list. A list comes in the order of keys, so state
+    /// Waits until the observers have been told all of the latest list. A list comes in the order of keys, so state
     /// that is built from a part of it is one that the cluster never had.
     pub async fn listed(&self) {
         let mut is_listing = self.shared.is_listing.subscribe();
@@ -70,15 +82,34 @@ impl Informer {
         let _ = is_listing.wait_for(|is_listing| !is_listing).await;
     }
 
-    /// Lists, then watches until the store closes, telling `observe` of every change after the cache holds it.
-    /// When the watch falls off the store's window, it lists again: what changed meanwhile is seen as one change an
-    /// object. When a kind comes or goes, so do its objects.
-    pub async fn run(&self, mut observe: impl FnMut(&Change) + Send) {
+    /// Tells `observer` of every later change, until it is dropped.
+    pub async fn follow(&self, observer: &Arc<Observer>) {
+        let mut observers = self.shared.observers.lock().await;
+        observers.retain(|known| known.strong_count() > 0);
+        observers.push(Arc::downgrade(observer));
+    }
+
+    /// As [`follow`](Self::follow), but first tells `observer` of every present object, as if it were new.
+    pub async fn observe(&self, observer: &Arc<Observer>) {
+        let mut observers = self.shared.observers.lock().await;
+        self.shared.is_listing.send_replace(true);
+        let cache = self.cache();
+        for change in cache.creations(&self.shared.registry.catalog()) {
+            observer(&change, &cache);
+            consume_budget().await;
+        }
+        observers.push(Arc::downgrade(observer));
+        self.shared.is_listing.send_replace(false);
+    }
+
+    /// Lists, then watches until the store closes. When the watch falls off the store's window, it lists again:
+    /// what changed meanwhile is seen as one change an object. When a kind comes or goes, so do its objects.
+    pub async fn run(&self) {
         let mut kinds = self.shared.registry.subscribe();
         let mut catalog = self.shared.registry.catalog();
         loop {
             let previous = std::mem::replace(&mut catalog, kinds.borrow_and_update().clone());
-            let listed = self.listing(|| self.list(&previous, &catalog, &mut observe));
+            let listed = self.list(&previous, &catalog).await;
             let mut watch = match self.shared.store.watch(PREFIX, listed) {
                 Ok(watch) => watch,
                 Err(cause) => {
@@ -93,13 +124,13 @@ impl Informer {
                     _ = kinds.changed() => {
                         let Ok(snapshot) = self.shared.store.snapshot_at(watch.revision()) else { break };
                         let previous = std::mem::replace(&mut catalog, kinds.borrow_and_update().clone());
-                        self.listing(|| self.change_kinds(&previous, &catalog, &snapshot, &mut observe));
+                        self.change_kinds(&previous, &catalog, &snapshot).await;
                         continue;
                     }
                     next = watch.next() => next,
                 };
                 match next {
-                    Ok(event) => self.take(&catalog, &event, &mut observe),
+                    Ok(event) => self.take(&catalog, &event).await,
                     Err(WatchError::Closed) => return,
                     Err(cause @ WatchError::Expired) => {
                         warn!(%cause, "listing again");
@@ -110,110 +141,104 @@ impl Informer {
         }
     }
 
-    fn listing<T>(&self, list: impl FnOnce() -> T) -> T {
-        self.shared.is_listing.send_replace(true);
-        let listed = list();
-        self.shared.is_listing.send_replace(false);
-        listed
-    }
-
     /// Replaces the content of the cache, which was filled with the kinds of `previous`.
-    fn list(
-        &self,
-        previous: &Catalog,
-        catalog: &Catalog,
-        observe: &mut (impl FnMut(&Change) + Send),
-    ) -> Revision {
-        let snapshot = self.shared.store.snapshot();
-        let mut gone: HashSet<_> = self.cache().keys().into_iter().collect();
+    async fn list(&self, previous: &Catalog, catalog: &Catalog) -> Revision {
+        let observers = self.shared.observers.lock().await;
+        self.shared.is_listing.send_replace(true);
+        let (snapshot, mut cache) = (self.shared.store.snapshot(), self.cache());
+        let revision = snapshot.revision();
+        let mut gone: HashSet<_> = cache.keys().into_iter().collect();
         let mut changes = Vec::new();
-        {
-            let mut cache = self
-                .shared
-                .cache
-                .write()
-                .unwrap_or_else(PoisonError::into_inner);
-            for entry in snapshot.range(PREFIX, None) {
-                match cache.apply(catalog, &entry.key, Some(&entry.value), entry.revision) {
-                    Ok(None) => continue,
-                    Ok(Some(change)) => changes.push(change),
-                    Err(cause) => error!(key = %entry.key, %cause, "an object cannot be decoded"),
-                }
-                gone.remove(&entry.key);
+        for entry in Vec::from_iter(snapshot.range(PREFIX, None)) {
+            consume_budget().await;
+            match cache.apply(catalog, &entry.key, Some(&entry.value), entry.revision) {
+                Ok(None) => continue,
+                Ok(Some(change)) => changes.push(change),
+                Err(cause) => error!(key = %entry.key, %cause, "an object cannot be decoded"),
             }
-            for key in gone {
-                changes.extend(
-                    cache
-                        .apply(previous, &key, None, snapshot.revision())
-                        .ok()
-                        .flatten(),
-                );
-            }
-            cache.observed(snapshot.revision());
+            gone.remove(&entry.key);
         }
+        for key in gone {
+            changes.extend(cache.apply(previous, &key, None, revision).ok().flatten());
+        }
+        cache.observed(revision);
+        *self.cache_mut() = cache;
         for change in &changes {
-            observe(change);
+            self.tell(&observers, change);
+            consume_budget().await;
         }
-        self.shared.revision.send_replace(snapshot.revision());
-        snapshot.revision()
+        self.shared.revision.send_replace(revision);
+        self.shared.is_listing.send_replace(false);
+        revision
     }
 
     /// Lists only the kinds in which two catalogs differ. `snapshot` is the state that the cache holds.
-    fn change_kinds(
-        &self,
-        previous: &Catalog,
-        catalog: &Catalog,
-        snapshot: &Snapshot,
-        observe: &mut (impl FnMut(&Change) + Send),
-    ) {
+    async fn change_kinds(&self, previous: &Catalog, catalog: &Catalog, snapshot: &Snapshot) {
+        let observers = self.shared.observers.lock().await;
+        self.shared.is_listing.send_replace(true);
         let gone = previous
             .stored()
             .filter(|kind| catalog.by_plural(&kind.group, &kind.plural).is_none());
         for kind in gone {
             for entry in snapshot.range(&key_prefix(kind, None), None) {
-                self.apply(previous, &entry.key, None, snapshot.revision(), observe);
+                self.apply(&observers, previous, &entry.key, None, snapshot.revision());
             }
         }
         for kind in catalog.stored().filter(|kind| !previous.contains(kind)) {
             for entry in snapshot.range(&key_prefix(kind, None), None) {
                 self.apply(
+                    &observers,
                     catalog,
                     &entry.key,
                     Some(&entry.value),
                     entry.revision,
-                    observe,
                 );
             }
         }
+        self.shared.is_listing.send_replace(false);
     }
 
-    fn take(&self, catalog: &Catalog, event: &Event, observe: &mut (impl FnMut(&Change) + Send)) {
+    async fn take(&self, catalog: &Catalog, event: &Event) {
         let Some(entry) = event.current.as_ref().or(event.previous.as_ref()) else {
             return;
         };
         let value = event.current.as_ref().map(|entry| &entry.value);
-        self.apply(catalog, &entry.key, value, event.revision, observe);
+        let observers = self.shared.observers.lock().await;
+        self.apply(&observers, catalog, &entry.key, value, event.revision);
         self.shared.revision.send_replace(event.revision);
     }
 
     fn apply(
         &self,
+        observers: &[Weak<Observer>],
         catalog: &Catalog,
         key: &Key,
         value: Option<&Bytes>,
         revision: Revision,
-        observe: &mut (impl FnMut(&Change) + Send),
     ) {
-        let applied = self
-            .shared
-            .cache
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .apply(catalog, key, value, revision);
+        let applied = self.cache_mut().apply(catalog, key, value, revision);
         match applied {
-            Ok(Some(change)) => observe(&change),
+            Ok(Some(change)) => self.tell(observers, &change),
             Ok(None) => {}
             Err(cause) => error!(%key, %cause, "an object cannot be decoded"),
         }
+    }
+
+    fn tell(&self, observers: &[Weak<Observer>], change: &Change) {
+        let cache = self
+            .shared
+            .cache
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        for observer in observers.iter().filter_map(Weak::upgrade) {
+            observer(change, &cache);
+        }
+    }
+
+    fn cache_mut(&self) -> RwLockWriteGuard<'_, Cache> {
+        self.shared
+            .cache
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -18,7 +18,7 @@ mod write;
 pub use cache::{Cache, Change, Changed, Delta, Table};
 pub use derived::Derived;
 pub use event::{About, EventType, Recorder};
-pub use informer::Informer;
+pub use informer::{Informer, Observer};
 pub use name::{Object, ObjectName};
 pub use network::{Floating, has_own_address, pod_addresses};
 pub use others::{Others, Serialized};

@@ -13,6 +13,7 @@ pub trait Object:
     + Serialize
     + DeserializeOwned
     + Clone
+    + PartialEq
     + Send
     + Sync
     + 'static
@@ -44,6 +45,7 @@ impl<K> Object for K where
         + Serialize
         + DeserializeOwned
         + Clone
+        + PartialEq
         + Send
         + Sync
         + 'static

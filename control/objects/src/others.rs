@@ -52,7 +52,7 @@ impl Others {
         }
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.0.keys()
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &Arc<Serialized>)> {
+        self.0.iter()
     }
 }

@@ -259,9 +259,13 @@ impl Writer {
             if uid.is_some_and(|uid| uid != object.uid()) {
                 return Err(WriteError::Missing(entry.key.clone()));
             }
-            let before = to_value(&object);
+            let original = object.clone();
             change(&mut object);
-            let after = to_value(&object);
+            if object == original && with.is_empty() {
+                return Ok(None);
+            }
+            // They may still differ only in what JSON does not keep, such as fractions of a second.
+            let (before, after) = (to_value(&original), to_value(&object));
             if before == after && with.is_empty() {
                 return Ok(None);
             }

@@ -10,6 +10,7 @@ use crate::tokens::without_automounted;
 pub(crate) struct Abilities {
     mounts_tokens: bool,
     confines_pods: bool,
+    pub(crate) reads_shared: bool,
 }
 
 impl Abilities {
@@ -17,6 +18,7 @@ impl Abilities {
         Self {
             mounts_tokens: hello.mounts_tokens,
             confines_pods: hello.confines_pods,
+            reads_shared: hello.reads_shared,
         }
     }
 
@@ -79,6 +81,7 @@ mod tests {
         for (confines_pods, kept) in [(false, 1), (true, 3)] {
             let mut message = snapshot(&pods);
             Abilities {
+                reads_shared: true,
                 mounts_tokens: true,
                 confines_pods,
             }

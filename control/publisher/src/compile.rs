@@ -27,6 +27,7 @@ use self::{
 };
 use crate::{
     announcements::{self, Vip},
+    digest,
     identities::{Identities, Wanted},
     networks::Networks,
     nodes::{self, internal_addresses, pod_cidrs},
@@ -108,7 +109,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     let policies = policies::compile(&policies_input, &mut memory.policies);
     let told = &before.dataplane;
     let announcements = announcements::announcements(input.cache, &vips);
-    let dataplane = Dataplane {
+    let mut dataplane = Dataplane {
         endpoints: policies.endpoints.clone(),
         parameters: input.parameters.clone(),
         services: replaced(&told.services, &then, services),
@@ -120,7 +121,9 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         vpcs: networks.vpcs.clone(),
         nat_gateways: networks.nat_gateways.clone(),
         floating_ips: networks.floating_ips.clone(),
+        digest: 0,
     };
+    dataplane.digest = digest::of_dataplane(told, &dataplane);
     let dataplane = Arc::new(dataplane);
     let mut departures = BTreeMap::new();
     let mut workloads = BTreeMap::new();

@@ -18,7 +18,7 @@ pub struct Config {
     pub silence_max: Duration,
     /// How long a new leader waits for nodes that it has not heard before it counts them as silent.
     pub silence_grace: Duration,
-    /// How long it waits for the others once more than half of the nodes are back. By the time that
+    /// How long it waits for a further node once more than half of the nodes are back. By the time that
     /// there is a new leader all agents have noticed that the one before is gone, and ask the members
     /// several times a second. A node that is later all the same loses its VIPs, and no connection.
     pub return_max: Duration,
@@ -26,12 +26,18 @@ pub struct Config {
     pub restart_max: Duration,
     /// How long a silent node has to be heard without a break before it is as before.
     pub steady_min: Duration,
-    /// How long a pod that is to go may wait for all nodes' tables to let go of it.
+    /// How long a pod that is to go may wait for a state that gives it no new connections. The last pod of a
+    /// Service waits in vain.
     pub departure_max: Duration,
+    /// How long a backend may wait in all, until every node has acknowledged that state. It exceeds `restart_max`.
+    pub acknowledgement_max: Duration,
     /// How long an agent may be silent before its session is ended.
     pub idle_max: Duration,
     /// How long changes are gathered before they are compiled.
     pub gather: Duration,
+    /// The least time between two states, for each node. A state costs a message to every node and one back, so
+    /// this bounds the leader's load at any size of the cluster.
+    pub pause_per_node: Duration,
 }
 
 impl Config {
@@ -48,8 +54,10 @@ impl Config {
             restart_max: Duration::from_secs(15),
             steady_min: Duration::from_secs(5),
             departure_max: Duration::from_secs(2),
+            acknowledgement_max: Duration::from_secs(20),
             idle_max: Duration::from_secs(30),
             gather: Duration::from_millis(5),
+            pause_per_node: Duration::from_micros(200),
         }
     }
 }

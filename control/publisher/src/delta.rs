@@ -1,22 +1,42 @@
 //! A node's state as messages: all of it, or what changed.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use fairlead_api::object::without_managed_fields;
-use fairlead_proto::node;
+use fairlead_proto::node::{self, control_message::Message};
 use imbl::{OrdMap, ordmap::DiffItem};
+use prost::Message as _;
 
-use crate::state::{Dataplane, NodeState, ObjectKey, PodKey, PublishedPod};
+use crate::{
+    state::{Dataplane, NodeState, ObjectKey, PodKey, PublishedPod},
+    update::{Encodings, Update},
+};
 
 /// The whole state.
-pub(crate) fn snapshot(state: &NodeState) -> node::Snapshot {
-    let dataplane = &state.dataplane;
-    node::Snapshot {
+pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
+    let workload = &state.workload;
+    let policies = workload.policies.values();
+    let own = node::Snapshot {
         generation: state.generation.0,
+        dataplane: None,
+        pods: workload.pods.values().map(pod).collect(),
+        objects: workload.objects.iter().map(object).collect(),
+        pod_cidrs: workload.pod_cidrs.clone(),
+        pod_blocks: workload.pod_blocks.iter().map(pod_blocks).collect(),
+        policies: policies
+            .map(|one| node::SubjectPolicy::clone(one))
+            .collect(),
+    };
+    let encode = || dataplane_snapshot(&state.dataplane).encode_to_vec();
+    Update {
+        shared: encodings.between(None, &state.dataplane, encode),
+        own: Message::Snapshot(own),
+    }
+}
+
+fn dataplane_snapshot(dataplane: &Dataplane) -> node::Snapshot {
+    node::Snapshot {
         dataplane: Some(node::DataplaneState {
             parameters: Some(dataplane.parameters.clone()),
             services: dataplane
@@ -42,47 +62,7 @@ pub(crate) fn snapshot(state: &NodeState) -> node::Snapshot {
             nat_gateways: dataplane.nat_gateways.values().cloned().collect(),
             floating_ips: dataplane.floating_ips.values().cloned().collect(),
         }),
-        pods: state.workload.pods.values().map(pod).collect(),
-        objects: state.workload.objects.iter().map(object).collect(),
-        pod_cidrs: state.workload.pod_cidrs.clone(),
-        pod_blocks: state.workload.pod_blocks.iter().map(pod_blocks).collect(),
-        policies: state
-            .workload
-            .policies
-            .values()
-            .map(|one| node::SubjectPolicy::clone(one))
-            .collect(),
-    }
-}
-
-/// The difference of two dataplanes that was asked for last. Most nodes hold the same one and are to hold the
-/// same next: what to tell them is found once for all.
-#[derive(Default)]
-pub(crate) struct Differences(Mutex<Option<Difference>>);
-
-struct Difference {
-    old: Arc<Dataplane>,
-    new: Arc<Dataplane>,
-    /// Says nothing of generations and workloads.
-    delta: node::Delta,
-}
-
-impl Differences {
-    fn between(&self, old: &Arc<Dataplane>, new: &Arc<Dataplane>) -> node::Delta {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = last
-            .as_ref()
-            .filter(|known| Arc::ptr_eq(&known.old, old) && Arc::ptr_eq(&known.new, new));
-        if let Some(known) = known {
-            return known.delta.clone();
-        }
-        let delta = dataplane_delta(old, new);
-        *last = Some(Difference {
-            old: Arc::clone(old),
-            new: Arc::clone(new),
-            delta: delta.clone(),
-        });
-        delta
+        ..node::Snapshot::default()
     }
 }
 
@@ -128,15 +108,16 @@ fn dataplane_delta(old: &Dataplane, new: &Dataplane) -> node::Delta {
 pub(crate) fn diff(
     previous: &NodeState,
     next: &NodeState,
-    differences: &Differences,
-) -> Option<node::Delta> {
-    let mut delta = if Arc::ptr_eq(&previous.dataplane, &next.dataplane) {
-        node::Delta::default()
-    } else {
-        differences.between(&previous.dataplane, &next.dataplane)
+    encodings: &Encodings,
+) -> Option<Update> {
+    let (old, new) = (&previous.dataplane, &next.dataplane);
+    let encode = || dataplane_delta(old, new).encode_to_vec();
+    let shared = encodings.between(Some(old), new, encode);
+    let mut delta = node::Delta {
+        base_generation: previous.generation.0,
+        generation: next.generation.0,
+        ..node::Delta::default()
     };
-    delta.base_generation = previous.generation.0;
-    delta.generation = next.generation.0;
     let (old, new) = (&previous.workload, &next.workload);
     if !Arc::ptr_eq(old, new) {
         delta.pods = changed(&old.pods, &new.pods)
@@ -163,7 +144,10 @@ pub(crate) fn diff(
         generation: delta.generation,
         ..node::Delta::default()
     };
-    (delta != nothing).then_some(delta)
+    (delta != nothing || !shared.is_empty()).then_some(Update {
+        shared,
+        own: Message::Delta(delta),
+    })
 }
 
 /// What is new or another, and the keys of what is gone.
@@ -329,17 +313,31 @@ mod tests {
         }
     }
 
+    fn diff(old: &NodeState, new: &NodeState) -> Option<node::Delta> {
+        match super::diff(old, new, &Encodings::default())?.whole() {
+            Message::Delta(delta) => Some(delta),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn snapshot(state: &NodeState) -> node::Snapshot {
+        match super::snapshot(state, &Encodings::default()).whole() {
+            Message::Snapshot(snapshot) => snapshot,
+            other => panic!("{other:?}"),
+        }
+    }
+
     #[test]
     fn delta_upserts_what_changed_and_removes_what_is_gone() {
         let old = state(3, &[(1, "a"), (2, "b")], &[("u1", "{}"), ("u2", "{}")]);
         let new = state(5, &[(1, "a"), (2, "c"), (4, "d")], &[("u2", "{ }")]);
-        let delta = diff(&old, &new, &Differences::default()).unwrap();
+        let delta = diff(&old, &new).unwrap();
         assert_eq!((delta.base_generation, delta.generation), (3, 5));
         let services: Vec<_> = delta.services.iter().map(|service| service.id).collect();
         assert_eq!((services, delta.removed_services), (vec![2, 4], vec![]));
         assert_eq!(delta.pods.len(), 1);
         assert_eq!(delta.removed_pods[0].uid, "u1");
-        let back = diff(&new, &old, &Differences::default()).unwrap();
+        let back = diff(&new, &old).unwrap();
         assert_eq!(back.removed_services, [4]);
     }
 
@@ -364,7 +362,7 @@ mod tests {
         };
         let old = named(3, &[("a", "x"), ("b", "x"), ("c", "x")], &["shop", "old"]);
         let new = named(5, &[("a", "x"), ("b", "y"), ("d", "x")], &["shop", "new"]);
-        let delta = diff(&old, &new, &Differences::default()).unwrap();
+        let delta = diff(&old, &new).unwrap();
         let told: Vec<_> = delta.dns_names.iter().map(|one| &one.name[..]).collect();
         assert_eq!(told, ["b", "d"]);
         let gone = |name: &str| node::DnsKey {
@@ -386,11 +384,7 @@ mod tests {
     #[test]
     fn same_state_at_a_later_generation_is_no_delta() {
         assert_eq!(
-            diff(
-                &state(3, &[(1, "a")], &[]),
-                &state(9, &[(1, "a")], &[]),
-                &Differences::default()
-            ),
+            diff(&state(3, &[(1, "a")], &[]), &state(9, &[(1, "a")], &[])),
             None
         );
     }
@@ -403,7 +397,7 @@ mod tests {
         for pod in workload.pods.values_mut() {
             pod.json = Bytes::from_static(b"{\"status\":{}}");
         }
-        assert_eq!(diff(&old, &new, &Differences::default()), None);
+        assert_eq!(diff(&old, &new), None);
         assert_eq!(&snapshot(&new).pods[0].pod_json[..], b"{\"status\":{}}");
     }
 

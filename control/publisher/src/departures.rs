@@ -2,18 +2,19 @@
 //!
 //! A pod's node knows of its deletion at once; that its endpoint has left the tables of all others
 //! takes a few steps more, and a connection that begins in between would find nobody. So its node
-//! is told only when the others have acknowledged a state without it, or a short time has passed.
+//! is told only when the others have acknowledged a state without it, or a time limit has passed.
 //! A leader holds back only what it has seen begin: a pod that stops already is never called back.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
 use fairlead_api::Generation;
-use fairlead_proto::node::BackendState;
+use fairlead_proto::node::{BackendState, Service};
+use imbl::{OrdMap, ordmap::DiffItem};
 use serde_json::Value;
 use tokio::{sync::watch, time::Instant};
 
@@ -22,23 +23,72 @@ use crate::state::{Compiled, PodAddress, PodKey, Workload};
 /// See the [module](self).
 pub(crate) struct Departures {
     hold_max: Duration,
+    acknowledgement_max: Duration,
     held: Mutex<BTreeMap<PodKey, Departure>>,
+    active: Mutex<Active>,
     changed: watch::Sender<()>,
 }
 
 struct Departure {
     began: Instant,
     addresses: BTreeSet<PodAddress>,
+    /// Whether it took new connections when it was asked to go.
+    was_active: bool,
     /// The first state in which nothing new is for the pod.
     left: Option<Generation>,
 }
 
+/// The addresses that take new connections in the newest state.
+#[derive(Default)]
+struct Active {
+    services: OrdMap<u32, Arc<Service>>,
+    /// Of how many services each is a backend. The pod's name tells apart those that share their node's address.
+    counts: HashMap<(PodAddress, String), i32>,
+}
+
+impl Active {
+    fn has(&self, (_, name, _): &PodKey, addresses: &BTreeSet<PodAddress>) -> bool {
+        addresses
+            .iter()
+            .any(|address| self.counts.contains_key(&(address.clone(), name.clone())))
+    }
+
+    fn advance(&mut self, services: &OrdMap<u32, Arc<Service>>) {
+        let before = std::mem::replace(&mut self.services, services.clone());
+        for difference in before.diff(services) {
+            match difference {
+                DiffItem::Add(_, new) => self.count(new, 1),
+                DiffItem::Remove(_, old) => self.count(old, -1),
+                DiffItem::Update { old, new } => {
+                    self.count(new.1, 1);
+                    self.count(old.1, -1);
+                }
+            }
+        }
+    }
+
+    fn count(&mut self, service: &Service, step: i32) {
+        let backends = service.backends.iter();
+        for backend in backends.filter(|backend| backend.state() == BackendState::Active) {
+            let address = ((service.vpc, backend.address.clone()), backend.name.clone());
+            let count = self.counts.entry(address.clone()).or_default();
+            *count += step;
+            if *count == 0 {
+                self.counts.remove(&address);
+            }
+        }
+    }
+}
+
 impl Departures {
-    /// Nothing is held back for longer than `hold_max`.
-    pub(crate) fn new(hold_max: Duration) -> Self {
+    /// A pod is held back for `hold_max` at most. A backend that has left the newest state waits for the nodes
+    /// until `acknowledgement_max` is over.
+    pub(crate) fn new(hold_max: Duration, acknowledgement_max: Duration) -> Self {
         Self {
             hold_max,
+            acknowledgement_max,
             held: Mutex::default(),
+            active: Mutex::default(),
             changed: watch::Sender::new(()),
         }
     }
@@ -48,7 +98,7 @@ impl Departures {
         self.held().clear();
     }
 
-    /// Tells when pods begin to be held back, or are let go.
+    /// Tells when pods are let go.
     pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -56,50 +106,45 @@ impl Departures {
     /// Takes in a state that is about to be published.
     pub(crate) fn note(&self, compiled: &Compiled) {
         let mut held = self.held();
+        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
         for (pod, addresses) in &compiled.departures {
             held.entry(pod.clone()).or_insert_with(|| Departure {
                 began: Instant::now(),
                 addresses: addresses.clone(),
+                was_active: active.has(pod, addresses),
                 left: None,
             });
         }
-        if held.values().all(|departure| departure.left.is_some()) {
-            return;
-        }
-        let services = compiled.dataplane.services.values();
-        let backends = services.flat_map(|service| {
-            let backends = service.backends.iter();
-            backends.map(|backend| (service.vpc, backend))
-        });
-        let active: BTreeSet<PodAddress> = backends
-            .filter(|(_, backend)| backend.state() == BackendState::Active)
-            .map(|(vpc, backend)| (vpc, backend.address.clone()))
-            .collect();
-        for departure in held.values_mut() {
-            let is_active = departure.addresses.iter().any(|one| active.contains(one));
-            if departure.left.is_none() && !is_active {
+        active.advance(&compiled.dataplane.services);
+        for (pod, departure) in &mut *held {
+            if departure.left.is_none() && !active.has(pod, &departure.addresses) {
                 departure.left = Some(compiled.generation);
             }
         }
-        drop(held);
-        self.changed.send_replace(());
     }
 
     /// Lets go those pods whose states without them `is_held` everywhere, and those that have
-    /// waited for too long. Returns when the next of the others will have.
-    pub(crate) fn let_go(&self, is_held: impl Fn(Generation) -> bool) -> Option<Instant> {
+    /// waited for too long. Returns whether others still wait.
+    pub(crate) fn let_go(&self, is_held: impl Fn(Generation) -> bool) -> bool {
+        let left = BTreeSet::from_iter(self.held().values().filter_map(|departure| departure.left));
+        let everywhere = left
+            .into_iter()
+            .take_while(|generation| is_held(*generation))
+            .last();
         let mut held = self.held();
         let before = held.len();
         held.retain(|_, departure| {
-            departure.began.elapsed() < self.hold_max && !departure.left.is_some_and(&is_held)
+            let limit = match departure.left {
+                Some(_) if departure.left <= everywhere => return false,
+                Some(_) if departure.was_active => self.hold_max.max(self.acknowledgement_max),
+                Some(_) | None => self.hold_max,
+            };
+            departure.began.elapsed() < limit
         });
-        let has_changed = held.len() < before;
-        let next = held.values().map(|departure| departure.began).min();
-        drop(held);
-        if has_changed {
+        if held.len() < before {
             self.changed.send_replace(());
         }
-        next.map(|began| began + self.hold_max)
+        !held.is_empty()
     }
 
     /// What a node is to run for now: pods that are held back are as if nobody had asked them to go.
@@ -146,6 +191,7 @@ mod tests {
     use crate::state::{Dataplane, PublishedPod};
 
     const HOLD_MAX: Duration = Duration::from_secs(2);
+    const ACKNOWLEDGEMENT_MAX: Duration = Duration::from_secs(20);
 
     fn key() -> PodKey {
         ("shop".to_owned(), "web".to_owned(), "1".to_owned())
@@ -157,12 +203,19 @@ mod tests {
 
     fn state(generation: u64, backend: Option<BackendState>, departs: bool) -> Compiled {
         let backends = backend.map(|state| Backend {
+            name: "web".to_owned(),
             address: address(),
             state: state.into(),
             ..Backend::default()
         });
+        // A pod in its node's network shares the address with the node's DNS.
+        let neighbour = Backend {
+            address: address(),
+            state: BackendState::Active.into(),
+            ..Backend::default()
+        };
         let service = Service {
-            backends: backends.into_iter().collect(),
+            backends: backends.into_iter().chain([neighbour]).collect(),
             ..Service::default()
         };
         let departures = departs.then(|| (key(), BTreeSet::from([(0, address())])));
@@ -204,22 +257,19 @@ mod tests {
     async fn pod_is_held_back_until_all_nodes_hold_a_state_in_which_nothing_new_is_for_it() {
         use BackendState::{Active, Draining};
         for last in [Some(Draining), None] {
-            let departures = Departures::new(HOLD_MAX);
+            let departures = Departures::new(HOLD_MAX, ACKNOWLEDGEMENT_MAX);
             assert!(!is_held_back(&departures));
             departures.note(&state(5, Some(Active), true));
             assert!(is_held_back(&departures));
             // All hold the newest, and it is among the backends there.
-            assert!(departures.let_go(|_| true).is_some());
+            assert!(departures.let_go(|_| true));
             assert!(is_held_back(&departures));
             departures.note(&state(6, last, false));
             departures.note(&state(7, last, false));
             departures.let_go(|generation| generation <= Generation(5));
             assert!(is_held_back(&departures));
             let mut changes = departures.subscribe();
-            assert_eq!(
-                departures.let_go(|generation| generation <= Generation(6)),
-                None
-            );
+            assert!(!departures.let_go(|generation| generation <= Generation(6)));
             assert!(changes.has_changed().unwrap());
             changes.mark_unchanged();
             assert!(!is_held_back(&departures));
@@ -227,14 +277,27 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_held_back_for_long_nor_by_a_leader_that_has_not_seen_it_begin() {
-        let departures = Departures::new(HOLD_MAX);
-        departures.note(&state(5, Some(BackendState::Active), true));
-        let due = departures.let_go(|_| false).unwrap();
-        advance(due - Instant::now()).await;
-        assert_eq!(departures.let_go(|_| false), None);
-        assert!(!is_held_back(&departures));
+    async fn only_a_backend_that_has_left_waits_long_for_the_nodes() {
+        let active = Some(BackendState::Active);
+        for (before, after, limit) in [
+            (active, active, HOLD_MAX),
+            (None, None, HOLD_MAX),
+            (active, None, ACKNOWLEDGEMENT_MAX),
+        ] {
+            let departures = Departures::new(HOLD_MAX, ACKNOWLEDGEMENT_MAX);
+            departures.note(&state(4, before, false));
+            departures.note(&state(5, after, true));
+            advance(limit - Duration::from_millis(1)).await;
+            assert!(departures.let_go(|_| false));
+            advance(Duration::from_millis(1)).await;
+            assert!(!departures.let_go(|_| false));
+            assert!(!is_held_back(&departures));
+        }
+    }
 
+    #[test]
+    fn new_leader_calls_no_pod_back() {
+        let departures = Departures::new(HOLD_MAX, ACKNOWLEDGEMENT_MAX);
         departures.note(&state(8, Some(BackendState::Active), true));
         departures.begin();
         assert!(!is_held_back(&departures));

@@ -17,6 +17,7 @@ mod compile;
 mod config;
 mod delta;
 mod departures;
+mod digest;
 mod identities;
 mod liveness;
 mod loads;
@@ -38,6 +39,7 @@ mod state;
 mod term;
 mod tokens;
 mod tunnel;
+mod update;
 
 pub use config::Config;
 pub use publisher::{Publisher, WaitError};

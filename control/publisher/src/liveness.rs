@@ -23,7 +23,7 @@ pub(crate) struct Limits {
     pub(crate) silence_max: Duration,
     /// How long a new leader waits for nodes that it has not heard of.
     pub(crate) grace: Duration,
-    /// How long it waits for the others once more than half of the nodes are back.
+    /// How long it waits for a further node once more than half of the nodes are back.
     pub(crate) return_max: Duration,
     /// How long an agent that ended its session may be away: its machine was alive to say so.
     pub(crate) restart_max: Duration,
@@ -62,7 +62,7 @@ pub(crate) struct Liveness {
 struct Heard {
     /// Since when this member leads.
     since: Instant,
-    /// Since when more than half of the nodes are back; `None` until then.
+    /// When the latest node came back; `None` until more than half of them are back.
     most_since: Option<Instant>,
     /// The nodes there are.
     known: BTreeSet<String>,
@@ -85,6 +85,16 @@ impl Heard {
         if self.most_since.is_none() && back.count() * 2 > self.known.len() {
             self.most_since = Some(Instant::now());
         }
+    }
+
+    /// Notes a node that is heard for the first time. A thousand nodes take longer to come back than three, so the
+    /// wait goes on while they keep coming.
+    fn welcome(&mut self, node: &str, run: Run, limits: &Limits) {
+        self.nodes.insert(node.to_owned(), run);
+        if self.most_since.is_some() && self.is_new(limits) {
+            self.most_since = Some(run.began);
+        }
+        self.count();
     }
 }
 
@@ -144,10 +154,7 @@ impl Liveness {
                 (run.last, run.has_left) = (now, false);
             }
             Some(run) => *run = fresh,
-            None => {
-                heard.nodes.insert(node.to_owned(), fresh);
-                heard.count();
-            }
+            None => heard.welcome(node, fresh, &self.limits),
         }
     }
 

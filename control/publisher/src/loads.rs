@@ -21,8 +21,34 @@ type Counts = BTreeMap<u32, u32>;
 /// What all nodes with a session reported.
 #[derive(Default)]
 pub(crate) struct Loads {
-    nodes: Mutex<HashMap<String, Reported>>,
+    all: Mutex<All>,
     changed: watch::Sender<u64>,
+}
+
+#[derive(Default)]
+struct All {
+    nodes: HashMap<String, Reported>,
+    /// The sum over all nodes, by backend.
+    total: BTreeMap<u32, u64>,
+}
+
+impl All {
+    /// Forgets what a node reported. Returns whether that was anything.
+    fn forget(&mut self, node: &str) -> bool {
+        let counts = self.nodes.remove(node).unwrap_or_default().counts;
+        for (id, connections) in &counts {
+            self.replace(*id, *connections, 0);
+        }
+        !counts.is_empty()
+    }
+
+    fn replace(&mut self, id: u32, old: u32, new: u32) {
+        let total = self.total.entry(id).or_default();
+        *total = *total + u64::from(new) - u64::from(old);
+        if *total == 0 {
+            self.total.remove(&id);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -43,58 +69,56 @@ impl Loads {
             session,
             ..Reported::default()
         };
-        self.nodes().insert(node.to_owned(), reported);
-        self.tell();
+        let mut all = self.all();
+        if all.forget(node) {
+            self.tell();
+        }
+        all.nodes.insert(node.to_owned(), reported);
     }
 
     /// It ended, unless another has begun.
     pub(crate) fn end(&self, node: &str, session: uuid::Uuid) {
-        let mut nodes = self.nodes();
-        if nodes
-            .get(node)
-            .is_some_and(|reported| reported.session == session)
-        {
-            nodes.remove(node);
-            drop(nodes);
+        let mut all = self.all();
+        let reported = all.nodes.get(node);
+        if reported.is_some_and(|reported| reported.session == session) && all.forget(node) {
             self.tell();
         }
     }
 
     /// Takes in what changed at a node.
     pub(crate) fn report(&self, node: &str, loads: &node::Loads) {
-        let mut nodes = self.nodes();
-        let Some(reported) = nodes.get_mut(node) else {
-            return;
-        };
+        let mut all = self.all();
         for load in &loads.backends {
-            if load.connections == 0 {
-                reported.counts.remove(&load.id);
-            } else {
-                reported.counts.insert(load.id, load.connections);
-            }
+            let Some(reported) = all.nodes.get_mut(node) else {
+                return;
+            };
+            let old = match load.connections {
+                0 => reported.counts.remove(&load.id),
+                connections => reported.counts.insert(load.id, connections),
+            };
+            all.replace(load.id, old.unwrap_or(0), load.connections);
         }
-        drop(nodes);
         self.tell();
     }
 
     /// What all nodes but this one have together.
     fn elsewhere(&self, node: &str) -> Counts {
-        let mut sum = Counts::new();
-        for (_, reported) in self.nodes().iter().filter(|(name, _)| *name != node) {
-            for (id, connections) in &reported.counts {
-                let total = sum.entry(*id).or_default();
-                *total = total.saturating_add(*connections);
-            }
-        }
-        sum
+        let all = self.all();
+        let own = all.nodes.get(node).map(|reported| &reported.counts);
+        let others = all.total.iter().filter_map(|(id, total)| {
+            let own = own.and_then(|counts| counts.get(id)).copied().unwrap_or(0);
+            let others = u32::try_from(total - u64::from(own)).unwrap_or(u32::MAX);
+            (others > 0).then_some((*id, others))
+        });
+        others.collect()
     }
 
     fn tell(&self) {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    fn nodes(&self) -> MutexGuard<'_, HashMap<String, Reported>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> MutexGuard<'_, All> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

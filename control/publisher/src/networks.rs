@@ -107,8 +107,8 @@ impl Networks {
         networks
     }
 
-    /// Brings what was compiled of `before` to what the cluster's objects say now; whether that took more than a
-    /// look at what changed.
+    /// Brings what was compiled of `before` to what the cluster's objects say now. Returns whether Services and
+    /// pods may be in other places than they were, so that all must be compiled again.
     pub(crate) fn update(&mut self, before: &Cache, cache: &Cache) -> bool {
         // What else they say, such as how many pods there are, is for people.
         let is_same_ground =
@@ -125,8 +125,11 @@ impl Networks {
             }) && cache.vpc_peerings.is_same(&before.vpc_peerings);
         // An empty cluster is like none that was compiled.
         if !is_same_ground || self.ids.is_empty() {
-            *self = Self::compile(cache);
-            return true;
+            let old = std::mem::replace(self, Self::compile(cache));
+            let namespaces = before.namespaces.iter().chain(cache.namespaces.iter());
+            let mut names = namespaces.map(|namespace| namespace.object_name().name);
+            return (&old.ids, &old.blocks) != (&self.ids, &self.blocks)
+                || names.any(|name| old.home(before, &name) != self.home(cache, &name));
         }
         let mut touched = BTreeSet::new();
         for (name, then, now) in cache.vpc_routes.since(&before.vpc_routes) {

@@ -101,8 +101,12 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
     let mut vpcs = now.vpcs.since(&before.vpcs);
     // What else a VPC says, such as how many pods it has, is for people.
     let has_other_vpcs = vpcs.any(|(_, then, now)| number(then) != number(now));
-    if !now.namespaces.is_same(&before.namespaces) || has_other_vpcs {
+    if has_other_vpcs {
         changed.extend(now.pods.iter().map(|pod| pod.object_name()));
+    }
+    for (namespace, ..) in now.namespaces.since(&before.namespaces) {
+        let pods = now.pods.in_namespace(&namespace.name);
+        changed.extend(pods.map(|pod| pod.object_name()));
     }
     let mut turnover = Turnover::default();
     for name in changed {

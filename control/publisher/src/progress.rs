@@ -1,11 +1,19 @@
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use fairlead_api::Generation;
 use fairlead_views::status::NodeProgress;
-use tokio::{sync::watch, time::Instant};
+use jiff::Timestamp;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+/// How soon a wait notices that a node has fallen silent, which no message tells.
+const LOOK_PERIOD: Duration = Duration::from_millis(100);
 
 /// How far every node is.
 #[derive(Default)]
@@ -17,6 +25,7 @@ pub(crate) struct Progress {
 #[derive(Clone, Debug, Default)]
 struct Node {
     is_connected: bool,
+    connected_at: Timestamp,
     /// The generation of the last message sent.
     sent: Generation,
     /// The newest compiled state that was compared with what was sent.
@@ -41,6 +50,7 @@ impl Progress {
     pub(crate) fn connected(&self, node: &str, held: Generation) {
         let fresh = Node {
             is_connected: true,
+            connected_at: Timestamp::now(),
             acknowledged: held,
             ..Node::default()
         };
@@ -86,27 +96,27 @@ impl Progress {
         self.tell();
     }
 
-    /// Waits until the maps of all connected nodes correspond to this generation or a newer one.
-    pub(crate) async fn reached(&self, generation: Generation) {
-        let mut moved = self.moved.subscribe();
-        while !self.holds(generation, |_| true) {
-            // The sender lives as long as `self`.
-            let _ = moved.changed().await;
+    /// Up to `count_max` of the `nodes` that `live` and lack this generation. A node that refuses its state is not
+    /// among them: it is not ready, and would hold up all others.
+    pub(crate) fn behind<'a>(
+        &self,
+        generation: Generation,
+        nodes: impl Iterator<Item = &'a String>,
+        lives: impl Fn(&str) -> bool,
+        count_max: usize,
+    ) -> Vec<String> {
+        let known = self.nodes();
+        let is_done = |node: &Node| node.effective() >= generation || !node.error.is_empty();
+        let behind = nodes.filter(|name| !known.get(*name).is_some_and(is_done) && lives(name));
+        behind.take(count_max).cloned().collect()
+    }
+
+    /// For a wait that looks at [`behind`](Self::behind) again and again.
+    pub(crate) fn watch(&self) -> Watch<'_> {
+        Watch {
+            progress: self,
+            moved: self.moved.subscribe(),
         }
-    }
-
-    /// Whether the maps of those connected nodes that `counts` correspond to this generation or a
-    /// newer one.
-    pub(crate) fn holds(&self, generation: Generation, counts: impl Fn(&str) -> bool) -> bool {
-        self.nodes()
-            .iter()
-            .filter(|(name, node)| node.is_connected && counts(name))
-            .all(|(_, node)| node.effective() >= generation)
-    }
-
-    /// Tells when a node has come further.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
-        self.moved.subscribe()
     }
 
     pub(crate) fn list(&self, desired: Generation) -> Vec<NodeProgress> {
@@ -118,6 +128,7 @@ impl Progress {
                 desired_generation: desired.0,
                 acknowledged_generation: node.effective().0,
                 connected: node.is_connected,
+                connected_at: Some(node.connected_at.to_string()),
                 lag_ms: node.waiting_since.map_or(0, |since| {
                     u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
                 }),
@@ -142,14 +153,29 @@ impl Progress {
     }
 }
 
+/// Tells when it is worth looking at the nodes again.
+pub(crate) struct Watch<'a> {
+    progress: &'a Progress,
+    moved: watch::Receiver<u64>,
+}
+
+impl Watch<'_> {
+    pub(crate) async fn moved(&mut self) {
+        // A look at all nodes after each acknowledgement would cost the square of their number.
+        let pause_ms = self.progress.nodes().len() as u64 / 50;
+        if pause_ms > 0 {
+            sleep(Duration::from_millis(pause_ms)).await;
+        }
+        let _unchanged = timeout(LOOK_PERIOD, self.moved.changed()).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn generation_is_reached_when_every_connected_node_holds_it_or_is_not_concerned() {
+    async fn node_is_behind_until_it_holds_what_concerns_it() {
         let progress = Progress::default();
         for node in ["n1", "n2", "n3"] {
             progress.connected(node, Generation(0));
@@ -159,12 +185,14 @@ mod tests {
         progress.sent("n1", Generation(7));
         progress.compared("n2", Generation(7));
         progress.disconnected("n3");
-        let wait = || tokio::time::timeout(Duration::from_secs(1), progress.reached(Generation(7)));
-        assert!(wait().await.is_err());
+        let nodes = ["n1", "n2", "n3", "unheard", "lost"].map(str::to_owned);
+        let behind = || progress.behind(Generation(7), nodes.iter(), |node| node != "lost", 9);
+        assert_eq!(behind(), ["n1", "n3", "unheard"]);
+        tokio::time::advance(Duration::from_secs(1)).await;
         let lag = progress.list(Generation(7))[0].lag_ms;
         assert!(lag >= 1_000, "{lag}");
         progress.acknowledged("n1", Generation(7), String::new());
-        assert!(wait().await.is_ok());
+        assert_eq!(behind(), ["n3", "unheard"]);
         assert_eq!(progress.list(Generation(7))[0].lag_ms, 0);
     }
 

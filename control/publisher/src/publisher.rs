@@ -1,20 +1,28 @@
 use std::{sync::Arc, time::Duration};
 
 use fairlead_api::{Generation, NodeName};
+use fairlead_objects::Informer;
 use fairlead_proto::node::node_server::NodeServer;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
 use fairlead_views::status::NodeProgress;
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::{Config, Enrollment, NodeService, OpenError, shared::Shared, term::Term};
 
-/// Why waiting for a generation ended without it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+/// How many of the nodes that are behind are named.
+const NAMED_MAX: usize = 3;
+
+/// Not all nodes held a generation in time.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WaitError {
-    /// Not all connected nodes held it in time.
-    #[error("generation {0} is not in all nodes' maps yet")]
-    Deadline(Generation),
+    /// The leader has not compiled it yet.
+    #[error("the change is not published yet")]
+    Unpublished,
+    /// Names the first few.
+    #[error("the change is not in the maps of {}", .0.join(", "))]
+    Behind(Vec<String>),
 }
 
 /// Compiles and publishes while this member leads, and serves the nodes.
@@ -25,10 +33,15 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// A publisher on `store`. It does nothing before [`run`](Self::run).
-    pub fn new(store: Store, config: Config, enrollment: Arc<dyn Enrollment>) -> Self {
+    /// A publisher on `store`, which `informer` follows. It does nothing before [`run`](Self::run).
+    pub fn new(
+        store: Store,
+        informer: Informer,
+        config: Config,
+        enrollment: Arc<dyn Enrollment>,
+    ) -> Self {
         Self {
-            shared: Arc::new(Shared::new(store, config)),
+            shared: Arc::new(Shared::new(store, informer, config)),
             enrollment,
         }
     }
@@ -65,27 +78,26 @@ impl Publisher {
             .map_or(Generation(0), |state| state.generation)
     }
 
-    /// Waits until the maps of all connected nodes correspond to this generation or a newer one.
+    /// Waits until the maps of all living nodes correspond to this generation or a newer one.
     pub async fn applied(
         &self,
         generation: Generation,
         deadline: Duration,
     ) -> Result<(), WaitError> {
-        let mut states = self.shared.states.subscribe();
-        let applied = async {
-            // The sender lives as long as `self`.
-            let _ = states
-                .wait_for(|state| {
-                    state
-                        .as_ref()
-                        .is_some_and(|state| state.generation >= generation)
-                })
-                .await;
-            self.shared.progress.reached(generation).await;
-        };
-        tokio::time::timeout(deadline, applied)
-            .await
-            .map_err(|_| WaitError::Deadline(generation))
+        let (deadline, mut progress) = (Instant::now() + deadline, self.shared.progress.watch());
+        loop {
+            let is_published = self.generation() >= generation;
+            if is_published && self.shared.behind(generation, 1).is_empty() {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(match self.shared.behind(generation, NAMED_MAX) {
+                    behind if is_published && !behind.is_empty() => WaitError::Behind(behind),
+                    _ => WaitError::Unpublished,
+                });
+            }
+            progress.moved().await;
+        }
     }
 
     /// Compiles and publishes whenever this member leads, until `shutdown`.

@@ -92,13 +92,16 @@ impl Reports {
         };
         self.last_status = reported.status.clone();
         let name = ObjectName::cluster(&self.node);
-        match self.writer.create(reported.clone()).await {
-            Ok(_) => {
-                info!(node = self.node, "node registered");
-                return self.heartbeat().await;
+        let before = self.writer.get::<Node>(&name).ok().flatten();
+        if before.is_none() {
+            match self.writer.create(reported.clone()).await {
+                Ok(_) => {
+                    info!(node = self.node, "node registered");
+                    return self.heartbeat().await;
+                }
+                Err(WriteError::Exists(_)) => {}
+                Err(source) => return Err(self.not_written(source)),
             }
-            Err(WriteError::Exists(_)) => {}
-            Err(source) => return Err(self.not_written(source)),
         }
         let change = |node: &mut Node| {
             let (labels, annotations) = (&reported.metadata.labels, &reported.metadata.annotations);
@@ -118,7 +121,6 @@ impl Reports {
                 set_node_status(node, status);
             }
         };
-        let before = self.writer.get::<Node>(&name).ok().flatten();
         let written = self.writer.update::<Node>(&name, None, change).await;
         written.map_err(|source| self.not_written(source))?;
         self.tell_readiness(before.as_ref()).await;
@@ -195,7 +197,7 @@ impl Reports {
         let change = |pod: &mut Pod| {
             if self.is_ours(pod) && mirrors::stands_for(pod, &report.uid) {
                 let old = pod.status.take().unwrap_or_default();
-                pod.status = Some(merged(old, status.clone()));
+                pod.status = Some(merged(old, without_gates(pod, status.clone())));
             }
         };
         self.done(self.writer.update::<Pod>(&name, None, change).await)
@@ -392,6 +394,26 @@ pub(crate) fn is_declared_dead(node: &Node) -> bool {
         .unwrap_or_default()
         .iter()
         .any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
+}
+
+/// A node repeats the conditions of readiness gates as it got them, and they may have changed since.
+fn without_gates(pod: &Pod, mut reported: PodStatus) -> PodStatus {
+    const OWN: [&str; 4] = [
+        "PodReadyToStartContainers",
+        "Initialized",
+        "ContainersReady",
+        "Ready",
+    ];
+    let gates = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.readiness_gates.iter().flatten());
+    for gate in gates.filter(|gate| !OWN.contains(&gate.condition_type.as_str())) {
+        if let Some(conditions) = &mut reported.conditions {
+            conditions.retain(|condition| condition.type_ != gate.condition_type);
+        }
+    }
+    reported
 }
 
 fn merged(old: PodStatus, mut new: PodStatus) -> PodStatus {

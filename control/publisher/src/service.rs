@@ -73,7 +73,7 @@ impl Node for NodeService {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let node = peer::node_name(&request)?;
-        self.shared.require_lead()?;
+        self.shared.await_lead().await?;
         let mut incoming = request.into_inner();
         let hello = tokio::time::timeout(self.shared.config.idle_max, incoming.message())
             .await
@@ -112,7 +112,7 @@ impl Node for NodeService {
         let received = self
             .shared
             .clone()
-            .begin_session(node, &hello, incoming, reports)?;
+            .begin_session(hello, incoming, reports)?;
         Ok(Response::new(Box::pin(ReceiverStream::new(received))))
     }
 

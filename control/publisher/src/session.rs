@@ -1,27 +1,24 @@
 //! One agent's session: its state out, its reports in.
 
+mod sending;
+
 use std::{sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, OpenTunnel, agent_message, control_message,
+    AgentMessage, ControlMessage, Hello, OpenTunnel, agent_message, control_message,
 };
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
-};
+use tokio::{sync::mpsc, time::Instant};
 use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
+use self::sending::Sender;
 use crate::{
-    abilities::Abilities,
-    delta::{self, Differences},
-    departures::Departures,
     liveness::Liveness,
     loads::{Loads, TELL_PERIOD, Told},
     progress::Progress,
     reports::Reports,
-    state::{Compiled, NodeState},
+    shared::Shared,
 };
 
 /// How many messages wait for a slow agent. While it is full no delta is made: the next one leads
@@ -41,57 +38,35 @@ pub(crate) type Outgoing = mpsc::Sender<Result<ControlMessage, Status>>;
 
 /// What a session works with.
 pub(crate) struct Session {
-    pub(crate) node: String,
-    pub(crate) abilities: Abilities,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) hello: Hello,
     pub(crate) outgoing: Outgoing,
-    /// The newest state; `None` once this member no longer leads.
-    pub(crate) states: watch::Receiver<Option<Arc<Compiled>>>,
     pub(crate) tunnels: mpsc::Receiver<OpenTunnel>,
-    pub(crate) progress: Arc<Progress>,
-    pub(crate) departures: Arc<Departures>,
-    pub(crate) differences: Arc<Differences>,
-    pub(crate) liveness: Arc<Liveness>,
-    pub(crate) loads: Arc<Loads>,
-    pub(crate) idle_max: Duration,
-    pub(crate) lease_renewal: Duration,
 }
 
 impl Session {
     /// Runs until either side ends it; whether the agent did.
-    pub(crate) async fn run(
-        self,
-        incoming: Streaming<AgentMessage>,
-        reports: Reports,
-        not_leading: impl Fn() -> Status,
-    ) -> bool {
+    pub(crate) async fn run(self, incoming: Streaming<AgentMessage>, reports: Reports) -> bool {
         let (refused, refusals) = mpsc::channel(1);
         let (queue, reported) = mpsc::channel(REPORTS_MAX);
-        let node = self.node.as_str();
-        let sending = send(
-            (node, self.abilities),
-            &self.outgoing,
-            self.states,
-            self.tunnels,
-            refusals,
-            &self.progress,
-            (&self.departures, &self.differences),
-        );
-        let telling = tell(node, &self.outgoing, &self.loads);
+        let (shared, node) = (&*self.shared, self.hello.node_name.as_str());
+        let sending = Sender::new(shared, &self.hello, &self.outgoing).run(self.tunnels, refusals);
+        let telling = tell(node, &self.outgoing, &shared.loads);
         let receiving = receive(
             node,
             incoming,
             queue,
-            &self.liveness,
-            &self.loads,
-            self.idle_max,
+            &shared.liveness,
+            &shared.loads,
+            shared.config.idle_max,
         );
         let taking = take(
             node,
             reported,
             reports,
-            &self.progress,
+            &shared.progress,
             refused,
-            self.lease_renewal,
+            shared.config.lease_renewal,
         );
         tokio::pin!(receiving, taking);
         let reason = tokio::select! {
@@ -106,7 +81,7 @@ impl Session {
         };
         info!(node, reason = reason.as_str(), "session ended");
         let status = match reason {
-            End::NotLeading => not_leading(),
+            End::NotLeading => shared.not_leading(),
             End::Replaced => Status::aborted("the node opened another session"),
             End::Silent => Status::deadline_exceeded("the agent was silent for too long"),
             End::Gone => return true,
@@ -136,74 +111,11 @@ impl End {
     }
 }
 
-async fn send(
-    (node, abilities): (&str, Abilities),
-    outgoing: &Outgoing,
-    mut states: watch::Receiver<Option<Arc<Compiled>>>,
-    mut tunnels: mpsc::Receiver<OpenTunnel>,
-    mut refusals: mpsc::Receiver<()>,
-    progress: &Progress,
-    (departures, differences): (&Departures, &Differences),
-) -> End {
-    let mut sent: Option<NodeState> = None;
-    let mut departed = departures.subscribe();
-    states.mark_changed();
-    loop {
-        let mut is_whole = sent.is_none();
-        tokio::select! {
-            changed = states.changed() => if changed.is_err() { return End::NotLeading },
-            // The sender lives as long as `departures`.
-            _ = departed.changed() => {}
-            tunnel = tunnels.recv() => {
-                let Some(tunnel) = tunnel else { return End::Replaced };
-                let message = control_message::Message::OpenTunnel(tunnel);
-                if outgoing.send(Ok(ControlMessage { message: Some(message) })).await.is_err() {
-                    return End::Gone;
-                }
-                continue;
-            }
-            refused = refusals.recv() => match refused {
-                Some(()) => is_whole = true,
-                None => return End::Gone,
-            },
-        }
-        let Ok(permit) = outgoing.reserve().await else {
-            return End::Gone;
-        };
-        // Looked at only now that there is room: whatever came meanwhile is in it.
-        departed.mark_unchanged();
-        let next = match &*states.borrow_and_update() {
-            Some(compiled) => match compiled.of_node(node) {
-                Some(next) => NodeState {
-                    workload: departures.hold_back(&next.workload),
-                    ..next
-                },
-                // A state without the node itself would be refused; one with it follows as soon
-                // as its registration is compiled.
-                None => continue,
-            },
-            // Before the first state there is nothing to say; the lead's loss ends the session
-            // from the registry.
-            None if sent.is_none() => continue,
-            None => return End::NotLeading,
-        };
-        let message = match &sent {
-            Some(previous) if !is_whole => {
-                delta::diff(previous, &next, differences).map(control_message::Message::Delta)
-            }
-            Some(_) | None => Some(control_message::Message::Snapshot(delta::snapshot(&next))),
-        };
-        match message {
-            Some(mut message) => {
-                abilities.adapt(&mut message);
-                progress.sent(node, next.generation);
-                permit.send(Ok(ControlMessage {
-                    message: Some(message),
-                }));
-                sent = Some(next);
-            }
-            None => progress.compared(node, next.generation),
-        }
+/// A message that is no part of the node's state.
+fn alone(message: control_message::Message) -> ControlMessage {
+    ControlMessage {
+        message: Some(message),
+        ..ControlMessage::default()
     }
 }
 
@@ -213,8 +125,8 @@ async fn tell(node: &str, outgoing: &Outgoing, loads: &Loads) -> End {
     let mut told = Told::default();
     loop {
         for message in told.update(node, loads) {
-            let message = Some(control_message::Message::Loads(message));
-            if outgoing.send(Ok(ControlMessage { message })).await.is_err() {
+            let message = alone(control_message::Message::Loads(message));
+            if outgoing.send(Ok(message)).await.is_err() {
                 return End::Gone;
             }
         }

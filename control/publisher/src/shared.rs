@@ -4,11 +4,12 @@ use std::{
     collections::HashMap,
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use fairlead_access::token::Tokens;
 use fairlead_api::Generation;
-use fairlead_objects::{Recorder, Writer};
+use fairlead_objects::{Informer, Recorder, Writer};
 use fairlead_proto::node::{AgentMessage, ControlMessage, Hello, OpenTunnel};
 use fairlead_store::Store;
 use fairlead_stream::Stream;
@@ -18,15 +19,15 @@ use tracing::info;
 
 use crate::{
     Config, OpenError,
-    delta::Differences,
     departures::Departures,
-    liveness::{Limits, Liveness},
+    liveness::{Contact, Limits, Liveness},
     loads::Loads,
     progress::Progress,
     reports::Reports,
     session::{self, Session},
     state::Compiled,
     tunnel::Tunnels,
+    update::Encodings,
 };
 
 /// The metadata that names the leader's endpoint to an agent that dialled another member.
@@ -35,6 +36,10 @@ const LEADER: &str = "fairlead-leader";
 /// How many tunnels may be asked of a node before its session has passed them on.
 const TUNNELS_MAX: usize = 16;
 
+/// How long a member that does not lead keeps a request for a session, in case it is elected. Agents would
+/// otherwise repeat their handshakes throughout an election. They give up after 3 s.
+const ELECTION_WAIT: Duration = Duration::from_millis(1_500);
+
 pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) writer: Writer,
@@ -42,14 +47,15 @@ pub(crate) struct Shared {
     pub(crate) tunnels: Tunnels,
     pub(crate) tokens: Tokens,
     pub(crate) store: Store,
+    pub(crate) informer: Informer,
     /// The newest state; `None` while this member does not lead or has not compiled yet.
     pub(crate) states: watch::Sender<Option<Arc<Compiled>>>,
     sessions: Mutex<HashMap<String, SessionHandle>>,
-    pub(crate) progress: Arc<Progress>,
-    pub(crate) departures: Arc<Departures>,
-    differences: Arc<Differences>,
-    pub(crate) liveness: Arc<Liveness>,
-    loads: Arc<Loads>,
+    pub(crate) progress: Progress,
+    pub(crate) departures: Departures,
+    pub(crate) encodings: Encodings,
+    pub(crate) liveness: Liveness,
+    pub(crate) loads: Loads,
 }
 
 /// How a node's session is reached. Dropping it ends the session.
@@ -59,7 +65,7 @@ struct SessionHandle {
 }
 
 impl Shared {
-    pub(crate) fn new(store: Store, config: Config) -> Self {
+    pub(crate) fn new(store: Store, informer: Informer, config: Config) -> Self {
         let writer = Writer::new(store.clone());
         let limits = Limits {
             silence_max: config.silence_max,
@@ -69,10 +75,11 @@ impl Shared {
             steady_min: config.steady_min,
         };
         Self {
-            departures: Arc::new(Departures::new(config.departure_max)),
-            differences: Arc::default(),
-            liveness: Arc::new(Liveness::new(limits)),
-            loads: Arc::default(),
+            departures: Departures::new(config.departure_max, config.acknowledgement_max),
+            encodings: Encodings::default(),
+            liveness: Liveness::new(limits),
+            loads: Loads::default(),
+            informer,
             config,
             recorder: Recorder::new(writer.clone(), "kubelet"),
             writer,
@@ -81,7 +88,7 @@ impl Shared {
             store,
             states: watch::Sender::new(None),
             sessions: Mutex::default(),
-            progress: Arc::default(),
+            progress: Progress::default(),
         }
     }
 
@@ -111,8 +118,27 @@ impl Shared {
         self.sessions().clear();
     }
 
+    /// Up to `count_max` nodes that may still forward by a state older than `generation`. A node counts while its
+    /// agent restarts, because its maps go on working. A lost node does not, nor does one that refuses its state.
+    pub(crate) fn behind(&self, generation: Generation, count_max: usize) -> Vec<String> {
+        let Some(state) = self.states.borrow().clone() else {
+            return Vec::new();
+        };
+        let lives = |node: &str| self.liveness.contact(node) != Contact::Lost;
+        self.progress
+            .behind(generation, state.dataplane.nodes.keys(), lives, count_max)
+    }
+
+    /// As [`require_lead`](Self::require_lead), but gives an election the time to end.
+    pub(crate) async fn await_lead(&self) -> Result<(), Status> {
+        let mut leadership = self.store.leadership();
+        let elected = async { leadership.wait_for(|now| now.is_leader).await.is_ok() };
+        let _elected = tokio::time::timeout(ELECTION_WAIT, elected).await;
+        self.require_lead()
+    }
+
     /// Refuses what only the leader can do, naming it.
-    pub(crate) fn require_lead(&self) -> Result<(), Status> {
+    fn require_lead(&self) -> Result<(), Status> {
         if self.store.leadership().borrow().is_leader {
             Ok(())
         } else {
@@ -120,7 +146,7 @@ impl Shared {
         }
     }
 
-    fn not_leading(&self) -> Status {
+    pub(crate) fn not_leading(&self) -> Status {
         let mut status =
             Status::failed_precondition("this member of the control plane does not lead");
         let leader = self.store.leadership().borrow().leader.clone();
@@ -135,12 +161,11 @@ impl Shared {
     /// Starts the session of a node that was registered, ending an older one of it.
     pub(crate) fn begin_session(
         self: Arc<Self>,
-        node: String,
-        hello: &Hello,
+        hello: Hello,
         incoming: Streaming<AgentMessage>,
         reports: Reports,
     ) -> Result<mpsc::Receiver<Result<ControlMessage, Status>>, Status> {
-        let held = Generation(hello.generation);
+        let (node, held) = (hello.node_name.clone(), Generation(hello.generation));
         let (outgoing, received) = mpsc::channel(session::QUEUE);
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
         let serial = uuid::Uuid::new_v4();
@@ -161,21 +186,13 @@ impl Shared {
         self.loads.begin(&node, serial);
         info!(node, generation = held.0, "session begins");
         let session = Session {
-            node: node.clone(),
-            abilities: crate::abilities::Abilities::of(hello),
+            shared: Arc::clone(&self),
+            hello,
             outgoing,
-            states: self.states.subscribe(),
             tunnels,
-            progress: self.progress.clone(),
-            departures: self.departures.clone(),
-            differences: self.differences.clone(),
-            liveness: self.liveness.clone(),
-            loads: self.loads.clone(),
-            idle_max: self.config.idle_max,
-            lease_renewal: self.config.lease_renewal,
         };
         tokio::spawn(async move {
-            let has_left = session.run(incoming, reports, || self.not_leading()).await;
+            let has_left = session.run(incoming, reports).await;
             self.loads.end(&node, serial);
             let mut sessions = self.sessions();
             if sessions

@@ -38,6 +38,8 @@ pub(crate) struct Dataplane {
     pub(crate) nat_gateways: OrdMap<String, node::NatGateway>,
     /// By address, as octets.
     pub(crate) floating_ips: OrdMap<Bytes, node::FloatingIp>,
+    /// A [hash](crate::digest) of all the above.
+    pub(crate) digest: u64,
 }
 
 /// The map `now`, made from the one `before` by what differs.
@@ -82,9 +84,9 @@ pub(crate) type ObjectKey = (String, String, String);
 /// itself reported must not come back to it as news, but a new session of its agent is told.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PublishedPod {
-    /// The pod without its status, as JSON.
+    /// The pod as JSON. Of its status it has only the readiness gates that are open.
     pub(crate) wanted: Bytes,
-    /// With it.
+    /// With its whole status.
     pub(crate) json: Bytes,
     /// The VPC it belongs to.
     pub(crate) vpc: u32,

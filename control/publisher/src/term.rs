@@ -10,9 +10,9 @@ use std::{
 };
 
 use fairlead_api::Revision;
-use fairlead_objects::{Change, Changed, Informer, Object};
-use fairlead_registry::Registry;
+use fairlead_objects::{Cache, Change, Changed, Informer, Object, Observer};
 use tokio::{
+    runtime::{Handle, RuntimeFlavor},
     sync::Notify,
     time::{Instant, sleep_until},
 };
@@ -22,7 +22,7 @@ use crate::{
     announcements::{self, Announcer},
     compile::{self, Input, Memory},
     identities::Identities,
-    liveness::{Contact, LOOK_PERIOD},
+    liveness::LOOK_PERIOD,
     reports::is_declared_dead,
     shared::Shared,
     silence::Marker,
@@ -50,34 +50,30 @@ impl Term<'_> {
         };
         self.shared.liveness.begin();
         self.shared.departures.begin();
-        // Nodes are sent built-in kinds only.
-        let informer = Informer::new(self.shared.store.clone(), Registry::default());
-        let changed = Notify::new();
-        changed.notify_one();
-        // A change of a ConfigMap or Secret leaves this unset, because most of them concern no node.
-        let must_compile = AtomicBool::new(true);
-        let watching = informer.run(|change| {
-            if concerns_nodes(change) {
-                if !matches!(change.changed, Changed::Other(_)) {
-                    must_compile.store(true, Ordering::Relaxed);
-                }
-                changed.notify_one();
-            }
-        });
+        let (informer, config) = (&self.shared.informer, &self.shared.config);
+        let news = Arc::new(News::default());
+        let noting = Arc::clone(&news);
+        let observer: Arc<Observer> =
+            Arc::new(move |change: &Change, _: &Cache| noting.note(change));
+        informer.follow(&observer).await;
+        news.demand_compilation();
         let compiling = async {
             // An empty cache would empty every node.
             informer.reached(base.revision()).await;
             let mut identities = Identities::load(&base);
             let mut memory = Memory::default();
+            let mut earliest = Instant::now();
             loop {
-                changed.notified().await;
-                tokio::time::sleep(self.shared.config.gather).await;
-                if !must_compile.swap(false, Ordering::Relaxed)
+                news.changed.notified().await;
+                sleep_until(earliest.max(Instant::now() + config.gather)).await;
+                let nodes = u32::try_from(informer.cache().nodes.count()).unwrap_or(u32::MAX);
+                if !news.must_compile.swap(false, Ordering::Relaxed)
                     && memory.absorb_unused_objects(&informer.cache())
                 {
                     continue;
                 }
-                if let Err(cause) = self.compile(&informer, &mut identities, &mut memory).await {
+                earliest = Instant::now() + config.pause_per_node * nodes;
+                if let Err(cause) = self.compile(informer, &mut identities, &mut memory).await {
                     warn!(
                         error = &cause as &dyn std::error::Error,
                         "not published; trying again"
@@ -86,16 +82,14 @@ impl Term<'_> {
                     identities = Identities::load(&self.shared.store.snapshot());
                     // Numbers may be others now.
                     memory = Memory::default();
-                    must_compile.store(true, Ordering::Relaxed);
-                    changed.notify_one();
+                    news.demand_compilation();
                 }
             }
         };
         tokio::select! {
-            () = watching => {}
             () = compiling => {}
-            () = self.announce(&informer) => {}
-            () = self.mark_silence(&informer, base.revision()) => {}
+            () = self.announce(informer) => {}
+            () = self.mark_silence(informer, base.revision()) => {}
             () = self.let_pods_go() => {}
         }
     }
@@ -153,25 +147,23 @@ impl Term<'_> {
         }
     }
 
-    /// Lets pods go that nothing new is for any more on the nodes that are heard of.
+    /// Lets pods go to which no node sends new connections any more.
     async fn let_pods_go(&self) {
-        let mut departures = self.shared.departures.subscribe();
-        let mut progress = self.shared.progress.subscribe();
+        let Shared {
+            departures,
+            progress,
+            states,
+            ..
+        } = self.shared;
+        let (mut changes, mut progress) = (states.subscribe(), progress.watch());
         loop {
-            let is_heard = |node: &str| self.shared.liveness.contact(node) != Contact::Lost;
-            let is_held = |generation| self.shared.progress.holds(generation, is_heard);
-            let next = self.shared.departures.let_go(is_held);
-            let due = async {
-                match next {
-                    Some(next) => sleep_until(next).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                // Both senders live as long as `self`.
-                _ = departures.changed() => {}
-                _ = progress.changed() => {}
-                () = due => {}
+            let is_held = |generation| self.shared.behind(generation, 1).is_empty();
+            // Only a new state brings further pods.
+            if departures.let_go(is_held) {
+                progress.moved().await;
+            } else {
+                // The sender lives as long as `self`.
+                let _ = changes.changed().await;
             }
         }
     }
@@ -192,7 +184,13 @@ impl Term<'_> {
             parameters: &self.shared.config.parameters,
             node_port: self.shared.config.node_port,
         };
-        let compiled = compile::compile(&input, memory);
+        // The first compilation of a large cluster is long, and comes while all nodes ask for sessions.
+        let can_step_aside = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+        let compiled = if memory.cluster().is_none() && can_step_aside {
+            tokio::task::block_in_place(|| compile::compile(&input, memory))
+        } else {
+            compile::compile(&input, memory)
+        };
         self.shared
             .progress
             .retain(|node| compiled.workloads.contains_key(node));
@@ -204,6 +202,29 @@ impl Term<'_> {
         self.shared.departures.note(&compiled);
         self.shared.states.send_replace(Some(Arc::new(compiled)));
         Ok(())
+    }
+}
+
+/// What has happened since the last compilation.
+#[derive(Default)]
+struct News {
+    changed: Notify,
+    /// A change of a ConfigMap or Secret leaves this unset, because most of them concern no node.
+    must_compile: AtomicBool,
+}
+
+impl News {
+    fn note(&self, change: &Change) {
+        match change.changed {
+            _ if !concerns_nodes(change) => {}
+            Changed::Other(_) => self.changed.notify_one(),
+            _ => self.demand_compilation(),
+        }
+    }
+
+    fn demand_compilation(&self) {
+        self.must_compile.store(true, Ordering::Relaxed);
+        self.changed.notify_one();
     }
 }
 

@@ -68,12 +68,21 @@ impl Nodes for ScriptedNodes {
         Ok(stream)
     }
 
+    async fn applied(
+        &self,
+        _: fairlead_api::Generation,
+        _: std::time::Duration,
+    ) -> Result<(), String> {
+        Ok(())
+    }
+
     async fn status(&self) -> Vec<NodeProgress> {
         vec![NodeProgress {
             node: "node-1".to_owned(),
             desired_generation: 1,
             acknowledged_generation: 1,
             connected: true,
+            connected_at: None,
             lag_ms: 0,
             error: String::new(),
         }]
@@ -226,6 +235,7 @@ impl Server {
             tls: Arc::new(tls.clone()),
             clients,
             service_cidr: setting.service_cidr.parse().unwrap(),
+            write_metrics: Box::new(|_| {}),
             version: "1.37.0+fairlead-test".to_owned(),
             outbound: outbound.clone(),
             audit: setting.audit,

@@ -268,7 +268,7 @@ fn endpoint(
     address: IpAddr,
     zone_of: &dyn Fn(&str) -> Option<String>,
 ) -> Endpoint {
-    let serving = pod_state::is_ready(pod);
+    let serving = pod_state::is_serving(pod);
     let terminating = pod.is_terminating();
     let ready = target::publishes_not_ready(service) || (serving && !terminating);
     let node = pod_state::node(pod);

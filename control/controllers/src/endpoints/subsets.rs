@@ -52,7 +52,7 @@ pub(super) fn endpoints(service: &Service, pods: &[&Pod]) -> Endpoints {
             hostname: None,
         };
         let group = groups.entry(ports).or_default();
-        if target::publishes_not_ready(service) || pod_state::is_ready(pod) {
+        if target::publishes_not_ready(service) || pod_state::is_serving(pod) {
             group.0.push(entry);
         } else {
             group.1.push(entry);

@@ -77,27 +77,37 @@ impl Supply {
         })
     }
 
-    /// Whether another pod on `node` would get an address, where nodes have so many `pods` of the subnet that
-    /// have not ended.
-    pub(crate) fn reaches(&self, node: &str, pods: &BTreeMap<&str, u64>) -> bool {
-        let mut all: BTreeMap<&str, u64> = pods.clone();
+    /// Returns the test of whether another pod on a node would get an address. `pods` says how many pods of the
+    /// subnet each node has that have not ended.
+    pub(crate) fn reach<'a>(
+        &'a self,
+        mut pods: BTreeMap<&'a str, u64>,
+    ) -> impl Fn(&str) -> bool + 'a {
         for (node, count) in &self.ended {
-            *all.entry(node).or_default() += count;
+            *pods.entry(node).or_default() += count;
         }
-        self.ranges.iter().all(|blocks| blocks.reach(node, &all))
+        let needed = |blocks: &Blocks| {
+            pods.iter()
+                .map(|(node, pods)| blocks.needed(node, *pods))
+                .sum()
+        };
+        let needed: Vec<u64> = self.ranges.iter().map(needed).collect();
+        move |node| {
+            let now = pods.get(node).copied().unwrap_or(0);
+            self.ranges
+                .iter()
+                .zip(&needed)
+                .all(|(blocks, needed)| blocks.reach(node, now, *needed))
+        }
     }
 }
 
 impl Blocks {
-    fn reach(&self, node: &str, pods: &BTreeMap<&str, u64>) -> bool {
-        let now = pods.get(node).copied().unwrap_or(0);
+    /// The node has `now` pods, and all nodes together have `needed` blocks so far.
+    fn reach(&self, node: &str, now: u64, needed: u64) -> bool {
         let wanted = self.needed(node, now + 1);
-        if now > 0 && wanted <= self.held(node) {
-            return true;
-        }
-        let others = pods.iter().filter(|(other, _)| **other != node);
-        let others: u64 = others.map(|(other, pods)| self.needed(other, *pods)).sum();
-        wanted + others <= self.total
+        let has_room = now > 0 && wanted <= self.held(node);
+        has_room || needed - self.needed(node, now) + wanted <= self.total
     }
 
     /// How many blocks a node has, or is to get, with so many pods. What it has without any, it gives up.
@@ -133,7 +143,8 @@ mod tests {
         };
         let pods = pods.iter().copied().collect();
         let nodes = ["a", "b", "c"].into_iter();
-        nodes.filter(|node| supply.reaches(node, &pods)).collect()
+        let reaches = supply.reach(pods);
+        nodes.filter(|node| reaches(node)).collect()
     }
 
     #[test]

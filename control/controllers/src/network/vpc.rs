@@ -1,5 +1,6 @@
 use fairlead_api::network::{DEFAULT_VPC, READY, Vpc, VpcStatus};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError, has_own_address};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::{
     conditions::{Finding, set},
@@ -38,17 +39,17 @@ impl Controller for VpcController {
         let Some(vpc) = cache.vpcs.get(name) else {
             return Ok(outcome);
         };
-        let status = status(&cache, vpc);
-        if status == vpc.status {
-            return Ok(outcome);
-        }
-        if status.conditions == vpc.status.conditions
+        // Counting takes as long as there are pods, so it waits as the write does.
+        if conditions(&cache, vpc) == vpc.status.conditions
             && let Some(wait) = self.pace.wait(name)
         {
             outcome.again_after(wait);
             return Ok(outcome);
         }
-        let change = |vpc: &mut Vpc| vpc.status = self::status(&cache, vpc);
+        if status(&cache, vpc) == vpc.status {
+            return Ok(outcome);
+        }
+        let change = |vpc: &mut Vpc| vpc.status = status(&cache, vpc);
         let written = context.writer.update(name, Some(vpc.uid()), change);
         outcome.wrote(written.await?);
         self.pace.wrote(name);
@@ -59,33 +60,33 @@ impl Controller for VpcController {
 /// What there is of a VPC.
 fn status(cache: &Cache, vpc: &Vpc) -> VpcStatus {
     let name = vpc.object_name().name;
-    let subnets = cache.subnets_in(&name).count();
     let namespaces = cache.namespaces.iter().map(|one| one.object_name().name);
     let own = namespaces.filter(|namespace| cache.vpc_name_of(namespace) == name);
     let pods = own.map(|namespace| {
         let pods = cache.pods.in_namespace(&namespace);
         pods.filter(|pod| has_own_address(pod)).count()
     });
+    VpcStatus {
+        subnets: count(cache.subnets_in(&name).count()),
+        pods: count(pods.sum()),
+        conditions: conditions(cache, vpc),
+        ..vpc.status.clone()
+    }
+}
+
+fn conditions(cache: &Cache, vpc: &Vpc) -> Vec<Condition> {
+    let name = vpc.object_name().name;
     let finding = if name == DEFAULT_VPC {
         Finding::fine("NodesHaveRanges")
-    } else if subnets == 0 {
+    } else if cache.subnets_in(&name).next().is_none() {
         let message = format!("has no subnet: create a Subnet with spec.vpc: {name}");
         Finding::lacking("NoSubnet", message)
     } else {
         Finding::fine("HasSubnets")
     };
-    let mut status = VpcStatus {
-        subnets: count(subnets),
-        pods: count(pods.sum()),
-        ..vpc.status.clone()
-    };
-    set(
-        &mut status.conditions,
-        READY,
-        &finding,
-        vpc.metadata.generation,
-    );
-    status
+    let mut conditions = vpc.status.conditions.clone();
+    set(&mut conditions, READY, &finding, vpc.metadata.generation);
+    conditions
 }
 
 fn count(number: usize) -> u32 {

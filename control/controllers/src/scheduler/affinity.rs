@@ -32,3 +32,14 @@ pub(crate) fn allows(pod: &Pod, node: &Node) -> bool {
                 .any(|term| is_met(term, node))
         })
 }
+
+/// Whether [`allows`] can be false for a pod.
+pub(super) fn picks_nodes(pod: &Pod) -> bool {
+    pod.spec.as_ref().is_some_and(|spec| {
+        let affinity = spec
+            .affinity
+            .as_ref()
+            .and_then(|affinity| affinity.node_affinity.as_ref());
+        spec.node_selector.is_some() || affinity.is_some()
+    })
+}

@@ -1,17 +1,21 @@
 //! The scheduler's picture of the cluster, and where a pod fits in it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, btree_map::Entry};
 
 use fairlead_objects::{Object, Table};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 
 use super::{
-    filter,
+    filter::{self, Refusal},
     node_info::{NodeInfo, Resident},
+    nodes::{NodeId, Nodes},
     peers::Peers,
-    pod_affinity::{self, PodAffinity},
+    pod_affinity::PodAffinity,
+    pod_queue::Causes,
+    profile::Profile,
     score,
-    spread::{self, Spread},
+    spread::Spread,
+    topology::Counts,
     volumes::{IN_USE, Needs},
 };
 use crate::network::Supply;
@@ -19,22 +23,38 @@ use crate::network::Supply;
 /// The nodes and what is, or is about to be, on each of them.
 #[derive(Default)]
 pub(super) struct Cluster {
-    pub(super) nodes: BTreeMap<String, NodeInfo>,
+    pub(super) nodes: Nodes,
+    pub(super) peers: Peers,
+    /// Where the pods of each controller are, by its uid.
+    pub(super) owned: HashMap<String, Counts>,
     /// Where each pod counts.
-    places: HashMap<String, String>,
-    peers: Peers,
+    places: HashMap<String, NodeId>,
+    /// How many pods have each priority.
+    priorities: BTreeMap<i32, usize>,
     /// The pods that wait for their victims to leave a node, by uid.
     nominees: HashMap<String, (String, Resident)>,
+    /// Where in [`Nodes::order`] the next search begins, so that all nodes get their turn.
+    cursor: usize,
 }
 
 /// A pod that needs a node, and what decides where it fits.
 pub(super) struct Applicant<'a> {
     pub(super) pod: &'a Pod,
     pub(super) resident: Resident,
+    pub(super) profile: &'a Profile,
+    pub(super) namespaces: &'a Table<Namespace>,
     /// Where it would get an address, if not everywhere.
     supply: Option<&'a Supply>,
-    namespaces: &'a Table<Namespace>,
     needs: &'a Needs,
+}
+
+/// Why a pod fits nowhere.
+#[derive(Debug)]
+pub(super) struct Unfit {
+    /// In upstream's words.
+    pub(super) message: String,
+    /// The changes that could help.
+    pub(super) causes: Causes,
 }
 
 impl<'a> Applicant<'a> {
@@ -43,10 +63,12 @@ impl<'a> Applicant<'a> {
         supply: Option<&'a Supply>,
         namespaces: &'a Table<Namespace>,
         needs: &'a Needs,
+        profile: &'a Profile,
     ) -> Self {
         Self {
             pod,
             resident: Resident::new(pod),
+            profile,
             supply,
             namespaces,
             needs,
@@ -59,44 +81,43 @@ impl Cluster {
     pub(super) fn filter<'a>(
         &'a self,
         applicant: &'a Applicant<'a>,
-    ) -> impl Fn(&NodeInfo) -> Vec<String> {
+    ) -> impl Fn(&'a NodeInfo) -> Option<Refusal<'a>> {
         let Applicant {
             pod,
             resident,
             supply,
             namespaces,
             needs,
+            ..
         } = applicant;
         let spread = Spread::new(pod, &resident.peer, &self.peers, &self.nodes);
         let affinity = PodAffinity::new(&resident.peer, &self.peers, &self.nodes, namespaces);
-        let addresses = supply.map(|supply| (supply, self.lodgers(supply)));
+        let has_address = supply.map(|supply| supply.reach(self.lodgers(supply)));
         let is_in_use = needs.exclusive.iter().any(|claim| {
-            let mut others = self.nodes.values().flat_map(NodeInfo::residents);
+            let mut others = self.nodes.iter().flat_map(NodeInfo::residents);
             others.any(|other| {
                 other.claims.contains(claim) && other.standing.uid != resident.standing.uid
             })
         });
-        move |info: &NodeInfo| {
-            let mut reasons = filter::reasons(pod, resident, info);
-            if reasons.is_empty() {
-                let refusal = needs
-                    .obstacle
-                    .as_deref()
-                    .or(is_in_use.then_some(IN_USE))
-                    .or_else(|| needs.refusal(info));
-                let refusal = refusal
-                    .or_else(|| spread.refusal(info))
-                    .or_else(|| affinity.refusal(info));
-                reasons.extend(refusal.map(str::to_owned));
+        let obstacle = needs.obstacle.as_deref().or(is_in_use.then_some(IN_USE));
+        move |info: &'a NodeInfo| {
+            if let Some(refusal) = filter::refusal(pod, resident, info) {
+                Some(refusal)
+            } else if let Some(message) = obstacle.or_else(|| needs.refusal(info)) {
+                Some(Refusal::Plain(Causes::STORAGE, message))
+            } else if let Some(message) = spread.refusal(info).or_else(|| affinity.refusal(info)) {
+                Some(Refusal::Plain(Causes::PEERS, message))
+            } else {
+                let lacks_address = has_address.as_ref().is_some_and(|has| !has(&info.name));
+                let message = "node(s) had no free address of the pod's subnet";
+                lacks_address.then_some(Refusal::Plain(Causes::ADDRESSES, message))
             }
-            if let Some((supply, lodgers)) = &addresses
-                && reasons.is_empty()
-                && !supply.reaches(&info.name(), lodgers)
-            {
-                reasons.push("node(s) had no free address of the pod's subnet".to_owned());
-            }
-            reasons
         }
+    }
+
+    /// Whether any pod has a lower priority than this.
+    pub(super) fn has_lower(&self, priority: i32) -> bool {
+        self.priorities.range(..priority).next().is_some()
     }
 
     pub(super) fn is_placed(&self, uid: &str) -> bool {
@@ -108,56 +129,69 @@ impl Cluster {
         self.nodes.get(&self.nominees.get(uid)?.0)
     }
 
-    pub(super) fn best(&self, applicant: &Applicant<'_>) -> Result<String, String> {
-        let Self { nodes, peers, .. } = self;
-        let Applicant {
-            pod,
-            resident,
-            namespaces,
-            needs,
-            ..
-        } = applicant;
-        if let Some(obstacle) = &needs.obstacle {
-            let count = nodes.values().filter(|info| info.node.is_some()).count();
-            return Err(format!("0/{count} nodes are available: {obstacle}."));
+    /// The best of a sample of the nodes that a pod fits.
+    pub(super) fn best(&mut self, applicant: &Applicant<'_>) -> Result<String, Unfit> {
+        let (fitting, examined) = self.sample(applicant);
+        let best = score::best(self, applicant, &fitting).map(|info| info.name.clone());
+        self.cursor += examined;
+        best.ok_or_else(|| self.explain(applicant))
+    }
+
+    /// Some fitting nodes, and how many were examined to find them.
+    fn sample<'a>(&'a self, applicant: &'a Applicant<'a>) -> (Vec<&'a NodeInfo>, usize) {
+        let (order, refusal) = (self.nodes.order(), self.filter(applicant));
+        let nominated = self.nominated(applicant.pod.uid());
+        if let Some(info) = nominated.filter(|info| refusal(info).is_none()) {
+            return (vec![info], 0);
         }
-        let reasons = self.filter(applicant);
-        if let Some(info) = self
-            .nominated(pod.uid())
-            .filter(|info| reasons(info).is_empty())
-        {
-            return Ok(info.name());
+        let (passed, next) = order.split_at(self.cursor % order.len().max(1));
+        let mut examined = 0;
+        let infos = next.iter().chain(passed).map(|id| &self.nodes[*id]);
+        let fitting = infos
+            .inspect(|_| examined += 1)
+            .filter(|info| refusal(info).is_none());
+        let mut fitting = Vec::from_iter(fitting.take(applicant.profile.sample_size(order.len())));
+        let is_promising = |info: &&NodeInfo| !applicant.needs.avoided.contains(&info.name);
+        if fitting.iter().any(is_promising) {
+            fitting.retain(is_promising);
         }
-        let mut fitting = Vec::new();
-        let mut refusals: BTreeMap<String, usize> = BTreeMap::new();
-        let mut count = 0;
-        for info in nodes.values().filter(|info| info.node.is_some()) {
-            count += 1;
-            let reasons = reasons(info);
-            if reasons.is_empty() {
-                fitting.push(info);
+        (fitting, examined)
+    }
+
+    fn explain(&self, applicant: &Applicant<'_>) -> Unfit {
+        let (order, refusal) = (self.nodes.order(), self.filter(applicant));
+        let unavailable = format!("0/{} nodes are available", order.len());
+        if let Some(obstacle) = &applicant.needs.obstacle {
+            let message = format!("{unavailable}: {obstacle}.");
+            return Unfit {
+                message,
+                causes: Causes::STORAGE,
+            };
+        }
+        // A further node may always help.
+        let mut causes = Causes::NODES;
+        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+        for info in order.iter().map(|id| &self.nodes[*id]) {
+            let Some(refusal) = refusal(info) else {
+                continue;
+            };
+            causes = causes | refusal.cause();
+            for message in refusal.messages(&applicant.resident, info) {
+                *counts.entry(message).or_default() += 1;
             }
-            for reason in reasons {
-                *refusals.entry(reason).or_default() += 1;
-            }
         }
-        if !needs.avoided.is_empty()
-            && fitting
+        let mut parts = Vec::from_iter(
+            counts
                 .iter()
-                .any(|info| !needs.avoided.contains(&info.name()))
-        {
-            fitting.retain(|info| !needs.avoided.contains(&info.name()));
-        }
-        let liked = pod_affinity::scores(&resident.peer, &fitting, peers, nodes, namespaces);
-        let even = spread::scores(pod, &resident.peer, &fitting, peers, nodes);
-        let company: Vec<f64> = liked
-            .iter()
-            .zip(even)
-            .map(|(one, other)| one + other)
-            .collect();
-        let best = score::best(pod, resident, &fitting, &company);
-        best.map(NodeInfo::name)
-            .ok_or_else(|| explain(count, &refusals))
+                .map(|(message, count)| format!("{count} {message}")),
+        );
+        parts.sort();
+        let message = if order.is_empty() {
+            "no nodes available to schedule pods".to_owned()
+        } else {
+            format!("{unavailable}: {}.", parts.join(", "))
+        };
+        Unfit { message, causes }
     }
 
     pub(super) fn nominate(&mut self, pod: &Pod, node: Option<&str>) -> bool {
@@ -190,49 +224,52 @@ impl Cluster {
         decided
     }
 
-    /// How many pods of a subnet each node has.
+    /// How many pods of a subnet the nodes have that have any.
     fn lodgers(&self, supply: &Supply) -> BTreeMap<&str, u64> {
-        let nodes = self.nodes.iter().map(|(name, info)| {
+        let nodes = self.nodes.iter().map(|info| {
             let counts = supply.namespaces.iter().map(|one| info.lodgers(one));
-            (name.as_str(), counts.sum())
+            (info.name.as_str(), counts.sum())
         });
-        nodes.collect()
+        nodes.filter(|(_, count)| *count > 0).collect()
     }
 
     pub(super) fn set(&mut self, uid: &str, node: &str, resident: Resident) {
         self.remove(uid);
-        self.places.insert(uid.to_owned(), node.to_owned());
-        self.peers.insert(&resident.peer, node);
-        self.nodes
-            .entry(node.to_owned())
-            .or_default()
-            .insert(uid, resident);
+        let id = self.nodes.number(node);
+        self.places.insert(uid.to_owned(), id);
+        self.peers.insert(&resident.peer, id);
+        if let Some(owner) = &resident.owner {
+            self.owned.entry(owner.clone()).or_default().add(id, 1);
+        }
+        *self
+            .priorities
+            .entry(resident.standing.priority)
+            .or_default() += 1;
+        self.nodes[id].insert(uid, resident);
     }
 
     pub(super) fn remove(&mut self, uid: &str) {
-        let Some(node) = self.places.remove(uid) else {
+        let Some(id) = self.places.remove(uid) else {
             return;
         };
-        if let Some(info) = self.nodes.get_mut(&node) {
-            if let Some(resident) = info.remove(uid) {
-                self.peers.remove(&resident.peer, &node);
-            }
-            if info.node.is_none() && info.count() == 0 {
-                self.nodes.remove(&node);
+        let resident = self.nodes[id]
+            .remove(uid)
+            .expect("a placed pod is on its node");
+        self.peers.remove(&resident.peer, id);
+        if let Some(owner) = &resident.owner
+            && let Some(siblings) = self.owned.get_mut(owner)
+        {
+            siblings.add(id, -1);
+            if siblings.is_empty() {
+                self.owned.remove(owner);
             }
         }
+        if let Entry::Occupied(mut count) = self.priorities.entry(resident.standing.priority) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        self.nodes.release(id);
     }
-}
-
-/// Upstream's sentence about a pod that fits nowhere.
-fn explain(nodes: usize, refusals: &BTreeMap<String, usize>) -> String {
-    if nodes == 0 {
-        return "no nodes available to schedule pods".to_owned();
-    }
-    let mut parts: Vec<String> = refusals
-        .iter()
-        .map(|(reason, count)| format!("{count} {reason}"))
-        .collect();
-    parts.sort();
-    format!("0/{nodes} nodes are available: {}.", parts.join(", "))
 }

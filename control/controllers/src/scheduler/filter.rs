@@ -1,102 +1,114 @@
 //! Which nodes a pod may run on, and in upstream's words why not.
 
-use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
+use std::sync::LazyLock;
+
+use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
 
 use super::{
     affinity, host_ports,
     node_info::{NodeInfo, Resident},
+    pod_queue::Causes,
 };
 
-/// Why a pod cannot run on a node; empty if it can. As upstream, the first filter that refuses
-/// speaks, and only the one for resources names several things.
-pub(super) fn reasons(pod: &Pod, wanted: &Resident, info: &NodeInfo) -> Vec<String> {
-    let Some(node) = &info.node else {
-        return vec!["node(s) were not ready".to_owned()];
-    };
-    let tolerations = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.tolerations.as_deref())
-        .unwrap_or_default();
-    if is_unschedulable(node, tolerations) {
-        return vec!["node(s) were unschedulable".to_owned()];
-    }
-    if let Some(taint) = untolerated(node, tolerations) {
-        let value = taint.value.as_deref().unwrap_or_default();
-        return vec![format!(
-            "node(s) had untolerated taint {{{}: {value}}}",
-            taint.key
-        )];
-    }
-    if !affinity::allows(pod, node) {
-        return vec!["node(s) didn't match Pod's node affinity/selector".to_owned()];
-    }
-    let has_conflict = info
-        .residents()
-        .flat_map(|resident| &resident.ports)
-        .any(|taken| wanted.ports.iter().any(|port| port.excludes(taken)));
-    if has_conflict {
-        return vec![host_ports::REASON.to_owned()];
-    }
-    resources(wanted, info)
+/// A pod that tolerates this may go to a cordoned node.
+static CORDON: LazyLock<Taint> = LazyLock::new(|| Taint {
+    key: "node.kubernetes.io/unschedulable".to_owned(),
+    effect: "NoSchedule".to_owned(),
+    ..Taint::default()
+});
+
+/// Why a pod cannot run on a node. As upstream, the first filter that refuses speaks.
+#[derive(Clone, Copy)]
+pub(super) enum Refusal<'a> {
+    /// What would have to change, and the message.
+    Plain(Causes, &'a str),
+    Taint(&'a Taint),
+    Resources,
 }
 
-fn resources(wanted: &Resident, info: &NodeInfo) -> Vec<String> {
-    let mut reasons = Vec::new();
-    // `pods` is counted in wholes; amounts are in thousandths.
-    let pods_max = info.allocatable.get("pods").copied().unwrap_or(0) / 1000;
-    if i64::try_from(info.count()).unwrap_or(i64::MAX) >= pods_max {
-        reasons.push("Too many pods".to_owned());
-    }
-    for (name, amount) in wanted.requests.iter().filter(|(_, amount)| **amount > 0) {
-        let allocatable = info.allocatable.get(name).copied().unwrap_or(0);
-        let requested = info.requested.get(name).copied().unwrap_or(0);
-        if *amount > allocatable.saturating_sub(requested) {
-            reasons.push(format!("Insufficient {name}"));
+impl Refusal<'_> {
+    pub(super) fn cause(self) -> Causes {
+        match self {
+            Self::Plain(cause, _) => cause,
+            Self::Taint(_) => Causes::NODES,
+            Self::Resources => Causes::ROOM,
         }
     }
-    reasons
+
+    /// Only a lack of resources can have several.
+    pub(super) fn messages(self, wanted: &Resident, info: &NodeInfo) -> Vec<String> {
+        match self {
+            Self::Plain(_, message) => vec![message.to_owned()],
+            Self::Taint(Taint { key, value, .. }) => {
+                let value = value.as_deref().unwrap_or_default();
+                vec![format!("node(s) had untolerated taint {{{key}: {value}}}")]
+            }
+            Self::Resources => {
+                let full = is_full(info).then(|| "Too many pods".to_owned());
+                let lacking = lacking(wanted, info).map(|name| format!("Insufficient {name}"));
+                full.into_iter().chain(lacking).collect()
+            }
+        }
+    }
 }
 
-fn is_unschedulable(node: &Node, tolerations: &[Toleration]) -> bool {
-    let taint = Taint {
-        key: "node.kubernetes.io/unschedulable".to_owned(),
-        effect: "NoSchedule".to_owned(),
-        ..Taint::default()
+/// Runs the filters that look only at the node and its pods.
+pub(super) fn refusal<'a>(pod: &Pod, wanted: &Resident, info: &'a NodeInfo) -> Option<Refusal<'a>> {
+    let of_node = |message| Some(Refusal::Plain(Causes::NODES, message));
+    let Some(node) = &info.node else {
+        return of_node("node(s) were not ready");
     };
-    node.spec
-        .as_ref()
-        .and_then(|spec| spec.unschedulable)
-        .unwrap_or(false)
-        && !tolerations
-            .iter()
-            .any(|toleration| tolerates(toleration, &taint))
-}
-
-/// Whether a node has no taint that keeps a pod off.
-pub(super) fn tolerates_node(pod: &Pod, node: &Node) -> bool {
-    let tolerations = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.tolerations.as_deref());
-    untolerated(node, tolerations.unwrap_or_default()).is_none()
-}
-
-/// The first taint that keeps a pod with these tolerations off.
-fn untolerated<'a>(node: &'a Node, tolerations: &[Toleration]) -> Option<&'a Taint> {
-    let taints = node
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.taints.as_deref())
-        .unwrap_or_default();
-    taints
+    if info.is_cordoned && !is_tolerated(pod, &CORDON) {
+        return of_node("node(s) were unschedulable");
+    }
+    if let Some(taint) = untolerated(pod, info) {
+        return Some(Refusal::Taint(taint));
+    }
+    if wanted.picks_nodes && !affinity::allows(pod, node) {
+        return of_node("node(s) didn't match Pod's node affinity/selector");
+    }
+    let taken = || info.residents().flat_map(|resident| &resident.ports);
+    if wanted
+        .ports
         .iter()
-        .filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"))
-        .find(|taint| {
-            !tolerations
-                .iter()
-                .any(|toleration| tolerates(toleration, taint))
-        })
+        .any(|port| taken().any(|taken| port.excludes(taken)))
+    {
+        return Some(Refusal::Plain(Causes::ROOM, host_ports::REASON));
+    }
+    (is_full(info) || lacking(wanted, info).next().is_some()).then_some(Refusal::Resources)
+}
+
+fn is_full(info: &NodeInfo) -> bool {
+    info.count() >= info.pods_max
+}
+
+fn lacking<'a>(wanted: &'a Resident, info: &'a NodeInfo) -> impl Iterator<Item = &'a str> {
+    let free = |name| {
+        info.allocatable
+            .get(name)
+            .saturating_sub(info.requested.get(name))
+    };
+    let lacking = wanted
+        .requests
+        .iter()
+        .filter(move |(name, amount)| *amount > free(*name).max(0));
+    lacking.map(|(name, _)| name)
+}
+
+/// The first taint that keeps a pod off a node.
+pub(super) fn untolerated<'a>(pod: &Pod, info: &'a NodeInfo) -> Option<&'a Taint> {
+    let mut taints = info.taints.iter();
+    taints.find(|taint| {
+        matches!(&*taint.effect, "NoSchedule" | "NoExecute") && !is_tolerated(pod, taint)
+    })
+}
+
+pub(super) fn is_tolerated(pod: &Pod, taint: &Taint) -> bool {
+    let mut tolerations = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.tolerations.iter().flatten());
+    tolerations.any(|toleration| tolerates(toleration, taint))
 }
 
 /// Whether a toleration covers a taint.

@@ -2,10 +2,12 @@ use std::{collections::HashMap, sync::Arc};
 
 use fairlead_api::storage;
 use fairlead_objects::{Object, ObjectName, has_own_address};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 
 use super::{
+    affinity,
     host_ports::{self, HostPort},
+    nodes::NodeId,
     peer::Peer,
     preemption::Standing,
     requests::{self, Amounts},
@@ -19,6 +21,8 @@ pub(super) struct Resident {
     pub(super) scored: Amounts,
     pub(super) ports: Vec<HostPort>,
     pub(super) claims: Vec<ObjectName>,
+    /// Whether it has a node selector or a required node affinity.
+    pub(super) picks_nodes: bool,
     /// The uid of its controller.
     pub(super) owner: Option<String>,
     /// Its namespace, if it has an address of its own.
@@ -36,6 +40,7 @@ impl Resident {
             claims: storage::claim_names(pod)
                 .map(|name| ObjectName::new(pod.object_name().namespace, name))
                 .collect(),
+            picks_nodes: affinity::picks_nodes(pod),
             owner: claim::any_controller(pod).map(|owner| owner.uid.clone()),
             lodges_in: has_own_address(pod).then(|| pod.object_name().namespace),
             peer: Arc::new(Peer::new(pod)),
@@ -47,8 +52,13 @@ impl Resident {
 /// A node and what is on it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeInfo {
-    /// `None` while only its pods are known.
+    pub(super) id: NodeId,
+    pub(super) name: String,
+    /// `None` while only its pods are known. The next four fields repeat what most decisions need of it.
     pub(super) node: Option<Arc<Node>>,
+    pub(super) is_cordoned: bool,
+    pub(super) taints: Vec<Taint>,
+    pub(super) pods_max: usize,
     pub(super) allocatable: Amounts,
     pub(super) requested: Amounts,
     pub(super) scored: Amounts,
@@ -58,19 +68,26 @@ pub(super) struct NodeInfo {
 }
 
 impl NodeInfo {
+    pub(super) fn named(id: NodeId, name: &str) -> Self {
+        Self {
+            id,
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn set_node(&mut self, node: Option<Arc<Node>>) {
+        let spec = node.as_ref().and_then(|node| node.spec.as_ref());
+        self.is_cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or(false);
+        self.taints = spec
+            .and_then(|spec| spec.taints.clone())
+            .unwrap_or_default();
         let status = node.as_ref().and_then(|node| node.status.as_ref());
         self.allocatable = requests::amounts(
             status.and_then(|status| status.allocatable.as_ref().or(status.capacity.as_ref())),
         );
+        self.pods_max = usize::try_from(self.allocatable.get("pods") / 1000).unwrap_or(0);
         self.node = node;
-    }
-
-    pub(super) fn name(&self) -> String {
-        self.node
-            .as_ref()
-            .map(|node| node.object_name().name)
-            .unwrap_or_default()
     }
 
     /// A label of the node.
@@ -81,8 +98,8 @@ impl NodeInfo {
 
     pub(super) fn insert(&mut self, uid: &str, resident: Resident) {
         self.remove(uid);
-        requests::add(&mut self.requested, &resident.requests);
-        requests::add(&mut self.scored, &resident.scored);
+        self.requested.add(&resident.requests);
+        self.scored.add(&resident.scored);
         if let Some(namespace) = &resident.lodges_in {
             *self.lodgers.entry(namespace.clone()).or_default() += 1;
         }
@@ -91,8 +108,8 @@ impl NodeInfo {
 
     pub(super) fn remove(&mut self, uid: &str) -> Option<Resident> {
         let resident = self.residents.remove(uid)?;
-        requests::subtract(&mut self.requested, &resident.requests);
-        requests::subtract(&mut self.scored, &resident.scored);
+        self.requested.subtract(&resident.requests);
+        self.scored.subtract(&resident.scored);
         if let Some(namespace) = &resident.lodges_in
             && let Some(count) = self.lodgers.get_mut(namespace)
         {

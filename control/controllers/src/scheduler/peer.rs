@@ -71,8 +71,14 @@ impl Term {
     }
 
     pub(super) fn selects(&self, peer: &Peer, namespaces: &Table<Namespace>) -> bool {
+        let matches = |selector: &LabelSelector| selector.matches(&peer.labels);
+        self.covers(&peer.namespace, namespaces) && self.selector.as_ref().is_some_and(matches)
+    }
+
+    /// Whether it is about pods of a namespace.
+    pub(super) fn covers(&self, name: &str, namespaces: &Table<Namespace>) -> bool {
         let is_selected = |selector: &LabelSelector| {
-            let namespace = namespaces.get(&ObjectName::cluster(&peer.namespace));
+            let namespace = namespaces.get(&ObjectName::cluster(name));
             namespace.is_some_and(|namespace| {
                 selector.matches(
                     namespace
@@ -83,12 +89,7 @@ impl Term {
                 )
             })
         };
-        (self.namespaces.contains(&peer.namespace)
-            || self.namespace_selector.as_ref().is_some_and(is_selected))
-            && self
-                .selector
-                .as_ref()
-                .is_some_and(|selector| selector.matches(&peer.labels))
+        self.namespaces.contains(name) || self.namespace_selector.as_ref().is_some_and(is_selected)
     }
 }
 

@@ -2,31 +2,58 @@
 //!
 //! Source: `k8s.io/kubernetes/pkg/scheduler/framework/plugins/interpodaffinity`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-
 use fairlead_objects::Table;
 use k8s_openapi::api::core::v1::Namespace;
 
 use super::{
     node_info::NodeInfo,
+    nodes::Nodes,
     peer::{Peer, Term},
     peers::{Group, Peers},
+    score,
+    topology::Tally,
 };
 
 /// What a required affinity of a pod that runs counts for when another one that it is about looks for a node.
 const REQUIRED_WEIGHT: i64 = 1;
 
-/// Where rules have an effect: the values of a label of nodes.
-type Places<'a> = HashSet<(&'a str, &'a str)>;
+/// Where rules have an effect: a tally for each label that they name.
+#[derive(Default)]
+struct Places<'a>(Vec<(&'a str, Tally)>);
+
+impl<'a> Places<'a> {
+    fn of(&mut self, nodes: &Nodes, term: &'a Term) -> &mut Tally {
+        let known = self.0.iter().position(|(key, _)| *key == term.place);
+        let index = known.unwrap_or_else(|| {
+            self.0.push((&term.place, Tally::new(nodes, &term.place)));
+            self.0.len() - 1
+        });
+        &mut self.0[index].1
+    }
+
+    fn add(&mut self, nodes: &Nodes, term: &'a Term, group: &Group, weight: i64) {
+        self.of(nodes, term).add(group.nodes.iter(), weight);
+    }
+
+    /// For each label: the sum of the node's domain, if it has the label.
+    fn around(&self, info: &NodeInfo) -> impl Iterator<Item = Option<i64>> {
+        self.0.iter().map(|(_, tally)| tally.around(info.id))
+    }
+
+    fn has_any_around(&self, info: &NodeInfo) -> bool {
+        self.around(info).any(|sum| sum > Some(0))
+    }
+}
 
 /// What required rules, the pod's own and those of pods that run, say of each node.
+#[derive(Default)]
 pub(super) struct PodAffinity<'a> {
-    pod: &'a Peer,
     /// Where pods are that the pod must be near, and where those are that it must not.
     near: Places<'a>,
     apart: Places<'a>,
     /// Where pods are that must not be near this one.
     unwelcome: Places<'a>,
+    /// The first of several pods that must be near each other may go anywhere.
     is_first_of_its_kind: bool,
 }
 
@@ -34,72 +61,56 @@ impl<'a> PodAffinity<'a> {
     pub(super) fn new(
         pod: &'a Peer,
         peers: &'a Peers,
-        nodes: &'a BTreeMap<String, NodeInfo>,
+        nodes: &Nodes,
         namespaces: &Table<Namespace>,
     ) -> Self {
-        let rules = &pod.rules;
-        let (mut near, mut apart, mut unwelcome) = (Places::new(), Places::new(), Places::new());
-        let note = |places: &mut Places<'a>, group: &'a Group, term: &'a Term| {
-            let found = group.places(nodes, &term.place);
-            places.extend(found.map(|(place, _)| (term.place.as_str(), place)));
-        };
-        if !(rules.near.is_empty() && rules.apart.is_empty()) {
-            for group in peers.groups() {
-                let selects = |term: &&Term| term.selects(&group.peer, namespaces);
-                // Only a pod that all terms are about counts, for any of them.
-                if rules.near.iter().all(|term| selects(&term)) {
-                    for term in &rules.near {
-                        note(&mut near, group, term);
-                    }
-                }
-                for term in rules.apart.iter().filter(selects) {
-                    note(&mut apart, group, term);
-                }
+        let (rules, mut found) = (&pod.rules, Self::default());
+        // Only a pod that all terms are about counts, for any of them.
+        let meets_all = |peer: &Peer| rules.near.iter().all(|term| term.selects(peer, namespaces));
+        for term in &rules.near {
+            let tally = found.near.of(nodes, term);
+            for group in selected(term, peers, namespaces).filter(|group| meets_all(&group.peer)) {
+                tally.add(group.nodes.iter(), 1);
+            }
+        }
+        let mut sums = found.near.0.iter().flat_map(|(_, tally)| &tally.sums);
+        found.is_first_of_its_kind = sums.all(|sum| *sum == 0) && meets_all(pod);
+        for term in &rules.apart {
+            for group in selected(term, peers, namespaces) {
+                found.apart.add(nodes, term, group, 1);
             }
         }
         for group in peers.groups_with_rules() {
             let terms = group.peer.rules.apart.iter();
             for term in terms.filter(|term| term.selects(pod, namespaces)) {
-                note(&mut unwelcome, group, term);
+                found.unwelcome.add(nodes, term, group, 1);
             }
         }
-        // The first of several pods that must be near each other may go anywhere.
-        let is_first_of_its_kind =
-            near.is_empty() && rules.near.iter().all(|term| term.selects(pod, namespaces));
-        Self {
-            pod,
-            near,
-            apart,
-            unwelcome,
-            is_first_of_its_kind,
-        }
+        found
     }
 
     /// Why the pod must not go to a node, in upstream's words.
     pub(super) fn refusal(&self, info: &NodeInfo) -> Option<&'static str> {
-        let is_in = |places: &Places<'_>, term: &Term| {
-            info.label(&term.place)
-                .is_some_and(|place| places.contains(&(term.place.as_str(), place)))
-        };
-        let rules = &self.pod.rules;
-        let has_places = rules
-            .near
-            .iter()
-            .all(|term| info.label(&term.place).is_some());
-        let is_near =
-            self.is_first_of_its_kind || rules.near.iter().all(|term| is_in(&self.near, term));
-        if !(has_places && is_near) {
-            return Some("node(s) didn't match pod affinity rules");
+        let least = Some(i64::from(!self.is_first_of_its_kind));
+        if self.near.around(info).any(|sum| sum < least) {
+            Some("node(s) didn't match pod affinity rules")
+        } else if self.apart.has_any_around(info) {
+            Some("node(s) didn't match pod anti-affinity rules")
+        } else if self.unwelcome.has_any_around(info) {
+            Some("node(s) didn't satisfy existing pods anti-affinity rules")
+        } else {
+            None
         }
-        if rules.apart.iter().any(|term| is_in(&self.apart, term)) {
-            return Some("node(s) didn't match pod anti-affinity rules");
-        }
-        let is_unwelcome = |(key, place): &(&str, &str)| info.label(key) == Some(place);
-        if self.unwelcome.iter().any(is_unwelcome) {
-            return Some("node(s) didn't satisfy existing pods anti-affinity rules");
-        }
-        None
     }
+}
+
+fn selected<'a>(
+    term: &'a Term,
+    peers: &'a Peers,
+    namespaces: &'a Table<Namespace>,
+) -> impl Iterator<Item = &'a Group> {
+    let groups = peers.groups(|name| term.covers(name, namespaces));
+    groups.filter(|group| term.selects(&group.peer, namespaces))
 }
 
 /// How much preferred rules speak for each of `fitting`: 1 for the best, 0 for the worst.
@@ -107,19 +118,13 @@ pub(super) fn scores(
     pod: &Peer,
     fitting: &[&NodeInfo],
     peers: &Peers,
-    nodes: &BTreeMap<String, NodeInfo>,
+    nodes: &Nodes,
     namespaces: &Table<Namespace>,
 ) -> Vec<f64> {
-    let mut weights: HashMap<(&str, &str), i64> = HashMap::new();
-    if !pod.rules.preferred.is_empty() {
-        for group in peers.groups() {
-            for (weight, term) in &pod.rules.preferred {
-                if term.selects(&group.peer, namespaces) {
-                    for (place, count) in group.places(nodes, &term.place) {
-                        *weights.entry((&term.place, place)).or_default() += weight * count;
-                    }
-                }
-            }
+    let mut weights = Places::default();
+    for (weight, term) in &pod.rules.preferred {
+        for group in selected(term, peers, namespaces) {
+            weights.add(nodes, term, group, *weight);
         }
     }
     for group in peers.groups_with_rules() {
@@ -128,28 +133,14 @@ pub(super) fn scores(
         let required = rules.near.iter().map(|term| (REQUIRED_WEIGHT, term));
         for (weight, term) in preferred.chain(required) {
             if term.selects(pod, namespaces) {
-                for (place, count) in group.places(nodes, &term.place) {
-                    *weights.entry((&term.place, place)).or_default() += weight * count;
-                }
+                weights.add(nodes, term, group, weight);
             }
         }
     }
-    let keys: BTreeSet<&str> = weights.keys().map(|(key, _)| *key).collect();
     let sums: Vec<i64> = fitting
         .iter()
-        .map(|info| {
-            let weight = |key: &&str| weights.get(&(*key, info.label(key)?)).copied();
-            keys.iter().filter_map(weight).sum()
-        })
+        .map(|info| weights.around(info).flatten().sum())
         .collect();
     let least = sums.iter().copied().min().unwrap_or(0);
-    let range = sums.iter().copied().max().unwrap_or(0) - least;
-    let share = |sum: i64| {
-        if range == 0 {
-            0.0
-        } else {
-            super::score::as_f64(sum - least) / super::score::as_f64(range)
-        }
-    };
-    sums.into_iter().map(share).collect()
+    score::shares(sums.into_iter().map(|sum| sum - least))
 }

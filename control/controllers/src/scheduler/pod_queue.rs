@@ -1,6 +1,10 @@
+//! The pods that wait for a node: those to try now, by priority and then by age; those that were just refused and
+//! back off; those that wait for the cluster to change.
+
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
+    ops::BitOr,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -8,39 +12,77 @@ use std::{
 use fairlead_objects::ObjectName;
 use tokio::{sync::Notify, time::Instant};
 
-const BACK_OFF_MIN: Duration = Duration::from_secs(1);
-const BACK_OFF_MAX: Duration = Duration::from_secs(10);
+/// A set of reasons for which pods fit nowhere. A change wakes only the pods whose reasons it may remove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Causes(u8);
 
-/// The pods that wait for a node: those to try now, by priority and then by age; those that were
-/// just refused and back off; those that wait for the cluster to change.
+impl Causes {
+    /// The nodes' labels and taints, or a lack of nodes.
+    pub(super) const NODES: Self = Self(1);
+    /// Resources and host ports.
+    pub(super) const ROOM: Self = Self(2);
+    /// Affinity between pods, and topology spread.
+    pub(super) const PEERS: Self = Self(4);
+    pub(super) const STORAGE: Self = Self(8);
+    /// A full subnet.
+    pub(super) const ADDRESSES: Self = Self(16);
+    /// All that another pod can be to blame for.
+    pub(super) const OTHER_PODS: Self = Self(2 | 4 | 8 | 16);
+    pub(super) const ALL: Self = Self(u8::MAX);
+
+    fn overlaps(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+impl BitOr for Causes {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// See the [module](self).
 pub(super) struct PodQueue {
+    /// The first wait after a refusal, and the longest.
+    back_off: (Duration, Duration),
     state: Mutex<Waiting>,
     wake: Notify,
+}
+
+/// A pod that has left the queue for an attempt.
+pub(super) struct Turn {
+    pub(super) name: ObjectName,
+    pub(super) priority: i32,
+    /// [`Waiting::serial`] when it left.
+    began: u64,
 }
 
 #[derive(Default)]
 struct Waiting {
     active: BTreeMap<(Reverse<i32>, u64), ObjectName>,
-    places: HashMap<ObjectName, (Reverse<i32>, u64)>,
     backing_off: BTreeMap<(Instant, u64), (ObjectName, i32)>,
-    parked: HashMap<ObjectName, (Instant, Parked)>,
+    /// With the end of each pod's back-off, and its priority.
+    parked: HashMap<Causes, HashMap<ObjectName, (Instant, i32)>>,
+    places: HashMap<ObjectName, Place>,
     attempts: HashMap<ObjectName, u32>,
+    /// The serial of the latest change of each kind.
+    changes: HashMap<Causes, u64>,
     serial: u64,
-    /// How often the cluster changed in a way that matters.
-    cycle: u64,
 }
 
-/// A pod that no node could take.
-#[derive(Clone, Copy)]
-pub(super) struct Parked {
-    pub(super) priority: i32,
-    /// Whether it has rules about other pods, so that where these are matters.
-    pub(super) heeds_pods: bool,
+/// A pod's key in one of the three lists.
+enum Place {
+    Active((Reverse<i32>, u64)),
+    BackingOff((Instant, u64)),
+    Parked(Causes),
 }
 
 impl PodQueue {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(back_off: (Duration, Duration)) -> Self {
         Self {
+            back_off,
             state: Mutex::default(),
             wake: Notify::new(),
         }
@@ -48,39 +90,31 @@ impl PodQueue {
 
     /// A pod to try now.
     pub(super) fn add(&self, name: ObjectName, priority: i32) {
-        let mut state = self.state();
-        state.parked.remove(&name);
-        state.activate(name, priority);
-        drop(state);
+        self.state().activate(name, priority);
         self.wake.notify_one();
     }
 
     /// A pod that needs no node any more.
     pub(super) fn remove(&self, name: &ObjectName) {
         let mut state = self.state();
-        if let Some(place) = state.places.remove(name) {
-            state.active.remove(&place);
-        }
-        state.parked.remove(name);
-        state.backing_off.retain(|_, (waiting, _)| waiting != name);
+        state.take_out(name);
         state.attempts.remove(name);
     }
 
-    /// A pod that was bound: it starts afresh should it ever come back.
-    pub(super) fn forget(&self, name: &ObjectName) {
-        self.state().attempts.remove(name);
-    }
-
-    /// The next pod to try, and the cycle to hand to [`park`](Self::park).
-    pub(super) async fn next(&self) -> (ObjectName, u64) {
+    /// The next pod to try.
+    pub(super) async fn next(&self) -> Turn {
         loop {
             let wake = self.wake.notified();
             let due = {
                 let mut state = self.state();
                 state.promote(Instant::now());
-                if let Some((_, name)) = state.active.pop_first() {
+                if let Some(((Reverse(priority), _), name)) = state.active.pop_first() {
                     state.places.remove(&name);
-                    return (name, state.cycle);
+                    return Turn {
+                        name,
+                        priority,
+                        began: state.serial,
+                    };
                 }
                 state.backing_off.keys().next().map(|(at, _)| *at)
             };
@@ -94,47 +128,54 @@ impl PodQueue {
         }
     }
 
-    /// A pod that no node could take. If the cluster changed while that was found out, it is tried
-    /// again after its back-off; otherwise it waits for a change.
-    pub(super) fn park(&self, name: ObjectName, parked: Parked, cycle: u64) {
+    /// A pod that no node could take. If one of its causes may have gone during its turn, it is tried again after its
+    /// back-off; otherwise it waits for such a change.
+    pub(super) fn park(&self, turn: Turn, causes: Causes) {
+        let Turn {
+            name,
+            priority,
+            began,
+        } = turn;
         let mut state = self.state();
+        // The pod itself has changed meanwhile, and has another turn.
+        if state.places.contains_key(&name) {
+            return;
+        }
         let attempts = state.attempts.entry(name.clone()).or_default();
+        let (first, longest) = self.back_off;
+        let until = Instant::now() + first.saturating_mul(1 << (*attempts).min(16)).min(longest);
         *attempts += 1;
-        let wait = BACK_OFF_MIN
-            .saturating_mul(1 << (*attempts - 1).min(8))
-            .min(BACK_OFF_MAX);
-        let until = Instant::now() + wait;
-        if state.cycle == cycle {
-            state.parked.insert(name, (until, parked));
+        if state
+            .changes
+            .iter()
+            .any(|(changed, at)| changed.overlaps(causes) && *at > began)
+        {
+            state.back_off(name, priority, until);
+            self.wake.notify_one();
         } else {
-            state.back_off(name, parked.priority, until);
-            drop(state);
+            state.places.insert(name.clone(), Place::Parked(causes));
+            state
+                .parked
+                .entry(causes)
+                .or_default()
+                .insert(name, (until, priority));
+        }
+    }
+
+    /// The cluster has changed so that these causes may be gone.
+    pub(super) fn wake(&self, changed: Causes) {
+        let mut state = self.state();
+        let serial = state.next_serial();
+        state.changes.insert(changed, serial);
+        let woken = Vec::from_iter(
+            state
+                .parked
+                .extract_if(|causes, _| causes.overlaps(changed)),
+        );
+        for (name, (until, priority)) in woken.into_iter().flat_map(|(_, pods)| pods) {
+            state.back_off(name, priority, until);
             self.wake.notify_one();
         }
-    }
-
-    /// The cluster changed: whoever waits for that is tried again.
-    pub(super) fn wake(&self) {
-        self.wake_those(|_| true);
-    }
-
-    /// Pods came, or are others than they were: whoever has rules about them is tried again.
-    pub(super) fn wake_who_heeds_pods(&self) {
-        self.wake_those(|parked| parked.heeds_pods);
-    }
-
-    fn wake_those(&self, is_concerned: impl Fn(&Parked) -> bool) {
-        let mut state = self.state();
-        state.cycle += 1;
-        let concerned: Vec<(ObjectName, (Instant, Parked))> = state
-            .parked
-            .extract_if(|_, (_, parked)| is_concerned(parked))
-            .collect();
-        for (name, (until, parked)) in concerned {
-            state.back_off(name, parked.priority, until);
-        }
-        drop(state);
-        self.wake.notify_one();
     }
 
     fn state(&self) -> MutexGuard<'_, Waiting> {
@@ -143,27 +184,44 @@ impl PodQueue {
 }
 
 impl Waiting {
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    fn take_out(&mut self, name: &ObjectName) {
+        match self.places.remove(name) {
+            Some(Place::Active(key)) => drop(self.active.remove(&key)),
+            Some(Place::BackingOff(key)) => drop(self.backing_off.remove(&key)),
+            Some(Place::Parked(causes)) => {
+                self.parked.entry(causes).or_default().remove(name);
+            }
+            None => {}
+        }
+    }
+
     fn activate(&mut self, name: ObjectName, priority: i32) {
-        if self.places.contains_key(&name) {
+        if matches!(self.places.get(&name), Some(Place::Active(_))) {
             return;
         }
-        self.serial += 1;
-        let place = (Reverse(priority), self.serial);
-        self.places.insert(name.clone(), place);
-        self.active.insert(place, name);
+        self.take_out(&name);
+        let key = (Reverse(priority), self.next_serial());
+        self.places.insert(name.clone(), Place::Active(key));
+        self.active.insert(key, name);
     }
 
     fn back_off(&mut self, name: ObjectName, priority: i32, until: Instant) {
-        self.serial += 1;
-        self.backing_off
-            .insert((until, self.serial), (name, priority));
+        let key = (until, self.next_serial());
+        self.places.insert(name.clone(), Place::BackingOff(key));
+        self.backing_off.insert(key, (name, priority));
     }
 
     fn promote(&mut self, now: Instant) {
-        while let Some(entry) = self.backing_off.first_entry() {
-            if entry.key().0 > now {
-                break;
-            }
+        while let Some(entry) = self
+            .backing_off
+            .first_entry()
+            .filter(|entry| entry.key().0 <= now)
+        {
             let (name, priority) = entry.remove();
             self.activate(name, priority);
         }
@@ -174,62 +232,67 @@ impl Waiting {
 mod tests {
     use super::*;
 
-    const ALONE: Parked = Parked {
-        priority: 0,
-        heeds_pods: false,
-    };
+    fn queue(pods: &[(&str, i32)]) -> PodQueue {
+        let queue = PodQueue::new((Duration::from_secs(1), Duration::from_secs(10)));
+        for (name, priority) in pods {
+            queue.add(ObjectName::new("shop", *name), *priority);
+        }
+        queue
+    }
 
-    fn name(name: &str) -> ObjectName {
-        ObjectName::new("shop", name)
+    /// After how many seconds the next pod comes, if any does.
+    async fn wait(queue: &PodQueue) -> Option<(u64, Turn)> {
+        let began = Instant::now();
+        let turn = tokio::time::timeout(Duration::from_secs(600), queue.next())
+            .await
+            .ok()?;
+        Some((began.elapsed().as_secs(), turn))
     }
 
     #[tokio::test]
     async fn higher_priority_comes_first_then_the_older() {
-        let queue = PodQueue::new();
-        queue.add(name("a"), 0);
-        queue.add(name("b"), 0);
-        queue.add(name("c"), 10);
-        let order = [
-            queue.next().await.0,
-            queue.next().await.0,
-            queue.next().await.0,
-        ];
-        assert_eq!(order, [name("c"), name("a"), name("b")]);
+        let queue = queue(&[("a", 0), ("b", 0), ("c", 10)]);
+        for expected in ["c", "a", "b"] {
+            assert_eq!(queue.next().await.name.name, expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn parked_pod_waits_for_a_change_and_its_back_off() {
-        let queue = PodQueue::new();
-        queue.add(name("a"), 0);
-        let (pod, cycle) = queue.next().await;
-        queue.park(pod, ALONE, cycle);
-        queue.wake_who_heeds_pods();
-        assert!(
-            tokio::time::timeout(Duration::from_secs(600), queue.next())
-                .await
-                .is_err()
-        );
-        queue.wake();
-        let (pod, cycle) = queue.next().await;
-        assert_eq!(pod, name("a"));
-        let parked = Parked {
-            heeds_pods: true,
-            ..ALONE
-        };
-        queue.park(pod, parked, cycle);
-        queue.wake_who_heeds_pods();
-        assert_eq!(queue.next().await.0, name("a"));
+    async fn only_a_change_that_could_help_wakes_a_pod() {
+        for (changed, is_early, is_woken) in [
+            (Causes::ROOM, false, true),
+            (Causes::ROOM, true, true),
+            (Causes::OTHER_PODS, false, true),
+            (Causes::PEERS, false, false),
+            (Causes::STORAGE, true, false),
+        ] {
+            let queue = queue(&[("a", 0)]);
+            let turn = queue.next().await;
+            if is_early {
+                queue.wake(changed);
+            }
+            queue.park(turn, Causes::NODES | Causes::ROOM);
+            if !is_early {
+                queue.wake(changed);
+            }
+            assert_eq!(
+                wait(&queue).await.is_some(),
+                is_woken,
+                "{changed:?} {is_early}"
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn change_during_the_attempt_is_not_missed() {
-        let queue = PodQueue::new();
-        queue.add(name("a"), 0);
-        let (pod, cycle) = queue.next().await;
-        queue.wake();
-        queue.park(pod, ALONE, cycle);
-        let start = Instant::now();
-        assert_eq!(queue.next().await.0, name("a"));
-        assert!(start.elapsed() >= BACK_OFF_MIN);
+    async fn back_off_doubles_until_the_pod_is_removed() {
+        let queue = queue(&[("a", 0)]);
+        for expected_s in [0, 1, 2, 4, 8, 10, 10] {
+            let (waited_s, turn) = wait(&queue).await.unwrap();
+            assert_eq!(waited_s, expected_s);
+            queue.park(turn, Causes::ROOM);
+            queue.wake(Causes::ALL);
+        }
+        queue.remove(&ObjectName::new("shop", "a"));
+        assert!(wait(&queue).await.is_none());
     }
 }

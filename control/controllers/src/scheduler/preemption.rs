@@ -112,27 +112,29 @@ pub(super) fn plan(
     budgets: &[Budget],
 ) -> Option<Preemption> {
     let policy = applicant.pod.spec.as_ref()?.preemption_policy.as_deref();
-    if policy != Some("PreemptLowerPriority") {
+    if policy != Some("PreemptLowerPriority")
+        || !cluster.has_lower(applicant.resident.standing.priority)
+    {
         return None;
     }
     let search = Search {
         applicant,
         budgets,
-        passes_all: &|cluster, info| cluster.filter(applicant)(info).is_empty(),
+        passes_all: &|cluster, info| cluster.filter(applicant)(info).is_none(),
     };
     let nominated = cluster
         .nominated(applicant.pod.uid())
         .filter(|info| lower(info, applicant).any(|resident| resident.standing.is_preempted));
     // Unless the node has become useless, a second set of victims would be one too many.
-    if let Some(node) = nominated.map(NodeInfo::name)
+    if let Some(node) = nominated.map(|info| info.name.clone())
         && let Some(awaited) = search.on_node(cluster, node)
     {
         let victims = Vec::new();
         return Some(Preemption { victims, ..awaited });
     }
-    let nodes = cluster.nodes.values();
+    let nodes = cluster.nodes.iter();
     let nodes = nodes.filter(|info| lower(info, applicant).next().is_some());
-    let nodes: Vec<String> = nodes.map(NodeInfo::name).collect();
+    let nodes: Vec<String> = nodes.map(|info| info.name.clone()).collect();
     let mut candidates: Vec<Preemption> = Vec::new();
     for node in nodes {
         candidates.extend(search.on_node(cluster, node));
@@ -194,7 +196,12 @@ mod tests {
 
     /// `node: victims`, or nothing.
     fn preempt(state: &State, pod: &Pod, budgets: &[Budget]) -> String {
-        let plan = state.preempt(pod, None, &Table::default(), &Default::default(), budgets);
+        let (namespaces, needs, profile) =
+            (Table::default(), Default::default(), Default::default());
+        let plan = state.preempt(
+            &Applicant::new(pod, None, &namespaces, &needs, &profile),
+            budgets,
+        );
         plan.map_or_else(String::new, |plan| {
             let names: Vec<_> = plan.victims.into_iter().map(|victim| victim.uid).collect();
             format!("{}: {}", plan.node, names.join(" "))
@@ -313,11 +320,7 @@ mod tests {
         state.set_pod(&pod(victim, &leaving));
         assert_eq!(preempt(&state, &urgent, &[]), "n1: ");
         state.remove_pod("a");
-        let place = |pod: &Pod| {
-            state
-                .place(pod, None, &Table::default(), &Default::default())
-                .ok()
-        };
+        let place = |pod: &Pod| state.try_place(pod).ok();
         assert_eq!(place(&pod(("", "successor", 1, "4"), &json!({}))), None);
         assert_eq!(place(&urgent).as_deref(), Some("n1"));
         assert_eq!(

@@ -9,7 +9,55 @@ use fairlead_api::{
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::api::resource};
 
 /// Amounts by resource, in thousandths (of a CPU, of a byte, of a device).
-pub(super) type Amounts = BTreeMap<String, i64>;
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Amounts {
+    /// These two are read for every node of every decision.
+    cpu: i64,
+    memory: i64,
+    others: BTreeMap<String, i64>,
+}
+
+impl Amounts {
+    /// 0 for a resource that is not listed.
+    pub(super) fn get(&self, name: &str) -> i64 {
+        match name {
+            "cpu" => self.cpu,
+            "memory" => self.memory,
+            other => self.others.get(other).copied().unwrap_or(0),
+        }
+    }
+
+    /// The amounts that are not 0.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, i64)> {
+        let others = self
+            .others
+            .iter()
+            .map(|(name, amount)| (name.as_str(), *amount));
+        let all = [("cpu", self.cpu), ("memory", self.memory)]
+            .into_iter()
+            .chain(others);
+        all.filter(|(_, amount)| *amount != 0)
+    }
+
+    pub(super) fn add(&mut self, more: &Self) {
+        more.iter()
+            .for_each(|(name, amount)| self.change(name, amount));
+    }
+
+    pub(super) fn subtract(&mut self, less: &Self) {
+        less.iter()
+            .for_each(|(name, amount)| self.change(name, amount.saturating_neg()));
+    }
+
+    fn change(&mut self, name: &str, step: i64) {
+        let sum = match name {
+            "cpu" => &mut self.cpu,
+            "memory" => &mut self.memory,
+            other => self.others.entry(other.to_owned()).or_default(),
+        };
+        *sum = sum.saturating_add(step);
+    }
+}
 
 /// What a container counts as, for scores only, when it asks for nothing: an idle node must still
 /// look emptier than one full of pods that ask for nothing.
@@ -44,35 +92,22 @@ pub(super) fn of_pod_for_scores(pod: &Pod) -> Amounts {
 /// Whether a resize has freed something on the pod's node.
 pub(super) fn has_shrunk(old: &Pod, new: &Pod) -> bool {
     let now = of_pod(new);
-    let mut before = of_pod(old).into_iter();
-    before.any(|(name, amount)| now.get(&name).copied().unwrap_or(0) < amount)
+    of_pod(old)
+        .iter()
+        .any(|(name, amount)| now.get(name) < amount)
 }
 
 fn with_overhead(pod: &Pod, total: footprint::Amounts) -> Amounts {
     let overhead = pod.spec.as_ref().and_then(|spec| spec.overhead.as_ref());
     let mut total = in_millis(total);
-    add(&mut total, &amounts(overhead));
+    total.add(&amounts(overhead));
     total
 }
 
 fn in_millis(amounts: footprint::Amounts) -> Amounts {
-    let amounts = amounts.into_iter();
-    amounts
-        .map(|(name, amount)| (name, amount.millis()))
-        .collect()
-}
-
-pub(super) fn add(to: &mut Amounts, more: &Amounts) {
-    for (name, amount) in more {
-        let sum = to.entry(name.clone()).or_default();
-        *sum = sum.saturating_add(*amount);
+    let mut millis = Amounts::default();
+    for (name, amount) in amounts {
+        millis.change(&name, amount.millis());
     }
-}
-
-pub(super) fn subtract(from: &mut Amounts, less: &Amounts) {
-    for (name, amount) in less {
-        if let Some(sum) = from.get_mut(name) {
-            *sum = sum.saturating_sub(*amount);
-        }
-    }
+    millis
 }

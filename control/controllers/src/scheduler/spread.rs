@@ -2,147 +2,165 @@
 //!
 //! Source: `k8s.io/kubernetes/pkg/scheduler/framework/plugins/podtopologyspread`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashSet;
 
-use fairlead_api::selector::LabelSelector;
+use fairlead_api::{balancing::ZONE_LABEL, selector::LabelSelector};
 use k8s_openapi::api::core::v1::{Pod, TopologySpreadConstraint};
 
 use super::{
     affinity, filter,
     node_info::NodeInfo,
+    nodes::{NodeId, Nodes},
     peer::{Peer, with_label_keys},
     peers::Peers,
-    score::as_f64,
+    score::{as_f64, shares},
+    topology::{Counts, Tally},
 };
 
 /// A constraint, and what there is of the pods that it counts.
-struct Constraint<'a> {
-    /// The label of nodes whose value names a domain.
-    key: &'a str,
+struct Constraint {
     max_skew: i64,
     /// Whether it counts the pod itself.
     counts_pod: bool,
-    /// How many pods there are in each domain that may be used.
-    domains: HashMap<&'a str, i64>,
-    /// How many there are in the emptiest.
+    /// How many pods each domain has on the nodes that count.
+    pods: Tally,
+    /// How many there are in the emptiest domain.
     least: i64,
 }
 
-/// The constraints of one kind, against all nodes.
-struct Constraints<'a>(Vec<Constraint<'a>>);
-
-impl<'a> Constraints<'a> {
-    /// Reads those with this `whenUnsatisfiable`.
+impl Constraint {
+    /// `has_labels` says whether a node has the labels of all constraints of this kind.
     fn new(
-        pod: &'a Pod,
-        peer: &Peer,
-        peers: &Peers,
-        nodes: &'a BTreeMap<String, NodeInfo>,
-        when_unsatisfiable: &str,
+        constraint: &TopologySpreadConstraint,
+        (pod, peer): (&Pod, &Peer),
+        (peers, nodes): (&Peers, &Nodes),
+        has_labels: impl Fn(NodeId) -> bool,
     ) -> Self {
-        let all = pod
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.topology_spread_constraints.as_deref());
-        let wanted: Vec<&TopologySpreadConstraint> = all
-            .unwrap_or_default()
-            .iter()
-            .filter(|constraint| constraint.when_unsatisfiable == when_unsatisfiable)
-            .collect();
-        let has_all_labels = |info: &NodeInfo| {
-            let mut keys = wanted.iter().map(|constraint| &constraint.topology_key);
-            keys.all(|key| info.label(key).is_some())
-        };
-        let usable: Vec<(&String, &NodeInfo)> = if wanted.is_empty() {
-            Vec::new()
-        } else {
-            nodes
-                .iter()
-                .filter(|(_, info)| has_all_labels(info))
-                .collect()
-        };
-        let constraints = wanted.into_iter().map(|constraint| {
-            let selector = constraint.label_selector.as_ref().and_then(|selector| {
-                let keys = constraint.match_label_keys.as_deref();
-                LabelSelector::from_object(&with_label_keys(selector, pod, keys, "In")).ok()
-            });
-            let counts = |other: &Peer| {
-                let selector = selector.as_ref();
-                selector.is_some_and(|selector| selector.matches(&other.labels))
-            };
-            let mut on_nodes: HashMap<&str, i64> = HashMap::new();
-            for group in peers.groups() {
-                let (other, namespace) = (&group.peer, &peer.namespace);
-                if other.namespace == *namespace && !other.is_terminating && counts(other) {
-                    for (node, count) in &group.nodes {
-                        *on_nodes.entry(node.as_str()).or_default() += count;
-                    }
-                }
-            }
-            let mut domains: HashMap<&str, i64> = HashMap::new();
-            for (name, info) in &usable {
-                if let Some(domain) = info.label(&constraint.topology_key)
-                    && is_included(constraint, pod, info)
-                {
-                    *domains.entry(domain).or_default() +=
-                        on_nodes.get(name.as_str()).copied().unwrap_or(0);
-                }
-            }
-            let domains_min = constraint.min_domains.unwrap_or(1);
-            let is_short = i32::try_from(domains.len()).unwrap_or(i32::MAX) < domains_min;
-            let least = domains.values().copied().min().filter(|_| !is_short);
-            Constraint {
-                key: &constraint.topology_key,
-                max_skew: i64::from(constraint.max_skew),
-                counts_pod: counts(peer),
-                domains,
-                least: least.unwrap_or(0),
-            }
+        let selector = constraint.label_selector.as_ref().and_then(|selector| {
+            let keys = constraint.match_label_keys.as_deref();
+            LabelSelector::from_object(&with_label_keys(selector, pod, keys, "In")).ok()
         });
-        Self(constraints.collect())
+        let counts = |other: &Peer| {
+            selector
+                .as_ref()
+                .is_some_and(|selector| selector.matches(&other.labels))
+        };
+        let is_included = inclusion(constraint, pod);
+        let node_counts = |id: NodeId| has_labels(id) && is_included(&nodes[id]);
+        let mut pods = Tally::new(nodes, &constraint.topology_key);
+        let groups = peers.groups(|namespace| namespace == peer.namespace);
+        for group in groups.filter(|group| !group.peer.is_terminating && counts(&group.peer)) {
+            pods.add(group.nodes.iter().filter(|(id, _)| node_counts(*id)), 1);
+        }
+        let mut usable = vec![false; pods.domains.count];
+        for &id in nodes.order() {
+            if let Some(domain) = pods.domains.of(id) {
+                usable[domain] = usable[domain] || node_counts(id);
+            }
+        }
+        let sums = || pods.sums.iter().zip(&usable).filter(|(_, usable)| **usable);
+        let domains_min = usize::try_from(constraint.min_domains.unwrap_or(1)).unwrap_or(0);
+        let least = sums()
+            .map(|(sum, _)| *sum)
+            .min()
+            .filter(|_| sums().count() >= domains_min);
+        Self {
+            max_skew: i64::from(constraint.max_skew),
+            counts_pod: counts(peer),
+            least: least.unwrap_or(0),
+            pods,
+        }
     }
 }
 
-/// Whether a node's domain counts for a constraint, though the pod itself might not go to the node.
-fn is_included(constraint: &TopologySpreadConstraint, pod: &Pod, info: &NodeInfo) -> bool {
-    let Some(node) = &info.node else {
-        return false;
+/// Reads a pod's constraints with this `whenUnsatisfiable`.
+fn constraints(
+    pod: &Pod,
+    peer: &Peer,
+    peers: &Peers,
+    nodes: &Nodes,
+    kind: &str,
+) -> Vec<Constraint> {
+    let wanted = || {
+        listed(pod)
+            .iter()
+            .filter(|one| one.when_unsatisfiable == kind)
     };
+    let domains = Vec::from_iter(wanted().map(|one| nodes.domains(&one.topology_key)));
+    let has_labels = |id| domains.iter().all(|domains| domains.of(id).is_some());
+    wanted()
+        .map(|one| Constraint::new(one, (pod, peer), (peers, nodes), has_labels))
+        .collect()
+}
+
+fn listed(pod: &Pod) -> &[TopologySpreadConstraint] {
+    let all = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.topology_spread_constraints.as_deref());
+    all.unwrap_or_default()
+}
+
+pub(super) fn has_constraints(pod: &Pod) -> bool {
+    !listed(pod).is_empty()
+}
+
+/// Returns the test of whether a node counts for a constraint, though the pod itself might not go there.
+fn inclusion(constraint: &TopologySpreadConstraint, pod: &Pod) -> impl Fn(&NodeInfo) -> bool {
     let honours =
         |policy: &Option<String>, default: &str| policy.as_deref().unwrap_or(default) == "Honor";
-    (!honours(&constraint.node_affinity_policy, "Honor") || affinity::allows(pod, node))
-        && (!honours(&constraint.node_taints_policy, "Ignore") || filter::tolerates_node(pod, node))
+    let by_affinity =
+        honours(&constraint.node_affinity_policy, "Honor") && affinity::picks_nodes(pod);
+    let by_taints = honours(&constraint.node_taints_policy, "Ignore");
+    move |info| {
+        (!by_affinity
+            || info
+                .node
+                .as_ref()
+                .is_some_and(|node| affinity::allows(pod, node)))
+            && (!by_taints || filter::untolerated(pod, info).is_none())
+    }
 }
 
 /// The constraints that a pod insists on (`DoNotSchedule`).
-pub(super) struct Spread<'a>(Constraints<'a>);
+pub(super) struct Spread(Vec<Constraint>);
 
-impl<'a> Spread<'a> {
-    pub(super) fn new(
-        pod: &'a Pod,
-        peer: &Peer,
-        peers: &Peers,
-        nodes: &'a BTreeMap<String, NodeInfo>,
-    ) -> Self {
-        Self(Constraints::new(pod, peer, peers, nodes, "DoNotSchedule"))
+impl Spread {
+    pub(super) fn new(pod: &Pod, peer: &Peer, peers: &Peers, nodes: &Nodes) -> Self {
+        Self(constraints(pod, peer, peers, nodes, "DoNotSchedule"))
     }
 
     /// Why the pod must not go to a node, in upstream's words.
     pub(super) fn refusal(&self, info: &NodeInfo) -> Option<&'static str> {
-        for constraint in &self.0.0 {
-            let Some(domain) = info.label(constraint.key) else {
+        for constraint in &self.0 {
+            let Some(count) = constraint.pods.around(info.id) else {
                 return Some(
                     "node(s) didn't match pod topology spread constraints (missing required label)",
                 );
             };
-            let count = constraint.domains.get(domain).copied().unwrap_or(0);
-            let skew = count + i64::from(constraint.counts_pod) - constraint.least;
-            if skew > constraint.max_skew {
+            if count + i64::from(constraint.counts_pod) - constraint.least > constraint.max_skew {
                 return Some("node(s) didn't match pod topology spread constraints");
             }
         }
         None
     }
+}
+
+/// For a pod without constraints: 1 for a node without other pods of its owner, in a zone without any. The zone
+/// counts twice as much as the node.
+pub(super) fn by_default(siblings: &Counts, fitting: &[&NodeInfo], nodes: &Nodes) -> Vec<f64> {
+    let mut zones = Tally::new(nodes, ZONE_LABEL);
+    zones.add(siblings.iter(), 1);
+    let on_nodes = shares(fitting.iter().map(|info| siblings.on(info.id)));
+    let in_zones = shares(
+        fitting
+            .iter()
+            .map(|info| zones.around(info.id).unwrap_or(0)),
+    );
+    let zone_weight = if zones.domains.count > 1 { 2.0 } else { 0.0 };
+    let both = on_nodes.into_iter().zip(in_zones);
+    both.map(|(node, zone)| 1.0 - (node + zone_weight * zone) / (1.0 + zone_weight))
+        .collect()
 }
 
 /// How much the constraints that a pod would like to hold (`ScheduleAnyway`) speak for each of `fitting`: 1 for an
@@ -152,29 +170,27 @@ pub(super) fn scores(
     peer: &Peer,
     fitting: &[&NodeInfo],
     peers: &Peers,
-    nodes: &BTreeMap<String, NodeInfo>,
+    nodes: &Nodes,
 ) -> Vec<f64> {
-    let constraints = Constraints::new(pod, peer, peers, nodes, "ScheduleAnyway").0;
+    let constraints = constraints(pod, peer, peers, nodes, "ScheduleAnyway");
     // The more domains there are, the fewer pods each has, and the more each of these says.
-    let weights: Vec<f64> = constraints
-        .iter()
-        .map(|constraint| {
-            let domains = fitting.iter().filter_map(|info| info.label(constraint.key));
-            let count = domains.collect::<BTreeSet<_>>().len();
-            as_f64(i64::try_from(count).unwrap_or(i64::MAX) + 2).ln()
-        })
-        .collect();
+    let weights = Vec::from_iter(constraints.iter().map(|constraint| {
+        let domains = fitting
+            .iter()
+            .filter_map(|info| constraint.pods.domains.of(info.id));
+        (HashSet::<usize>::from_iter(domains).len() as f64 + 2.0).ln()
+    }));
     let loads: Vec<Option<f64>> = fitting
         .iter()
         .map(|info| {
-            let parts = constraints.iter().zip(&weights);
-            parts
+            let parts = constraints
+                .iter()
+                .zip(&weights)
                 .map(|(constraint, weight)| {
-                    let domain = info.label(constraint.key)?;
-                    let count = constraint.domains.get(domain).copied().unwrap_or(0);
+                    let count = constraint.pods.around(info.id)?;
                     Some(as_f64(count) * weight + as_f64(constraint.max_skew - 1))
-                })
-                .sum()
+                });
+            parts.sum()
         })
         .collect();
     let known = || loads.iter().copied().flatten();

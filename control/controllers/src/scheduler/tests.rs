@@ -1,7 +1,7 @@
 //! Rules of pods about each other, against three nodes in two zones: `a1` and `a2` in `a`, `b1` in `b`. A fourth,
 //! `bare`, has no zone.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use fairlead_objects::{Object, Table};
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     node_info::{NodeInfo, Resident},
+    nodes::Nodes,
     peers::Peers,
     pod_affinity::{self, PodAffinity},
     spread::{self, Spread},
@@ -18,7 +19,7 @@ const NODES: [&str; 4] = ["a1", "a2", "b1", "bare"];
 
 #[derive(Default)]
 struct World {
-    nodes: BTreeMap<String, NodeInfo>,
+    nodes: Nodes,
     peers: Peers,
     namespaces: Table<Namespace>,
 }
@@ -44,11 +45,7 @@ impl World {
             let node =
                 json!({"metadata": {"name": name, "labels": labels}, "spec": {"taints": taints}});
             let node: Node = serde_json::from_value(node).expect("a node");
-            world
-                .nodes
-                .entry(name.to_owned())
-                .or_default()
-                .set_node(Some(Arc::new(node)));
+            world.nodes.set(name, Some(Arc::new(node)));
         }
         for (name, team) in [("shop", "blue"), ("bank", "red")] {
             let namespace = json!({"metadata": {"name": name, "labels": {"team": team}}});
@@ -64,7 +61,8 @@ impl World {
     }
 
     fn run(&mut self, node: &str, pod: &Pod) {
-        self.peers.insert(&Resident::new(pod).peer, node);
+        self.peers
+            .insert(&Resident::new(pod).peer, self.nodes.number(node));
     }
 
     /// The nodes that the rules leave a pod, and what they say of the others.
@@ -74,9 +72,9 @@ impl World {
         let spread = Spread::new(pod, &peer, &self.peers, &self.nodes);
         let mut left = Vec::new();
         let mut told = Vec::new();
-        for (name, info) in &self.nodes {
+        for info in self.nodes.iter() {
             match spread.refusal(info).or_else(|| affinity.refusal(info)) {
-                None => left.push(name.as_str()),
+                None => left.push(info.name.as_str()),
                 Some(reason) => told.push(reason),
             }
         }
@@ -351,7 +349,7 @@ fn wishes_rank_the_nodes() {
         json!({"affinity": {kind: {"preferredDuringSchedulingIgnoredDuringExecution": [term]}}})
     };
     let world = World::with(&[("a1", "shop", web())]);
-    let fitting: Vec<&NodeInfo> = world.nodes.values().collect();
+    let fitting: Vec<&NodeInfo> = world.nodes.iter().collect();
     for (what, spec, expected) in [
         ("near", wish("podAffinity", "zone"), [1.0, 1.0, 0.0, 0.0]),
         (

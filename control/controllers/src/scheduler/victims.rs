@@ -6,10 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use tracing::warn;
 
-use super::{
-    NAME,
-    preemption::{Budget, CONDITION, Preemption, Standing},
-};
+use super::preemption::{Budget, CONDITION, Preemption, Standing};
 use crate::{controller::Context, disruption};
 
 /// The PodDisruptionBudgets of all namespaces.
@@ -30,9 +27,10 @@ pub(super) fn budgets(cache: &Cache) -> Vec<Budget> {
 
 /// Deletes the victims with their own grace periods. After a failure, the preemptor's next attempt plans again.
 pub(super) async fn evict(context: &Context, preemptor: &Pod, plan: &Preemption) {
+    let scheduler = context.config.scheduler.name_for(preemptor);
     let message = format!("Preempted by pod {} on node {}", preemptor.uid(), plan.node);
     for victim in plan.victims.iter().rev() {
-        match evict_one(context, victim, &message).await {
+        match evict_one(context, scheduler, victim, &message).await {
             Ok(()) | Err(WriteError::Missing(_)) => {}
             Err(cause) => {
                 warn!(pod = %victim.name, error = &cause as &dyn std::error::Error, "not preempted");
@@ -42,9 +40,14 @@ pub(super) async fn evict(context: &Context, preemptor: &Pod, plan: &Preemption)
     }
 }
 
-async fn evict_one(context: &Context, victim: &Standing, message: &str) -> Result<(), WriteError> {
+async fn evict_one(
+    context: &Context,
+    scheduler: &str,
+    victim: &Standing,
+    message: &str,
+) -> Result<(), WriteError> {
     let (writer, uid) = (&context.writer, Some(victim.uid.as_str()));
-    let why = format!("{NAME}: preempting to accommodate a higher priority pod");
+    let why = format!("{scheduler}: preempting to accommodate a higher priority pod");
     let mut about = None;
     let mark = |pod: &mut Pod| {
         about = Some(About::object(&*pod));
@@ -55,7 +58,7 @@ async fn evict_one(context: &Context, victim: &Standing, message: &str) -> Resul
         .delete(&kinds::POD, &victim.name, uid, Grace::Pod)
         .await?;
     if let (Some(about), Some(_)) = (about, deleted) {
-        let recorder = context.recorder.speaking_as(NAME, None);
+        let recorder = context.recorder.speaking_as(scheduler, None);
         recorder
             .record(&about, EventType::Normal, "Preempted", message.to_owned())
             .await;

@@ -210,7 +210,7 @@ impl Needs {
     }
 
     fn driver_refusal(&self, info: &NodeInfo) -> Option<&'static str> {
-        let own = self.cache.csi_nodes.get(&ObjectName::cluster(info.name()));
+        let own = self.cache.csi_nodes.get(&ObjectName::cluster(&info.name));
         let drivers: BTreeSet<&str> = self
             .claims
             .iter()
@@ -273,9 +273,7 @@ mod tests {
         }
         let places = names.iter().map(|name| {
             let pod = user(name, spec(json!({"nodeName": null})));
-            state
-                .place(&pod, None, &cache.namespaces, &Needs::of(&pod, cache))
-                .unwrap_or_else(|why| why)
+            state.try_place_in(&pod, cache).unwrap_or_else(|why| why)
         });
         places.collect::<Vec<_>>().join(" ")
     }

@@ -1,7 +1,5 @@
 //! Controllers behind a webhook, which is served over TLS on loopback.
 
-use std::{convert::Infallible, sync::Arc};
-
 use base64::{Engine, prelude::BASE64_STANDARD};
 use fairlead_api::{
     k8s_openapi::api::{
@@ -13,22 +11,12 @@ use fairlead_api::{
     ownership::Manager,
 };
 use fairlead_objects::{Grace, Object, ObjectName};
-use fairlead_pki::{Authority, Clients, Usage};
 use fairlead_registry::{Author, Context, Subject};
-use http_body_util::{BodyExt, Full};
-use hyper::{
-    Request, Response,
-    body::{Bytes, Incoming},
-    server::conn::http1,
-    service::service_fn,
-};
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::{net::TcpListener, sync::mpsc};
-use tokio_rustls::TlsAcceptor;
+use tokio::sync::mpsc;
 
 use crate::{
-    Cluster, deployment, web, within,
+    Cluster, deployment, https, web, within,
     workloads::{job, workload},
 };
 
@@ -100,42 +88,13 @@ impl Cluster {
 }
 
 async fn serve(answer: Answer) -> (Value, mpsc::UnboundedReceiver<()>) {
-    fairlead_pki::install_crypto_provider();
-    let authority = Authority::generate("webhook").unwrap();
-    let subject = fairlead_pki::Subject {
-        common_name: "webhook",
-        organization: None,
-        names: &["127.0.0.1".to_owned()],
-    };
-    let leaf = authority.issue(&subject, Usage::Server).unwrap();
-    let clients = Arc::new(Clients::of_authority(authority.certificate_pem()).unwrap());
-    let tls = TlsAcceptor::from(Arc::new(
-        fairlead_pki::server_config(&leaf, clients).unwrap(),
-    ));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client_config = json!({
-        "url": format!("https://{}/", listener.local_addr().unwrap()),
-        "caBundle": BASE64_STANDARD.encode(authority.certificate_pem()),
-    });
     let (called, calls) = mpsc::unbounded_channel();
-    let service = service_fn(move |call: Request<Incoming>| {
+    let (address, authority) = https::serve(move |_, review| {
         let _unheard = called.send(());
-        async move {
-            let review: Value =
-                serde_json::from_slice(&call.collect().await.unwrap().to_bytes()).unwrap();
-            let Some(response) = answer(&review["request"]) else {
-                return std::future::pending().await;
-            };
-            let body = json!({"response": response}).to_string();
-            Ok::<_, Infallible>(Response::new(Full::<Bytes>::from(body)))
-        }
-    });
-    tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            let socket = TokioIo::new(tls.accept(socket).await.unwrap());
-            tokio::spawn(http1::Builder::new().serve_connection(socket, service.clone()));
-        }
-    });
+        Some(json!({"response": answer(&review["request"])?}))
+    })
+    .await;
+    let client_config = json!({"url": format!("https://{address}/"), "caBundle": BASE64_STANDARD.encode(authority)});
     (client_config, calls)
 }
 

@@ -89,3 +89,43 @@ async fn approved_request_is_signed_or_fails() {
         assert_eq!(cluster.until("it is answered", answered).await, is_signed);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_request_for_its_own_certificate_needs_no_approver() {
+    let cluster = Cluster::start().await;
+    let mut subject = rcgen::CertificateParams::default();
+    subject
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "system:node:a");
+    subject
+        .distinguished_name
+        .push(rcgen::DnType::OrganizationName, "system:nodes");
+    let pem = subject
+        .serialize_request(&rcgen::KeyPair::generate().unwrap())
+        .unwrap()
+        .pem()
+        .unwrap();
+    for sender in ["b", "a"] {
+        let spec = json!({
+            "request": ByteString(pem.clone().into()), "usages": ["client auth", "digital signature"],
+            "signerName": "kubernetes.io/kube-apiserver-client-kubelet",
+            "username": format!("system:node:{sender}"), "groups": ["system:nodes"],
+        });
+        cluster
+            .create::<CertificateSigningRequest>(
+                json!({"metadata": {"name": sender}, "spec": spec}),
+            )
+            .await;
+    }
+    let status = |name| {
+        cluster
+            .writer
+            .get::<CertificateSigningRequest>(&ObjectName::cluster(name))
+            .unwrap()?
+            .status
+    };
+    cluster
+        .until("a has its certificate", || status("a")?.certificate)
+        .await;
+    assert_eq!(status("b").and_then(|status| status.conditions), None);
+}

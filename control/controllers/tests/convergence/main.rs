@@ -2,10 +2,12 @@
 
 mod admission;
 mod api_defaults;
+mod autoscaling;
 mod bootstrap;
 mod credentials;
 mod deletion;
 mod deployments;
+mod https;
 mod policy_status;
 mod scheduling;
 mod storage;
@@ -22,7 +24,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_controllers::Config;
-use fairlead_objects::{Grace, Object, ObjectName, WriteError, Writer};
+use fairlead_objects::{Grace, Informer, Object, ObjectName, WriteError, Writer};
 use fairlead_registry::Registry;
 use fairlead_store::{Key, MemberId, Store};
 use serde_json::{Value, json};
@@ -51,16 +53,22 @@ fn controllers(store: &Store, registry: &Registry) -> tokio::task::JoinHandle<()
         "the authority".to_owned(),
     );
     config.aggregator_ca_pem = Some("the members' authority".to_owned());
+    config.autoscaler_period = Duration::from_millis(200);
     config.node_grace = Duration::from_secs(3600);
     config.client_authority = Some(fairlead_pki::Authority::generate("test").unwrap().into());
     let forever = std::future::pending();
-    tokio::spawn(fairlead_controllers::run(
+    let informer = Informer::new(store.clone(), registry.clone());
+    let controllers = fairlead_controllers::run(
         store.clone(),
         registry.clone(),
+        informer.clone(),
         fairlead_outbound::Outbound::new(store.clone(), fairlead_outbound::Config::default()),
         config,
         forever,
-    ))
+    );
+    tokio::spawn(async move {
+        tokio::join!(informer.run(), controllers);
+    })
 }
 
 impl Cluster {

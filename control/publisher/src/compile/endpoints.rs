@@ -81,17 +81,21 @@ pub(super) fn endpoints<'a>(
         .map(|((address, number), endpoint)| (address, number, endpoint))
 }
 
-/// Ready ones take new connections; those that end but still serve keep the ones they have, unless
-/// there is nobody else.
+/// Ready ones take new connections. Those that end keep the ones they have, even if they fail their readiness probe
+/// meanwhile, as many servers do on purpose.
 pub(super) fn backend_state(endpoint: &Endpoint) -> Option<node::BackendState> {
     let conditions = endpoint.conditions.clone().unwrap_or_default();
-    let is_ready = conditions.ready.unwrap_or(true);
-    let is_serving = conditions.serving.unwrap_or(is_ready);
-    if is_ready {
+    if conditions.ready.unwrap_or(true) {
         Some(node::BackendState::Active)
-    } else if is_serving && conditions.terminating.unwrap_or(false) {
+    } else if conditions.terminating.unwrap_or(false) {
         Some(node::BackendState::Draining)
     } else {
         None
     }
+}
+
+/// Whether an endpoint could take new connections if its Service has no other.
+pub(super) fn is_serving(endpoint: &Endpoint) -> bool {
+    let conditions = endpoint.conditions.clone().unwrap_or_default();
+    conditions.ready.unwrap_or(true) || conditions.serving.unwrap_or(false)
 }

@@ -9,7 +9,7 @@ use k8s_openapi::api::{
     discovery::v1::{Endpoint, EndpointHints},
 };
 
-use super::endpoints::{Slices, backend_state, endpoints};
+use super::endpoints::{Slices, backend_state, endpoints, is_serving};
 use crate::{
     balancing,
     identities::{Identities, PortKey},
@@ -65,7 +65,11 @@ pub(super) fn compile_ports(
                         address: octets(address),
                         port: u32::from(number),
                         node: endpoint.node_name.clone().unwrap_or_default(),
-                        weight: weights.get(&address).copied().unwrap_or(1),
+                        weight: if is_serving(endpoint) {
+                            weights.get(&address).copied().unwrap_or(1)
+                        } else {
+                            0
+                        },
                         state: backend_state(endpoint)?.into(),
                         name: target.unwrap_or_else(|| address.to_string()),
                         for_zones: hinted(endpoint, |hints| {

@@ -8,8 +8,11 @@ use std::{
 use fairlead_objects::{Cache, Object, ObjectName, has_own_address};
 use fairlead_proto::{node, octets};
 use fairlead_store::Key;
-use k8s_openapi::api::core::v1::{Node, Pod};
-use serde_json::Value;
+use k8s_openapi::{
+    api::core::v1::{Node, Pod, PodCondition, PodSpec, PodStatus},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+use serde::Serialize;
 
 use super::{input::Input, storage};
 use crate::{
@@ -114,18 +117,56 @@ fn pod_addresses(vpc: u32, pod: &Pod) -> BTreeSet<PodAddress> {
     addresses.map(|one| (vpc, octets(one))).collect()
 }
 
+/// A pod's JSON, from borrowed parts.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Parts<'a> {
+    api_version: &'a str,
+    kind: &'a str,
+    metadata: &'a ObjectMeta,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spec: Option<&'a PodSpec>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<&'a PodStatus>,
+}
+
 fn published(pod: &Pod) -> PublishedPod {
-    let mut value = serde_json::to_value(pod).expect("an API type always serialises");
-    if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.remove("resourceVersion");
-    }
-    let json = value.to_string().into();
-    if let Some(object) = value.as_object_mut() {
-        object.remove("status");
-    }
+    let metadata = ObjectMeta {
+        resource_version: None,
+        ..pod.metadata.clone()
+    };
+    let encode = |status| {
+        let parts = Parts {
+            api_version: "v1",
+            kind: "Pod",
+            metadata: &metadata,
+            spec: pod.spec.as_ref(),
+            status,
+        };
+        let json = serde_json::to_vec(&parts).expect("an API type always serialises");
+        json.into_boxed_slice().into()
+    };
+    let gates = open_gates(pod);
     PublishedPod {
-        wanted: value.to_string().into(),
-        json,
+        wanted: encode(gates.as_ref()),
+        json: encode(pod.status.as_ref()),
         ..PublishedPod::default()
     }
+}
+
+/// The part of a status that the node does not write but must know: its `Ready` depends on it.
+fn open_gates(pod: &Pod) -> Option<PodStatus> {
+    let gates = pod.spec.as_ref()?.readiness_gates.as_ref()?;
+    let is_open_gate = |condition: &&PodCondition| {
+        condition.status == "True"
+            && gates
+                .iter()
+                .any(|gate| gate.condition_type == condition.type_)
+    };
+    let conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    let open = Vec::from_iter(conditions.filter(is_open_gate).cloned());
+    (!open.is_empty()).then(|| PodStatus {
+        conditions: Some(open),
+        ..PodStatus::default()
+    })
 }

@@ -56,7 +56,7 @@ async fn pod_is_asked_to_go_when_no_node_sends_it_new_connections() {
             "addressType": "IPv4",
             "ports": [{"port": 8080, "protocol": "TCP"}],
             "endpoints": [{
-                "addresses": [address], "nodeName": "n1",
+                "addresses": [address], "nodeName": "n1", "targetRef": {"kind": "Pod", "name": "web"},
                 "conditions": {"ready": ready, "serving": true, "terminating": !ready},
             }],
         })

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use fairlead_api::k8s_openapi::api::core::v1::{Namespace, Pod};
-use fairlead_objects::{Object, Writer};
+use fairlead_objects::{Informer, Object, Writer};
 use fairlead_proto::node::{
     Acknowledgement, AgentMessage, ControlMessage, Delta, Hello, JoinRequest, JoinResponse,
     RenewRequest, RenewResponse, Snapshot, agent_message::Message as ToControl,
@@ -113,7 +113,13 @@ impl Control {
                 ..Default::default()
             })
         };
-        let publisher = Publisher::new(store.clone(), config, Arc::new(NoEnrollment));
+        let informer = Informer::new(store.clone(), fairlead_registry::Registry::default());
+        let publisher = Publisher::new(
+            store.clone(),
+            informer.clone(),
+            config,
+            Arc::new(NoEnrollment),
+        );
         let authority = Authority::new();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -122,6 +128,7 @@ impl Control {
             .client_ca_root(Certificate::from_pem(&authority.pem))
             .client_auth_optional(true);
         let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(async move { informer.run().await });
         let server = Server::builder()
             .initial_connection_window_size(tunnel::CONNECTION_WINDOW_BYTES)
             .tls_config(tls)
@@ -227,6 +234,20 @@ impl Agent {
         name: &str,
         mounts_tokens: bool,
     ) -> Result<Self, Status> {
+        let hello = Hello {
+            mounts_tokens,
+            confines_pods: mounts_tokens,
+            ..Hello::default()
+        };
+        Self::connect_with(channel, name, hello).await
+    }
+
+    /// Adds the node to `hello`.
+    pub(crate) async fn connect_with(
+        channel: Channel,
+        name: &str,
+        hello: Hello,
+    ) -> Result<Self, Status> {
         let mut client = NodeClient::new(channel.clone());
         let (outgoing, sent) = mpsc::channel(16);
         let node = json!({
@@ -241,9 +262,7 @@ impl Agent {
         let hello = Hello {
             node_name: name.to_owned(),
             node_json: node.to_string().into(),
-            generation: 0,
-            mounts_tokens,
-            confines_pods: mounts_tokens,
+            ..hello
         };
         outgoing
             .send(AgentMessage {

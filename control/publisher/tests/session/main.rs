@@ -3,6 +3,7 @@
 mod announcements;
 mod departures;
 mod fixture;
+mod resumption;
 mod storage;
 mod tokens;
 mod tunnels;

@@ -139,10 +139,10 @@
       minReplicas: 1
       metrics: [{type: Resource, resource: {name: cpu, target: {averageUtilization: 80}}}]
       behavior: {scaleUp: {policies: [{type: Pods, value: 4}, {type: Percent, value: 100}]}, scaleDown: {selectPolicy: Max}}
-  warning: not enforced
   invalid:
     - [{spec: {maxReplicas: null}}, 'spec.maxReplicas: Required value: must be set and greater than 0']
-    - [{spec: {minReplicas: 0}}, 'spec.minReplicas: Invalid value: 0: must be greater than or equal to 1']
+    - [{spec: {minReplicas: -1}}, 'spec.minReplicas: Invalid value: -1: must be greater than or equal to 0']
+    - [{spec: {minReplicas: 0}}, 'spec.metrics: Forbidden: must specify at least one Object or External metric to support scaling to zero replicas']
     - [{spec: {minReplicas: 6}}, 'spec.maxReplicas: Invalid value: 5: must be greater than or equal to `minReplicas`']
     - [{spec: {scaleTargetRef: {name: null}}}, 'spec.scaleTargetRef.name: Required value']
     - [{spec: {scaleTargetRef: {apiVersion: v1}}}, 'spec.scaleTargetRef.apiVersion: Invalid value: "v1": apiVersion must specify API group']

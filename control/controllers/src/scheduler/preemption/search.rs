@@ -59,7 +59,7 @@ impl Search<'_> {
 
     /// Whether the filters pass that look only at the node and its pods.
     fn passes_own(&self, info: &NodeInfo) -> bool {
-        filter::reasons(self.applicant.pod, &self.applicant.resident, info).is_empty()
+        filter::refusal(self.applicant.pod, &self.applicant.resident, info).is_none()
     }
 
     fn victims<'r>(
@@ -75,7 +75,8 @@ impl Search<'_> {
                 .is_some_and(|info| self.passes_own(info))
         };
         let fits = |cluster: &Cluster| {
-            has_room(cluster) && (self.passes_all)(cluster, &cluster.nodes[node])
+            let info = cluster.nodes.get(node);
+            has_room(cluster) && info.is_some_and(|info| (self.passes_all)(cluster, info))
         };
         take_off(cluster, candidates);
         if !fits(cluster) {
@@ -162,8 +163,7 @@ mod tests {
         ] {
             let mut cluster = Cluster::default();
             let node = json!({"metadata": {"name": "n1"}, "status": {"allocatable": {"cpu": "20", "pods": "99"}}});
-            let info = cluster.nodes.entry("n1".to_owned()).or_default();
-            info.set_node(Some(Arc::new(patched(node, &[]))));
+            cluster.nodes.set("n1", Some(Arc::new(patched(node, &[]))));
             for number in 0..20 {
                 let (name, priority) = (format!("p{number}"), if number == 0 { 9 } else { 1 });
                 cluster.set(
@@ -174,14 +174,14 @@ mod tests {
             }
             let (urgent, namespaces, builds) =
                 (pod("urgent", &patches), Table::default(), Cell::new(0));
-            let needs = Default::default();
-            let applicant = Applicant::new(&urgent, None, &namespaces, &needs);
+            let (needs, profile) = Default::default();
+            let applicant = Applicant::new(&urgent, None, &namespaces, &needs, &profile);
             let search = Search {
                 applicant: &applicant,
                 budgets: &[],
                 passes_all: &|cluster, info| {
                     builds.set(builds.get() + 1);
-                    cluster.filter(&applicant)(info).is_empty()
+                    cluster.filter(&applicant)(info).is_none()
                 },
             };
             let found = search.on_node(&mut cluster, "n1".to_owned());
@@ -189,7 +189,7 @@ mod tests {
                 (found.map(|found| found.victims.len()), builds.get()),
                 expected
             );
-            assert_eq!(cluster.nodes["n1"].count(), 20);
+            assert_eq!(cluster.nodes.get("n1").unwrap().count(), 20);
         }
     }
 }

@@ -1,0 +1,364 @@
+//! Reads an autoscaler's metrics: usage and traffic from the nodes, and all others from an adapter's aggregated API.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use fairlead_access::User;
+use fairlead_aggregator::Remote;
+use fairlead_api::{
+    json::list,
+    quantity::Quantity,
+    selector::{self, LabelSelector},
+};
+use fairlead_objects::{Cache, Object};
+use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, ask_nodes};
+use fairlead_views::usage::{Rates, TRAFFIC, Traffic, USAGE, Usage};
+use http::{HeaderMap, HeaderValue};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::{
+    autoscaling::v2::{MetricIdentifier, MetricSpec, ObjectMetricSource},
+    core::v1::{Node, Pod},
+};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{
+    AutoscalerController,
+    proposal::{Reading, Sample, Source},
+};
+use crate::{
+    controller::{Context, Controller},
+    pod_state, scale,
+};
+
+const CUSTOM: (&str, &[&str]) = ("custom.metrics.k8s.io", &["v1beta2", "v1beta1"]);
+const EXTERNAL: (&str, &[&str]) = ("external.metrics.k8s.io", &["v1beta1"]);
+const ADAPTER_WAIT: Duration = Duration::from_secs(10);
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// One of a Service's rates.
+type Pick = fn(&Traffic) -> u64;
+
+/// The metrics of a Service that the nodes' maps count. Names from Prometheus have no hyphens, so these hide none.
+const OF_SERVICES: [(&str, Pick); 4] = [
+    ("requests-per-second", |rates| rates.requests_per_second),
+    ("packets-per-second", |rates| rates.packets_per_second),
+    ("bytes-per-second", |rates| rates.bytes_per_second),
+    ("connections-per-second", |rates| {
+        rates.connections_per_second
+    }),
+];
+
+/// The nodes' latest answers, which all autoscalers share.
+#[derive(Default)]
+pub(super) struct Readers {
+    usage: Answers<Usage>,
+    traffic: Answers<Vec<Traffic>>,
+}
+
+/// By node.
+#[derive(Default)]
+struct Answers<T>(Mutex<HashMap<String, Answer<T>>>);
+
+/// With the time of the question. `None` if the node did not answer.
+type Answer<T> = (Instant, Option<Arc<T>>);
+
+impl<T: DeserializeOwned> Answers<T> {
+    /// Asks those of `nodes` whose answers are older than a third of the autoscalers' period.
+    async fn of(
+        &self,
+        context: &Context,
+        nodes: &BTreeSet<&str>,
+        kind: &str,
+    ) -> BTreeMap<String, Arc<T>> {
+        let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut answers, mut due) = (BTreeMap::new(), Vec::new());
+        {
+            let mut known = known();
+            known.retain(|_, (asked, _)| asked.elapsed() < context.config.autoscaler_period / 3);
+            for &node in nodes {
+                match known.get(node) {
+                    Some((_, answer)) => {
+                        answers.extend(answer.clone().map(|answer| (node.to_owned(), answer)))
+                    }
+                    None => due.push(node.to_owned()),
+                }
+            }
+        }
+        let Some(connected) = context.outbound.nodes() else {
+            return answers;
+        };
+        let mut fresh = ask_nodes::<T>(connected, due.clone(), kind).await;
+        for node in due {
+            let answer = fresh.remove(&node).map(Arc::new);
+            known().insert(node.clone(), (Instant::now(), answer.clone()));
+            answers.extend(answer.map(|answer| (node, answer)));
+        }
+        answers
+    }
+}
+
+impl Readers {
+    pub(super) fn asker<'a>(
+        &'a self,
+        context: &'a Context,
+        cache: &'a Cache,
+        namespace: &'a str,
+        selector: &'a str,
+        pods: &'a [&'a Pod],
+    ) -> Asker<'a> {
+        Asker {
+            readers: self,
+            context,
+            cache,
+            namespace,
+            selector,
+            pods,
+        }
+    }
+}
+
+/// Reads metrics for one autoscaler, whose target selects `pods` by `selector`.
+pub(super) struct Asker<'a> {
+    readers: &'a Readers,
+    context: &'a Context,
+    cache: &'a Cache,
+    namespace: &'a str,
+    selector: &'a str,
+    pods: &'a [&'a Pod],
+}
+
+impl Asker<'_> {
+    pub(super) async fn read(&self, metric: &MetricSpec) -> Result<Reading, String> {
+        match Source::of(metric)? {
+            Source::Resource {
+                name, container, ..
+            } => self.usage(name, container).await,
+            Source::Pods(source) => self.of_pods(&source.metric).await,
+            Source::Object(source) => self.of_object(source).await,
+            Source::External(source) => {
+                let path = format!(
+                    "{}?labelSelector={}",
+                    escaped(&source.metric.name),
+                    selector_of(&source.metric)
+                );
+                total(&self.ask_adapter(EXTERNAL, &path).await?)
+            }
+        }
+    }
+
+    async fn usage(&self, resource: &str, container: Option<&str>) -> Result<Reading, String> {
+        let millis: fn(&Rates) -> u64 = match resource {
+            "cpu" => |rates| rates.cpu_nanocores.div_ceil(1_000_000),
+            "memory" => |rates| rates.memory_bytes.saturating_mul(1000),
+            other => {
+                return Err(format!(
+                    "nodes report the usage of cpu and memory, but not of {other}"
+                ));
+            }
+        };
+        let nodes = self
+            .pods
+            .iter()
+            .filter_map(|pod| pod_state::node(pod))
+            .collect();
+        let usages = self.readers.usage.of(self.context, &nodes, USAGE).await;
+        let samples = self.pods.iter().filter_map(|pod| {
+            let (name, usage) = (pod.object_name().name, usages.get(pod_state::node(pod)?)?);
+            let own = usage
+                .pods
+                .iter()
+                .find(|own| own.namespace == self.namespace && own.name == name)?;
+            let counted = own
+                .containers
+                .iter()
+                .filter(|(name, _)| container.is_none_or(|only| only == name));
+            let sum = counted
+                .map(|(_, rates)| millis(rates))
+                .reduce(u64::saturating_add)?;
+            let window = SignedDuration::from_millis(usage.window_ms.try_into().ok()?);
+            let since = usage
+                .time
+                .parse::<Timestamp>()
+                .ok()?
+                .checked_sub(window)
+                .ok()?;
+            Some((
+                name,
+                Sample {
+                    millis: sum.try_into().ok()?,
+                    since,
+                },
+            ))
+        });
+        Ok(Reading::Pods(samples.collect()))
+    }
+
+    async fn of_pods(&self, metric: &MetricIdentifier) -> Result<Reading, String> {
+        let path = format!(
+            "pods/*/{}?labelSelector={}&metricLabelSelector={}",
+            escaped(&metric.name),
+            escaped(self.selector),
+            selector_of(metric)
+        );
+        let answer = self.ask_adapter(CUSTOM, &path).await?;
+        let samples = list(&answer, "/items").iter().map(|item| {
+            let name = item["describedObject"]["name"].as_str().unwrap_or_default();
+            Ok((
+                name.to_owned(),
+                Sample {
+                    millis: value_of(item)?,
+                    since: Timestamp::MAX,
+                },
+            ))
+        });
+        samples.collect::<Result<_, String>>().map(Reading::Pods)
+    }
+
+    async fn of_object(&self, source: &ObjectMetricSource) -> Result<Reading, String> {
+        let (object, metric) = (&source.described_object, &source.metric);
+        let (group, version) = scale::split(object.api_version.as_deref().unwrap_or("v1"));
+        let built_in = OF_SERVICES.iter().find(|(name, _)| *name == metric.name);
+        let place = match (group, object.kind.as_str(), built_in) {
+            ("", "Service", Some((_, pick))) => {
+                return self.traffic(&object.name, metric, *pick).await;
+            }
+            ("", "Namespace", _) => "metrics".to_owned(),
+            (_, kind, _) => {
+                let catalog = self.context.registry.catalog();
+                let resource = catalog.by_kind(group, version, kind);
+                let resource = resource
+                    .ok_or_else(|| format!("no matches for kind {kind:?} in group {group:?}"))?;
+                format!("{}/{}", resource.qualified_plural(), escaped(&object.name))
+            }
+        };
+        let path = format!(
+            "{place}/{}?metricLabelSelector={}",
+            escaped(&metric.name),
+            selector_of(metric)
+        );
+        total(&self.ask_adapter(CUSTOM, &path).await?)
+    }
+
+    /// The metric's selector chooses among the Service's ports, by the label `port`.
+    async fn traffic(
+        &self,
+        service: &str,
+        metric: &MetricIdentifier,
+        pick: Pick,
+    ) -> Result<Reading, String> {
+        let name = fairlead_objects::ObjectName::new(self.namespace, service);
+        if self.cache.services.get(&name).is_none() {
+            return Err(format!("services {service:?} not found"));
+        }
+        let ports = metric
+            .selector
+            .as_ref()
+            .map(LabelSelector::from_object)
+            .transpose();
+        let (ports, name) = (
+            ports
+                .map_err(|error| error.to_string())?
+                .unwrap_or_default(),
+            name.to_string(),
+        );
+        let is_wanted = |traffic: &&Traffic| {
+            let (service, port) = traffic
+                .service
+                .split_once(':')
+                .unwrap_or((&traffic.service, ""));
+            service == name && ports.matches(&[("port".to_owned(), port.to_owned())].into())
+        };
+        let ready = self.cache.nodes.iter().filter(|node| is_ready(node));
+        let nodes = ready
+            .filter_map(|node| node.metadata.name.as_deref())
+            .collect();
+        let answers = self.readers.traffic.of(self.context, &nodes, TRAFFIC).await;
+        if answers.is_empty() {
+            return Err("no node has reported its traffic".to_owned());
+        }
+        let all = answers
+            .values()
+            .flat_map(|answer| answer.iter())
+            .filter(is_wanted);
+        let sum = all.map(pick).fold(0, u64::saturating_add);
+        Ok(Reading::Traffic {
+            millis: i64::try_from(sum).unwrap_or(i64::MAX).saturating_mul(1000),
+            is_complete: answers.len() == nodes.len(),
+        })
+    }
+
+    /// Gets `path` below the autoscaler's namespace, from the first of `versions` that has a server.
+    async fn ask_adapter(
+        &self,
+        (group, versions): (&str, &[&str]),
+        path: &str,
+    ) -> Result<Value, String> {
+        let snapshot = self.context.writer.store().snapshot();
+        let found = versions
+            .iter()
+            .find_map(|version| Some((version, Remote::find(&snapshot, group, version)?)));
+        let Some((version, remote)) = found else {
+            let built_in = OF_SERVICES.map(|(name, _)| name).join(", ");
+            return Err(format!(
+                "no APIService serves {group}: install an adapter, or use a Service's {built_in}"
+            ));
+        };
+        let user = User::service_account("kube-system", &AutoscalerController::account());
+        let value =
+            |text: &str| HeaderValue::from_str(text).expect("an account's names are plain text");
+        let mut headers =
+            HeaderMap::from_iter(user.groups.iter().map(|group| (REMOTE_GROUP, value(group))));
+        headers.insert(REMOTE_USER, value(&user.name));
+        let target = remote.target(&format!(
+            "/apis/{group}/{version}/namespaces/{}/{path}",
+            self.namespace
+        ));
+        let answer = self
+            .context
+            .outbound
+            .fetch(&target, &headers, ADAPTER_WAIT)
+            .await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        serde_json::from_slice(&answer)
+            .map_err(|error| format!("the answer of {group} is not JSON: {error}"))
+    }
+}
+
+fn is_ready(node: &Node) -> bool {
+    let mut conditions = node
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+fn selector_of(metric: &MetricIdentifier) -> String {
+    escaped(&selector::written(&json!(metric.selector)))
+}
+
+fn value_of(item: &Value) -> Result<i64, String> {
+    let value = Quantity::from_json(&item["value"]);
+    value
+        .map(Quantity::millis)
+        .map_err(|_| format!("the adapter's value {} is not a quantity", item["value"]))
+}
+
+fn total(answer: &Value) -> Result<Reading, String> {
+    let values: Vec<i64> = list(answer, "/items")
+        .iter()
+        .map(value_of)
+        .collect::<Result<_, _>>()?;
+    let sum = values.into_iter().reduce(i64::saturating_add);
+    sum.map(Reading::Total)
+        .ok_or_else(|| "the adapter returned no metrics".to_owned())
+}

@@ -1,0 +1,137 @@
+//! Keeps one node's state current, and passes on requests for tunnels.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fairlead_api::Generation;
+use fairlead_proto::node::{Delta, Hello, OpenTunnel, control_message::Message};
+use tokio::sync::mpsc;
+use tracing::debug;
+
+use super::{End, Outgoing, alone};
+use crate::{
+    abilities::Abilities, delta, digest, shared::Shared, state::NodeState, update::Update,
+};
+
+pub(super) struct Sender<'a> {
+    shared: &'a Shared,
+    node: &'a str,
+    abilities: Abilities,
+    outgoing: &'a Outgoing,
+    /// The generation and the digest that the agent kept from its last session.
+    kept: Option<(Generation, u64)>,
+    /// The last state that was sent, and the digest of its workload.
+    sent: Option<(NodeState, u64)>,
+}
+
+impl<'a> Sender<'a> {
+    pub(super) fn new(shared: &'a Shared, hello: &'a Hello, outgoing: &'a Outgoing) -> Self {
+        let generation = Generation(hello.received_generation);
+        Self {
+            shared,
+            node: &hello.node_name,
+            abilities: Abilities::of(hello),
+            outgoing,
+            kept: (hello.received_digest != 0).then_some((generation, hello.received_digest)),
+            sent: None,
+        }
+    }
+
+    /// A message on `refusals` makes it send the whole state again.
+    pub(super) async fn run(
+        mut self,
+        mut tunnels: mpsc::Receiver<OpenTunnel>,
+        mut refusals: mpsc::Receiver<()>,
+    ) -> End {
+        let Shared {
+            states, departures, ..
+        } = self.shared;
+        let (mut states, mut departed) = (states.subscribe(), departures.subscribe());
+        states.mark_changed();
+        let mut has_seen_state = false;
+        loop {
+            tokio::select! {
+                // Both senders live as long as `self.shared`.
+                _ = states.changed() => {}
+                _ = departed.changed() => {}
+                tunnel = tunnels.recv() => {
+                    let Some(tunnel) = tunnel else { return End::Replaced };
+                    if self.outgoing.send(Ok(alone(Message::OpenTunnel(tunnel)))).await.is_err() {
+                        return End::Gone;
+                    }
+                    continue;
+                }
+                refused = refusals.recv() => match refused {
+                    Some(()) => self.sent = None,
+                    None => return End::Gone,
+                },
+            }
+            if self.outgoing.reserve().await.is_err() {
+                return End::Gone;
+            }
+            // Looked at only now that there is room: whatever came meanwhile is in it.
+            departed.mark_unchanged();
+            let next = match &*states.borrow_and_update() {
+                Some(compiled) => compiled.of_node(self.node),
+                None if has_seen_state => return End::NotLeading,
+                // Before the first state, the loss of the lead ends the session from the registry.
+                None => continue,
+            };
+            has_seen_state = true;
+            // The agent would refuse a state without its own node. One with it follows its registration.
+            let Some(mut next) = next else { continue };
+            next.workload = departures.hold_back(&next.workload);
+            if let Err(end) = self.send(next).await {
+                return end;
+            }
+        }
+    }
+
+    async fn send(&mut self, next: NodeState) -> Result<(), End> {
+        let Shared {
+            progress,
+            encodings,
+            ..
+        } = self.shared;
+        let of_workload = match &self.sent {
+            Some((sent, known)) if Arc::ptr_eq(&sent.workload, &next.workload) => *known,
+            Some(_) | None => digest::of_workload(&next.workload),
+        };
+        let digest = next.dataplane.digest.wrapping_add(of_workload);
+        let update = match (&self.sent, self.kept.take()) {
+            (Some((sent, _)), _) => delta::diff(sent, &next, encodings),
+            (None, Some((base, kept))) if kept == digest => {
+                debug!(node = self.node, "the node holds its state already");
+                Some(confirmation(base, next.generation))
+            }
+            (None, _) => Some(delta::snapshot(&next, encodings)),
+        };
+        let Some(mut update) = update else {
+            progress.compared(self.node, next.generation);
+            return Ok(());
+        };
+        self.abilities.adapt(&mut update.own);
+        progress.sent(self.node, next.generation);
+        self.sent = Some((next, of_workload));
+        for message in update.messages(digest, self.abilities.reads_shared) {
+            self.outgoing
+                .send(Ok(message))
+                .await
+                .map_err(|_| End::Gone)?;
+        }
+        Ok(())
+    }
+}
+
+/// Says that the state of `base` is also that of `generation`.
+fn confirmation(base: Generation, generation: Generation) -> Update {
+    let delta = Delta {
+        base_generation: base.0,
+        generation: generation.0,
+        ..Delta::default()
+    };
+    Update {
+        shared: Bytes::new(),
+        own: Message::Delta(delta),
+    }
+}
