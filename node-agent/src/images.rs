@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::Context;
-use fairlead_images::{Error, Images, NodeRegistry, Progress};
+use fairlead_images::{Error, Images, Listed, NodeRegistry, Progress};
 use fairlead_views::images::{Change, Image, Origin};
+use k8s_openapi::api::core::v1::ContainerImage;
 use tokio::net::TcpListener;
 
 use crate::config::Layout;
@@ -29,6 +30,18 @@ pub(crate) async fn view(images: &Images) -> Result<Vec<Image>, Error> {
         in_use: entry.is_in_use,
     });
     Ok(listed.collect())
+}
+
+/// The images for the node's status: as many as kubelet lists, the largest first.
+pub(crate) fn largest(mut listed: Vec<Listed>) -> Vec<ContainerImage> {
+    const LISTED_MAX: usize = 50;
+    listed.sort_by_key(|entry| (std::cmp::Reverse(entry.image.bytes), entry.image.id.clone()));
+    let images = listed.chunk_by(|one, other| one.image.id == other.image.id);
+    let images = images.take(LISTED_MAX).map(|entries| ContainerImage {
+        names: Some(entries.iter().map(|entry| entry.name.clone()).collect()),
+        size_bytes: entries[0].image.bytes.map(u64::cast_signed),
+    });
+    images.collect()
 }
 
 /// Makes a change, and returns the names that it affected.

@@ -63,6 +63,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         data_dir: data_dir.to_owned(),
         dataplane: Arc::clone(&dataplane),
         dns,
+        images: watch::Sender::default(),
         pods: Arc::new(pods),
         outbox: Mutex::new(Outbox::default()),
         told: Notify::new(),
@@ -97,6 +98,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.work(received, static_pods) => {}
         () = following => {}
         () = node.watch_offer() => {}
+        () = node.watch_images() => {}
         () = node.pods.watch_over() => {}
         () = shutdown::guard(&node) => {}
         () = node.watch_policies() => {}

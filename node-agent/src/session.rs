@@ -3,11 +3,11 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use fairlead_api::{BackendId, Generation};
 use fairlead_config::read;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, Heartbeat, Hello, agent_message, control_message,
+    AgentMessage, ControlMessage, Heartbeat, Hello, agent_message, control_message::Message,
     node_client::NodeClient,
 };
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -48,6 +48,17 @@ pub(crate) struct Session {
     /// The connection of the present session, for requests beside it.
     connection: watch::Sender<Option<Channel>>,
     layout: Layout,
+    received: Received,
+}
+
+/// The last state that a session has passed on. If it is still current, the next session needs no snapshot.
+#[derive(Clone, Copy, Default)]
+struct Received {
+    generation: Generation,
+    /// 0 if there is none.
+    digest: u64,
+    /// [`Dataplane::surrenders`](fairlead_dataplane::Dataplane::surrenders) at the last snapshot.
+    surrenders: u64,
 }
 
 /// By what the files say now: certificates are renewed.
@@ -85,16 +96,19 @@ impl Session {
             updates,
             connection,
             layout,
+            received: Received::default(),
         })
     }
 
     /// Keeps a session with whichever member leads, for ever.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         loop {
             let opened = self.find_leader().await;
             let (endpoint, begun) = (opened.endpoint, Instant::now());
             self.connection.send_replace(Some(opened.channel.clone()));
-            let Err(error) = self.hold(opened).await;
+            let mut received = self.received;
+            let Err(error) = self.hold(opened, &mut received).await;
+            self.received = received;
             self.connection.send_replace(None);
             self.node.dataplane.set_in_session(false);
             tracing::warn!(%endpoint, error = format!("{error:#}"), "no session any more");
@@ -172,7 +186,11 @@ impl Session {
     }
 
     /// One session; ends only by failing.
-    async fn hold(&self, opened: Opened) -> anyhow::Result<std::convert::Infallible> {
+    async fn hold(
+        &self,
+        opened: Opened,
+        received: &mut Received,
+    ) -> anyhow::Result<std::convert::Infallible> {
         tracing::info!(endpoint = %opened.endpoint, "session begun");
         self.node.dataplane.set_in_session(true);
         self.with_outbox(|outbox| outbox.begin_session());
@@ -185,7 +203,7 @@ impl Session {
         } = opened;
         let own = self.node.config.node_name.as_str();
         tokio::select! {
-            ended = self.converse(channel, sender, stream) => ended,
+            ended = self.converse(channel, sender, stream, received) => ended,
             never = renewal::keep(client, &self.layout, own) => match never {},
         }
     }
@@ -195,9 +213,10 @@ impl Session {
         channel: Channel,
         sender: mpsc::Sender<AgentMessage>,
         mut stream: Streaming<ControlMessage>,
+        received: &mut Received,
     ) -> anyhow::Result<std::convert::Infallible> {
         let mut heartbeat = interval(HEARTBEAT_PERIOD);
-        let mut held = Generation::default();
+        let mut shared = Vec::new();
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut loads = interval(LOADS_PERIOD);
         loads.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -218,8 +237,8 @@ impl Session {
                         sender.send(AgentMessage { message }).await.context("the session ended")?;
                     }
                 }
-                received = stream.message() => match received {
-                    Ok(Some(message)) => self.receive(&channel, message, &mut held).await?,
+                message = stream.message() => match message {
+                    Ok(Some(message)) => self.receive(&channel, message, &mut shared, received).await?,
                     Ok(None) => bail!("the control plane closed the session"),
                     Err(status) => bail!("the session broke: {}", status.message()),
                 }
@@ -227,35 +246,60 @@ impl Session {
         }
     }
 
-    /// Passes on what was received; `held` is the generation that was received last.
+    /// Passes on a message. `shared` collects the pieces of the next Snapshot or Delta.
     async fn receive(
         &self,
         channel: &Channel,
-        message: ControlMessage,
-        held: &mut Generation,
+        mut message: ControlMessage,
+        shared: &mut Vec<u8>,
+        received: &mut Received,
     ) -> anyhow::Result<()> {
+        shared.extend_from_slice(&message.shared);
+        if let Some(state @ (Message::Snapshot(_) | Message::Delta(_))) = &mut message.message {
+            let merged = state.merge_shared(&std::mem::take(shared));
+            merged.context("the pieces of a state cannot be read")?;
+        }
+        let (digest, surrenders) = (message.digest, self.node.dataplane.surrenders());
         match message.message {
-            Some(control_message::Message::Snapshot(snapshot)) => {
-                *held = Generation(snapshot.generation);
+            Some(Message::Snapshot(snapshot)) => {
+                let generation = Generation(snapshot.generation);
                 self.updates.send(Update::Snapshot(snapshot)).await?;
+                *received = Received {
+                    generation,
+                    digest,
+                    surrenders,
+                };
             }
-            Some(control_message::Message::Delta(delta)) => {
-                let base = Generation(delta.base_generation);
-                if base != *held {
-                    bail!("a delta from generation {base} does not follow generation {held}");
-                }
-                *held = Generation(delta.generation);
+            Some(Message::Delta(delta)) => {
+                let (base, held) = (Generation(delta.base_generation), received.generation);
+                // If this fails, the next session begins with a snapshot.
+                received.digest = 0;
+                ensure!(
+                    base == held,
+                    "a delta from generation {base} does not follow generation {held}"
+                );
+                ensure!(
+                    surrenders == received.surrenders,
+                    "a VIP was given up meanwhile"
+                );
+                let generation = Generation(delta.generation);
                 self.updates.send(Update::Delta(delta)).await?;
+                *received = Received {
+                    generation,
+                    digest,
+                    surrenders,
+                };
             }
-            Some(control_message::Message::OpenTunnel(open)) => {
+            Some(Message::OpenTunnel(open)) => {
                 tokio::spawn(tunnel::serve(Arc::clone(&self.node), channel.clone(), open));
             }
-            Some(control_message::Message::Loads(loads)) => {
+            Some(Message::Loads(loads)) => {
                 let loads = loads.backends.into_iter();
                 let loads = loads.map(|load| (BackendId(load.id), load.connections));
                 let dataplane = &self.node.dataplane;
                 dataplane.set_loads_elsewhere(loads.collect()).await?;
             }
+            None if !message.shared.is_empty() => {}
             None => {
                 bail!("a message of an unknown kind: the control plane is newer than the agent")
             }
@@ -266,12 +310,22 @@ impl Session {
     fn hello(&self) -> AgentMessage {
         let node = &self.node;
         let object = node::object(&node.config, node.status());
+        // A node that has given up a VIP no longer holds what it received.
+        let is_intact = self.received.surrenders == node.dataplane.surrenders();
+        let received = if is_intact {
+            self.received
+        } else {
+            Received::default()
+        };
         let hello = Hello {
             node_name: node.config.node_name.as_str().to_owned(),
             node_json: object.to_string().into(),
             generation: node.dataplane.generation().0,
             mounts_tokens: true,
             confines_pods: true,
+            reads_shared: true,
+            received_generation: received.generation.0,
+            received_digest: received.digest,
         };
         AgentMessage {
             message: Some(agent_message::Message::Hello(hello)),

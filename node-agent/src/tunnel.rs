@@ -87,6 +87,11 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             node.views().of(query.view, query.params).await?.to_string()
         }
         usage::USAGE => serde_json::to_string(&node.pods.usage()).expect("usage is plain data"),
+        usage::TRAFFIC => {
+            let dataplane = Arc::clone(&node.dataplane);
+            let traffic = tokio::task::spawn_blocking(move || dataplane.traffic()).await;
+            serde_json::json!(traffic.map_err(|error| error.to_string())?).to_string()
+        }
         usage::PAGE => node.pods.page(&parse(open)?).await,
         other => {
             return Err(format!(

@@ -43,6 +43,8 @@ pub(crate) struct Node {
     pub(crate) data_dir: PathBuf,
     pub(crate) dataplane: Arc<Dataplane>,
     pub(crate) dns: Arc<Keeper>,
+    /// What the node's status says of its images.
+    pub(crate) images: watch::Sender<Vec<v1::ContainerImage>>,
     pub(crate) pods: Arc<Pods>,
     pub(crate) outbox: Mutex<Outbox>,
     /// Woken when the outbox has something new.
@@ -284,6 +286,24 @@ impl Node {
         }
     }
 
+    /// Reports the node's status whenever its images change, because the scheduler prefers nodes that have them.
+    pub(crate) async fn watch_images(&self) {
+        let images = self.pods.images();
+        let mut changes = images.changes();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            match images.list().await {
+                Ok(listed) => {
+                    let largest = crate::images::largest(listed);
+                    if self.images.send_replace(largest.clone()) != largest {
+                        self.report();
+                    }
+                }
+                Err(error) => tracing::warn!(%error, "the images cannot be listed"),
+            }
+        }
+    }
+
     /// Says which pods reach nobody, for want of what policies say of them.
     pub(crate) async fn watch_policies(&self) {
         let mut cut_off = self.dataplane.cut_off();
@@ -369,7 +389,9 @@ impl Node {
     /// A v1.NodeStatus as JSON.
     pub(crate) fn status(&self) -> Value {
         let offer = self.pods.offer().borrow().clone();
-        node::status(&self.config, &self.data_dir, &self.readiness(), &offer)
+        let mut status = node::status(&self.config, &self.data_dir, &self.readiness(), &offer);
+        status["images"] = serde_json::json!(*self.images.borrow());
+        status
     }
 
     /// Tells the node's status.

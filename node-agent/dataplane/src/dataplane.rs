@@ -324,6 +324,11 @@ impl Dataplane {
         self.announcer.set_in_session(is_in_session);
     }
 
+    /// How often the node has given up VIPs. After that, only a whole state brings them back.
+    pub fn surrenders(&self) -> u64 {
+        self.announcer.surrenders()
+    }
+
     /// Removes the map entries of earlier states, and waits until they are gone. This also happens
     /// automatically soon after each [`Self::apply`].
     pub async fn settle(&self) -> Result<(), Error> {

@@ -9,6 +9,7 @@ use fairlead_dataplane_common::{EndpointKey, maps};
 use fairlead_views::flows::Event;
 use fairlead_views::status::Attachments;
 use fairlead_views::trace::Trace;
+use fairlead_views::usage::Traffic;
 use fairlead_views::{Query, View, query};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -116,6 +117,12 @@ impl Dataplane {
             // Other parts of the agent answer these views. A standalone balancer lacks them.
             View::Dns | View::Images => Err(unknown()),
         }
+    }
+
+    /// The current traffic of all services, for autoscalers. The call blocks.
+    pub fn traffic(&self) -> Vec<Traffic> {
+        let rates = self.rates();
+        services::traffic(&lock(&self.state), &rates)
     }
 
     /// Finds a VPC by name or VNI.

@@ -52,6 +52,8 @@ struct Wanted {
     /// Counts possible losses of the node's neighbour entries for its VIPs. An increment rechecks
     /// the entries.
     losses: u64,
+    /// Counts how often VIPs were given up.
+    surrenders: u64,
 }
 
 /// Announces VIPs until dropped.
@@ -101,6 +103,11 @@ impl Announcer {
         if !self.wanted.borrow().vips.is_empty() {
             change(&self.wanted, |wanted| wanted.losses += 1);
         }
+    }
+
+    /// How often the node has given up VIPs.
+    pub(crate) fn surrenders(&self) -> u64 {
+        self.wanted.borrow().surrenders
     }
 
     /// Sets whether the VIP assignments are known to be current. If so, the node defends a VIP that
@@ -210,7 +217,10 @@ async fn heed_claims(
             continue;
         }
         if !is_in_session {
-            change(&wanted, |wanted| wanted.vips = announced);
+            change(&wanted, |wanted| {
+                wanted.vips = announced;
+                wanted.surrenders += 1;
+            });
         } else if defence.is_none() {
             defence = Some(Instant::now() + DEFENCE_DELAY);
         }

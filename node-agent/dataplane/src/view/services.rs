@@ -15,6 +15,7 @@ use fairlead_views::services::{
     self, Backend, BackendPath, BackendState, BackendStats, Frontend, Owner, ServiceBackend,
     ServiceSpec, ServiceStats, SlotCounts, Table, Totals,
 };
+use fairlead_views::usage::Traffic;
 use fairlead_views::{OrderedMap, query};
 
 use super::flows::Connections;
@@ -89,6 +90,29 @@ pub(crate) fn services(
         });
     }
     Ok(rows)
+}
+
+/// Lists the rates of the services that have traffic. It reads no map.
+pub(crate) fn traffic(state: &State, rates: &Rates) -> Vec<Traffic> {
+    let services = state
+        .desired
+        .iter()
+        .flat_map(|desired| desired.services.values());
+    let busy = services.filter_map(|service| {
+        let of_backends = service
+            .backends
+            .keys()
+            .filter_map(|id| Some(rates.of_backend(*state.observed.backend_ids.get(&id.0)?, id.0)));
+        let rate = of_backends.fold(Rate::default(), Rate::plus);
+        (rate != Rate::default()).then(|| Traffic {
+            service: service.name.clone(),
+            packets_per_second: rate.packets,
+            bytes_per_second: rate.bytes,
+            connections_per_second: rate.connections,
+            requests_per_second: 0,
+        })
+    });
+    busy.collect()
 }
 
 /// Lists backends, each with its service.
