@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{flows, images, lvs, observe, trace},
+    commands::{flows, images, lvs, observe, trace, upgrade},
     output::Output,
 };
 
-/// Inspect Fairlead's packet path, and manage its nodes' images.
+/// Inspect Fairlead's packet path, and manage its nodes' agents and images.
 ///
 /// netctl queries the agents through the control plane (--kubeconfig). It can also query one agent
 /// on its own socket (--socket), which works without a control plane.
@@ -148,6 +148,11 @@ pub(crate) enum BackendCommand {
 pub(crate) enum NodeCommand {
     /// List all nodes.
     Ls,
+    /// Upgrade the agents one node at a time: cordon, drain, run a command, wait for the node, uncordon.
+    ///
+    /// Evictions respect disruption budgets. The walk stops at the first node that does not come back, and leaves
+    /// it cordoned.
+    Upgrade(upgrade::Options),
 }
 
 /// The verbs for items that have a name.

@@ -12,3 +12,4 @@ pub(crate) mod observe;
 pub(crate) mod policies;
 pub(crate) mod services;
 pub(crate) mod trace;
+pub(crate) mod upgrade;

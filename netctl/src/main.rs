@@ -28,7 +28,7 @@ use crate::{
     },
     commands::{
         backends, dns, drops, flows, images, lvs, networks, nodes, observe, policies, services,
-        trace,
+        trace, upgrade,
     },
     source::Source,
 };
@@ -81,6 +81,9 @@ async fn ask(global: Global, question: Question) -> anyhow::Result<()> {
         Question::Endpoint(command) => networks::endpoints(&source, command.name(), output).await,
         Question::Nat(command) => networks::nat(&source, command.name(), output).await,
         Question::Node(NodeCommand::Ls) => nodes::list(&source, output).await,
+        Question::Node(NodeCommand::Upgrade(options)) => {
+            upgrade::run(&source, &options, output).await
+        }
         Question::Flow(FlowCommand::Ls { filter, limit }) => {
             flows::list(&source, &filter, limit, output).await
         }

@@ -110,7 +110,7 @@ impl Source {
         Ok(decode::<List<T>>(list)?.items)
     }
 
-    fn control_plane(&self) -> anyhow::Result<&Client> {
+    pub(crate) fn control_plane(&self) -> anyhow::Result<&Client> {
         match self {
             Self::Cluster { client, .. } => Ok(client),
             Self::Agent(_) => bail!("only the control plane knows names: ask it, by --kubeconfig"),
