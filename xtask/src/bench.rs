@@ -40,6 +40,19 @@ pub(crate) enum Subject {
     },
     /// How fast pods start and what they cost a node, in the embedded runtime and in containerd.
     Pods(pods::Options),
+    /// Pods a second that the scheduler binds to 5,000 simulated nodes, and the time of a decision.
+    Scheduler {
+        /// `--workload basic,spread`, `--nodes 500`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
+    /// A control plane with 1,000 simulated nodes: memory, CPU, the time for a change to reach all nodes, and the
+    /// leader's death.
+    Scale {
+        /// `--nodes 250,1000`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Packets a second and latencies on real network cards: bench/nic.md.
     Nic {
         /// `--iface NAME --role gen|lb|sink`, what the role needs, and what is to be measured and
@@ -96,21 +109,16 @@ impl Part {
 /// # Errors
 /// Something does not build, or a measurement failed.
 pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let with_control =
+        |name, arguments| separate(&[name, "fairlead-control"], workspace, progress, arguments);
     match subject {
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
-        // These two start a control plane.
-        Subject::Api { arguments } => separate(
-            &["bench-api", "fairlead-control"],
-            workspace,
-            progress,
-            arguments,
-        ),
-        Subject::Network { arguments } => {
-            let programs = ["bench-network", "fairlead-control"];
-            separate(&programs, workspace, progress, arguments)
-        }
+        Subject::Api { arguments } => with_control("bench-api", arguments),
+        Subject::Network { arguments } => with_control("bench-network", arguments),
+        Subject::Scheduler { arguments } => with_control("bench-scheduler", arguments),
+        Subject::Scale { arguments } => with_control("bench-scale", arguments),
     }
 }
 
@@ -130,8 +138,12 @@ fn separate(
 ) -> Result<()> {
     setup::ensure(workspace, progress)?;
     build::ebpf(workspace, progress)?;
-    let packages = programs.join(" --package ");
-    cargo::run(workspace, &format!("build --release --package {packages}"))?;
+    // Of the whole workspace, so that all benchmarks share the same builds of their dependencies.
+    let chosen = programs.join(" --bin ");
+    cargo::run(
+        workspace,
+        &format!("build --release --workspace --bin {chosen}"),
+    )?;
     let name = programs[0];
     let release = workspace.clone().with_profile("release");
     let results = results_folder(workspace)?;

@@ -72,6 +72,12 @@ impl Connection {
         Ok(serde_json::from_slice(&answer)?)
     }
 
+    /// Sends a request, and returns the answer's text.
+    pub async fn text(&mut self, call: Call) -> Result<String> {
+        let answer = self.begin(call).await?.collect().await?.to_bytes();
+        Ok(String::from_utf8(answer.into())?)
+    }
+
     /// Sends a request, discards the answer, and returns its length in bytes.
     pub async fn send(&mut self, call: Call) -> Result<usize> {
         let mut body = self.begin(call).await?;

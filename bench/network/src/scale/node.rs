@@ -147,6 +147,7 @@ impl Node {
             generation: 0,
             mounts_tokens: true,
             confines_pods: true,
+            ..Hello::default()
         };
         sender
             .send(message(agent_message::Message::Hello(hello)))

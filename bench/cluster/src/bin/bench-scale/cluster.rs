@@ -1,0 +1,142 @@
+//! Fills a control plane: 30 pods and 5 Services for each node, and 100 Services in each namespace.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use bench_api::{Call, Connection, Control, send_all};
+use futures::{StreamExt, TryStreamExt, stream};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::node::{self, Handle, Node};
+
+pub(crate) const SERVICES_PER_NODE: u32 = 5;
+pub(crate) const PODS_PER_SERVICE: u32 = 6;
+const SERVICES_PER_NAMESPACE: u32 = 100;
+const CONNECTIONS: usize = 16;
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// The slices of the benchmark's Services.
+pub(crate) const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=bench";
+
+pub(crate) fn service_name(service: u32) -> String {
+    format!("service-{service}")
+}
+
+/// The name of one pod of a Service, and the number of its node.
+pub(crate) fn pod(service: u32, replica: u32, nodes: u32) -> (String, u32) {
+    let number = service * PODS_PER_SERVICE + replica;
+    (format!("pod-{number}"), number % nodes)
+}
+
+/// Returns when all nodes hold a state in which all pods are ready.
+pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
+    eprintln!("prepare: {nodes} nodes");
+    let (token, login) = (control.token()?.parse()?, &control.login);
+    let joining =
+        stream::iter(0..nodes).map(|number| Node::join(number, control.node_endpoints(), &token));
+    let started = joining.buffered(CONNECTIONS).map_ok(|(node, handle)| {
+        tokio::spawn(node.live());
+        handle
+    });
+    let handles: Vec<Handle> = started.try_collect().await?;
+    until("all nodes have ranges", || {
+        handles.iter().all(|node| node.record().has_pod_range)
+    })
+    .await?;
+
+    let services = nodes * SERVICES_PER_NODE;
+    let namespaces = (0..services)
+        .step_by(SERVICES_PER_NAMESPACE as usize)
+        .map(|service| {
+            vec![Call::post(
+                "/api/v1/namespaces",
+                json!({"metadata": {"name": namespace(service)}}),
+            )]
+        });
+    send_all(login, "namespaces", namespaces.collect(), CONNECTIONS).await?;
+    let groups = (0..services).map(|service| calls(service, nodes));
+    send_all(
+        login,
+        "Services with their pods",
+        groups.collect(),
+        CONNECTIONS,
+    )
+    .await?;
+
+    let (mut api, began) = (Connection::open(login).await?, Instant::now());
+    let newest = loop {
+        let slices = api.json(Call::get(SLICES)).await?;
+        let slices = slices["items"].as_array().map_or(&[][..], Vec::as_slice);
+        let endpoints = slices
+            .iter()
+            .filter_map(|slice| slice["endpoints"].as_array())
+            .flatten();
+        let ready = endpoints
+            .filter(|endpoint| endpoint["conditions"]["ready"] == true)
+            .count();
+        if ready == (services * PODS_PER_SERVICE) as usize {
+            break slices.iter().map(revision).max().unwrap_or(0);
+        }
+        ensure!(began.elapsed() < PATIENCE, "only {ready} pods are ready");
+        eprintln!("prepare: {ready} pods are ready");
+        sleep(Duration::from_secs(2)).await;
+    };
+    until("all nodes are current", || {
+        handles.iter().all(|node| node.reached(newest).is_some())
+    })
+    .await?;
+    Ok(handles)
+}
+
+pub(crate) fn revision(object: &Value) -> u64 {
+    let version = object["metadata"]["resourceVersion"].as_str();
+    version
+        .and_then(|version| version.parse().ok())
+        .unwrap_or(0)
+}
+
+pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
+    let began = Instant::now();
+    while !holds() {
+        ensure!(began.elapsed() < PATIENCE, "not in time: {what}");
+        sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
+fn namespace(service: u32) -> String {
+    format!("team-{}", service / SERVICES_PER_NAMESPACE)
+}
+
+/// The first Service of each namespace has a VIP.
+fn calls(service: u32, nodes: u32) -> Vec<Call> {
+    let (name, path) = (
+        service_name(service),
+        format!("/api/v1/namespaces/{}", namespace(service)),
+    );
+    let kind = if service.is_multiple_of(SERVICES_PER_NAMESPACE) {
+        "LoadBalancer"
+    } else {
+        "ClusterIP"
+    };
+    let labels = json!({"app": name});
+    let object = json!({
+        "metadata": {"name": name, "labels": {"bench": ""}},
+        "spec": {"type": kind, "selector": labels, "ports": [{"port": 80, "targetPort": 8080}]},
+    });
+    let pods = (0..PODS_PER_SERVICE).map(|replica| {
+        let (name, node) = pod(service, replica, nodes);
+        let container =
+            json!({"name": "web", "image": "web", "resources": {"requests": {"cpu": "100m"}}});
+        let spec = json!({"nodeName": node::name(node), "containers": [container]});
+        Call::post(
+            format!("{path}/pods"),
+            json!({"metadata": {"name": name, "labels": labels}, "spec": spec}),
+        )
+    });
+    [Call::post(format!("{path}/services"), object)]
+        .into_iter()
+        .chain(pods)
+        .collect()
+}

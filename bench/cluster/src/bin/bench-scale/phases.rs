@@ -1,0 +1,193 @@
+//! The three measurements, in their order.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use bench_api::{Call, Connection, Control, Login};
+use http_body_util::BodyExt;
+use serde::Serialize;
+use serde_json::Value;
+use tokio::time::{interval, sleep, timeout};
+
+use crate::cluster::{self, SLICES, revision, until};
+use crate::node::Handle;
+
+/// One period of the nodes' Leases.
+const REST: Duration = Duration::from_secs(10);
+const CHANGES: u32 = 1_000;
+const CHANGE_PERIOD: Duration = Duration::from_millis(20);
+/// A new leader has moved all VIPs that it is going to by then.
+const AFTERMATH: Duration = Duration::from_secs(12);
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Churn {
+    pub(crate) cpu_percent: f64,
+    pub(crate) p50_ms: u64,
+    pub(crate) p99_ms: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Failover {
+    /// Until the last node has its session with the new leader.
+    pub(crate) sessions_ms: u64,
+    /// Until the last has acknowledged that leader's first state.
+    pub(crate) current_ms: u64,
+    pub(crate) snapshots: usize,
+    pub(crate) vips: usize,
+    pub(crate) vips_moved: usize,
+}
+
+/// The leader's share of a core while nothing changes.
+pub(crate) async fn rest(control: &Control, nodes: &[Handle]) -> Result<f64> {
+    eprintln!("measure: at rest");
+    // Marks of silence from the filling take this long to go.
+    sleep(REST).await;
+    let leaders = nodes
+        .iter()
+        .filter_map(|node| Some(node.record().sessions.last()?.1));
+    ensure!(
+        leaders.max() == Some(0),
+        "the first member has lost the lead"
+    );
+    let before = control.cpu_time()?;
+    sleep(REST).await;
+    Ok((control.cpu_time()? - before).div_duration_f64(REST) * 100.0)
+}
+
+/// Each change is a node's report that a pod is not ready any more. No two concern the same Service.
+pub(crate) async fn churn(control: &Control, nodes: &[Handle]) -> Result<Churn> {
+    eprintln!("measure: {CHANGES} changes");
+    let mut api = Connection::open(&control.login).await?;
+    let now = revision(&api.json(Call::get(format!("{SLICES}&limit=1"))).await?);
+    let slices = tokio::spawn(changed_slices(api, now));
+    let (began, before) = (Instant::now(), control.cpu_time()?);
+    let (mut turn, mut reported) = (interval(CHANGE_PERIOD), Vec::new());
+    for service in 0..CHANGES {
+        turn.tick().await;
+        let (pod, node) = cluster::pod(service, 0, u32::try_from(nodes.len())?);
+        reported.push((cluster::service_name(service), Instant::now()));
+        nodes[node as usize].fail(pod)?;
+    }
+    let cpu_percent = (control.cpu_time()? - before).div_duration_f64(began.elapsed()) * 100.0;
+    let slices = timeout(REST * 6, slices)
+        .await
+        .context("not all slices have changed")???;
+    let last = |generation: u64| {
+        nodes.iter().try_fold(began, |last, node| {
+            Some(last.max(node.reached(generation)?))
+        })
+    };
+    let newest = slices.values().copied().max().unwrap_or(0);
+    until("all nodes have all changes", || last(newest).is_some()).await?;
+    let delays = reported
+        .iter()
+        .map(|(service, at)| Some(last(*slices.get(service)?)? - *at));
+    let mut delays: Vec<Duration> = delays
+        .collect::<Option<_>>()
+        .context("another Service has changed")?;
+    delays.sort();
+    let percentile = |percent: usize| milliseconds(delays[delays.len() * percent / 100]);
+    Ok(Churn {
+        cpu_percent,
+        p50_ms: percentile(50),
+        p99_ms: percentile(99),
+    })
+}
+
+/// The revision of each Service's first change after `since`, which is the generation that must reach the nodes.
+async fn changed_slices(mut api: Connection, since: u64) -> Result<HashMap<String, u64>> {
+    let mut events = api
+        .begin(Call::get(format!(
+            "{SLICES}&watch=true&resourceVersion={since}"
+        )))
+        .await?;
+    let (mut revisions, mut text) = (HashMap::new(), Vec::new());
+    while revisions.len() < CHANGES as usize {
+        let frame = events.frame().await.context("the watch has ended")??;
+        text.extend(frame.data_ref().into_iter().flatten());
+        while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
+            let event: Value = serde_json::from_slice(text.drain(..=end).as_slice())?;
+            if let Some(service) =
+                event["object"]["metadata"]["labels"]["kubernetes.io/service-name"].as_str()
+            {
+                revisions
+                    .entry(service.to_owned())
+                    .or_insert(revision(&event["object"]));
+            }
+        }
+    }
+    Ok(revisions)
+}
+
+pub(crate) async fn failover(control: &Control, nodes: &[Handle]) -> Result<Failover> {
+    eprintln!("measure: the leader's death");
+    let before = holders(&control.login).await?;
+    let snapshots = || {
+        nodes
+            .iter()
+            .map(|node| node.record().snapshots)
+            .sum::<usize>()
+    };
+    let (snapshots_before, died) = (snapshots(), Instant::now());
+    control.kill(0)?;
+    sleep(AFTERMATH).await;
+    let confirmed = |node: &Handle| {
+        let record = node.record();
+        let (began, _) = *record.sessions.last().filter(|(began, _)| *began > died)?;
+        Some((
+            began,
+            record
+                .acknowledgements
+                .iter()
+                .find(|(_, at)| *at >= began)?
+                .1,
+        ))
+    };
+    until("all nodes are back", || {
+        nodes.iter().all(|node| confirmed(node).is_some())
+    })
+    .await?;
+    let times = nodes.iter().filter_map(confirmed);
+    let (session, current) = times.fold((died, died), |last, one| {
+        (last.0.max(one.0), last.1.max(one.1))
+    });
+    let after = holders(&control.login_at(1)).await?;
+    Ok(Failover {
+        sessions_ms: milliseconds(session - died),
+        current_ms: milliseconds(current - died),
+        snapshots: snapshots() - snapshots_before,
+        vips: before.len(),
+        vips_moved: before
+            .iter()
+            .filter(|(vip, holder)| after.get(*vip) != Some(holder))
+            .count(),
+    })
+}
+
+/// The holder of each VIP's Lease, and since when.
+async fn holders(login: &Login) -> Result<BTreeMap<String, String>> {
+    let path = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+    let leases = Connection::open(login).await?.json(Call::get(path)).await?;
+    let holders = leases["items"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|lease| {
+            let (name, spec) = (
+                lease["metadata"]["name"].as_str()?.strip_prefix("vip-")?,
+                &lease["spec"],
+            );
+            Some((
+                name.to_owned(),
+                format!("{} {}", spec["holderIdentity"], spec["acquireTime"]),
+            ))
+        });
+    Ok(holders.collect())
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
