@@ -110,7 +110,7 @@ const NEEDS_OF_KERNELS: [Need; 2] = [
 ];
 
 /// The tools that only the tests of clients, images and packages need.
-const NEEDS_OF_TESTS: [Need; 7] = [
+const NEEDS_OF_TESTS: [Need; 8] = [
     Need {
         name: "containerd",
         purpose: "a runtime of the CRI, with runc and CNI plugins, in target/tools/containerd",
@@ -128,6 +128,12 @@ const NEEDS_OF_TESTS: [Need; 7] = [
         purpose: "installs a chart, in target/tools/bin/helm",
         find: clients::find_helm,
         install: clients::install_helm,
+    },
+    Need {
+        name: "Redis",
+        purpose: "the database of the example shop; this package starts no service",
+        find: |_| packages::find(&["redis-tools"]),
+        install: |_| packages::install(&["redis-tools"]),
     },
     Need {
         name: "Python client",

@@ -9,6 +9,7 @@ mod holder;
 mod kept;
 mod machine;
 mod netctl;
+mod outage;
 mod running;
 mod scenario;
 mod upstream;
@@ -18,17 +19,19 @@ pub use holder::Holding;
 pub use kept::{KeptTraffic, check_lives};
 pub use machine::Machine;
 pub use netctl::{check_netctl, netctl, netctl_json};
+pub use outage::{Revive, take_away, wait_until_heard};
 pub use running::Running;
 pub use scenario::{Scenario, Step};
 pub use upstream::{LARGE, NameServer};
 
 use std::net::IpAddr;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testbed::cluster::{CLIENT, Cluster, Host};
-use testbed::traffic::{DatagramsReport, Report};
+use testbed::traffic::{DatagramsReport, MixedReport, Report};
 
 /// The virtual address of the example.
 ///
@@ -66,6 +69,41 @@ pub fn follower(cluster: &Cluster) -> Result<Host> {
     let leader = leader(cluster, &members)?;
     let follower = members.into_iter().find(|member| *member != leader);
     follower.context("no member follows")
+}
+
+/// Runs a client with a kubeconfig, and returns its output.
+///
+/// # Errors
+/// It is not installed, or it fails.
+pub fn run_client(cluster: &Cluster, kubeconfig: &Path, command: &mut Command) -> Result<String> {
+    command.env("KUBECONFIG", kubeconfig);
+    // The clients' caches go there.
+    for name in ["HOME", "TMPDIR"] {
+        command.env(name, cluster.layout().folder());
+    }
+    for name in ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"] {
+        command.env_remove(name);
+    }
+    let done = command.output();
+    let done = done.with_context(|| format!("run {command:?}; `cargo xtask setup` installs it"))?;
+    let errors = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "{command:?}: {errors}");
+    Ok(String::from_utf8(done.stdout)?)
+}
+
+/// Checks that no request of a mixed load has failed.
+///
+/// # Errors
+/// Some have.
+pub fn check_lossless(report: &MixedReport) -> Result<()> {
+    ensure!(
+        report.failed() == 0,
+        "{} of {} requests failed: {:?}",
+        report.failed(),
+        report.requests,
+        report.failures
+    );
+    Ok(())
 }
 
 /// The volumes and mounts that give a container the node's programs and libraries. The example's image has none.

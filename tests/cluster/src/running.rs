@@ -6,6 +6,7 @@ use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde::de::DeserializeOwned;
+use testbed::Launch;
 use testbed::cluster::{Cluster, Host};
 
 /// A program at the client that sends until its standard input ends, and then prints a report `R`.
@@ -21,8 +22,18 @@ impl<R: DeserializeOwned> Running<R> {
     /// # Errors
     /// It cannot be started, or says something else.
     pub fn start(cluster: &Cluster, arguments: &str) -> Result<Self> {
-        let mut process = cluster
-            .launch(Host::Client, cluster.workspace().binary("traffic")?)?
+        Self::launch(
+            cluster.launch(Host::Client, cluster.workspace().binary("traffic")?)?,
+            arguments,
+        )
+    }
+
+    /// As [`start`](Self::start), with a launch of `traffic` anywhere.
+    ///
+    /// # Errors
+    /// It cannot be started, or says something else.
+    pub fn launch(traffic: Launch, arguments: &str) -> Result<Self> {
+        let mut process = traffic
             .arguments(arguments.split_whitespace())
             .command()?
             .stdin(Stdio::piped())

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::{Scenario, Step, check_contains, follower, programs_of_the_node};
 use serde_json::json;
 use testbed::cluster::{Cluster, KUBECTL, Spec};
@@ -61,19 +61,11 @@ fn kubectl(cluster: &Cluster) -> Result<Kubectl> {
 
 /// Runs a client with the follower's kubeconfig, and returns its output.
 fn run(cluster: &Cluster, command: &mut Command) -> Result<String> {
-    command.env("KUBECONFIG", kubectl(cluster)?.kubeconfig());
-    // The clients' caches go there.
-    for name in ["HOME", "TMPDIR"] {
-        command.env(name, cluster.layout().folder());
-    }
-    for name in ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"] {
-        command.env_remove(name);
-    }
-    let done = command.current_dir(FILES).output();
-    let done = done.with_context(|| format!("run {command:?}; `cargo xtask setup` installs it"))?;
-    let errors = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "{command:?}: {errors}");
-    Ok(String::from_utf8(done.stdout)?)
+    cluster_tests::run_client(
+        cluster,
+        kubectl(cluster)?.kubeconfig(),
+        command.current_dir(FILES),
+    )
 }
 
 fn helm(cluster: &Cluster, arguments: &str) -> Result<String> {

@@ -1,0 +1,49 @@
+//! A node that drops off the network.
+
+use anyhow::Result;
+use testbed::cluster::{Cluster, Host, VIP_POOL, address};
+use testbed::{Deadline, Progress};
+
+/// Ends an outage, and waits until the node is back.
+pub type Revive = Box<dyn FnOnce(&Cluster) -> Result<()>>;
+
+/// Pulls a node's cable, and takes it out of the router's routes, as a router does that hears no more
+/// from it. What is returned puts both back.
+///
+/// # Errors
+/// `ip` fails.
+pub fn take_away(cluster: &Cluster, node: Host) -> Result<Revive> {
+    let nodes: Vec<Host> = cluster.spec().node_hosts().collect();
+    let routes = |left: &[Host]| {
+        let hops = left.iter().filter_map(|host| address(*host));
+        let hops: String = hops.map(|ip| format!(" nexthop via {ip}")).collect();
+        format!("route replace {VIP_POOL}{hops}")
+    };
+    let left: Vec<Host> = nodes.iter().copied().filter(|host| *host != node).collect();
+    let (without, with) = (routes(&left), routes(&nodes));
+    cluster
+        .netns(Host::Switch)?
+        .ip(&format!("link set {node} down"))?;
+    cluster.netns(Host::Router)?.ip(&without)?;
+    Ok(Box::new(move |cluster| {
+        cluster
+            .netns(Host::Switch)?
+            .ip(&format!("link set {node} up"))?;
+        wait_until_heard(cluster)?;
+        cluster.netns(Host::Router)?.ip(&with)?;
+        cluster.wait_for_nodes(&Progress::quiet())
+    }))
+}
+
+/// Waits until no node is silent any more.
+/// Waits until no node is marked as silent.
+///
+/// # Errors
+/// One still is after a minute.
+pub fn wait_until_heard(cluster: &Cluster) -> Result<()> {
+    let kubectl = cluster.kubectl()?;
+    cluster.wait_for(Deadline::seconds(60), "all nodes to be heard of", || {
+        let nodes = kubectl.ok("get nodes -o jsonpath={.items[*].metadata.annotations}")?;
+        Ok((!nodes.contains("silent-since")).then_some(()))
+    })
+}

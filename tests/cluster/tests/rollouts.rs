@@ -1,0 +1,263 @@
+//! Rollouts, drains and upgrades of nodes under a constant load, of which nothing may be lost.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Running, Scenario, Step, check_contains, check_lossless, hello_vip};
+use nix::sys::signal::Signal;
+use serde_json::json;
+use testbed::cluster::{Baseline, Cluster, Host, Spec};
+use testbed::traffic::MixedReport;
+use testbed::{Deadline, ProcessId, Progress};
+
+const PODS: u16 = 10;
+const REQUESTS: u64 = 100_000;
+/// How long hello goes on with its connections after SIGTERM. It is less than the pods' grace period.
+const DRAIN_S: u16 = 25;
+/// An upgraded connection outlives the readiness of its pod, which ends 3 s after SIGTERM.
+const LOAD: &str = "--session 6";
+const GATE: &str = "net.fairlead.io/in-load-balancer";
+
+#[test]
+fn rollouts_and_drains_lose_no_request() {
+    Scenario::new(Spec::named("rollouts"), STEPS).run();
+}
+
+const STEPS: &[Step] = &[
+    Step {
+        name: "update_drain_and_scaling_fail_none_of_100_000_requests",
+        check: lossless,
+    },
+    Step {
+        name: "pods_wait_for_a_node_whose_agent_is_away",
+        check: wait_for_absent_agent,
+    },
+    Step {
+        name: "node_upgrade_respects_budgets_and_stops_at_a_lost_node",
+        check: upgrade,
+    },
+];
+
+fn settle(cluster: &Cluster) -> Result<()> {
+    cluster
+        .wait_published("hello", "hello", &Progress::quiet())
+        .map(drop)
+}
+
+fn scale(cluster: &Cluster, replicas: u16) -> Result<String> {
+    cluster.kubectl()?.ok(&format!(
+        "-n hello scale deployment hello --replicas {replicas}"
+    ))
+}
+
+fn lossless(cluster: &mut Cluster) -> Result<()> {
+    let (kubectl, vip) = (
+        cluster.kubectl()?,
+        cluster.apply_hello(&Progress::start())?.vip,
+    );
+    let roll = |round: u8| {
+        kubectl.ok(&format!(
+            "-n hello set env deployment/hello DRAIN={DRAIN_S} ROUND={round}"
+        ))?;
+        kubectl.ok("-n hello rollout status deployment/hello --timeout=120s")?;
+        settle(cluster)
+    };
+    roll(1)?;
+    scale(cluster, PODS)?;
+    kubectl
+        .ok("-n hello create poddisruptionbudget hello --selector app=hello --max-unavailable 2")?;
+    settle(cluster)?;
+
+    let load = Running::<MixedReport>::start(
+        cluster,
+        &format!("mixed {vip}:80 --requests {REQUESTS} {LOAD}"),
+    )?;
+    roll(2)?;
+    kubectl.ok("drain node-2 --timeout=120s")?;
+    kubectl.ok("uncordon node-2")?;
+    for replicas in [PODS / 2, PODS] {
+        scale(cluster, replicas)?;
+        settle(cluster)?;
+    }
+    // The load goes on until the last old pod has ended.
+    cluster.wait_for(Deadline::seconds(60), "the old pods' end", || {
+        Ok(
+            (kubectl.ok("-n hello get pods -o name")?.lines().count() == usize::from(PODS))
+                .then_some(()),
+        )
+    })?;
+    let (ours, theirs) = (load.finish()?, with_nftables(cluster)?);
+    for (name, report) in [("Fairlead", &ours), ("nftables", &theirs)] {
+        println!(
+            "{name}: {} of {} requests failed {:?}",
+            report.failed(),
+            report.requests,
+            report.failures
+        );
+    }
+    ensure!(
+        ours.requests >= REQUESTS,
+        "only {} requests were sent",
+        ours.requests
+    );
+    check_lossless(&ours)
+}
+
+/// The same changes as kubelet and kube-proxy make them: a server gets SIGTERM while the nodes rewrite their rules.
+fn with_nftables(cluster: &Cluster) -> Result<MixedReport> {
+    let baseline = Baseline::up("rollouts-nft", cluster.workspace(), 9)?;
+    let (mut servers, mut ports) = (Vec::new(), 9000..);
+    let switch = |servers: &[(Host, u16, ProcessId)]| {
+        baseline.switch(&Vec::from_iter(
+            servers.iter().map(|(node, port, _)| (*node, *port)),
+        ))
+    };
+    let mut add = |servers: &mut Vec<_>, nodes: &[u8]| {
+        let port = ports.next().context("ports are left")?;
+        let node = Host::Node(nodes[usize::from(port) % nodes.len()]);
+        servers.push((node, port, baseline.start_server(node, port, DRAIN_S)?));
+        switch(servers)
+    };
+    let remove = |servers: &mut Vec<(Host, u16, ProcessId)>, index: usize| {
+        servers.remove(index).2.signal(Signal::SIGTERM)?;
+        switch(servers)
+    };
+    (0..PODS).try_for_each(|_| add(&mut servers, &[1, 2, 3]))?;
+
+    let traffic = baseline.launch(Host::Client, cluster.workspace().binary("traffic")?)?;
+    let load = Running::launch(
+        traffic,
+        &format!("mixed {}:80 --requests {REQUESTS} {LOAD}", baseline.vip()),
+    )?;
+    for _ in 0..PODS {
+        add(&mut servers, &[1, 2, 3])?;
+        remove(&mut servers, 0)?;
+    }
+    while let Some(index) = servers.iter().position(|(node, ..)| *node == Host::Node(2)) {
+        remove(&mut servers, index)?;
+        add(&mut servers, &[1, 3])?;
+    }
+    (0..PODS / 2).try_for_each(|_| remove(&mut servers, 0))?;
+    (0..PODS / 2).try_for_each(|_| add(&mut servers, &[1, 2, 3]))?;
+    load.finish()
+}
+
+/// The node's maps go on balancing without its agent, so they decide when a pod is ready and when it may stop.
+fn wait_for_absent_agent(cluster: &mut Cluster) -> Result<()> {
+    let (kubectl, vip) = (cluster.kubectl()?, hello_vip(cluster)?);
+    let leaving = kubectl.ok("-n hello get pods --field-selector spec.nodeName=node-1 -o jsonpath={.items[0].metadata.name}")?;
+    kubectl.ok("cordon node-3")?;
+    let load = Running::<MixedReport>::start(cluster, &format!("mixed {vip}:80"))?;
+    cluster.kill(Host::Node(3))?;
+    kubectl.ok(&format!("-n hello delete pod {leaving} --wait=false"))?;
+    let waiting = cluster.wait_for(Deadline::seconds(12), "a pod that waits for node-3", || {
+        let pods = kubectl.json("-n hello get pods -o json")?;
+        let conditions = pods["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|pod| &pod["status"]["conditions"]);
+        let mut conditions = conditions.filter_map(|all| all.as_array());
+        Ok(conditions
+            .find(|all| {
+                all.iter()
+                    .any(|one| one["type"] == GATE && one["status"] == "False")
+            })
+            .cloned())
+    });
+    cluster.restart(Host::Node(3))?;
+    kubectl.ok("uncordon node-3")?;
+    check_contains(
+        &json!(waiting?).to_string(),
+        &["not in the maps of node-3", "ReadinessGatesNotReady"],
+    )?;
+    settle(cluster)?;
+    kubectl.ok(&format!(
+        "-n hello wait --for=delete pod/{leaving} --timeout=60s"
+    ))?;
+    check_lossless(&load.finish()?)
+}
+
+fn upgrade(cluster: &mut Cluster) -> Result<()> {
+    let (kubectl, vip) = (cluster.kubectl()?, hello_vip(cluster)?);
+    let allow = |count: u8| {
+        kubectl.ok(&format!(
+            "-n hello patch pdb hello -p {}",
+            json!({"spec": {"maxUnavailable": count}})
+        ))
+    };
+    let cordoned = || kubectl.ok("get nodes --field-selector spec.unschedulable=true -o name");
+
+    allow(0)?;
+    let (said, _) = walk(cluster, "--timeout 2", None)?;
+    check_contains(&said, &["stopped at node-1", "disruption budget"])?;
+    ensure!(
+        !said.contains("install") && cordoned()?.is_empty(),
+        "a refused drain has changed something: {said}"
+    );
+    check_contains(
+        &walk(cluster, "--to 9.0.0", None)?.0,
+        &["upgrade its members"],
+    )?;
+
+    allow(2)?;
+    let load = Running::<MixedReport>::start(cluster, &format!("mixed {vip}:80"))?;
+    let (said, table) = walk(cluster, "--settle 1 --timeout 90", None)?;
+    check_lossless(&load.finish()?)?;
+    check_contains(&table, &["node-1", "node-2", "node-3"]).context(said)?;
+    ensure!(cordoned()?.is_empty(), "a node is still cordoned");
+
+    let (said, _) = walk(
+        cluster,
+        "--no-drain --settle 1 --timeout 15",
+        Some(Host::Node(2)),
+    )?;
+    check_contains(
+        &said,
+        &[
+            "stopped at node-2, after 1 of 3 nodes",
+            "kubectl uncordon node-2",
+            "has no session",
+        ],
+    )?;
+    ensure!(
+        !said.contains("node-3") && cordoned()?.trim() == "node/node-2",
+        "the walk went on: {said}"
+    );
+    Ok(())
+}
+
+/// Runs `netctl node upgrade`, and restarts each agent that its command asks for, except `broken`. Returns its
+/// progress and its summary.
+fn walk(cluster: &mut Cluster, options: &str, broken: Option<Host>) -> Result<(String, String)> {
+    let summary = cluster.layout().folder().join("summary");
+    let mut netctl = Command::new(cluster.workspace().binary("netctl")?);
+    netctl
+        .arg("--kubeconfig")
+        .arg(cluster.layout().kubeconfig());
+    netctl
+        .args(["node", "upgrade", "--exec", "echo install $NODE"])
+        .args(options.split(' '));
+    let mut netctl = netctl
+        .stdout(fs::File::create(&summary)?)
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let mut said = String::new();
+    for line in BufReader::new(netctl.stderr.take().context("it is a pipe")?).lines() {
+        let line = line?;
+        if let Some(node) = line.strip_prefix("install ").map(str::parse).transpose()? {
+            cluster.kill(node)?;
+            if Some(node) != broken {
+                cluster.restart(node)?;
+            }
+        }
+        said += &(line + "\n");
+    }
+    ensure!(
+        netctl.wait()?.success() != said.contains("error:"),
+        "the exit code contradicts {said}"
+    );
+    Ok((said, fs::read_to_string(summary)?))
+}
