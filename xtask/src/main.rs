@@ -14,6 +14,7 @@ mod fuzz;
 mod image;
 mod kernels;
 mod setup;
+mod skew;
 mod status;
 mod table;
 mod test;
@@ -57,6 +58,8 @@ enum Command {
     Fuzz(fuzz::Options),
     /// Check that a node serves in the kernels that Debian ships, by emulated cards, in virtual machines.
     Kernels(kernels::Options),
+    /// Upgrade a cluster of an earlier release to this one, a host at a time and under load.
+    Skew(skew::Options),
     /// Measure, against what a user would pick instead.
     #[command(subcommand)]
     Bench(bench::Subject),
@@ -97,6 +100,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Test => test::run(&workspace, &progress)?,
         Command::Fuzz(options) => fuzz::run(&options, &workspace, &progress)?,
         Command::Kernels(options) => kernels::run(&options, &workspace, &progress)?,
+        Command::Skew(options) => skew::run(&options, &workspace, &progress)?,
         Command::Bench(subject) => bench::run(&subject, &workspace, &progress)?,
         Command::ApiTypes(options) => api_types::run(&options, &workspace, &progress)?,
         Command::Dist(options) => dist::run(&options, &workspace, &progress)?,

@@ -29,6 +29,7 @@ pub use layout::{CLIENT, CLIENT_V6, Layout, address, address_v6, client_of};
 pub use pod::PodProcess;
 pub use remains::Remains;
 pub use spec::{Host, Spec, VIP_POOL, VIP_POOL_V6, validate_name};
+pub use start::NO_DISK_EVICTION;
 pub use state::State;
 
 use crate::cgroup::Hierarchies;

@@ -82,6 +82,22 @@ impl Workspace {
         self
     }
 
+    /// The folder in which an earlier release is unpacked and built.
+    pub fn release(&self, commit: &str) -> PathBuf {
+        self.target.join("releases").join(commit)
+    }
+
+    /// The same workspace with the binaries of an earlier release.
+    pub fn with_release(mut self, commit: &str) -> Self {
+        self.binaries = self.release(commit).join("target/debug");
+        self
+    }
+
+    /// Whether the binaries are those of an earlier release, which may lack today's flags and settings.
+    pub(crate) fn is_earlier(&self) -> bool {
+        self.binaries.starts_with(self.target.join("releases"))
+    }
+
     /// The folder of the project's binaries.
     pub fn binaries(&self) -> &Path {
         &self.binaries

@@ -16,6 +16,9 @@ const CONTROL_START_S: u64 = 60;
 /// How long all nodes together may take until they are ready.
 const NODES_READY_S: u64 = 120;
 
+/// Settings of an agent. A developer's disk is often fuller than a node's may be.
+pub const NO_DISK_EVICTION: &str = "[pods.eviction]\ndisk_percent = 0\n";
+
 impl Cluster {
     /// Starts a cluster and waits until all its nodes are ready. What was started stays when this
     /// fails, for looking at, until [`Remains::remove`].
@@ -151,16 +154,19 @@ impl Cluster {
             ("--log-dir", path(layout.pod_logs(node))),
             ("--resolv-conf", path(layout.resolv_conf())),
             ("--cgroup-prefix", layout.host_cgroup_name(node)),
-            // A missing image must not lead to a registry outside the host's namespace.
-            ("--allow-images", "127.0.0.1:*".to_owned()),
         ];
         let mut arguments = vec!["join"];
         for (name, value) in &options {
             arguments.extend([*name, value.as_str()]);
         }
-        self.exec(node, self.workspace.binary("fairlead-agent")?, &arguments)?;
-        // A developer's disk is often fuller than a node's may be.
-        self.append_settings(node, "[pods.eviction]\ndisk_percent = 0\n")
+        let agent = self.workspace.binary("fairlead-agent")?;
+        if self.workspace.is_earlier() {
+            return self.exec(node, agent, &arguments).map(drop);
+        }
+        // A missing image must not lead to a registry outside the host's namespace.
+        arguments.extend(["--allow-images", "127.0.0.1:*"]);
+        self.exec(node, agent, &arguments)?;
+        self.append_settings(node, NO_DISK_EVICTION)
     }
 
     fn make_control(&mut self, control: Host) -> Result<()> {
