@@ -8,7 +8,7 @@
 ///
 /// An agent adopts a map of another version if its name, type, sizes and capacity are unchanged. So
 /// if the meaning of a map's elements changes, rename the map.
-pub const SCHEMA_VERSION: u32 = 8;
+pub const SCHEMA_VERSION: u32 = 9;
 
 macro_rules! names {
     ($($(#[$doc:meta])* $name:ident $value:literal,)*) => {
@@ -34,8 +34,9 @@ names! {
     VIP_PREFIXES "vip_prefixes",
     /// Array of [`ServiceEntry`](crate::ServiceEntry), two banks of [`SERVICES_MAX`].
     SERVICES "services",
-    /// Memory-mappable array of `u32`: backend slots by table slot, see
-    /// [`LUT_SLOT_MASK`](crate::LUT_SLOT_MASK).
+    /// Memory-mappable array of `[u32; 2]`: backend slots by table slot, see
+    /// [`LUT_SLOT_MASK`](crate::LUT_SLOT_MASK). The slots come in pairs, because the kernel pads an
+    /// array's values to eight bytes.
     LUT "lut",
     /// Array of [`BackendEntry`](crate::BackendEntry) by backend slot.
     BACKENDS "backends",
@@ -151,8 +152,7 @@ pub const VIP_PREFIXES_NESTED_MAX: u32 = 4;
 /// Service ports of one bank of `services`. 1 MiB a bank; `service_stats` 3.5 MiB a CPU.
 pub const SERVICES_MAX: u32 = 1 << 16;
 /// Slots of `lut`. 10,000 services of 10 backends need 1009 slots each, 10.1 million in all, and a
-/// changed service holds two regions until the flip. 128 MiB, because the kernel pads each slot to
-/// eight bytes.
+/// changed service holds two regions until the flip. 64 MiB.
 pub const LUT_SLOTS: u32 = 1 << 24;
 /// Backends of all services. 8 MiB.
 pub const BACKENDS_MAX: u32 = 1 << 18;

@@ -11,7 +11,7 @@ use fairlead_dataplane_common::{
 
 use crate::frontend::Frontend;
 use crate::maps::{
-    BACKEND_IDS, BACKENDS, CONFIG, ENDPOINTS, FRONTENDS, NETNS, NEXT_HOPS, NODE_ADDRESSES,
+    BACKEND_IDS, BACKENDS, CONFIG, ENDPOINTS, FRONTENDS, LUT, NETNS, NEXT_HOPS, NODE_ADDRESSES,
     NODE_IDS, NODES, PODS, PORTS, ROUTERS, ROUTES, SOURCE_RANGES, UPLINKS,
 };
 use crate::prefix;
@@ -131,6 +131,12 @@ pub fn is_source_allowed(service: u32, client: &Address) -> bool {
 #[inline(always)]
 pub fn may_tunnel(sender: &Address) -> bool {
     is_node(*sender) || is_source_allowed(SourceRangeKey::TUNNELS, sender)
+}
+
+/// The element of the LUT at `index`.
+#[inline(always)]
+pub fn element(index: u32) -> Option<u32> {
+    Some(LUT.get(index / 2)?[index as usize % 2])
 }
 
 /// The slot and entry of the backend that another node named by `id`.

@@ -43,7 +43,7 @@ pub static SERVICES: Array<ServiceEntry> = Array::with_max_entries(2 * SERVICES_
 /// The tables of all services, concatenated. The agent writes through `mmap`, because ten million
 /// system calls take seconds.
 #[map(name = "lut")]
-pub static LUT: Array<u32> = Array::with_max_entries(LUT_SLOTS, BPF_F_MMAPABLE);
+pub static LUT: Array<[u32; 2]> = Array::with_max_entries(LUT_SLOTS / 2, BPF_F_MMAPABLE);
 
 /// Backend slot to backend.
 #[map(name = "backends")]

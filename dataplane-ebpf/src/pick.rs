@@ -11,7 +11,8 @@ use fairlead_dataplane_common::{
 
 use crate::frame::{Frame, is_dr_frame};
 use crate::frontend::Frontend;
-use crate::maps::{BACKENDS, LUT, SERVICES};
+use crate::lookup;
+use crate::maps::{BACKENDS, SERVICES};
 use crate::parse::{Packet, Shape};
 use crate::track::{
     self, Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_VIP, QUERY_XDP,
@@ -285,7 +286,7 @@ pub fn for_socket(
 
 #[inline(always)]
 fn element(index: Option<u32>) -> Option<u32> {
-    LUT.get(index?).copied()
+    lookup::element(index?)
 }
 
 /// The backend that an element of the LUT names.

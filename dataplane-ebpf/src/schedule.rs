@@ -10,8 +10,8 @@ use fairlead_dataplane_common::{
     SERVICE_IN_TURN, hash,
 };
 
-use crate::atomic;
-use crate::maps::{BACKENDS, LOADS, LUT, SERVICES, TURNS};
+use crate::maps::{BACKENDS, LOADS, SERVICES, TURNS};
+use crate::{atomic, lookup};
 
 /// The slot of the next or least loaded backend, or [`LUT_EMPTY`] if there is none. The search
 /// starts at `hash`, which spreads ties evenly. If `is_local` is not 0, only local backends count.
@@ -149,10 +149,10 @@ unsafe extern "C" fn consider(count: u32, search: *mut Search) -> i64 {
 /// The backend slot at `index` of the LUT, or [`LUT_EMPTY`] if it takes no new connections.
 #[inline(always)]
 fn element(index: u32) -> u32 {
-    let Some(element) = LUT.get(index) else {
+    let Some(element) = lookup::element(index) else {
         return LUT_EMPTY;
     };
-    let slot = *element & LUT_SLOT_MASK;
+    let slot = element & LUT_SLOT_MASK;
     match BACKENDS.get(slot) {
         Some(backend) if backend.state == BACKEND_ACTIVE => slot,
         _ => LUT_EMPTY,

@@ -7,7 +7,7 @@ use fairlead_dataplane_common::{
 
 use super::query::Found;
 use super::table::table_hash;
-use crate::maps::{BACKENDS, LUT, SERVICES};
+use crate::maps::{BACKENDS, SERVICES};
 use crate::{affinity, lookup, schedule};
 
 /// A local socket that addresses a service.
@@ -49,7 +49,7 @@ pub fn resolve_socket(query: &SocketQuery) -> Found {
     } else {
         service.lut_index(hash)
     };
-    let Some(element) = index.and_then(|index| LUT.get(index)) else {
+    let Some(element) = index.and_then(lookup::element) else {
         return Found::refused(if is_local {
             DropReason::NoLocalBackend
         } else {
@@ -65,7 +65,7 @@ pub fn resolve_socket(query: &SocketQuery) -> Found {
         picked = schedule::next(query.service_index, hash, is_local.into());
     }
     if picked == LUT_EMPTY {
-        picked = *element & LUT_SLOT_MASK;
+        picked = element & LUT_SLOT_MASK;
     }
     if service.flags & SERVICE_AFFINITY != 0
         && let Some(backend) = BACKENDS.get(picked)

@@ -6,7 +6,8 @@ use fairlead_dataplane_common::{
     SERVICE_SOURCE_HASH, ServiceEntry, hash,
 };
 
-use crate::maps::{BACKENDS, LUT};
+use crate::lookup;
+use crate::maps::BACKENDS;
 
 /// The owners and the state of a table slot.
 pub struct TableSlot {
@@ -46,7 +47,7 @@ pub fn table_slot(service: &ServiceEntry, hash: u32, is_local: bool) -> Option<T
     } else {
         service.lut_index(hash)?
     };
-    let element = *LUT.get(index)?;
+    let element = lookup::element(index)?;
     let state = element & LUT_STATE_MASK;
     let base = if state == LUT_STABLE {
         LUT_EMPTY
@@ -75,10 +76,10 @@ pub fn former(service: &ServiceEntry, hash: u32, rank: u32) -> u32 {
 /// Slot of the backend that an element of the LUT names, [`LUT_EMPTY`] if it is gone.
 #[inline(always)]
 fn owner(index: Option<u32>) -> u32 {
-    let Some(element) = index.and_then(|index| LUT.get(index)) else {
+    let Some(element) = index.and_then(lookup::element) else {
         return LUT_EMPTY;
     };
-    let slot = *element & LUT_SLOT_MASK;
+    let slot = element & LUT_SLOT_MASK;
     match BACKENDS.get(slot) {
         Some(backend) if backend.state != BACKEND_EMPTY => slot,
         _ => LUT_EMPTY,

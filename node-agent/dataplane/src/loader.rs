@@ -78,25 +78,29 @@ impl Loaded {
         let object = object::embedded()?;
         mount(&place.bpffs)?;
         let own = place.folder();
-        let mut predecessor = None;
+        let (mut predecessor, mut source) = (None, None);
         if !own.has_links()? {
             predecessor = Folder::serving(&place.bpffs)?;
+            let kindred = Folder::kindred(&place.bpffs).filter(|folder| *folder != own);
+            source = predecessor.clone().or(kindred);
         }
-        if predecessor.is_some() {
+        if source.is_some() {
             // Discard the pins of any earlier agent of this version that exited before taking over.
             own.remove()?;
         }
         for directory in [own.maps(), own.programs(), own.links()] {
             create_directory(&directory)?;
         }
-        let inherited = predecessor
+        let inherited = source
             .as_ref()
             .map(|before| Inherited::share(object, before, &own))
             .transpose()?;
         let (programs, mut tables) = Programs::load(object, Some(&own.maps()))?;
         if let Some(inherited) = inherited {
             inherited.copy_tables(&mut tables)?;
-            inherited.report(place.version);
+            if predecessor.is_some() {
+                inherited.report(place.version);
+            }
         }
         let mut loaded = Self {
             tables,

@@ -5,6 +5,7 @@ mod apply;
 mod counters;
 pub mod entries;
 mod error;
+mod lut;
 mod observe;
 mod pods;
 mod policies;
@@ -27,6 +28,7 @@ use fairlead_dataplane_common::{
 
 use self::entries::Entries;
 pub use error::Error;
+pub use lut::Lut;
 pub use slots::Slots;
 
 /// Typed handles of the maps; see `fairlead_dataplane_common::maps` for what each is.
@@ -36,7 +38,7 @@ pub struct Tables {
     pub meta: Array<MapData, Meta>,
     pub frontends: Slots<FrontendBucket>,
     pub services: Slots<ServiceEntry>,
-    pub lut: Slots<u32>,
+    pub lut: Lut,
     pub backends: Slots<BackendEntry>,
     pub backend_ids: HashMap<MapData, u32, u32>,
     pub nodes: Slots<NodeEntry>,

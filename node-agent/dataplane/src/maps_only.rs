@@ -96,7 +96,7 @@ impl MapsOnly {
             .get(index)
             .map_err(MapsError::of("read", maps::SERVICES))?;
         let range = table_of(&service);
-        let elements = tables.lut.read_mapped(range.offset, range.len as usize);
+        let elements = tables.lut.read(range.offset, range.len as usize);
         let elements = elements.map_err(MapsError::of("read", maps::LUT))?;
         let picked = elements.into_iter().filter(|element| *element != LUT_EMPTY);
         let slots: BTreeSet<u32> = picked.map(|element| element & LUT_SLOT_MASK).collect();

@@ -300,7 +300,7 @@ fn contents(tables: &Tables) -> Vec<(&'static str, u64)> {
             "services",
             of(&tables.services.read(0, large(2 * maps::SERVICES_MAX))),
         ),
-        ("lut", of(&tables.lut.read_mapped(0, 1 << 16))),
+        ("lut", of(&tables.lut.read(0, 1 << 16))),
         (
             "backends",
             of(&tables.backends.read(0, large(maps::BACKENDS_MAX))),

@@ -10,6 +10,7 @@ mod array;
 mod clock;
 mod ethtool;
 mod hash_map;
+mod window;
 
 use std::ffi::CString;
 use std::io;
@@ -20,10 +21,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
-pub(crate) use array::{read_array, read_mapped, read_per_cpu, write_array, write_mapped};
+pub(crate) use array::{read_array, read_per_cpu, write_array};
 pub(crate) use clock::{coarse_now, coarse_resolution, load_jiffies_program, run_jiffies_program};
 pub(crate) use ethtool::keep_vlan_tags;
 pub(crate) use hash_map::{add, look_up, read_hash, remove};
+pub(crate) use window::Window;
 
 /// `BPF_CGROUP_INET4_CONNECT` of linux/bpf.h.
 pub(crate) const CGROUP_INET4_CONNECT: u32 = 10;

@@ -79,3 +79,11 @@ pub(crate) fn files(operation: &'static str, path: &Path) -> impl FnOnce(io::Err
         source,
     }
 }
+
+/// Names the map that an error is about.
+pub(super) fn of(name: &'static str) -> impl FnOnce(MapError) -> Error {
+    move |source| Error::Map {
+        name,
+        source: Box::new(source),
+    }
+}

@@ -3,14 +3,14 @@
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use aya::maps::{Array, Map, MapError};
+use aya::maps::{Array, Map, MapData, MapError};
 use aya::{Ebpf, EbpfLoader, Pod};
 use fairlead_dataplane_common::maps;
 
-use super::error::{Error, files};
+use super::error::{Error, files, of};
 use crate::kernel::sys;
 use crate::maps::entries::Entries;
-use crate::maps::{Slots, SweptMaps, Tables};
+use crate::maps::{Lut, Slots, SweptMaps, Tables};
 
 /// Opens the maps of an object: those pinned in the directory `pins`, or new ones.
 pub(crate) fn open_object(object: &[u8], pins: Option<&Path>) -> Result<Ebpf, Error> {
@@ -49,7 +49,7 @@ impl Tables {
             meta: open(ebpf, maps::META, 1)?,
             frontends: Slots::take(ebpf, maps::FRONTENDS, 2 * maps::FRONTEND_BUCKETS)?,
             services: Slots::take(ebpf, maps::SERVICES, 2 * maps::SERVICES_MAX)?,
-            lut: Slots::take(ebpf, maps::LUT, maps::LUT_SLOTS)?,
+            lut: Lut::of(array(ebpf, maps::LUT, maps::LUT_SLOTS / 2)?).map_err(of(maps::LUT))?,
             backends: Slots::take(ebpf, maps::BACKENDS, maps::BACKENDS_MAX)?,
             backend_ids: open(ebpf, maps::BACKEND_IDS, maps::BACKENDS_MAX)?,
             nodes: Slots::take(ebpf, maps::NODES, maps::NODES_MAX)?,
@@ -116,10 +116,7 @@ impl<V: Pod> Slots<V> {
             .as_fd()
             .try_clone_to_owned()
             .map_err(files("duplicate the descriptor of", Path::new(name)))?;
-        let array = Array::try_from(data).map_err(|source| Error::Map {
-            name,
-            source: Box::new(source),
-        })?;
+        let array = Array::try_from(data).map_err(of(name))?;
         Ok(Self::new(array, fd))
     }
 }
@@ -138,10 +135,15 @@ where
     M: TryFrom<Map, Error = MapError>,
 {
     let map = take(ebpf, name, capacity)?;
-    M::try_from(map).map_err(|source| Error::Map {
-        name,
-        source: Box::new(source),
-    })
+    M::try_from(map).map_err(of(name))
+}
+
+/// [`take`] for an array that has no typed handle.
+fn array(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<MapData, Error> {
+    match take(ebpf, name, capacity)? {
+        Map::Array(data) => Ok(data),
+        _ => Err(Error::Absent { name }),
+    }
 }
 
 /// Takes a map out of the object, and fails if it was pinned with another capacity. The conversion
@@ -157,10 +159,7 @@ fn take(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<Map, Error
         | Map::LpmTrie(data) => data,
         _ => return Err(Error::Absent { name }),
     };
-    let info = data.info().map_err(|source| Error::Map {
-        name,
-        source: Box::new(source),
-    })?;
+    let info = data.info().map_err(of(name))?;
     if info.max_entries() != capacity {
         return Err(Error::Layout {
             name,

@@ -9,8 +9,9 @@
 //!   restart. Tables keep their open windows. Backends keep their slots, which flow entries refer
 //!   to.
 //!
-//! A folder with links always has complete maps. A folder without links is not serving and may be
-//! removed. Downgrades work like upgrades.
+//! A folder with links always has complete maps. A folder without links is not serving. It is
+//! removed, unless nothing serves and it is [kindred](Folder::kindred). Downgrades work like
+//! upgrades.
 
 use std::fs;
 use std::io;
@@ -19,14 +20,14 @@ use std::path::{Path, PathBuf};
 
 use Needs::{BackendSlots, Nothing, ServiceSlots};
 use aya::Pod;
-use aya::maps::{Array, HashMap, Map, MapData, MapError, MapType};
+use aya::maps::{Array, HashMap, Map, MapData, MapType};
 use fairlead_dataplane_common::{BackendEntry, ServiceEntry, maps};
 use fairlead_plan::entries::range_of;
 
-use super::error::{Error, files};
+use super::error::{Error, files, of};
 use super::open_maps::open_object;
 use crate::kernel::sys;
-use crate::maps::{Slots, Tables};
+use crate::maps::{Lut, Slots, Tables};
 
 /// The pin directory of one schema version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +65,12 @@ impl Folder {
             }
         }
         Ok(None)
+    }
+
+    /// The folder of [`KINDRED_VERSION`], if it has maps. This version's programs can serve by them
+    /// at once.
+    pub(crate) fn kindred(bpffs: &Path) -> Option<Self> {
+        Some(Self::new(bpffs, KINDRED_VERSION)).filter(|folder| folder.maps().exists())
     }
 
     pub(crate) fn version(&self) -> u32 {
@@ -160,6 +167,33 @@ const SHARED: [(&str, Needs); 33] = [
     (maps::TURNS, ServiceSlots),
 ];
 
+/// The maps that the first applied state fills. In general they cannot carry over: a frontend's
+/// position depends on a hash function, which a layout check cannot compare.
+const DERIVED: [&str; 11] = [
+    maps::FRONTENDS,
+    maps::VIP_PREFIXES,
+    maps::NODE_IDS,
+    maps::ROUTES,
+    maps::NEXT_HOPS,
+    maps::ROUTERS,
+    maps::VPCS,
+    maps::FLOATING,
+    maps::SOURCE_RANGES,
+    maps::PORT_PLAN,
+    maps::SOURCE_PORTS,
+];
+
+/// The earlier version whose [`DERIVED`] maps mean the same as this version's.
+const KINDRED_VERSION: u32 = 8;
+
+/// The LUT of schema version 8, with one slot in each value. [`Lut`] reads it too.
+const PADDED_LUT: Layout = Layout {
+    kind: MapType::Array,
+    key_bytes: 4,
+    value_bytes: 4,
+    capacity: maps::LUT_SLOTS,
+};
+
 /// Records which maps carry over from the previous version.
 #[derive(Debug)]
 pub(crate) struct Inherited {
@@ -186,8 +220,11 @@ impl Inherited {
             Ok(true)
         };
         let keeps_backend_slots = are_alike(&[maps::BACKEND_IDS])?;
-        let tables = [maps::CONFIG, maps::SERVICES, maps::LUT, maps::BACKENDS];
-        let keeps_service_slots = keeps_backend_slots && are_alike(&tables)?;
+        let is_lut_readable =
+            are_alike(&[maps::LUT])? || Layout::of(&before.maps(), maps::LUT)? == Some(PADDED_LUT);
+        let keeps_service_slots = keeps_backend_slots
+            && is_lut_readable
+            && are_alike(&[maps::CONFIG, maps::SERVICES, maps::BACKENDS])?;
         let mut left_out = Vec::new();
         for (name, needs) in SHARED {
             let makes_sense = match needs {
@@ -199,6 +236,14 @@ impl Inherited {
                 put_pin(&before.maps().join(name), &own.maps().join(name))?;
             } else {
                 left_out.push(name);
+            }
+        }
+        // Without links, this version's programs must serve before the first state arrives.
+        if keeps_service_slots && !before.has_links()? {
+            for name in DERIVED {
+                if are_alike(&[name])? {
+                    put_pin(&before.maps().join(name), &own.maps().join(name))?;
+                }
             }
         }
         Ok(Self {
@@ -280,7 +325,7 @@ impl Inherited {
         let name = maps::LUT;
         let read = |source| files("read map", Path::new(name))(source);
         let write = |source| files("write map", Path::new(name))(source);
-        let lut = self.slots::<u32>(name)?;
+        let lut = Lut::of(self.map(name)?).map_err(of(name))?;
         let config = tables.config.get(&0, 0).map_err(of(maps::CONFIG))?;
         let first = ServiceEntry::index(config.bank, 0);
         let services = tables
@@ -295,13 +340,8 @@ impl Inherited {
                 .checked_add(range.len)
                 .is_some_and(|end| end <= lut.capacity())
             {
-                let elements = lut
-                    .read_mapped(range.offset, range.len as usize)
-                    .map_err(read)?;
-                tables
-                    .lut
-                    .write_mapped(range.offset, &elements)
-                    .map_err(write)?;
+                let elements = lut.read(range.offset, range.len as usize).map_err(read)?;
+                tables.lut.write(range.offset, &elements).map_err(write)?;
             }
         }
         Ok(())
@@ -388,13 +428,6 @@ fn open_pinned(directory: &Path, name: &'static str) -> Result<Option<MapData>, 
     found.map(MapData::from_fd).transpose().map_err(of(name))
 }
 
-fn of(name: &'static str) -> impl FnOnce(MapError) -> Error {
-    move |source| Error::Map {
-        name,
-        source: Box::new(source),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -414,21 +447,7 @@ mod tests {
             maps::NODES,
             maps::NODE_ADDRESSES,
         ];
-        // A frontend's position depends on a hash function, which a layout check cannot compare.
-        let follow = [
-            maps::FRONTENDS,
-            maps::VIP_PREFIXES,
-            maps::NODE_IDS,
-            maps::ROUTES,
-            maps::NEXT_HOPS,
-            maps::ROUTERS,
-            maps::VPCS,
-            maps::FLOATING,
-            maps::SOURCE_RANGES,
-            maps::PORT_PLAN,
-            maps::SOURCE_PORTS,
-        ];
-        let named: Vec<&str> = [&shared[..], &copied, &follow].concat();
+        let named: Vec<&str> = [&shared[..], &copied, &DERIVED].concat();
         assert_eq!(named.len(), maps::ALL.len(), "none twice");
         let named: BTreeSet<_> = named.into_iter().collect();
         assert_eq!(named, maps::ALL.iter().copied().collect());

@@ -73,7 +73,7 @@ impl Tables {
                 range, elements, ..
             } => self
                 .lut
-                .write_mapped(range.offset, elements)
+                .write(range.offset, elements)
                 .map_err(Error::of("write", names::LUT)),
             Action::KeepTable { .. } | Action::FreeTable { .. } => Ok(()),
             Action::ResetStats { slot } => self.reset_stats(*slot),

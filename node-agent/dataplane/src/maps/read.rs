@@ -23,7 +23,7 @@ impl Tables {
             return Ok(Vec::new());
         }
         self.lut
-            .read_mapped(range.offset, range.len as usize)
+            .read(range.offset, range.len as usize)
             .map_err(Error::of("read", names::LUT))
     }
 

@@ -45,16 +45,3 @@ impl<V: Pod> Slots<V> {
         sys::write_array(self.fd.as_fd(), first, values)
     }
 }
-
-impl Slots<u32> {
-    /// Like [`Self::read`], but through `mmap`. The array must be mappable.
-    pub fn read_mapped(&self, first: u32, count: usize) -> io::Result<Vec<u32>> {
-        sys::read_mapped(self.fd.as_fd(), first, count)
-    }
-
-    /// Like [`Self::write`], but through `mmap`, which is a hundred times faster. The array must be
-    /// mappable.
-    pub fn write_mapped(&mut self, first: u32, values: &[u32]) -> io::Result<()> {
-        sys::write_mapped(self.fd.as_fd(), first, values)
-    }
-}

@@ -187,7 +187,7 @@ impl Facts {
         let range = range_of(&service);
         let elements = live
             .lut
-            .read_mapped(range.offset, range.len as usize)
+            .read(range.offset, range.len as usize)
             .map_err(Error::map("read", maps::LUT))?;
         let slots = elements.iter().map(|element| element & LUT_SLOT_MASK);
         let mut slots: BTreeSet<u32> = slots.collect();
@@ -308,5 +308,6 @@ fn find_exact(
 }
 
 fn element(live: &Tables, index: u32) -> Result<u32, Error> {
-    live.lut.get(index).map_err(Error::map("read", maps::LUT))
+    let read = live.lut.read(index, 1);
+    Ok(read.map_err(Error::map("read", maps::LUT))?[0])
 }

@@ -1,9 +1,8 @@
-//! Reads and writes array maps, in batches or through mapped memory.
+//! Reads and writes array maps, in batches.
 
 use std::io;
 use std::mem;
 use std::os::fd::{AsRawFd, BorrowedFd};
-use std::sync::atomic::{AtomicU32, Ordering, fence};
 
 use aya::Pod;
 
@@ -117,90 +116,4 @@ fn read_elements<V: Pod>(
     // SAFETY: the kernel has written `count` values, each a valid `V` since `V: Pod`.
     unsafe { values.set_len(attributes.count as usize * width) };
     Ok(values)
-}
-
-/// The stride of a `u32` array in memory. The kernel rounds elements up to eight bytes.
-const ELEMENT_SIZE: usize = 8;
-
-/// A memory-mapped range of an array created with `BPF_F_MMAPABLE`.
-struct Window {
-    memory: *mut libc::c_void,
-    size: usize,
-    /// Bytes of the first page that come before the first element.
-    skip: usize,
-    count: usize,
-}
-
-impl Window {
-    /// Maps `count` elements from `first` on. They have to be in the array.
-    fn open(map: BorrowedFd<'_>, first: u32, count: usize) -> io::Result<Self> {
-        const PAGE: usize = 4096;
-        let begin = first as usize * ELEMENT_SIZE;
-        let skip = begin % PAGE;
-        let size = (skip + count * ELEMENT_SIZE).next_multiple_of(PAGE);
-        // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
-        let memory = unsafe {
-            libc::mmap(
-                std::ptr::null_mut(),
-                size,
-                libc::PROT_READ | libc::PROT_WRITE,
-                libc::MAP_SHARED,
-                map.as_raw_fd(),
-                (begin - skip) as libc::off_t,
-            )
-        };
-        if memory == libc::MAP_FAILED {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(Self {
-            memory,
-            size,
-            skip,
-            count,
-        })
-    }
-
-    fn elements(&self) -> impl Iterator<Item = &AtomicU32> {
-        (0..self.count).map(|index| {
-            // SAFETY: `skip + count * ELEMENT_SIZE` bytes stay mapped while `self` lives. Every
-            // element is aligned to eight bytes, and any other writes to it are atomic.
-            unsafe {
-                let element = self.memory.byte_add(self.skip + index * ELEMENT_SIZE);
-                AtomicU32::from_ptr(element.cast())
-            }
-        })
-    }
-}
-
-impl Drop for Window {
-    fn drop(&mut self) {
-        // SAFETY: the mapping is this value's own, and no reference into it outlives it.
-        unsafe { libc::munmap(self.memory, self.size) };
-    }
-}
-
-/// Writes `values` to the memory of an array from `first` on.
-pub(crate) fn write_mapped(map: BorrowedFd<'_>, first: u32, values: &[u32]) -> io::Result<()> {
-    if values.is_empty() {
-        return Ok(());
-    }
-    let window = Window::open(map, first, values.len())?;
-    for (element, value) in window.elements().zip(values) {
-        element.store(*value, Ordering::Relaxed);
-    }
-    // Make these elements visible before the next write, the entry that points to them.
-    fence(Ordering::Release);
-    Ok(())
-}
-
-/// Reads `count` elements of the memory of an array from `first` on.
-pub(crate) fn read_mapped(map: BorrowedFd<'_>, first: u32, count: usize) -> io::Result<Vec<u32>> {
-    if count == 0 {
-        return Ok(Vec::new());
-    }
-    let window = Window::open(map, first, count)?;
-    let values = window
-        .elements()
-        .map(|element| element.load(Ordering::Relaxed));
-    Ok(values.collect())
 }

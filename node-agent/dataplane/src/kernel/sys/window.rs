@@ -1,0 +1,58 @@
+//! Maps an array's values into this process.
+
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::slice;
+use std::sync::atomic::AtomicU32;
+
+/// A range of an array that was created with `BPF_F_MMAPABLE`. The programs share this memory.
+#[derive(Debug)]
+pub(crate) struct Window {
+    memory: *mut libc::c_void,
+    /// Bytes of the first page that come before the range.
+    skip: usize,
+    /// Bytes of the range.
+    size: usize,
+}
+
+impl Window {
+    /// Maps `size` bytes from `offset` on. Fails if they are not all in the array.
+    pub(crate) fn open(map: BorrowedFd<'_>, offset: usize, size: usize) -> io::Result<Self> {
+        const PAGE: usize = 4096;
+        let skip = offset % PAGE;
+        // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
+        let memory = unsafe {
+            libc::mmap(
+                std::ptr::null_mut(),
+                skip + size,
+                libc::PROT_READ | libc::PROT_WRITE,
+                libc::MAP_SHARED,
+                map.as_raw_fd(),
+                (offset - skip) as libc::off_t,
+            )
+        };
+        if memory == libc::MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Self { memory, skip, size })
+    }
+
+    /// The range as words of four bytes.
+    pub(crate) fn u32s(&self) -> &[AtomicU32] {
+        // SAFETY: the range stays mapped while `self` lives, and other writers store whole words.
+        unsafe { slice::from_raw_parts(self.first(), self.size / 4) }
+    }
+
+    fn first<V>(&self) -> *const V {
+        let first = self.memory.wrapping_byte_add(self.skip).cast::<V>();
+        assert!(first.is_aligned(), "a window begins at a whole value");
+        first
+    }
+}
+
+impl Drop for Window {
+    fn drop(&mut self) {
+        // SAFETY: the mapping is this value's own, and no reference into it outlives it.
+        unsafe { libc::munmap(self.memory, self.skip + self.size) };
+    }
+}
