@@ -132,8 +132,14 @@ pub const fn words(mac: [u8; 6]) -> [u16; 3] {
 
 #[inline(always)]
 const fn with_prefix(prefix: u16, id: u32) -> [u8; 6] {
-    let ([a, b], [c, d, e, f]) = (prefix.to_be_bytes(), id.to_be_bytes());
-    [a, b, c, d, e, f]
+    let halves = [
+        prefix.to_be(),
+        ((id >> 16) as u16).to_be(),
+        (id as u16).to_be(),
+    ];
+    // SAFETY: both are six bytes of plain integers. If the array were built from bytes, the programs
+    // would also store it byte by byte.
+    unsafe { core::mem::transmute::<[u16; 3], [u8; 6]>(halves) }
 }
 
 #[cfg(test)]
