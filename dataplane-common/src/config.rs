@@ -27,7 +27,7 @@ pub struct Config {
     /// UDP port of VXLAN, network order.
     pub vxlan_port_be: u16,
     /// The share that one service may take of the capacity that other services leave free. It
-    /// applies to the size of `flows` and to the rate of new entries, see
+    /// applies to the size of the flow table and to the rate of new entries, see
     /// [`noting`](crate::noting). 0 means 100 %.
     pub service_share_percent: u8,
     /// `CONFIG_*`: the features in use. The programs skip the lookups for all other features.

@@ -28,9 +28,9 @@ pub const fn narrow(wide: u64) -> u32 {
     (wide >> 16) as u32
 }
 
-/// The 64-bit hash of one direction of a flow; the key of `flows`. Two IPv4 flows with the same
-/// protocol and destination address never collide. Other flows can, so a lookup must also compare
-/// the flow itself.
+/// The 64-bit hash of one direction of a flow; its key in the flow table. Two IPv4 flows with the
+/// same protocol and destination address never collide. Other flows can, so a lookup must also
+/// compare the flow itself.
 #[inline(always)]
 pub const fn wide(seed: &[u64; 2], key: &FlowKey) -> u64 {
     let ports = (key.source_port_be as u64) << 16 | key.destination_port_be as u64;

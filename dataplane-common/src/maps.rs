@@ -84,8 +84,18 @@ names! {
     PORT_TURNS "port_turns",
     /// LRU hash: [`SocketKey`](crate::SocketKey) → [`SocketOrigin`](crate::SocketOrigin).
     SOCKET_ORIGINS "socket_origins",
+    /// Memory-mappable array of `u64`: the tags of each bucket of the
+    /// [flow table](crate::flow_table).
+    FLOW_TAGS "flow_tags",
+    /// Memory-mappable array of [`FlowCell`](crate::flow_table::FlowCell).
+    FLOW_CELLS "flow_cells",
     /// Hash: [`hash::wide`](crate::hash::wide) of client → VIP, to [`TrackEntry`](crate::TrackEntry).
+    /// It holds the entries that found no cell, and those that schema version 8 wrote.
     FLOWS "flows",
+    /// Array of `u64`: the [filter of recent flows](crate::recent).
+    RECENT "recent",
+    /// Array of [`RecentCount`](crate::recent::RecentCount), indexed like [`NOTED`].
+    RECENT_COUNTS "recent_counts",
     /// Hash: [`FlowKey`](crate::FlowKey) real server → node, to [`NatEntry`](crate::NatEntry).
     NAT "nat",
     /// LRU hash: [`AffinityKey`](crate::AffinityKey) → [`AffinityEntry`](crate::AffinityEntry).
@@ -182,11 +192,16 @@ pub const SOURCE_PORTS_MAX: u32 = 1 << 16;
 pub const PORT_TURNS_MAX: u32 = 1 << 12;
 /// Translated sockets of this node. About 110 bytes each, 7 MiB.
 pub const SOCKETS_MAX: u32 = 1 << 16;
-/// Tracked flows of clients. An entry takes about 140 bytes while it is in use: 36 MiB at most.
+/// Cells of the flow table, unless the node is configured otherwise. 32 MiB, and 512 KiB for
+/// `recent`.
+pub const FLOW_CAPACITY_DEFAULT: u32 = 1 << 18;
+/// The most cells. At three quarters of these, the entries that find no cell still fit `flows`.
+pub const FLOW_CAPACITY_MAX: u32 = 1 << 22;
+/// Flow entries without a cell. Each takes about 190 bytes while it is in use.
 pub const FLOWS_MAX: u32 = 1 << 18;
-/// Translated flows. Each also has an entry in `flows`. About 170 bytes each, 43 MiB at most.
+/// Translated flows. Each also has a flow entry. About 170 bytes each, 43 MiB at most.
 pub const NAT_MAX: u32 = FLOWS_MAX;
-/// Elements of `noted`: 1 MiB.
+/// Elements of `noted` and of `recent_counts`: 1 MiB each.
 pub const NOTED_MAX: u32 = SERVICES_MAX + 1;
 /// Clients of services with session affinity. About 100 bytes each, 12 MiB.
 pub const AFFINITY_MAX: u32 = 1 << 17;
@@ -224,6 +239,11 @@ pub const DROP_REASONS_MAX: u32 = 64;
 /// The name of the programs' constant that holds the cookie (`u64`) of the node's network
 /// namespace.
 pub const HOST_NETNS: &str = "HOST_NETNS";
+/// The name of the programs' constant that holds the number of cells (`u32`) of the flow table.
+pub const FLOW_CAPACITY: &str = "FLOW_CAPACITY";
+/// The name of the programs' constant that holds
+/// [`periods_per_jiffy`](crate::recent::periods_per_jiffy) (`u32`).
+pub const PERIODS_PER_JIFFY: &str = "PERIODS_PER_JIFFY";
 
 /// Array of one `u32`, the sampling interval: one packet in this many becomes a
 /// [`FlowEvent`](crate::FlowEvent), and 0 turns events off. The map is not pinned, because an

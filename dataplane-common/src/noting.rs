@@ -1,4 +1,4 @@
-//! Limits on new flow entries: a rate per node, and the capacity of `flows`.
+//! Limits on new flow entries: a rate per node, and the capacity of the flow table.
 //!
 //! Services share both limits by one rule. A service may take [`Config::service_share_percent`] of
 //! the capacity that the *other* services leave free. Each further flooded service lowers the share

@@ -21,8 +21,9 @@ pub const LUT_SETTLING: u32 = 2 << 24;
 /// Frames for backends on this segment are forwarded by MAC address (dr). Other frames are
 /// encapsulated.
 pub const SERVICE_DR: u32 = 1;
-/// Every flow is tracked, whatever the state of its table slot. The agent sets this for UDP, for
-/// schedulers that do not hash, for session affinity, and on request.
+/// Every flow is tracked, whatever the state of its table slot. The agent sets this for
+/// schedulers that do not hash, for session affinity, for UDP with a timeout of its own, and on
+/// request.
 pub const SERVICE_TRACK: u32 = 1 << 1;
 /// This node translates both addresses, and replies return through it.
 pub const SERVICE_NAT: u32 = 1 << 2;
@@ -58,6 +59,9 @@ pub const SERVICE_SERVERS: u32 = 1 << 12;
 /// (trafficDistribution). Sockets prefer them at every address of the service, whereas a traffic
 /// policy applies only to ClusterIPs.
 pub const SERVICE_CLOSE: u32 = 1 << 13;
+/// A UDP service that does not track every flow. Its flows leave a mark in the
+/// [filter](crate::recent), which tells old from new ones when a slot moves.
+pub const SERVICE_DATAGRAMS: u32 = 1 << 14;
 /// Flags that send a packet to the slow path even if its table slot is stable. Without them, one
 /// read of the table is enough.
 pub const SERVICE_SLOW: u32 = SERVICE_TRACK
@@ -186,6 +190,13 @@ impl ServiceEntry {
         const BOTH: u32 = SERVICE_INTERNAL_LOCAL | SERVICE_CLOSE;
         let flags = self.flags & BOTH;
         flags == BOTH || flags == SERVICE_INTERNAL_LOCAL && !is_external
+    }
+
+    /// Whether other nodes may get its packets by dr. Datagrams always name their backend: if two
+    /// nodes' tables differ briefly, no second chance could correct the receiver's pick.
+    #[inline(always)]
+    pub const fn allows_dr_to_nodes(&self) -> bool {
+        self.flags & (SERVICE_DR | SERVICE_DATAGRAMS) == SERVICE_DR
     }
 
     /// The `SCHEDULER_*` formula by which [`SERVICE_LEAST_LOAD`] compares backends.

@@ -15,8 +15,7 @@ pub const FLOW_GUESSED: u8 = 1;
 
 /// A flow entry: the backend of a flow from a client to a VIP.
 ///
-/// The key of `flows` is the flow's [`wide`](crate::hash::wide) hash. The kernel looks up eight
-/// bytes in a third of the time that a whole [`FlowKey`] takes.
+/// The [flow table](crate::flow_table) finds it by the flow's [`wide`](crate::hash::wide) hash.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct TrackEntry {
@@ -132,7 +131,7 @@ map_struct!(AffinityEntry, 16);
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct LoadEntry {
-    /// Open flows in `flows`. The programs increment the count, and the agent's sweep corrects it.
+    /// Open flows that have an entry. The programs increment the count, and the agent's sweep corrects it.
     pub connections: u32,
     /// Open flows on the other balancing nodes, as the control plane last reported them.
     pub elsewhere: u32,
@@ -149,7 +148,7 @@ map_struct!(LoadEntry, 16);
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct NotedEntry {
-    /// Entries in `flows`. The programs increment the count, and the agent's sweep corrects it.
+    /// Entries in the flow table. The programs increment the count, and the agent's sweep corrects it.
     pub flows: u32,
     /// The [`noting::window`](crate::noting::window) in which the last entry was created.
     pub window: u32,

@@ -64,3 +64,55 @@ fn swap_bpf(word: *mut u64, mut value: u64) -> u64 {
     }
     value
 }
+
+/// Replaces a word by `new` if it still is `old`. Returns whether it was.
+///
+/// # Safety
+/// `word` points into a live map element and is aligned to its size.
+#[inline(always)]
+pub unsafe fn replace(word: *mut u64, old: u64, new: u64) -> bool {
+    #[cfg(not(target_arch = "bpf"))]
+    // SAFETY: the caller guarantees a valid pointer.
+    return unsafe { AtomicU64::from_ptr(word) }
+        .compare_exchange(old, new, Ordering::Relaxed, Ordering::Relaxed)
+        .is_ok();
+    #[cfg(target_arch = "bpf")]
+    replace_bpf(word, old, new)
+}
+
+#[cfg(target_arch = "bpf")]
+#[inline(always)]
+fn replace_bpf(word: *mut u64, old: u64, new: u64) -> bool {
+    let found: u64;
+    // SAFETY: the caller of `replace` guarantees a valid pointer.
+    unsafe {
+        asm!(
+            "r0 = cmpxchg_64({word} + 0, r0, {new})",
+            inout("r0") old => found,
+            word = in(reg) word,
+            new = in(reg) new,
+            options(nostack),
+        );
+    }
+    found == old
+}
+
+/// Clears `bits` in a word.
+///
+/// # Safety
+/// `word` points into a live map element and is aligned to its size.
+#[inline(always)]
+pub unsafe fn clear(word: *mut u64, bits: u64) {
+    // SAFETY: the caller guarantees a valid pointer.
+    unsafe {
+        #[cfg(not(target_arch = "bpf"))]
+        AtomicU64::from_ptr(word).fetch_and(!bits, Ordering::Relaxed);
+        #[cfg(target_arch = "bpf")]
+        asm!(
+            "lock *(u64 *)({word} + 0) &= {kept}",
+            word = in(reg) word,
+            kept = in(reg) !bits,
+            options(nostack),
+        );
+    }
+}

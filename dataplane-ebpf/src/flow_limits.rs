@@ -1,11 +1,11 @@
 //! Limits on new flow entries. See [`fairlead_dataplane_common::noting`].
 
-use fairlead_dataplane_common::maps::{FLOWS_MAX, SERVICES_MAX};
+use fairlead_dataplane_common::maps::SERVICES_MAX;
 use fairlead_dataplane_common::noting::{has_room, window};
 use fairlead_dataplane_common::{Counter, NotedEntry};
 
 use crate::maps::NOTED;
-use crate::{atomic, kernel, lookup, stats};
+use crate::{atomic, flow_table, kernel, lookup, stats};
 
 /// The entry counters of all services together, and of the service at `index` in `services`.
 #[inline(always)]
@@ -43,7 +43,7 @@ fn limit(index: u32) -> Option<Counter> {
     let share = u32::from(config.service_share_percent);
     // SAFETY: both are live map elements. Other CPUs update them, and a momentary value suffices.
     let (all_flows, own_flows) = unsafe { ((*all).flows, (*own).flows) };
-    if share != 0 && !has_room(FLOWS_MAX, all_flows, own_flows, share) {
+    if share != 0 && !has_room(flow_table::capacity(), all_flows, own_flows, share) {
         return Some(Counter::FlowShareFull);
     }
     if config.notes_per_window == 0 {

@@ -4,8 +4,7 @@
 use aya_ebpf::bindings::xdp_action::XDP_PASS;
 use aya_ebpf::programs::{TcContext, XdpContext};
 use fairlead_dataplane_common::{
-    Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry, SERVICE_DR, SERVICE_NAT,
-    ServiceEntry, mac,
+    Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry, SERVICE_NAT, ServiceEntry, mac,
 };
 
 use crate::encap::{self, Label};
@@ -55,7 +54,7 @@ pub fn send_xdp(
         }
         return too_big::send_xdp(ctx.ctx, action - XDP_TOO_BIG).unpack();
     }
-    if service.flags & SERVICE_DR != 0 && pick.found.is_agreed() && node.takes_frames() {
+    if service.allows_dr_to_nodes() && pick.found.is_agreed() && node.takes_frames() {
         address_to_node(ctx, config, node)?;
         return Ok(FORWARDED);
     }
@@ -104,7 +103,7 @@ pub fn send_skb(
             server::send_skb(skb, backend.node, flags, pick.hash).unpack_skb()
         };
     }
-    if pick.service.flags & SERVICE_DR != 0 && pick.found.is_agreed() && node.takes_frames() {
+    if pick.service.allows_dr_to_nodes() && pick.found.is_agreed() && node.takes_frames() {
         vlan::discard(ctx)?;
         address_to_node(ctx, config, node)?;
         return Ok(kernel::redirect(server::uplink(config, node)));

@@ -109,16 +109,19 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         return Ok(for_node(ctx, config, packet, &flow)?);
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    if table.needs_query(frontend) {
-        pick::prepare_query(ctx, frontend, packet, &flow, &table)?;
+    let found = if let Some(found) = table.decide(ctx, frontend, packet, &flow) {
+        found
+    } else {
+        pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if nat::may_use_fast_path(table.service, frontend, packet) {
             match nat::fast_request_xdp(ctx)? {
                 nat::NEEDS_SLOW_PATH => {}
                 action => return Ok(action),
             }
         }
-    }
-    match pick::choose(frontend, packet, &table)? {
+        pick::resolve(frontend)?
+    };
+    match pick::choose(frontend, &table, found) {
         Choice::Send(pick) => forward::send_xdp(ctx, config, packet, &flow, &pick)
             .map_err(|reason| Refusal::of_service(reason, frontend.service())),
         Choice::Refuse => {
@@ -146,7 +149,7 @@ fn for_node(
     }
     if is_reply {
         nat::prepare_reply(flow)?;
-        if nat::is_plain(packet) {
+        if packet.is_plain() {
             match nat::fast_reply_xdp(ctx)? {
                 nat::NEEDS_SLOW_PATH => {}
                 action => return Ok(action),

@@ -5,8 +5,8 @@
 //! | entry points, by hook | `ingress` (XDP), `uplink` and `pod` (TC), `socket` (cgroup) |
 //! | control flow | `stage` names the next step; `verdict` is the one exit and counts drops |
 //! | packet bytes | `wire`, `header`, `frame`, `parse` |
-//! | state | `maps` declares it; `lookup` finds frontends, nodes, pods and routes |
-//! | choosing a backend | `pick`, `track`, `schedule`, `affinity` |
+//! | state | `maps` declares it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
+//! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
 //! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `rewrite` |
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `policy`, `border`, `hop`, `snat` |
 //!
@@ -36,6 +36,7 @@ mod echo;
 mod encap;
 mod fib;
 mod flow_limits;
+mod flow_table;
 mod forward;
 mod fragment;
 mod frame;
@@ -61,6 +62,7 @@ pub mod policy;
 mod prefix;
 mod probe;
 pub mod receiver;
+mod recent;
 mod reply;
 mod reset;
 mod rewrite;

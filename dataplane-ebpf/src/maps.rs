@@ -5,14 +5,16 @@
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
+use fairlead_dataplane_common::flow_table::{FlowCell, WAYS};
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
-    FLOATING_MAX, FLOW_EVENTS_SIZE, FLOWS_MAX, FRAGMENTS_MAX, FRONTEND_BUCKETS, IDENTITIES_MAX,
-    LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX, NEXT_HOPS_MAX, NODES_MAX, NOTED_MAX, PODS_MAX, POLICIES_MAX,
-    POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX, POLICY_FLOWS_MAX, PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX,
-    ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SNAT_MAX, SOCKETS_MAX, SOURCE_PORTS_MAX,
-    SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX,
+    FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_EVENTS_SIZE, FLOWS_MAX, FRAGMENTS_MAX,
+    FRONTEND_BUCKETS, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX, NEXT_HOPS_MAX, NODES_MAX,
+    NOTED_MAX, PODS_MAX, POLICIES_MAX, POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX, POLICY_FLOWS_MAX,
+    PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX, ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SNAT_MAX,
+    SOCKETS_MAX, SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX,
 };
+use fairlead_dataplane_common::recent::{self, RecentCount};
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
     ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowEntry,
@@ -136,11 +138,28 @@ pub static PORT_TURNS: Array<PortTurn> = Array::with_max_entries(PORT_TURNS_MAX,
 pub static SOCKET_ORIGINS: LruHashMap<SocketKey, SocketOrigin> =
     LruHashMap::with_max_entries(SOCKETS_MAX, 0);
 
-/// The flow entries of tracked flows. It is not an LRU map: an entry stays until the agent sweeps
-/// it.
+/// The tags of each bucket of the flow table. The loader sets the capacity.
+#[map(name = "flow_tags")]
+pub static FLOW_TAGS: Array<u64> =
+    Array::with_max_entries(FLOW_CAPACITY_DEFAULT / WAYS, BPF_F_MMAPABLE);
+
+/// The cells of the flow table. A mappable array starts on a page, so they align with cache lines.
+#[map(name = "flow_cells")]
+pub static FLOW_CELLS: Array<FlowCell> =
+    Array::with_max_entries(FLOW_CAPACITY_DEFAULT, BPF_F_MMAPABLE);
+
+/// The flow entries that found no cell.
 #[map(name = "flows")]
 pub static FLOWS: HashMap<u64, TrackEntry> =
     HashMap::with_max_entries(FLOWS_MAX, BPF_F_NO_PREALLOC);
+
+/// The filter of recent flows. The loader sets the capacity.
+#[map(name = "recent")]
+pub static RECENT: Array<u64> = Array::with_max_entries(recent::words(FLOW_CAPACITY_DEFAULT), 0);
+
+/// The number of marks in `recent`: first the total, then by service slot.
+#[map(name = "recent_counts")]
+pub static RECENT_COUNTS: Array<RecentCount> = Array::with_max_entries(NOTED_MAX, 0);
 
 /// A nat flow's reply direction to its client.
 #[map(name = "nat")]

@@ -24,9 +24,7 @@ use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
 use fairlead_dataplane_common::{BackendEntry, DropReason, FlowKey, NatEntry};
 
-pub use self::established::{
-    NEEDS_SLOW_PATH, fast_reply_xdp, fast_request_xdp, is_plain, may_use_fast_path,
-};
+pub use self::established::{NEEDS_SLOW_PATH, fast_reply_xdp, fast_request_xdp, may_use_fast_path};
 pub use self::reply::{reply_skb, reply_xdp};
 pub use self::request::{send_skb, send_xdp};
 use crate::pick::Pick;

@@ -123,6 +123,12 @@ pub struct Packet {
 }
 
 impl Packet {
+    /// Whether the packet has ports and changes no connection's state: it is no SYN, FIN or RST.
+    #[inline(always)]
+    pub const fn is_plain(&self) -> bool {
+        matches!(self.shape, Shape::Ports) && self.tcp_flags & (Tcp::SYN | Tcp::FIN | Tcp::RST) == 0
+    }
+
     /// The frame's length in bytes, without padding.
     #[inline(always)]
     pub const fn frame_length(&self) -> u32 {

@@ -3,15 +3,17 @@
 //! Usually the flow's hash selects one table element, which names the backend. [`track`] handles
 //! all other cases.
 
+use core::hint;
 use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EXTERNAL,
     FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK, NODE_LOCAL,
-    SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, ServiceEntry, hash,
+    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_NAT,
+    SERVICE_NOTED, SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH,
+    SERVICE_SOURCE_RANGES, ServiceEntry, hash,
 };
 
 use crate::frame::{Frame, is_dr_frame};
 use crate::frontend::Frontend;
-use crate::lookup;
 use crate::maps::{BACKENDS, SERVICES};
 use crate::parse::{Packet, Shape};
 use crate::track::{
@@ -19,6 +21,7 @@ use crate::track::{
     SocketQuery,
 };
 use crate::verdict::Refusal;
+use crate::{lookup, recent};
 
 /// The backend that was picked for a packet.
 #[derive(Clone, Copy)]
@@ -45,8 +48,6 @@ pub enum Choice {
 pub struct TableRead {
     /// The service that the packet is for.
     pub service: &'static ServiceEntry,
-    /// Its index in `services`.
-    index: u32,
     /// [`hash::wide`] of the packet's flow.
     wide_hash: u64,
     /// The element of the table.
@@ -69,17 +70,55 @@ pub fn read_table(
     ))?;
     Ok(TableRead {
         service,
-        index,
         wide_hash,
         element: element(service.lut_index(hash::narrow(wide_hash))).unwrap_or(LUT_EMPTY),
     })
 }
 
 impl TableRead {
-    /// Whether the table alone cannot decide. The caller must then call [`prepare_query`].
+    /// The pick, unless the packet needs [`prepare_query`] and [`resolve`]. Three kinds do not: a
+    /// segment at a stable slot of a plain service, a datagram there whose flow is marked as
+    /// [`recent`], and in XDP a packet from the middle of a tracked flow.
     #[inline(always)]
-    pub fn needs_query(&self, frontend: Frontend) -> bool {
-        self.service.flags & tracking_flags(frontend) | self.element & LUT_STATE_MASK != 0
+    pub fn decide<F: Frame>(
+        &self,
+        frame: &F,
+        frontend: Frontend,
+        packet: &Packet,
+        flow: &FlowKey,
+    ) -> Option<Found> {
+        let obstacles = self.service.flags & (tracking_flags(frontend) | SERVICE_DATAGRAMS)
+            | self.element & LUT_STATE_MASK;
+        if obstacles == 0 {
+            return Some(Found::plain(self.element, packet.opens));
+        }
+        // The compiler then spills registers from here on, and not for a plain segment.
+        hint::cold_path();
+        if obstacles == SERVICE_DATAGRAMS {
+            recent::is_marked(self.wide_hash).then_some(Found::plain(self.element, false))
+        } else if F::IS_XDP
+            && self.is_decided_by_entry(obstacles)
+            && packet.is_plain()
+            && !is_dr_frame(frame).ok()?
+        {
+            let bytes = packet.frame_length();
+            track::follow_established(frame, self.wide_hash, flow, self.service, bytes)
+        } else {
+            None
+        }
+    }
+
+    /// Whether a flow entry, if there is one, settles all these `obstacles`.
+    #[inline(always)]
+    fn is_decided_by_entry(&self, obstacles: u32) -> bool {
+        const NEEDS_MORE: u32 =
+            SERVICE_NAT | SERVICE_SERVERS | SERVICE_SOURCE_RANGES | SERVICE_EXTERNAL_LOCAL;
+        const OTHER_HASH: u32 = SERVICE_SOURCE_HASH | SERVICE_DESTINATION_HASH;
+        // With another hash, the element is not that of the packet's slot.
+        let has_moved = obstacles & LUT_STATE_MASK != 0 && obstacles & OTHER_HASH == 0;
+        obstacles & NEEDS_MORE == 0
+            && (obstacles & SERVICE_NOTED != 0 || has_moved)
+            && self.element != LUT_EMPTY
     }
 }
 
@@ -87,13 +126,15 @@ impl TableRead {
 #[inline(always)]
 pub fn prepare_query<F: Frame>(
     frame: &F,
+    config: &Config,
     frontend: Frontend,
     packet: &Packet,
     flow: &FlowKey,
     table: &TableRead,
 ) -> Result<(), DropReason> {
     let query = track::current_query()?;
-    query.set_flow(flow, table.wide_hash, table.index);
+    let index = ServiceEntry::index(config.bank, frontend.service());
+    query.set_flow(flow, table.wide_hash, index);
     query.bytes = packet.frame_length();
     query.traits = traits(frame, frontend, packet)?;
     query.tcp_flags = packet.tcp_flags.into();
@@ -101,27 +142,28 @@ pub fn prepare_query<F: Frame>(
     Ok(())
 }
 
-/// Chooses the backend from the table element or, if that cannot decide, by resolving the query.
+/// Resolves the query that [`prepare_query`] has filled in.
 #[inline(always)]
-pub fn choose(frontend: Frontend, packet: &Packet, table: &TableRead) -> Result<Choice, Refusal> {
-    let found = if table.needs_query(frontend) {
-        let found = Found::of(track::resolve());
-        found
-            .refusal()
-            .map_err(|reason| Refusal::of_service(reason, frontend.service()))?;
-        found
-    } else {
-        Found::plain(table.element, packet.opens)
-    };
+pub fn resolve(frontend: Frontend) -> Result<Found, Refusal> {
+    let found = Found::of(track::resolve());
+    found
+        .refusal()
+        .map_err(|reason| Refusal::of_service(reason, frontend.service()))?;
+    Ok(found)
+}
+
+/// Completes the pick that was `found`.
+#[inline(always)]
+pub fn choose(frontend: Frontend, table: &TableRead, found: Found) -> Choice {
     let Some(backend) = backend(found.backend_slot()) else {
-        return Ok(Choice::Refuse);
+        return Choice::Refuse;
     };
-    Ok(Choice::Send(Pick {
+    Choice::Send(Pick {
         service: table.service,
         backend,
         hash: hash::narrow(table.wide_hash),
         found: found.at_frontend(frontend.flags()),
-    }))
+    })
 }
 
 /// Chooses the backend for a pod's saved flow to a ClusterIP or a node port. Every such flow is
@@ -152,8 +194,7 @@ pub fn for_pod<F: Frame>(
     let service = SERVICES
         .get(query.service_index)
         .ok_or(refused(DropReason::NoBackend))?;
-    let found = Found::of(track::resolve());
-    found.refusal().map_err(refused)?;
+    let found = resolve(frontend)?;
     let Some(backend) = backend(found.backend_slot()) else {
         return Ok(Choice::Refuse);
     };

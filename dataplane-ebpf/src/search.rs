@@ -25,12 +25,12 @@ use fairlead_dataplane_common::{
 
 use crate::encap::{self, Label};
 use crate::header::Tcp;
-use crate::maps::{BACKENDS, FLOWS, LOADS, NODE_IDS};
+use crate::maps::{BACKENDS, LOADS, NODE_IDS};
 use crate::parse::{self, Packet};
 use crate::reply::{self, Delivery};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
-use crate::{kernel, lookup, reset, stats, track};
+use crate::{flow_table, kernel, lookup, reset, stats, track};
 
 /// Stands in [`Delivery::balancer`] for a packet that another node returned. No node has this id.
 const SENT_BACK: u32 = u32::MAX;
@@ -90,9 +90,8 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
         };
     }
     let key = hash::wide(&config.seed, flow);
-    let entry = FLOWS.get_ptr_mut(key).and_then(|entry| {
-        // SAFETY: the kernel keeps a removed element readable until the program has ended. At
-        // worst, racing CPUs try one node twice.
+    let entry = flow_table::get(&key).and_then(|entry| {
+        // SAFETY: a removed entry stays readable. At worst, racing CPUs try one node twice.
         let entry = unsafe { &mut *entry };
         (entry.flow.difference(flow) == 0).then_some(entry)
     });
@@ -111,7 +110,7 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
     let has_come_round = !is_first && is_same_node(entry.search & LUT_SLOT_MASK, refused);
     let steps = entry.search >> LUT_SLOT_MASK.count_ones();
     if has_come_round || steps == u32::from(u8::MAX) {
-        let _ = FLOWS.remove(key);
+        flow_table::remove(key);
         return give_up(config, flow, is_sent_back);
     }
     entry.search += LUT_SLOT_MASK + 1;

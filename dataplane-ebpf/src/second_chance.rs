@@ -1,7 +1,7 @@
 //! Forwards a packet of an unknown connection to the next backend that may own it.
 //!
 //! After a table slot has moved, a connection may belong to the slot's current owner, its owner in
-//! the base table, or a former owner. The balancing node knows which from `flows`. A node that
+//! the base table, or a former owner. The balancing node has a flow entry. A node that
 //! takes over from a failed one has to guess. If the guessed backend does not know the connection,
 //! its node forwards the packet to the next *candidate*.
 //!

@@ -1,8 +1,9 @@
 //! Picks that need more than one table read: moving and settling slots, services that track every
-//! flow, and services with source ranges.
+//! flow, services with source ranges, and datagrams whose flow lacks its mark.
 //!
 //! This code is not inlined, so it costs nothing for a plain service at a stable slot. Subprograms
-//! exchange only a few registers, so a per-CPU [`Query`] holds both the input and the pick.
+//! exchange only a few registers, so a per-CPU [`Query`] holds both the input and the pick. Only
+//! [`follow_established`] is inlined, because a query costs twice as much as its lookup.
 
 mod entry;
 mod query;
@@ -14,18 +15,18 @@ use fairlead_dataplane_common::{
     SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
 };
 
-pub use self::entry::record_packet;
 use self::entry::{Followed, follow, insert, is_left_to_tc};
-use self::query::no_backend;
+pub use self::entry::{follow_established, record_packet, sure_backend};
 pub use self::query::{
     Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_VIP, QUERY_XDP, Query,
     current_flow, current_query, save_flow,
 };
+use self::query::{QUERY_RECENT, no_backend};
 pub use self::socket::{SocketQuery, resolve_socket};
-use self::table::is_here;
+use self::table::{TableSlot, is_here};
 pub use self::table::{former, presumed, table_hash, table_slot};
 use crate::maps::{BACKENDS, SERVICES};
-use crate::{affinity, flow_limits, lookup, schedule, stats};
+use crate::{affinity, flow_limits, lookup, recent, schedule, stats};
 
 /// Resolves this CPU's query and returns the bits of a [`Found`].
 #[inline(never)]
@@ -57,7 +58,8 @@ fn find() -> Found {
         return no_backend(service, is_local);
     };
     if !query.is_tracked(service) && slot.state == LUT_STABLE {
-        return Found::plain(slot.current, query.opens()).or_no_backend(service, is_local);
+        let found = Found::plain(slot.current, query.opens()).or_no_backend(service, is_local);
+        return with_mark(query, service, found);
     }
     if query.has(QUERY_DR) {
         // The sending node may have an older or a newer table.
@@ -72,20 +74,60 @@ fn find() -> Found {
         Followed::To(found) => found,
         Followed::Gone => return Found::NO_BACKEND,
         Followed::Nowhere => {
-            // The backend that the flow's packets reach without a flow entry.
-            let untracked = if query.flow.protocol == protocol::TCP {
-                presumed(&slot)
-            } else {
-                slot.current
-            };
             let is_moving = slot.state == LUT_MOVING;
-            Found(pick_new(hash, slot.current, untracked, is_moving))
-                .or_no_backend(service, is_local)
+            let untracked = untracked(query, service, &slot);
+            let found = Found(pick_new(hash, slot.current, untracked, is_moving))
+                .or_no_backend(service, is_local);
+            // At a moving slot, a mark would send a new flow without an entry to the base.
+            if is_moving && !query.has(QUERY_RECENT) {
+                found
+            } else {
+                with_mark(query, service, found)
+            }
         }
     };
     // The backend's node may have a newer table, and could not repeat the pick for a tracked flow.
     found.0 |= Found::IS_PRIVATE;
     found
+}
+
+/// The backend that the flow's packets reach without a flow entry. Sets [`QUERY_RECENT`].
+#[inline(always)]
+fn untracked(query: &mut Query, service: &ServiceEntry, slot: &TableSlot) -> u32 {
+    if query.flow.protocol == protocol::TCP {
+        return presumed(slot);
+    }
+    if slot.state != LUT_MOVING || !query.is_filtered(service) || recent::contains(query.key) == 0 {
+        return slot.current;
+    }
+    query.traits |= QUERY_RECENT;
+    // The base counts even if it is silent, because a datagram gets no second chance.
+    if slot.base == LUT_EMPTY {
+        slot.current
+    } else {
+        slot.base
+    }
+}
+
+/// Marks the flow in the filter of [`recent`] flows if its service uses that filter.
+#[inline(always)]
+fn with_mark(query: &Query, service: &ServiceEntry, mut found: Found) -> Found {
+    if query.is_filtered(service) && mark(found.backend_slot()) != 0 {
+        found.0 |= Found::BEGINS;
+    }
+    found
+}
+
+/// Marks the flow of a datagram that this program sends to the backend in `slot`. Returns 1 if the
+/// datagram begins the flow.
+#[inline(never)]
+#[unsafe(export_name = "track_mark")]
+extern "C" fn mark(slot: u32) -> u32 {
+    let (Ok(query), Some(backend)) = (current_query(), BACKENDS.get(slot)) else {
+        return 0;
+    };
+    let is_sent = backend.state != BACKEND_EMPTY && !is_left_to_tc(query, backend);
+    u32::from(is_sent && !query.has(QUERY_ERROR) && recent::mark(query.key, query.service_index))
 }
 
 /// Picks for a flow without an entry, and inserts one if the service or the slot requires it.
@@ -134,19 +176,22 @@ fn try_pick_new(
         picked = schedule::next(query.service_index, hash, is_local.into());
     }
     if picked == LUT_EMPTY {
-        picked = if query.is_midway() {
-            untracked
-        } else {
-            current
-        };
+        picked = if query.opens() { current } else { untracked };
     }
     let backend = match BACKENDS.get(picked) {
         Some(backend) if backend.state != BACKEND_EMPTY => backend,
         // A flow without a backend gets no entry.
         _ => return Found::NO_BACKEND,
     };
-    let begins =
-        query.opens() || query.flow.protocol != protocol::TCP && !is_left_to_tc(query, backend);
+    let mut begins = query.opens();
+    if query.flow.protocol != protocol::TCP {
+        let (is_recent, is_left) = (query.has(QUERY_RECENT), is_left_to_tc(query, backend));
+        if is_recent && is_left {
+            // TC repeats this pick. It would take an entry without packets for a new flow's.
+            return Found::plain(picked, false);
+        }
+        begins = !is_recent && !is_left;
+    }
     if !insert(query, service, picked, backend) {
         stats::count(Counter::FlowTableFull);
         return Found::plain(untracked, query.opens());

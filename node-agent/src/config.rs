@@ -77,6 +77,8 @@ fn resolv_conf() -> PathBuf {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "GivenFlows")]
 pub(crate) struct Flows {
+    /// Flow entries that the table has room for.
+    pub(crate) capacity: Capacity,
     /// Flows noted in a second at most; 0: as many as come.
     pub(crate) notes_per_second: u32,
     /// Percent of what the other services leave that one service may have.
@@ -87,6 +89,7 @@ pub(crate) struct Flows {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct GivenFlows {
+    capacity: Option<Capacity>,
     notes_per_second: Option<u32>,
     service_share: Option<Percent>,
 }
@@ -95,6 +98,7 @@ impl From<GivenFlows> for Flows {
     fn from(given: GivenFlows) -> Self {
         let default = Self::default();
         Self {
+            capacity: given.capacity.unwrap_or(default.capacity),
             notes_per_second: given.notes_per_second.unwrap_or(default.notes_per_second),
             service_share: given.service_share.unwrap_or(default.service_share),
         }
@@ -105,6 +109,7 @@ impl Default for Flows {
     fn default() -> Self {
         let limits = FlowLimits::default();
         Self {
+            capacity: Capacity(limits.capacity),
             notes_per_second: limits.notes_per_second,
             service_share: Percent(limits.service_share_percent),
         }
@@ -119,9 +124,27 @@ impl Flows {
     /// As the dataplane has them.
     pub(crate) fn limits(self) -> FlowLimits {
         FlowLimits {
+            capacity: self.capacity.0,
             notes_per_second: self.notes_per_second,
             service_share_percent: self.service_share.0,
         }
+    }
+}
+
+/// A size of the flow table, within [`FlowLimits::CAPACITIES`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "u32")]
+pub(crate) struct Capacity(u32);
+
+impl TryFrom<u32> for Capacity {
+    type Error = String;
+
+    fn try_from(flows: u32) -> Result<Self, String> {
+        if FlowLimits::CAPACITIES.contains(&flows) {
+            return Ok(Self(flows));
+        }
+        let (min, max) = FlowLimits::CAPACITIES.into_inner();
+        Err(format!("{flows} is no capacity from {min} to {max} flows"))
     }
 }
 
@@ -316,15 +339,21 @@ mod tests {
     #[test]
     fn limits_of_flows_have_defaults_and_bounds() {
         let flows = |text: &str| serde_saphyr::from_str::<Flows>(text);
-        for text in ["{}", "notes_per_second:\nservice_share:\n"] {
+        for text in ["{}", "capacity:\nnotes_per_second:\nservice_share:\n"] {
             assert_eq!(flows(text).unwrap().limits(), FlowLimits::default());
         }
-        let limits = flows("{notes_per_second: 0, service_share: 100}");
+        let limits = flows("{capacity: 2000000, notes_per_second: 0, service_share: 100}");
         let expected = FlowLimits {
+            capacity: 2_000_000,
             notes_per_second: 0,
             service_share_percent: 100,
         };
         assert_eq!(limits.unwrap().limits(), expected);
+        for wrong in [1_023, 4_194_305] {
+            let error = flows(&format!("capacity: {wrong}")).unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains("no capacity from 1024 to 4194304"), "{text}");
+        }
         for wrong in [0, 101] {
             let error = flows(&format!("service_share: {wrong}")).unwrap_err();
             let text = error.to_string();

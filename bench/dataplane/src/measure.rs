@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use aya::Ebpf;
 use aya::maps::Array;
 use aya::programs::{SchedClassifier, TestRun, TestRunOptions, Xdp};
-use aya::{Ebpf, EbpfLoader};
+use fairlead_dataplane::loader;
 use fairlead_dataplane_common::maps;
 use fairlead_dataplane_common::traffic::Whole;
 use nix::sched::{CpuSet, sched_setaffinity};
@@ -58,11 +59,8 @@ pub(crate) struct Measured {
 impl Measured {
     /// Loads the programs of `object` over the maps pinned in `pins`.
     pub(crate) fn load(object: &[u8], pins: &Path) -> Result<Self> {
-        let mut loader = EbpfLoader::new();
-        for name in maps::ALL {
-            loader.map_pin_path(name, pins.join(name));
-        }
-        let ebpf = loader.load(object).context("load the measured object")?;
+        let ebpf = loader::open_object(object, Some(pins), maps::FLOW_CAPACITY_DEFAULT);
+        let ebpf = ebpf.context("load the measured object")?;
         Ok(Self {
             ebpf,
             loaded: BTreeSet::new(),
@@ -92,7 +90,7 @@ impl Measured {
             if trial > 0 {
                 times.push(time);
             }
-            let noted = world.tables.flows.keys().count();
+            let noted = world.flows();
             ensure!(
                 noted == case.noted as usize,
                 "{}: {noted} flows were noted, not {}",
@@ -176,13 +174,9 @@ impl Measured {
 
 /// Removes what is noted of flows.
 fn forget_flows(world: &mut World) -> Result<()> {
-    let flows = &mut world.tables.flows;
-    let noted: Vec<u64> = flows
-        .keys()
-        .collect::<Result<_, _>>()
-        .context("read flows")?;
-    for flow in &noted {
-        flows.remove(flow).context("forget a flow")?;
+    let flows = &world.tables.flows;
+    for (key, _) in flows.all().context("read flows")? {
+        flows.remove_if(key, |_| true).context("forget a flow")?;
     }
     Ok(())
 }

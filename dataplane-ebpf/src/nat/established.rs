@@ -13,21 +13,21 @@ use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
 use fairlead_dataplane_common::checksum::Change;
 use fairlead_dataplane_common::{
-    Address, BACKEND_EMPTY, BACKEND_SILENT, ClientPlace, DropReason, FLOW_GUESSED,
-    FRONTEND_NODE_PORT, FlowKey, NODE_SERVER, SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_SERVERS,
-    SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
+    Address, ClientPlace, DropReason, FRONTEND_NODE_PORT, FlowKey, NODE_SERVER,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_RANGES, ServiceEntry,
+    protocol,
 };
 
 use super::{port, request, translation};
 use crate::frame::{Frame, read};
 use crate::frontend::Frontend;
 use crate::header::{Ethernet, Ipv4, Ipv6, NETWORK, Tcp, Udp};
-use crate::maps::{BACKENDS, FLOWS, NAT, SERVICES};
-use crate::parse::{Family, Packet, Shape};
+use crate::maps::{NAT, SERVICES};
+use crate::parse::{Family, Packet};
 use crate::stage::FORWARDED;
 use crate::vlan::Tags;
 use crate::wire::set_word;
-use crate::{encap, lookup, server, stats, track};
+use crate::{encap, flow_table, lookup, server, stats, track};
 
 /// Returned in place of an XDP action: the packet is unchanged and needs the full translation.
 pub const NEEDS_SLOW_PATH: u32 = 0;
@@ -35,13 +35,6 @@ pub const NEEDS_SLOW_PATH: u32 = 0;
 /// Returned in place of an XDP action: the packet is translated, and [`request::transmit_xdp`] must
 /// send it.
 const NEEDS_TUNNEL: u32 = u32::MAX;
-
-/// Whether only addresses, ports and TTL need changing: the packet has ports and is no SYN, FIN or
-/// RST.
-#[inline(always)]
-pub fn is_plain(packet: &Packet) -> bool {
-    matches!(packet.shape, Shape::Ports) && packet.tcp_flags & (Tcp::SYN | Tcp::FIN | Tcp::RST) == 0
-}
 
 /// Whether [`fast_request_xdp`] may handle a packet for this service and frontend.
 #[inline(always)]
@@ -55,7 +48,7 @@ pub fn may_use_fast_path(service: &ServiceEntry, frontend: Frontend, packet: &Pa
     // A flow entry does not tell whether the source is allowed, or a backend serves external
     // clients.
     let is_looked_up = service.flags & (SERVICE_SOURCE_RANGES | SERVICE_EXTERNAL_LOCAL) != 0;
-    service.flags & translates != 0 && !is_looked_up && service.lut_length != 0 && is_plain(packet)
+    service.flags & translates != 0 && !is_looked_up && service.lut_length != 0 && packet.is_plain()
 }
 
 /// Translates and sends a request if its flow entry suffices. Reads the query from
@@ -80,19 +73,13 @@ extern "C" fn fast_request(ctx: *mut xdp_md) -> u64 {
 #[inline(always)]
 fn try_fast_request(ctx: &XdpContext) -> Option<u32> {
     let query = track::current_query().ok()?;
-    let tracked = FLOWS.get_ptr_mut(&query.key)?;
-    // SAFETY: the kernel keeps a removed element readable until the program has ended. A race
-    // between CPUs may lose a count or a state change, which the next packet repeats.
+    let tracked = flow_table::get(&query.key)?;
+    // SAFETY: a removed entry stays readable. A race between CPUs may lose a count or a state
+    // change, which the next packet repeats.
     let tracked = unsafe { &mut *tracked };
     let service = SERVICES.get(query.service_index)?;
-    let backend = BACKENDS.get(tracked.backend_slot)?;
-    if tracked.flow.difference(&query.flow) != 0
-        || tracked.nat_port_be == 0
-        || tracked.service != service.id
-        || tracked.backend != backend.id
-        || backend.state == BACKEND_EMPTY
-        || tracked.flags & FLOW_GUESSED != 0 && backend.flags & BACKEND_SILENT != 0
-    {
+    let backend = track::sure_backend(tracked, &query.flow, service)?;
+    if tracked.nat_port_be == 0 {
         return None;
     }
     // A local backend has no node entry and takes the slow path.

@@ -10,10 +10,10 @@ use fairlead_dataplane_common::{Address, DropReason, FlowKey, NatEntry, hash};
 
 use super::{Translation, translation};
 use crate::header::Tcp;
-use crate::maps::{FLOWS, NAT, PORT_PLAN, SNAT_IN, SOURCE_PORTS};
+use crate::maps::{NAT, PORT_PLAN, SNAT_IN, SOURCE_PORTS};
 use crate::parse::{Packet, Shape};
 use crate::snat::Turns;
-use crate::{kernel, lookup, node_port, server, stats, track};
+use crate::{flow_table, kernel, lookup, node_port, server, stats, track};
 
 /// The number of consecutive ports that are tried first. The flow's hash chooses the start, so a
 /// flow that lost its flow entry finds its port again.
@@ -49,7 +49,7 @@ pub fn find(packet: &Packet) -> Result<(), DropReason> {
     translation.reply.destination_port_be = translation.port_be;
     if translation.port_be != 0 && translation.has_entry(is_error) {
         if !is_error {
-            translation.save_in_flow_entry(translation.port_be);
+            save_in_flow_entry(translation.port_be.into());
         }
         translation.address_to_backend();
         return Ok(());
@@ -118,7 +118,7 @@ fn try_search(is_error: bool, may_begin: bool) -> Result<bool, DropReason> {
     }
     if is_over {
         if may_begin {
-            translation.save_in_flow_entry(translation.reply.destination_port_be);
+            save_in_flow_entry(translation.reply.destination_port_be.into());
         }
         translation.address_to_backend();
     } else if may_begin {
@@ -224,15 +224,36 @@ fn try_take_over(port_be: u16) -> Option<()> {
     before.destination_port_be = entry.vip_port_be;
     // Remove the flow entry first, because the fast path translates by it alone.
     let key = hash::wide(&lookup::config().ok()?.seed, before);
-    if let Some(tracked) = FLOWS.get_ptr(key) {
+    if let Some(tracked) = flow_table::get(&key) {
         // SAFETY: as above.
         let tracked = unsafe { &*tracked };
         if tracked.nat_port_be == port_be && tracked.flow.difference(before) == 0 {
-            let _ = FLOWS.remove(key);
+            flow_table::remove(key);
         }
     }
     NAT.remove(&translation.reply).ok()?;
     translation.insert().then_some(())
+}
+
+/// Stores the port and the client's location in the current flow's entry, and returns false if
+/// there is none. Later requests then take the [fast path](super::established).
+#[inline(never)]
+#[unsafe(export_name = "nat_save_in_flow_entry")]
+extern "C" fn save_in_flow_entry(port_be: u32) -> bool {
+    let (Ok(translation), Ok(query)) = (translation(), track::current_query()) else {
+        return false;
+    };
+    let Some(tracked) = flow_table::get(&query.key) else {
+        return false;
+    };
+    // SAFETY: a removed entry stays readable.
+    let tracked = unsafe { &mut *tracked };
+    if tracked.flow.difference(&translation.old) != 0 {
+        return false;
+    }
+    tracked.place = translation.entry.place;
+    tracked.nat_port_be = port_be as u16;
+    true
 }
 
 /// Updates `entry` for a reply with these TCP flags, and counts the reply for its backend.
@@ -330,24 +351,6 @@ impl Translation {
                 (*entry).marks = asked((*entry).marks, self.tcp_flags as u8);
             }
             is_own
-        }
-    }
-
-    /// Stores the port and the client's location in the flow entry, if there is one. Later requests
-    /// then take the [fast path](super::established).
-    #[inline(always)]
-    fn save_in_flow_entry(&self, port_be: u16) {
-        let Some(tracked) = track::current_query()
-            .ok()
-            .and_then(|query| FLOWS.get_ptr_mut(&query.key))
-        else {
-            return;
-        };
-        // SAFETY: as above.
-        let tracked = unsafe { &mut *tracked };
-        if tracked.flow.difference(&self.old) == 0 {
-            tracked.place = self.entry.place;
-            tracked.nat_port_be = port_be;
         }
     }
 

@@ -1,16 +1,16 @@
-//! Reads and writes the flow entries in `flows`.
+//! Reads and writes the flow entries that picks follow.
 
-use aya_ebpf::bindings::BPF_ANY;
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, BACKEND_EMPTY, BACKEND_SILENT, BackendEntry, ClientPlace, FLOW_CLOSING,
-    FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, LUT_SLOT_MASK, NODE_LOCAL,
-    ServiceEntry, TrackEntry, protocol,
+    FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FlowKey, LUT_SLOT_MASK,
+    NODE_LOCAL, ServiceEntry, TrackEntry, protocol,
 };
 
-use super::query::{Found, QUERY_ERROR, QUERY_XDP, Query};
+use super::query::{Found, QUERY_ERROR, QUERY_STALE, QUERY_XDP, Query, current_query};
+use crate::frame::Frame;
 use crate::header::Tcp;
-use crate::maps::{BACKENDS, FLOWS};
-use crate::{kernel, lookup};
+use crate::maps::BACKENDS;
+use crate::{flow_table, kernel, lookup};
 
 /// The result of looking up a flow entry.
 pub(super) enum Followed {
@@ -22,13 +22,56 @@ pub(super) enum Followed {
     Nowhere,
 }
 
+/// [`follow`] for the common case in XDP, without a query: a [plain](crate::parse::Packet::is_plain)
+/// packet of `bytes` that changes nothing but the entry's counters. Returns `None` for any other.
+#[inline(always)]
+pub fn follow_established<F: Frame>(
+    frame: &F,
+    key: u64,
+    flow: &FlowKey,
+    service: &ServiceEntry,
+    bytes: u32,
+) -> Option<Found> {
+    // SAFETY: as in `follow`.
+    let entry = unsafe { &mut *flow_table::in_cell(key)? };
+    let backend = sure_backend(entry, flow, service)?;
+    if entry.state == FLOW_OPENING || entry.packets == 0 {
+        return None;
+    }
+    if is_sent_by_xdp(backend, || frame.ifindex()) {
+        count_packet(entry, bytes);
+    }
+    let found = Found::plain(entry.backend_slot & LUT_SLOT_MASK, false);
+    Some(Found(found.0 | Found::IS_PRIVATE))
+}
+
+/// The backend of `entry`, if the entry is that of `flow` and [`follow`] would not doubt it.
+#[inline(always)]
+pub fn sure_backend(
+    entry: &TrackEntry,
+    flow: &FlowKey,
+    service: &ServiceEntry,
+) -> Option<&'static BackendEntry> {
+    let backend = BACKENDS.get(entry.backend_slot)?;
+    let difference =
+        entry.flow.difference(flow) | entry.service ^ service.id | entry.backend ^ backend.id;
+    let is_sure = difference == 0 && backend.state != BACKEND_EMPTY && !is_doubted(entry, backend);
+    is_sure.then_some(backend)
+}
+
+/// Whether the entry is a guess whose backend may be dead. An entry made from a SYN is no guess.
+#[inline(always)]
+fn is_doubted(entry: &TrackEntry, backend: &BackendEntry) -> bool {
+    entry.flags & FLOW_GUESSED != 0 && backend.flags & BACKEND_SILENT != 0
+}
+
 #[inline(always)]
 pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
-    let Some(entry) = FLOWS.get_ptr_mut(&query.key) else {
+    let Some(entry) = flow_table::get(&query.key) else {
         return Followed::Nowhere;
     };
-    // SAFETY: the kernel keeps a removed element readable until the program has ended. A race
-    // between CPUs may lose a count or a state change, which the next packet repeats.
+    // SAFETY: a removed entry stays readable. A race between CPUs may lose a count or a state
+    // change, which the next packet repeats.
     let entry = unsafe { &mut *entry };
     if entry.flow.difference(&query.flow) != 0 {
         query.mark_collision();
@@ -46,8 +89,8 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
     if query.opens() && (entry.state == FLOW_CLOSING || backend.state != BACKEND_ACTIVE) {
         return forget(query);
     }
-    // Guess again if the guessed backend may be dead. An entry made from a SYN is no guess.
-    if entry.flags & FLOW_GUESSED != 0 && backend.flags & BACKEND_SILENT != 0 {
+    if is_doubted(entry, backend) {
+        query.mark_stale();
         return Followed::Nowhere;
     }
     let mut begins = query.opens();
@@ -63,13 +106,13 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
 /// Handles a packet whose entry names a removed backend. The entry stays until a sweep, because the
 /// reset may be lost and the next segment needs one too.
 #[inline(always)]
-fn gone(query: &Query) -> Followed {
+fn gone(query: &mut Query) -> Followed {
     if query.has(QUERY_ERROR) || !query.is_midway() {
         return forget(query);
     }
     if query.tcp_flags as u8 & Tcp::RST != 0 {
-        // The client has aborted the connection. Removal fails only if another CPU was first.
-        let _ = FLOWS.remove(&query.key);
+        // The client has aborted the connection.
+        flow_table::remove(query.key);
     }
     Followed::Gone
 }
@@ -77,10 +120,11 @@ fn gone(query: &Query) -> Followed {
 /// Removes a stale entry if the packet starts a new flow on the same ports. The new flow may be
 /// untracked, as at a settling slot, and must not follow the old entry.
 #[inline(always)]
-fn forget(query: &Query) -> Followed {
+fn forget(query: &mut Query) -> Followed {
     if query.may_track() && !query.is_midway() {
-        // Removal fails only if another CPU was first.
-        let _ = FLOWS.remove(&query.key);
+        flow_table::remove(query.key);
+    } else {
+        query.mark_stale();
     }
     Followed::Nowhere
 }
@@ -94,12 +138,17 @@ pub fn record_packet(entry: &mut TrackEntry, query: &Query) {
     } else if entry.state == FLOW_OPENING && query.is_midway() {
         entry.state = FLOW_ESTABLISHED;
     }
-    entry.seen_jiffies = kernel::jiffies();
-    entry.packets += 1;
-    entry.bytes += u64::from(query.bytes);
+    count_packet(entry, query.bytes);
 }
 
-/// Inserts a flow entry. Returns false if the map is full.
+#[inline(always)]
+fn count_packet(entry: &mut TrackEntry, bytes: u32) {
+    entry.seen_jiffies = kernel::jiffies();
+    entry.packets += 1;
+    entry.bytes += u64::from(bytes);
+}
+
+/// Inserts a flow entry. Returns false if the table is full.
 #[inline(always)]
 pub(super) fn insert(
     query: &mut Query,
@@ -131,22 +180,30 @@ pub(super) fn insert(
         flow: query.flow,
         search: 0,
     };
-    FLOWS
-        .insert(&query.key, &query.entry, u64::from(BPF_ANY))
-        .is_ok()
+    if query.has(QUERY_STALE) {
+        flow_table::remove(query.key);
+    }
+    store() != 0
+}
+
+/// Inserts the entry that this CPU's query holds, and returns 0 if there is no room. It is a global
+/// function, so that the verifier checks it only once.
+#[inline(never)]
+#[unsafe(export_name = "track_store")]
+extern "C" fn store() -> u32 {
+    let query = current_query();
+    u32::from(query.is_ok_and(|query| flow_table::insert(&query.key, &query.entry)))
 }
 
 /// Whether XDP will pass the packet to TC, which then counts it.
 #[inline(always)]
 pub(super) fn is_left_to_tc(query: &Query, backend: &BackendEntry) -> bool {
-    if !query.has(QUERY_XDP) {
-        return false;
-    }
-    if backend.node == NODE_LOCAL {
-        return true;
-    }
-    match lookup::node(backend.node) {
-        Some(node) => !node.takes_from(|| query.ifindex),
-        None => true,
-    }
+    query.has(QUERY_XDP) && !is_sent_by_xdp(backend, || query.ifindex)
+}
+
+/// Whether XDP itself can send a packet that came in by `ifindex` to `backend`.
+#[inline(always)]
+fn is_sent_by_xdp(backend: &BackendEntry, ifindex: impl FnOnce() -> u32) -> bool {
+    backend.node != NODE_LOCAL
+        && lookup::node(backend.node).is_some_and(|node| node.takes_from(ifindex))
 }

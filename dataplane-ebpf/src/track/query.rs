@@ -3,8 +3,9 @@
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::{
-    DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_EXTERNAL_LOCAL,
-    SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS, ServiceEntry, TrackEntry, hash, protocol,
+    DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_DATAGRAMS,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS, ServiceEntry, TrackEntry,
+    hash, protocol,
 };
 
 use crate::header::Tcp;
@@ -25,11 +26,15 @@ pub const QUERY_POD: u32 = 1 << 5;
 pub const QUERY_EXTERNAL: u32 = 1 << 6;
 /// Another flow's entry has the same key.
 const QUERY_COLLISION: u32 = 1 << 4;
+/// The flow has an entry that this packet does not follow. A new entry replaces it.
+pub(super) const QUERY_STALE: u32 = 1 << 7;
+/// The datagram is at a moving slot and has no flow entry, but its flow is not new.
+pub(super) const QUERY_RECENT: u32 = 1 << 8;
 
 /// The current packet's flow and, later, its backend. It is too large for the stack.
 #[repr(C)]
 pub struct Query {
-    /// [`hash::wide`] of the flow: its key in `flows`.
+    /// [`hash::wide`] of the flow: its key in the flow table.
     pub key: u64,
     /// The flow, client → VIP.
     pub flow: FlowKey,
@@ -67,7 +72,7 @@ pub struct Found(pub(super) u64);
 
 impl Found {
     /// The packet begins a connection or a flow of datagrams.
-    const BEGINS: u64 = 1 << 24;
+    pub(super) const BEGINS: u64 = 1 << 24;
     /// Not every node would pick this backend by the table alone.
     pub(super) const IS_PRIVATE: u64 = 1 << 25;
     /// The packet is for a node port.
@@ -198,6 +203,12 @@ impl Query {
         service.flags & SERVICE_NOTED != 0 || self.has(QUERY_POD) || self.may_be_translated(service)
     }
 
+    /// Whether the flow leaves a mark in the filter of [`recent`](crate::recent) flows.
+    #[inline(always)]
+    pub(super) fn is_filtered(&self, service: &ServiceEntry) -> bool {
+        service.flags & SERVICE_DATAGRAMS != 0 && !self.is_tracked(service)
+    }
+
     /// Whether only local backends count. The pick then uses the list that follows the table.
     #[inline(always)]
     pub(super) fn is_local(&self, service: &ServiceEntry) -> bool {
@@ -220,6 +231,12 @@ impl Query {
     #[inline(always)]
     pub(super) fn mark_collision(&mut self) {
         self.traits |= QUERY_COLLISION;
+    }
+
+    /// See [`QUERY_STALE`].
+    #[inline(always)]
+    pub(super) fn mark_stale(&mut self) {
+        self.traits |= QUERY_STALE;
     }
 
     /// Whether the packet may create a flow entry. ICMP errors, resets and colliding flows may not.

@@ -28,10 +28,14 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    if table.needs_query(frontend) {
-        pick::prepare_query(ctx, frontend, packet, &flow, &table)?;
-    }
-    match pick::choose(frontend, packet, &table)? {
+    let found = match table.decide(ctx, frontend, packet, &flow) {
+        Some(found) => found,
+        None => {
+            pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
+            pick::resolve(frontend)?
+        }
+    };
+    match pick::choose(frontend, &table, found) {
         Choice::Send(pick) => {
             pick::save(config, frontend, &pick)?;
             Ok(Stage::Forward.into())

@@ -86,6 +86,7 @@ impl Config {
             cgroup: self.cgroup.clone(),
             tc: self.tc,
             xdp: self.xdp,
+            flow_capacity: self.flow_limits.capacity,
             version: maps::SCHEMA_VERSION,
         }
     }

@@ -5,6 +5,7 @@
 //! pinned links. Every packet is therefore handled by either the old or the new program.
 //! [`succession`] covers maps of another schema version.
 
+mod constants;
 mod error;
 mod maps_only;
 mod open_maps;
@@ -18,6 +19,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
+use fairlead_dataplane_common::flow_table::WAYS;
+
 use self::error::files;
 use self::succession::{Folder, Inherited};
 use crate::hooks::links::{self, Attachment, Hook, Links, Tc};
@@ -25,7 +28,9 @@ use crate::hooks::xdp::{self, Reason, Xdp};
 use crate::kernel::sys;
 use crate::maps::{EventMaps, Tables};
 use crate::object;
+pub(crate) use constants::Constants;
 pub use error::Error;
+pub use open_maps::open_object;
 pub use programs::Programs;
 pub(crate) use source_ports::local_ports;
 
@@ -42,6 +47,8 @@ pub struct Place {
     pub tc: Tc,
     /// Whether uplinks may run XDP. Without XDP, TC does all the work.
     pub xdp: bool,
+    /// The cells of the flow table, if none is pinned yet.
+    pub flow_capacity: u32,
     /// The schema version: `maps::SCHEMA_VERSION`, except in tests that simulate an upgrade with
     /// unchanged layouts.
     pub version: u32,
@@ -93,9 +100,18 @@ impl Loaded {
         }
         let inherited = source
             .as_ref()
-            .map(|before| Inherited::share(object, before, &own))
+            .map(|before| Inherited::share(object, before, &own, place.flow_capacity))
             .transpose()?;
-        let (programs, mut tables) = Programs::load(object, Some(&own.maps()))?;
+        let ebpf = open_object(object, Some(&own.maps()), place.flow_capacity)?;
+        let (mut programs, mut tables) = Programs::of(ebpf)?;
+        programs.load_all()?;
+        if tables.flows.capacity() != place.flow_capacity.next_multiple_of(WAYS) {
+            tracing::warn!(
+                capacity = tables.flows.capacity(),
+                configured = place.flow_capacity,
+                "the flow table keeps its capacity until the node reboots"
+            );
+        }
         if let Some(inherited) = inherited {
             inherited.copy_tables(&mut tables)?;
             if predecessor.is_some() {

@@ -5,6 +5,7 @@ mod apply;
 mod counters;
 pub mod entries;
 mod error;
+mod flows;
 mod lut;
 mod observe;
 mod pods;
@@ -17,17 +18,19 @@ mod uplinks;
 
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, MapData, PerCpuArray, PerCpuHashMap, RingBuf};
+use fairlead_dataplane_common::recent::RecentCount;
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
     ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowEntry,
     FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry, NextHop,
     NodeEntry, NotedEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
-    SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry, VipPrefix,
+    SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, UplinkEntry, VipPrefix,
 };
 
 use self::entries::Entries;
 pub use error::Error;
+pub use flows::Flows;
 pub use lut::Lut;
 pub use slots::Slots;
 
@@ -61,7 +64,9 @@ pub struct Tables {
     pub source_ports: Slots<u32>,
     pub port_turns: Array<MapData, PortTurn>,
     pub socket_origins: HashMap<MapData, SocketKey, SocketOrigin>,
-    pub flows: HashMap<MapData, u64, TrackEntry>,
+    pub flows: Flows,
+    pub recent: Array<MapData, u64>,
+    pub recent_counts: Array<MapData, RecentCount>,
     pub nat: HashMap<MapData, FlowKey, NatEntry>,
     pub affinity: HashMap<MapData, AffinityKey, AffinityEntry>,
     pub fragments: HashMap<MapData, FragmentKey, FragmentPorts>,
@@ -93,8 +98,8 @@ pub struct Tables {
 /// The maps that are swept.
 #[derive(Clone, Debug)]
 pub struct SweptMaps {
-    /// `flows`.
-    pub flows: Entries<u64, TrackEntry>,
+    /// The flow table.
+    pub flows: Flows,
     /// `nat`.
     pub nat: Entries<FlowKey, NatEntry>,
     /// `affinity`.

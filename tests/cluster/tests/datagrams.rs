@@ -190,6 +190,7 @@ fn netctl_shows_flows(cluster: &mut Cluster) -> Result<()> {
     const INTERVAL_MS: u64 = 20;
     let sent_per_second = FLOWS * 1000 / INTERVAL_MS;
     let target = SocketAddr::new(vips(cluster)?[0], 53);
+    set_tracking(cluster, "always")?;
     let stream = Running::<DatagramsReport>::start(
         cluster,
         &format!("datagrams {target} --flows {FLOWS} --interval {INTERVAL_MS}"),
@@ -243,7 +244,15 @@ fn netctl_shows_flows(cluster: &mut Cluster) -> Result<()> {
     })();
     let report = stream.finish()?;
     outcome?;
+    set_tracking(cluster, "auto")?;
     check_datagrams(&report, 3, CLIENT.into())
+}
+
+/// Sets the Service's tracking, and waits until all nodes' maps have it.
+fn set_tracking(cluster: &Cluster, tracking: &str) -> Result<()> {
+    let annotate = format!("annotate --overwrite {SERVICE} net.fairlead.io/tracking={tracking}");
+    cluster.kubectl()?.ok(&annotate)?;
+    wait_for_ports(cluster, |port| port["tracked"] == (tracking == "always"))
 }
 
 fn pods_are_scaled(cluster: &mut Cluster) -> Result<()> {

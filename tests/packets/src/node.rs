@@ -38,6 +38,7 @@ impl Node {
             cgroup,
             tc: Tc::of_kernel(),
             xdp: true,
+            flow_capacity: maps::FLOW_CAPACITY_DEFAULT,
             version: maps::SCHEMA_VERSION,
         };
         Some(Self { place })

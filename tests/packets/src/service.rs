@@ -1,6 +1,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use aya::maps::lpm_trie::Key;
+use fairlead_dataplane_common::flow_table::WAYS;
 use fairlead_dataplane_common::{
     Address, BACKEND_ACTIVE, BackendEntry, CONFIG_VIP_PREFIXES, Config, DropReason, DropSample,
     DropSampleKey, FORMERS_PER_SLOT, FRONTEND_ADDRESS, FRONTEND_EXTERNAL, FlowKey, FrontendKey,
@@ -173,8 +174,10 @@ impl World {
 
     /// What is noted of a flow.
     pub fn flow(&self, flow: &FlowKey) -> Option<TrackEntry> {
-        let noted = self.tables.flows.get(&key_in_flows(flow), 0).ok()?;
-        (noted.flow == *flow).then_some(noted)
+        let noted = self.tables.flows.get(key_of(flow));
+        noted
+            .expect("read a note")
+            .filter(|noted| noted.flow == *flow)
     }
 
     /// Notes another flow, which a backend in `slot` has, as if it had the same hash as `flow`.
@@ -188,8 +191,20 @@ impl World {
             },
             ..TrackEntry::default()
         };
-        let written = self.tables.flows.insert(key_in_flows(flow), entry, 0);
+        let written = self.tables.flows.insert(key_of(flow), entry);
         written.expect("write a note");
+    }
+
+    /// Fills the bucket of `flow` with the entries of other flows, and returns their keys.
+    pub fn fill_bucket(&mut self, flow: &FlowKey) -> Vec<u64> {
+        // The key's upper half selects the bucket, and its lowest bits the tag.
+        let key = key_of(flow);
+        let others: Vec<u64> = (1..=u64::from(WAYS)).map(|n| key ^ n << 12).collect();
+        for other in &others {
+            let written = self.tables.flows.insert(*other, TrackEntry::default());
+            written.expect("write a note");
+        }
+        others
     }
 
     /// Forgets what is noted of a flow, or [of another](Self::note_another) with its hash.
@@ -197,13 +212,13 @@ impl World {
     /// # Panics
     /// If nothing is.
     pub fn forget(&mut self, flow: &FlowKey) {
-        let removed = self.tables.flows.remove(&key_in_flows(flow));
-        removed.expect("it was noted");
+        let removed = self.tables.flows.remove_if(key_of(flow), |_| true);
+        assert!(removed.expect("remove a note"), "it was noted");
     }
 
     /// How many flows are noted.
     pub fn flows(&self) -> usize {
-        self.tables.flows.keys().count()
+        self.tables.flows.all().expect("read the notes").len()
     }
 
     /// Limits how many flows are noted: in a moment, and as the percentage of what others leave that one
@@ -316,7 +331,7 @@ impl Outcome {
     }
 }
 
-/// By what `flows` finds a flow.
-fn key_in_flows(flow: &FlowKey) -> u64 {
+/// A flow's key in the flow table and in the filter of recent flows.
+pub fn key_of(flow: &FlowKey) -> u64 {
     hash::wide(&SEED, flow)
 }

@@ -47,7 +47,7 @@ fn flood(world: &mut World, port: u16) {
 
 /// Says that other services' flows leave `room` in the table.
 fn leave_room(world: &mut World, room: u32) {
-    let flows = maps::FLOWS_MAX - room;
+    let flows = maps::FLOW_CAPACITY_DEFAULT - room;
     let entry = NotedEntry {
         flows,
         ..NotedEntry::default()

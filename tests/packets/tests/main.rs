@@ -2,8 +2,10 @@
 
 mod affinity;
 mod announce;
+mod datagrams;
 mod decap;
 mod dr;
+mod flow_table;
 mod fragments;
 mod hooks;
 mod hops;

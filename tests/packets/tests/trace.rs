@@ -15,8 +15,8 @@ use fairlead_dataplane::trace::{self, Hook, Packet, Trace, Uplink};
 use fairlead_dataplane::{object, trace as traces};
 use fairlead_dataplane_common::{
     Counter, DropReason, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, LUT_MOVING,
-    SERVICE_AFFINITY, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN,
-    SERVICE_NAT, ServiceEntry, maps, protocol,
+    SERVICE_AFFINITY, SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
+    SERVICE_IN_TURN, SERVICE_NAT, ServiceEntry, maps, protocol,
 };
 use fairlead_views::{Query, query};
 use packet_tests::frame::OWN_MAC;
@@ -165,6 +165,33 @@ fn trace_predicts_what_the_attached_programs_do() {
         let is_over = last.verdict != traces::Verdict::Pass || last.program == "tc_uplink_in";
         assert!(is_over, "{params} was not followed to its end");
     }
+}
+
+#[test]
+fn trace_tells_a_recent_datagram_flow_from_a_new_one_and_leaves_no_mark() {
+    const OLD: u32 = 20;
+    const NEW: u32 = 21;
+    let Some((mut world, pins)) = world() else {
+        return;
+    };
+    world.add_backend(OLD, 1);
+    world.add_backend(NEW, 1);
+    let service = |table| Service {
+        protocol: protocol::UDP,
+        port: 90,
+        table,
+        base: &[OLD],
+        flags: SERVICE_DATAGRAMS,
+        ..Service::default()
+    };
+    let slot = world.add(&service(&[OLD]));
+    let [sent, traced] = ["198.18.1.10:1", "198.18.1.10:2"]
+        .map(|from| json!({"from": from, "to": "198.18.100.1:90", "protocol": "udp"}));
+    world.run("xdp_ingress", &parse(&sent).frame(OWN_MAC));
+    trace(&world, &pins, &traced);
+    world.change(slot, &service(&[NEW | LUT_MOVING]));
+    let picks = [sent, traced].map(|params| trace(&world, &pins, &params).outcome.counted);
+    assert_eq!(picks, [Some(OLD), Some(NEW)]);
 }
 
 #[test]
@@ -319,7 +346,7 @@ fn contents(tables: &Tables) -> Vec<(&'static str, u64)> {
         ("snat_out", of_entries(&tables.snat_out)),
         ("snat_in", of_entries(&tables.snat_in)),
         ("socket_origins", of_entries(&tables.socket_origins)),
-        ("flows", of_entries(&tables.flows)),
+        ("flows", of(&tables.flows.all())),
         ("nat", of_entries(&tables.nat)),
         ("affinity", of_entries(&tables.affinity)),
         ("fragments", of_entries(&tables.fragments)),

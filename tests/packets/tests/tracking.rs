@@ -335,17 +335,18 @@ fn leaving_backend_keeps_its_flows_and_gets_no_new_ones() {
     }
 }
 
-/// Leaves no room for another note.
+/// Leaves no room for a note of the flows from port 7 to the service at port 90.
 fn fill_up(world: &mut World) {
-    let entry = TrackEntry::default();
-    let held = u32::try_from(world.flows()).expect("it is bounded");
-    for number in held..maps::FLOWS_MAX {
-        world
-            .tables
-            .flows
-            .insert(u64::from(number), entry, 0)
-            .expect("there is room for so many");
+    for client in Client::ALL {
+        world.fill_bucket(&client.flow(protocol::TCP, 7, 90));
     }
+    // Small keys share the first bucket, so they end up in `flows`.
+    let flows = &world.tables.flows;
+    let refused = (0..).find(|key| flows.insert(*key, TrackEntry::default()).is_err());
+    assert!(
+        refused > Some(u64::from(maps::FLOWS_MAX / 2)),
+        "{refused:?}"
+    );
 }
 
 #[test]

@@ -13,13 +13,17 @@ use crate::maps::Tables;
 use crate::object;
 
 /// The large maps (megabytes each) that only the programs fill.
-const FILLED_BY_PROGRAMS: [&str; 17] = [
+const FILLED_BY_PROGRAMS: [&str; 21] = [
     maps::REPLIES,
     maps::NEWCOMERS,
     maps::SNAT_OUT,
     maps::SNAT_IN,
     maps::SOCKET_ORIGINS,
+    maps::FLOW_TAGS,
+    maps::FLOW_CELLS,
     maps::FLOWS,
+    maps::RECENT,
+    maps::RECENT_COUNTS,
     maps::NAT,
     maps::AFFINITY,
     maps::FRAGMENTS,
@@ -53,6 +57,7 @@ impl Loaded {
                 cgroup: PathBuf::new(),
                 tc: Tc::Links,
                 xdp: false,
+                flow_capacity: maps::FLOW_CAPACITY_DEFAULT,
                 version: maps::SCHEMA_VERSION,
             },
             programs: Programs { ebpf },

@@ -4,20 +4,27 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use aya::maps::{Array, Map, MapData, MapError};
-use aya::{Ebpf, EbpfLoader, Pod};
-use fairlead_dataplane_common::maps;
+use aya::{Ebpf, Pod};
+use fairlead_dataplane_common::flow_table::WAYS;
+use fairlead_dataplane_common::{maps, recent};
 
+use super::constants::Constants;
 use super::error::{Error, files, of};
 use crate::kernel::sys;
 use crate::maps::entries::Entries;
-use crate::maps::{Lut, Slots, SweptMaps, Tables};
+use crate::maps::{Flows, Lut, Slots, SweptMaps, Tables};
 
-/// Opens the maps of an object: those pinned in the directory `pins`, or new ones.
-pub(crate) fn open_object(object: &[u8], pins: Option<&Path>) -> Result<Ebpf, Error> {
-    // The loading thread runs in the node's network namespace.
-    let host = sys::own_netns_cookie().map_err(Error::Namespace)?;
-    let mut loader = EbpfLoader::new();
-    loader.override_global(maps::HOST_NETNS, &host, false);
+/// Opens the maps of an object: those pinned in the directory `pins`, or new ones. A new flow table
+/// gets at least `flow_capacity` cells, and a pinned one keeps its size.
+pub fn open_object(object: &[u8], pins: Option<&Path>, flow_capacity: u32) -> Result<Ebpf, Error> {
+    let pinned = pins.map(pinned_flow_capacity).transpose()?.flatten();
+    let flow_capacity = pinned.unwrap_or(flow_capacity.next_multiple_of(WAYS));
+    let constants = Constants::new(flow_capacity)?;
+    let mut loader = constants.loader();
+    loader
+        .map_max_entries(maps::FLOW_TAGS, flow_capacity / WAYS)
+        .map_max_entries(maps::FLOW_CELLS, flow_capacity)
+        .map_max_entries(maps::RECENT, recent::words(flow_capacity));
     if let Some(pins) = pins {
         for name in maps::ALL {
             loader.map_pin_path(name, pins.join(name));
@@ -28,15 +35,37 @@ pub(crate) fn open_object(object: &[u8], pins: Option<&Path>) -> Result<Ebpf, Er
         .map_err(|error| Error::Load(Box::new(error)))
 }
 
+/// The number of cells of the flow table in the directory `pins`, if there is one.
+pub(super) fn pinned_flow_capacity(pins: &Path) -> Result<Option<u32>, Error> {
+    let cells = open_pinned(pins, maps::FLOW_CELLS)?;
+    cells.as_ref().map(flow_capacity).transpose()
+}
+
+fn flow_capacity(cells: &MapData) -> Result<u32, Error> {
+    Ok(cells.info().map_err(of(maps::FLOW_CELLS))?.max_entries())
+}
+
+/// The map `name` in the directory `pins`, if it exists.
+pub(super) fn open_pinned(pins: &Path, name: &'static str) -> Result<Option<MapData>, Error> {
+    let path = pins.join(name);
+    let found = sys::pinned(&path).map_err(files("open map", &path))?;
+    found.map(MapData::from_fd).transpose().map_err(of(name))
+}
+
 impl Tables {
     /// Opens a second set of handles to the maps pinned in `pins`, for readers. Loads no program.
     pub fn open(object: &[u8], pins: &Path) -> Result<Self, Error> {
-        Self::take(&mut open_object(object, Some(pins))?)
+        Self::take(&mut open_object(
+            object,
+            Some(pins),
+            maps::FLOW_CAPACITY_DEFAULT,
+        )?)
     }
 
     pub(super) fn take(ebpf: &mut Ebpf) -> Result<Self, Error> {
+        let flows = Flows::take(ebpf)?;
         let swept = SweptMaps {
-            flows: entries(ebpf, maps::FLOWS)?,
+            flows: flows.clone(),
             nat: entries(ebpf, maps::NAT)?,
             affinity: entries(ebpf, maps::AFFINITY)?,
             origins: entries(ebpf, maps::SOCKET_ORIGINS)?,
@@ -72,7 +101,9 @@ impl Tables {
             source_ports: Slots::take(ebpf, maps::SOURCE_PORTS, maps::SOURCE_PORTS_MAX)?,
             port_turns: open(ebpf, maps::PORT_TURNS, maps::PORT_TURNS_MAX)?,
             socket_origins: open(ebpf, maps::SOCKET_ORIGINS, maps::SOCKETS_MAX)?,
-            flows: open(ebpf, maps::FLOWS, maps::FLOWS_MAX)?,
+            recent: open(ebpf, maps::RECENT, recent::words(flows.capacity()))?,
+            recent_counts: open(ebpf, maps::RECENT_COUNTS, maps::NOTED_MAX)?,
+            flows,
             nat: open(ebpf, maps::NAT, maps::NAT_MAX)?,
             affinity: open(ebpf, maps::AFFINITY, maps::AFFINITY_MAX)?,
             fragments: open(ebpf, maps::FRAGMENTS, maps::FRAGMENTS_MAX)?,
@@ -98,6 +129,21 @@ impl Tables {
             service_stats: open(ebpf, maps::SERVICE_STATS, maps::SERVICES_MAX)?,
             drops: open(ebpf, maps::DROPS, maps::DROP_REASONS_MAX)?,
         })
+    }
+}
+
+impl Flows {
+    fn take(ebpf: &mut Ebpf) -> Result<Self, Error> {
+        let name = maps::FLOW_CELLS;
+        let Some(Map::Array(cells)) = ebpf.take_map(name) else {
+            return Err(Error::Absent { name });
+        };
+        let capacity = flow_capacity(&cells)?;
+        // These two stay in the object, because programs that load later need their descriptors.
+        let tags = checked(ebpf, maps::FLOW_TAGS, capacity / WAYS)?;
+        checked(ebpf, maps::FLOWS, maps::FLOWS_MAX)?;
+        let overflow = entries(ebpf, maps::FLOWS)?;
+        Self::of(tags, cells, overflow, capacity).map_err(files("map", Path::new(maps::FLOW_TAGS)))
     }
 }
 
@@ -146,11 +192,16 @@ fn array(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<MapData, 
     }
 }
 
-/// Takes a map out of the object, and fails if it was pinned with another capacity. The conversion
-/// to a typed map checks key and value sizes later.
+/// Takes a [`checked`] map out of the object. The conversion to a typed map checks key and value
+/// sizes later.
 fn take(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<Map, Error> {
-    let map = ebpf.take_map(name).ok_or(Error::Absent { name })?;
-    let data = match &map {
+    checked(ebpf, name, capacity)?;
+    ebpf.take_map(name).ok_or(Error::Absent { name })
+}
+
+/// A map of the object. Fails if it was pinned with another capacity.
+fn checked<'a>(ebpf: &'a Ebpf, name: &'static str, capacity: u32) -> Result<&'a MapData, Error> {
+    let data = match ebpf.map(name).ok_or(Error::Absent { name })? {
         Map::Array(data)
         | Map::PerCpuArray(data)
         | Map::HashMap(data)
@@ -167,5 +218,5 @@ fn take(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<Map, Error
             expected: format!("{capacity}"),
         });
     }
-    Ok(map)
+    Ok(data)
 }

@@ -58,7 +58,11 @@ impl Programs {
 
     /// Like [`Self::load`], but loads each program on [first use](Self::get_mut).
     pub fn open(object: &[u8], pins: Option<&Path>) -> Result<(Self, Tables), Error> {
-        let mut ebpf = open_object(object, pins)?;
+        Self::of(open_object(object, pins, maps::FLOW_CAPACITY_DEFAULT)?)
+    }
+
+    /// Takes the maps out of an opened object.
+    pub(super) fn of(mut ebpf: Ebpf) -> Result<(Self, Tables), Error> {
         let mut tables = Tables::take(&mut ebpf)?;
         // Masquerading needs its ports before the first packet arrives.
         tables.set_source_ports(&SourcePorts::beside(&local_ports()?))?;
@@ -66,7 +70,7 @@ impl Programs {
     }
 
     /// Loads the programs in parallel, since the verifier runs on the calling thread.
-    fn load_all(&mut self) -> Result<(), Error> {
+    pub(super) fn load_all(&mut self) -> Result<(), Error> {
         let mut found: BTreeMap<&str, &mut Program> = self.ebpf.programs_mut().collect();
         let find = |name| {
             let program = found.remove(name).ok_or(Error::Absent { name })?;

@@ -25,7 +25,7 @@ use fairlead_dataplane_common::{BackendEntry, ServiceEntry, maps};
 use fairlead_plan::entries::range_of;
 
 use super::error::{Error, files, of};
-use super::open_maps::open_object;
+use super::open_maps::{open_object, open_pinned, pinned_flow_capacity};
 use crate::kernel::sys;
 use crate::maps::{Lut, Slots, Tables};
 
@@ -131,7 +131,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 33] = [
+const SHARED: [(&str, Needs); 37] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -140,6 +140,9 @@ const SHARED: [(&str, Needs); 33] = [
     (maps::SOCKET_ORIGINS, Nothing),
     (maps::NAT, Nothing),
     (maps::FRAGMENTS, Nothing),
+    (maps::RECENT, Nothing),
+    (maps::FLOW_TAGS, BackendSlots),
+    (maps::FLOW_CELLS, BackendSlots),
     (maps::FLOWS, BackendSlots),
     (maps::AFFINITY, BackendSlots),
     (maps::LOADS, BackendSlots),
@@ -164,6 +167,7 @@ const SHARED: [(&str, Needs); 33] = [
     (maps::SERVICE_DROPS, ServiceSlots),
     (maps::SERVICE_STATS, ServiceSlots),
     (maps::NOTED, ServiceSlots),
+    (maps::RECENT_COUNTS, ServiceSlots),
     (maps::TURNS, ServiceSlots),
 ];
 
@@ -207,9 +211,16 @@ pub(crate) struct Inherited {
 
 impl Inherited {
     /// Creates and pins the maps of `object` in `own`. Shares compatible maps with `before`.
-    pub(crate) fn share(object: &[u8], before: &Folder, own: &Folder) -> Result<Self, Error> {
+    /// `flow_capacity` applies if `before` has no flow table.
+    pub(crate) fn share(
+        object: &[u8],
+        before: &Folder,
+        own: &Folder,
+        flow_capacity: u32,
+    ) -> Result<Self, Error> {
+        let flow_capacity = pinned_flow_capacity(&before.maps())?.unwrap_or(flow_capacity);
         // Creating the maps is the simplest way to learn their layouts.
-        drop(open_object(object, Some(&own.maps()))?);
+        drop(open_object(object, Some(&own.maps()), flow_capacity)?);
         let are_alike = |names: &[&'static str]| -> Result<bool, Error> {
             for name in names {
                 let found = Layout::of(&before.maps(), name)?;
@@ -234,7 +245,7 @@ impl Inherited {
             };
             if makes_sense && are_alike(&[name])? {
                 put_pin(&before.maps().join(name), &own.maps().join(name))?;
-            } else {
+            } else if before.maps().join(name).exists() {
                 left_out.push(name);
             }
         }
@@ -420,12 +431,6 @@ impl Layout {
             capacity: info.max_entries(),
         }))
     }
-}
-
-fn open_pinned(directory: &Path, name: &'static str) -> Result<Option<MapData>, Error> {
-    let path = directory.join(name);
-    let found = sys::pinned(&path).map_err(files("open map", &path))?;
-    found.map(MapData::from_fd).transpose().map_err(of(name))
 }
 
 #[cfg(test)]

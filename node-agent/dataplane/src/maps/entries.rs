@@ -72,4 +72,13 @@ impl<K: Pod, V: Pod> Entries<K, V> {
     pub fn remove(&self, key: &K) -> io::Result<()> {
         sys::remove(self.fd.as_fd(), key)
     }
+
+    /// Removes the entry of `key` if it `is_over`. Returns whether it did.
+    pub fn remove_if(&self, key: &K, is_over: impl Fn(&V) -> bool) -> io::Result<bool> {
+        if !self.get(key)?.is_some_and(|value| is_over(&value)) {
+            return Ok(false);
+        }
+        self.remove(key)?;
+        Ok(true)
+    }
 }

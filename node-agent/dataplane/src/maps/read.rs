@@ -52,9 +52,14 @@ impl Tables {
 
     /// Up to `limit` tracked flows, keyed by the client's packets.
     pub fn tracked_flows(&self, limit: usize) -> Result<Vec<(FlowKey, TrackEntry)>, Error> {
-        let entries = flows(&self.flows, names::FLOWS, limit)?;
-        let keyed = entries.into_iter().map(|(_, entry)| (entry.flow, entry));
-        Ok(keyed.collect())
+        let mut flows = Vec::new();
+        let read = self.flows.for_each(|_, entry| {
+            if flows.len() < limit {
+                flows.push((entry.flow, *entry));
+            }
+        });
+        read.map_err(Error::of("read", names::FLOWS))?;
+        Ok(flows)
     }
 
     /// Up to `limit` nat flows, keyed by the real server's replies.

@@ -1,7 +1,7 @@
 //! Removes expired flow entries and counts the remaining ones.
 //!
-//! The programs never expire flow entries. `flows` and `nat` are not LRU maps, so a flood cannot
-//! evict a live connection. Every few seconds a sweep reads all entries, in batches and without a
+//! The programs never expire flow entries. The flow table and `nat` evict nothing, so a flood cannot
+//! end a live connection. Every few seconds a sweep reads all entries, in batches and without a
 //! lock, and removes those that have been idle for longer than their state allows. It also counts
 //! each backend's connections, and finds the entries that settling tables still wait for
 //! ([`fairlead_plan::tables::moving`]).
@@ -22,13 +22,13 @@ use crate::kernel::jiffies::Jiffies;
 use crate::kernel::sys;
 
 /// The maximum number of removals per map and sweep: at worst 1 s of CPU time. The next sweep
-/// removes the rest.
+/// removes the rest. A flow table of more than the default capacity gets proportionally more.
 const REMOVALS_MAX: usize = 1 << 16;
 
 impl SweptMaps {
-    /// Whether a flow has an entry in `flows`.
+    /// Whether a flow has a flow entry.
     fn is_noted(&self, rules: &Rules, flow: &FlowKey) -> io::Result<bool> {
-        let entry = self.flows.get(&hash::wide(&rules.desired.seed, flow))?;
+        let entry = self.flows.get(hash::wide(&rules.desired.seed, flow))?;
         Ok(entry.is_some_and(|entry| entry.flow == *flow))
     }
 }
@@ -37,57 +37,30 @@ impl SweptMaps {
 pub(crate) fn sweep(maps: &SweptMaps, rules: &Rules, jiffies: &Jiffies) -> io::Result<Swept> {
     let mut swept = Swept::new(rules);
     let translations = Translations::read(&maps.nat)?;
-    let mut removals = Removals::default();
+    let mut expired = Vec::new();
+    let removals_max = REMOVALS_MAX.max(maps.flows.capacity() as usize / 4);
     let now = jiffies.now()?;
-    maps.flows.for_each_batch(|batch| {
-        for (key, entry) in batch {
-            // A translated flow lives as long as either side sends.
-            let seen = translations.seen(&entry.flow).max(entry.seen_jiffies);
-            let age = Duration::from_secs(jiffies.age(seen, now).into());
-            if age >= rules.lifetime(entry) && removals.keys.len() < REMOVALS_MAX {
-                removals.keys.push((*key, entry.seen_jiffies));
-            } else {
-                swept.count(rules, entry);
-            }
+    maps.flows.for_each(|key, entry| {
+        // A translated flow lives as long as either side sends.
+        let seen = translations.seen(&entry.flow).max(entry.seen_jiffies);
+        let age = Duration::from_secs(jiffies.age(seen, now).into());
+        if age >= rules.lifetime(entry) && expired.len() < removals_max {
+            expired.push((key, entry.seen_jiffies));
+        } else {
+            swept.count(rules, entry);
         }
     })?;
-    swept.removed = removals.execute(&maps.flows, |entry| entry.seen_jiffies)?;
+    for (key, seen) in expired {
+        // A packet may have arrived since the entry was read.
+        let is_removed = maps
+            .flows
+            .remove_if(key, |entry| entry.seen_jiffies == seen)?;
+        swept.removed += usize::from(is_removed);
+    }
     translations.sweep(maps, rules, jiffies)?;
     sweep_affinity(&maps.affinity, rules)?;
     masqueraded::sweep(maps, jiffies)?;
     Ok(swept)
-}
-
-/// The keys of expired entries, with their last-seen timestamps.
-struct Removals<K> {
-    keys: Vec<(K, u64)>,
-}
-
-impl<K> Default for Removals<K> {
-    fn default() -> Self {
-        Self { keys: Vec::new() }
-    }
-}
-
-impl<K: aya::Pod> Removals<K> {
-    /// Removes the entries whose timestamp is still unchanged. Returns the number removed.
-    fn execute<V: aya::Pod>(
-        &self,
-        entries: &Entries<K, V>,
-        seen: impl Fn(&V) -> u64,
-    ) -> io::Result<usize> {
-        let mut removed = 0;
-        for (key, seen_before) in &self.keys {
-            if entries
-                .get(key)?
-                .is_some_and(|entry| seen(&entry) == *seen_before)
-            {
-                entries.remove(key)?;
-                removed += 1;
-            }
-        }
-        Ok(removed)
-    }
 }
 
 /// The keys and timestamps of the entries in `nat`, by the client's flow.
@@ -163,17 +136,19 @@ fn flow_of(key: &FlowKey, entry: &NatEntry) -> FlowKey {
 
 fn sweep_affinity(affinity: &Entries<AffinityKey, AffinityEntry>, rules: &Rules) -> io::Result<()> {
     let now = sys::coarse_now()?;
-    let mut removals = Removals::default();
+    let mut expired = Vec::new();
     affinity.for_each_batch(|batch| {
         for (key, entry) in batch {
             let lifetime = rules.affinity_lifetime(key, entry);
             let age = now.saturating_sub(Duration::from_nanos(entry.seen_ns));
-            if age > lifetime && removals.keys.len() < REMOVALS_MAX {
-                removals.keys.push((*key, entry.seen_ns));
+            if age > lifetime && expired.len() < REMOVALS_MAX {
+                expired.push((*key, entry.seen_ns));
             }
         }
     })?;
-    removals.execute(affinity, |entry| entry.seen_ns)?;
+    for (key, seen) in expired {
+        affinity.remove_if(&key, |entry| entry.seen_ns == seen)?;
+    }
     Ok(())
 }
 

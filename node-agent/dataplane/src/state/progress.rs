@@ -57,12 +57,10 @@ impl State {
             let Content::Built(_, Some(moving)) = &table.content else {
                 return None;
             };
-            let window = Seconds::try_from(service.timeouts.established.as_secs());
             let is_swept =
                 || swept.is_some_and(|swept| swept.hashes_since(id, moving.written()).is_some());
             let is_settling = || moving.count(LUT_SETTLING) > 0;
-            (moving.is_due(now, window.unwrap_or(Seconds::MAX)) || is_settling() && is_swept())
-                .then_some(id)
+            (moving.is_due(now, service.window()) || is_settling() && is_swept()).then_some(id)
         })
     }
 

@@ -37,7 +37,7 @@ pub struct Facts {
     pub table_slot: Option<TableSlot>,
     /// For round robin: the table index that the next new flow gets.
     pub turn: Option<u32>,
-    /// The flow's entry in `flows`.
+    /// The flow's entry.
     pub flow: Option<TrackEntry>,
     /// The client's session affinity entry.
     pub affinity: Option<AffinityEntry>,
@@ -86,11 +86,11 @@ impl Facts {
             hash: hash::flow(&config.seed, &key),
             table_slot: None,
             turn: None,
-            flow: absent(
-                live.flows.get(&hash::wide(&config.seed, &key), 0),
-                maps::FLOWS,
-            )?
-            .filter(|entry| entry.flow == key),
+            flow: live
+                .flows
+                .get(hash::wide(&config.seed, &key))
+                .map_err(Error::map("read", maps::FLOWS))?
+                .filter(|entry| entry.flow == key),
             affinity: None,
             is_source_allowed: None,
         };
@@ -111,7 +111,7 @@ impl Facts {
         address.is_some_and(|entry| entry.flags & FRONTEND_ANNOUNCED != 0)
     }
 
-    /// The key that the packet's flow has in `flows`.
+    /// The key that the packet's flow has in the flow table.
     pub(super) fn noted_by(&self) -> u64 {
         hash::wide(&self.config.seed, &self.key)
     }

@@ -9,7 +9,8 @@ use std::path::Path;
 
 use aya::maps::{Array, HashMap, MapData, MapError, PerCpuArray};
 use aya::programs::{Program, TestRun, TestRunOptions};
-use aya::{Ebpf, EbpfLoader, Pod};
+use aya::{Ebpf, Pod};
+use fairlead_dataplane_common::recent::{self, Mark, RecentCount};
 use fairlead_dataplane_common::{
     AffinityEntry, AffinityKey, BackendStats, Counter, DropReason, DropStats, FlowEntry, FlowKey,
     LoadEntry, NODE_LOCAL, NatEntry, NotedEntry, TrackEntry, maps,
@@ -19,7 +20,7 @@ use fairlead_views::trace as view;
 use super::error::{Error, absent};
 use super::facts::{self, Facts};
 use crate::kernel::sys;
-use crate::loader;
+use crate::loader::{self, Constants};
 use crate::maps::Tables;
 
 /// The maps that programs only read. The rehearsal uses the live ones.
@@ -70,6 +71,8 @@ const SMALL: &[&str] = &[
     maps::CONFLICTS,
     maps::PROBES,
 ];
+/// The flow table's arrays. The rehearsal has no free cell, so `flows` holds its entry.
+const FULL: &[&str] = &[maps::FLOW_TAGS, maps::FLOW_CELLS];
 /// Private maps indexed by backend slot, sized for the slots in use.
 const BY_BACKEND: &[&str] = &[maps::LOADS, maps::BACKEND_STATS];
 /// Private maps indexed by service slot, sized for the slots in use.
@@ -148,7 +151,7 @@ pub struct Outcome {
     pub steps: Vec<Step>,
     /// The slot of the backend whose counter grew.
     pub counted: Option<u32>,
-    /// The flow's entry in `flows` after the run.
+    /// The flow's entry after the run.
     pub flow: Option<TrackEntry>,
     /// The entry that the run added to `nat`.
     pub nat: Option<(FlowKey, NatEntry)>,
@@ -179,6 +182,8 @@ pub struct Rehearsal {
     turns: Array<MapData, u32>,
     loads: Array<MapData, LoadEntry>,
     noted: Array<MapData, NotedEntry>,
+    recent: Array<MapData, u64>,
+    recent_counts: Array<MapData, RecentCount>,
     backend_stats: PerCpuArray<MapData, BackendStats>,
     drops: PerCpuArray<MapData, DropStats>,
     counters: PerCpuArray<MapData, u64>,
@@ -199,15 +204,21 @@ impl Rehearsal {
     /// The kernel rejects a map or a program.
     pub fn load(object: &[u8], pins: &Path, live: &Tables, hook: Hook) -> Result<Self, Error> {
         let (backends, services) = used_slots(live)?;
-        let mut loader = EbpfLoader::new();
+        let constants = Constants::new(live.flows.capacity()).map_err(Error::Load)?;
+        let mut loader = constants.loader();
         for name in SHARED {
             loader.map_pin_path(name, pins.join(name));
         }
         for (names, entries) in [
             (SMALL, SMALL_ENTRIES),
+            (FULL, 1),
             (BY_BACKEND, backends),
             (BY_SERVICE, services),
-            (&[maps::NOTED], NotedEntry::of_service(services)),
+            (
+                &[maps::NOTED, maps::RECENT_COUNTS],
+                NotedEntry::of_service(services),
+            ),
+            (&[maps::RECENT], recent::words(live.flows.capacity())),
         ] {
             for name in names {
                 loader.map_max_entries(name, entries);
@@ -230,6 +241,9 @@ impl Rehearsal {
                 Error::Load(loader::Error::Program { name, source })
             })?;
         }
+        let mut tags: Array<_, u64> = take(&mut ebpf, maps::FLOW_TAGS)?;
+        let filled = tags.set(0, u64::MAX, 0);
+        filled.map_err(Error::map("write", maps::FLOW_TAGS))?;
         Ok(Self {
             replies: take(&mut ebpf, maps::REPLIES)?,
             newcomers: take(&mut ebpf, maps::NEWCOMERS)?,
@@ -241,6 +255,8 @@ impl Rehearsal {
             turns: take(&mut ebpf, maps::TURNS)?,
             loads: take(&mut ebpf, maps::LOADS)?,
             noted: take(&mut ebpf, maps::NOTED)?,
+            recent: take(&mut ebpf, maps::RECENT)?,
+            recent_counts: take(&mut ebpf, maps::RECENT_COUNTS)?,
             backend_stats: take(&mut ebpf, maps::BACKEND_STATS)?,
             drops: take(&mut ebpf, maps::DROPS)?,
             counters: take(&mut ebpf, maps::COUNTERS)?,
@@ -337,6 +353,10 @@ impl Rehearsal {
             let written = self.flows.insert(facts.noted_by(), flow, 0);
             written.map_err(Error::map("write", maps::FLOWS))?;
         }
+        for even_or_odd in [0, 1] {
+            let mark = Mark::of(facts.noted_by(), even_or_odd, live.flows.capacity());
+            copy_element(&live.recent, &mut self.recent, maps::RECENT, mark.index)?;
+        }
         if copy(&live.nat, &mut self.nat, maps::NAT, key)?.is_some() {
             copied.nat.push(key);
         }
@@ -351,17 +371,14 @@ impl Rehearsal {
             written.map_err(Error::map("write", maps::AFFINITY))?;
         }
         if let Some(frontend) = facts.frontend {
-            let turn = live
-                .turns
-                .get(&frontend.service, 0)
-                .map_err(Error::map("read", maps::TURNS))?;
-            let written = self.turns.set(frontend.service, turn, 0);
-            written.map_err(Error::map("write", maps::TURNS))?;
+            copy_element(&live.turns, &mut self.turns, maps::TURNS, frontend.service)?;
             for index in [NotedEntry::OF_ALL, NotedEntry::of_service(frontend.service)] {
                 let noted = live.noted.get(index);
                 let noted = noted.map_err(Error::map("read", maps::NOTED))?;
                 let written = self.noted.set(index, noted, 0);
                 written.map_err(Error::map("write", maps::NOTED))?;
+                let counts = &mut self.recent_counts;
+                copy_element(&live.recent_counts, counts, maps::RECENT_COUNTS, index)?;
             }
         }
         for slot in slots {
@@ -502,6 +519,16 @@ fn copy<K: Pod, V: Pod>(
             .map_err(Error::map("write", name))?;
     }
     Ok(found)
+}
+
+fn copy_element<V: Pod>(
+    from: &Array<MapData, V>,
+    to: &mut Array<MapData, V>,
+    name: &'static str,
+    index: u32,
+) -> Result<(), Error> {
+    let value = from.get(&index, 0).map_err(Error::map("read", name))?;
+    to.set(index, value, 0).map_err(Error::map("write", name))
 }
 
 fn entries<K: Pod, V: Pod>(

@@ -51,18 +51,15 @@ pub(crate) type Connections = HashMap<u32, (u32, u32)>;
 /// Counts the tracked flows of all backends.
 pub(crate) fn connections(tables: &Tables) -> Result<Connections, Error> {
     let mut connections = Connections::new();
-    let count = |entries: &[(u64, TrackEntry)]| {
-        for (_, entry) in entries {
-            let (active, inactive) = connections.entry(entry.backend).or_default();
-            // IPVS counts datagrams, and connections that open or close, as inactive.
-            if entry.state == FLOW_ESTABLISHED {
-                *active += 1;
-            } else {
-                *inactive += 1;
-            }
+    let counted = tables.flows.for_each(|_, entry| {
+        let (active, inactive) = connections.entry(entry.backend).or_default();
+        // IPVS counts datagrams, and connections that open or close, as inactive.
+        if entry.state == FLOW_ESTABLISHED {
+            *active += 1;
+        } else {
+            *inactive += 1;
         }
-    };
-    let counted = tables.swept.flows.for_each_batch(count);
+    });
     counted.map_err(Error::Sweep)?;
     Ok(connections)
 }

@@ -3,15 +3,15 @@
 use std::borrow::Cow;
 
 use fairlead_api::balancing::Forwarding;
-use fairlead_dataplane_common::{NODE_SERVER, NodeEntry};
+use fairlead_dataplane_common::{NODE_SERVER, NodeEntry, SERVICE_DATAGRAMS, SERVICE_NOTED};
 use fairlead_plan::probing::Reach;
 use fairlead_views::services::Mode;
 
 /// Returns the mode for a backend on `node` (`None` is this node), and a sentence with the reason.
-/// `is_noted` means that the service tracks every flow, so other nodes cannot repeat its picks.
+/// `flags` are the service's `SERVICE_*`.
 pub(super) fn choose_mode(
     asked: Forwarding,
-    is_noted: bool,
+    flags: u32,
     node: Option<(&NodeEntry, Reach)>,
 ) -> (Mode, Cow<'static, str>) {
     let Some((node, reach)) = node else {
@@ -29,10 +29,13 @@ pub(super) fn choose_mode(
             return (Mode::Tun, reach.to_string().into());
         }
         Forwarding::Auto if is_outside => (Mode::Dr, "the server is on the same segment"),
-        Forwarding::Auto | Forwarding::Dr if is_noted && !is_outside => (
+        Forwarding::Auto | Forwarding::Dr if flags & SERVICE_NOTED != 0 && !is_outside => (
             Mode::Tun,
             "every flow is noted, so packets have to name their backend",
         ),
+        Forwarding::Auto | Forwarding::Dr if flags & SERVICE_DATAGRAMS != 0 && !is_outside => {
+            (Mode::Tun, "datagrams have to name their backend")
+        }
         Forwarding::Auto => return (Mode::Dr, reach.to_string().into()),
         Forwarding::Dr if is_outside => (Mode::Dr, "the service asks for dr"),
         Forwarding::Dr => {
@@ -75,15 +78,17 @@ mod tests {
         ];
         for (asked, node, mode) in cases {
             let node = node.as_ref().map(|node| (node, Reach::Unasked));
-            let chosen = choose_mode(asked, false, node);
+            let chosen = choose_mode(asked, 0, node);
             assert_eq!(chosen.0, mode, "{asked}, {node:?}: {}", chosen.1);
         }
-        // Another node cannot repeat a tracked pick. A real server does not pick at all.
-        let noted = |asked: Forwarding, node: NodeEntry| {
-            choose_mode(asked, true, Some((&node, Reach::Answered(None)))).0
-        };
-        assert_eq!(noted(Forwarding::Dr, adjacent), Mode::Tun);
-        assert_eq!(noted(Forwarding::Dr, server.with_adjacent(true)), Mode::Dr);
+        // Another node cannot repeat these picks. A real server does not pick at all.
+        for flags in [SERVICE_NOTED, SERVICE_DATAGRAMS] {
+            let mode = |node: NodeEntry| {
+                choose_mode(Forwarding::Dr, flags, Some((&node, Reach::Answered(None)))).0
+            };
+            assert_eq!(mode(adjacent), Mode::Tun);
+            assert_eq!(mode(server.with_adjacent(true)), Mode::Dr);
+        }
     }
 
     #[test]
@@ -112,9 +117,9 @@ mod tests {
         for (reach, takes_frames, reason) in cases {
             let node = node.with_adjacent(takes_frames);
             let mode = if takes_frames { Mode::Dr } else { Mode::Tun };
-            let chosen = choose_mode(Forwarding::Auto, false, Some((&node, reach)));
+            let chosen = choose_mode(Forwarding::Auto, 0, Some((&node, reach)));
             assert_eq!(chosen, (mode, reason.into()));
-            let chosen = choose_mode(Forwarding::Dr, false, Some((&node, reach)));
+            let chosen = choose_mode(Forwarding::Dr, 0, Some((&node, reach)));
             assert_eq!(chosen.0, mode, "dr cannot be had by asking for it");
             assert!(chosen.1.ends_with(reason), "{}", chosen.1);
         }

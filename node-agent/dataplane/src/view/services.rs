@@ -243,9 +243,9 @@ fn backends_of(
         let node = state.observed.nodes.get(entry.node);
         let mode = described
             .filter(|_| node.is_some() || entry.node == NODE_LOCAL)
-            .map(|service| {
+            .map(|described| {
                 let reached = node.map(|node| (node, state.reach(node)));
-                choose_mode(service.forwarding, is_noted, reached)
+                choose_mode(described.forwarding, service.flags, reached)
             });
         let stats = state.loaded.tables.stats_of_backend(*slot)?;
         let rate = rates.of_backend(*slot, entry.id);

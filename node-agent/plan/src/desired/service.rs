@@ -12,6 +12,7 @@ use ipnetwork::IpNetwork;
 
 use super::field::{Invalid, address, invalid, network, nonzero, optional_port, port, vpc};
 use super::{DEFAULT_NETWORK, FrontendAt, NodePortAt};
+use crate::tables::moving::Seconds;
 
 /// One port of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,6 +162,15 @@ impl Service {
     /// Whether the service accepts packets from outside, at a VIP or a node port.
     pub fn is_external(&self) -> bool {
         self.node_port.is_some() || self.frontends.iter().any(|one| one.external)
+    }
+
+    /// How long a table slot stays moving. Every live flow sends a packet within this time.
+    pub fn window(&self) -> Seconds {
+        let timeout = match self.protocol {
+            protocol::UDP => self.timeouts.datagrams,
+            _ => self.timeouts.established,
+        };
+        Seconds::try_from(timeout.as_secs()).unwrap_or(Seconds::MAX)
     }
 
     /// Whether nodes search all backends for the owner of an unknown connection, because no table

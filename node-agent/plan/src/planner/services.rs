@@ -6,10 +6,11 @@ use std::mem;
 use fairlead_api::balancing::{Forwarding, Tunnel};
 use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::{
-    FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_CLOSE, SERVICE_DESTINATION_HASH,
-    SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL,
-    SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS, SERVICE_SOURCE_HASH,
-    SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, hash, maps, protocol,
+    FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_CLOSE, SERVICE_DATAGRAMS,
+    SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN,
+    SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS,
+    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, hash, maps, protocol,
+    recent,
 };
 
 use super::Planner;
@@ -22,7 +23,7 @@ use crate::observed::Content;
 use crate::scheduler_flags;
 use crate::tables::lut;
 use crate::tables::maglev::Candidate;
-use crate::tables::moving::{Moving, Seconds};
+use crate::tables::moving::Moving;
 use crate::tables::recipe::{Form, LocalList, Recipe, Share};
 
 /// LUT slots reserved for current tables; base tables may not use them. A base table protects the
@@ -252,12 +253,12 @@ impl Planner<'_> {
             // can carry the moving state.
             table.resize(previous.elements().len(), LUT_EMPTY);
         }
-        // Slots move only between hashed tables that use the same hash. UDP needs no moving slots,
-        // because all its flows are tracked.
+        // Slots move only between hashed tables that use the same hash. Tracked datagram flows leave
+        // no mark, so a moving slot could not tell the old ones.
         let is_comparable = recipe.form == Form::Hashed
             && held.entry.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) == 0
             && (held.entry.flags ^ flags) & HASH_FLAGS == 0
-            && service.protocol != protocol::UDP;
+            && (service.protocol != protocol::UDP || flags & SERVICE_DATAGRAMS != 0);
         let is_freed = held.is_freed(flags);
         if is_comparable {
             let previous = if is_freed {
@@ -277,8 +278,11 @@ impl Planner<'_> {
 
     /// Advances the slot states to the current time.
     fn after_time(&self, table: Moving, id: ServiceId, service: &Service, flags: u32) -> Moving {
-        let window = Seconds::try_from(service.timeouts.established.as_secs());
-        let table = table.pass_time(self.moment.now, window.unwrap_or(Seconds::MAX));
+        let mut table = table.pass_time(self.moment.now, service.window());
+        if service.protocol == protocol::UDP {
+            // Only second chances read them, and datagrams get none.
+            table = table.without_formers();
+        }
         if flags & SERVICE_NOTED != 0 {
             // The programs look up flow entries whatever the slot's state.
             return table.settle(|_| false);
@@ -426,6 +430,7 @@ impl Planner<'_> {
 /// The `SERVICE_*` flags of a service.
 fn flags(service: &Service) -> u32 {
     let scheduler = scheduler_flags::encode(service.scheduler);
+    let is_udp = service.protocol == protocol::UDP;
     let conditional = [
         (service.forwarding.may_pass_on(), SERVICE_DR),
         (service.forwarding == Forwarding::Nat, SERVICE_NAT),
@@ -442,13 +447,18 @@ fn flags(service: &Service) -> u32 {
         (service.external_local, SERVICE_EXTERNAL_LOCAL),
         (service.internal_local, SERVICE_INTERNAL_LOCAL),
         (service.is_always_tracked, SERVICE_TRACK),
-        // A datagram does not show whether it starts a flow.
-        (service.protocol == protocol::UDP, SERVICE_TRACK),
+        // The filter of recent flows knows only one timeout.
+        (
+            is_udp && service.window() != recent::PERIOD_SECONDS,
+            SERVICE_TRACK,
+        ),
     ];
     let chosen = conditional.into_iter().filter(|(holds, _)| *holds);
     let flags = chosen.fold(scheduler, |flags, (_, flag)| flags | flag);
     if flags & SERVICE_NOTED != 0 {
         flags | SERVICE_TRACK
+    } else if is_udp {
+        flags | SERVICE_DATAGRAMS
     } else {
         flags
     }

@@ -17,6 +17,9 @@
 //! | settling | untracked | the current table |
 //! | stable | any | the current table |
 //!
+//! A TCP segment's flags tell whether its connection is new. For datagrams, the
+//! [filter of recent flows](fairlead_dataplane_common::recent) does.
+//!
 //! The tests check one invariant for every untracked connection whose backend is alive: *if its
 //! slot is moving, the base table names its backend; otherwise the current table does.* These rules
 //! follow:

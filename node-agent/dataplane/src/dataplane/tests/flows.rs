@@ -39,7 +39,7 @@ fn restless(dataplane: &Dataplane) -> usize {
 }
 
 /// Sets a backend's counters on each CPU as if the programs had seen `times` connections.
-fn count_packets(state: &mut State, backend: u32, times: u64) {
+pub(super) fn count_packets(state: &mut State, backend: u32, times: u64) {
     let slot = state.observed.backend_ids[&backend];
     let counted = BackendStats {
         packets: 10 * times,
@@ -120,7 +120,7 @@ fn slots_that_moved_come_to_rest_when_their_flows_have_ended() {
             ..FlowKey::default()
         };
         let (key, entry) = {
-            let mut state = dataplane.state();
+            let state = dataplane.state();
             let slot = state.observed.backend_ids[&11];
             let entry = TrackEntry {
                 backend: 11,
@@ -134,7 +134,7 @@ fn slots_that_moved_come_to_rest_when_their_flows_have_ended() {
             };
             let desired = state.desired.clone().unwrap();
             let key = hash::wide(&desired.seed, &flow);
-            state.loaded.tables.flows.insert(key, entry, 0).unwrap();
+            state.loaded.tables.flows.insert(key, entry).unwrap();
             (key, entry)
         };
         sweep_until(&dataplane, "the end of the window", |dataplane| {
@@ -164,7 +164,7 @@ fn slots_that_moved_come_to_rest_when_their_flows_have_ended() {
             .loaded
             .tables
             .flows
-            .insert(key, ended, 0)
+            .insert(key, ended)
             .unwrap();
         sweep_until(&dataplane, "rest", |dataplane| restless(dataplane) == 0).await;
         assert_eq!(dataplane.resync().await.unwrap(), 0);
@@ -227,7 +227,7 @@ fn sweep_puts_right_how_many_flows_are_noted() {
                 seen_jiffies: Jiffies::open().unwrap().before(0),
                 ..TrackEntry::default()
             };
-            tables.flows.insert(0, entry, 0).unwrap();
+            tables.flows.insert(0, entry).unwrap();
             // Inflate the counts, as if the agent had removed many flow entries.
             for index in indexes {
                 let entry = NotedEntry {
@@ -271,6 +271,7 @@ fn programs_are_told_the_limits_and_told_again_when_they_change() {
             flow_limits: FlowLimits {
                 notes_per_second: 0,
                 service_share_percent: 40,
+                ..FlowLimits::default()
             },
             ..config
         };
@@ -281,6 +282,26 @@ fn programs_are_told_the_limits_and_told_again_when_they_change() {
             .await
             .unwrap();
         assert_eq!(limits(&dataplane), (0, 40));
+    });
+}
+
+#[test]
+fn flow_table_gets_the_configured_capacity_and_keeps_it_while_pinned() {
+    let Some(fixture) = Fixture::new() else {
+        return;
+    };
+    fixture.agent(async |mut config| {
+        config.flow_limits.capacity = 1_030;
+        let dataplane = Dataplane::open(config.clone()).await.unwrap();
+        let flows = dataplane.state().loaded.tables.flows.clone();
+        assert_eq!(flows.capacity(), 1_032, "whole buckets");
+        flows.insert(u64::MAX, TrackEntry::default()).unwrap();
+        drop(dataplane);
+        config.flow_limits.capacity = 4_096;
+        let dataplane = Dataplane::open(config).await.unwrap();
+        let flows = dataplane.state().loaded.tables.flows.clone();
+        assert_eq!(flows.capacity(), 1_032);
+        assert!(flows.get(u64::MAX).unwrap().is_some());
     });
 }
 

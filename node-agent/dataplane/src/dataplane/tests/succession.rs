@@ -7,9 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
 use std::time::Instant;
 
+use aya::maps::{Map, MapData};
 use fairlead_dataplane_common::{FlowEntry, FlowKey, TrackEntry};
-use fairlead_proto::node::Protocol;
+use fairlead_plan::entries::range_of;
+use fairlead_proto::node::{BackendState, Protocol};
+use testbed::PinnedMap;
 
+use super::flows::count_packets;
 use super::*;
 use crate::hooks::links::{self, Attachment, Hook, Links};
 use crate::kernel::sys;
@@ -43,6 +47,7 @@ fn one_pod() -> DataplaneState {
     over_udp.id = 2;
     over_udp.name = "echo".to_owned();
     over_udp.protocol = Protocol::Udp.into();
+    over_udp.tracking = "always".to_owned();
     over_udp.backends[0].id = 21;
     state.services[1] = over_udp;
     state
@@ -395,7 +400,7 @@ fn takeover_cut_short_is_finished_by_the_next_agent_of_either_version() {
 
 #[test]
 fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
-    /// The key of an entry in `flows`.
+    /// The key of a flow entry.
     const KEY: u64 = 7;
     let Some(fixture) = Fixture::new() else {
         return;
@@ -423,7 +428,7 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
             ..TrackEntry::default()
         };
         let tables = &mut state.loaded.tables;
-        tables.flows.insert(KEY, noted, 0).unwrap();
+        tables.flows.insert(KEY, noted).unwrap();
         tables
             .replies
             .insert(flow, FlowEntry::default(), 0)
@@ -438,8 +443,8 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
     };
     let is_held = |dataplane: &Dataplane| {
         let tables = &dataplane.state().loaded.tables;
-        let (noted, answered) = (tables.flows.get(&KEY, 0), tables.replies.get(&flow, 0));
-        (noted.is_ok(), answered.is_ok())
+        let (noted, answered) = (tables.flows.get(KEY).unwrap(), tables.replies.get(&flow, 0));
+        (noted.is_some(), answered.is_ok())
     };
 
     give_another_layout(OLD, maps::BACKENDS, maps::NODES);
@@ -463,5 +468,68 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
         let applied = dataplane.apply(second_only(), Generation(8)).await;
         applied.unwrap();
         assert_eq!(dataplane.state().loaded.served_by(), None);
+    });
+}
+
+/// The cluster tests start from a recording of version 8. This test covers what a recording cannot
+/// hold: programs that still serve, and add entries, while the next version starts.
+#[test]
+fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
+    const KEY: u64 = 7;
+    let Some(fixture) = Fixture::new() else {
+        return;
+    };
+    let mut draining = state();
+    draining.services[0].backends[0].state = BackendState::Draining.into();
+    let tables_of = |dataplane: &Dataplane| {
+        let state = dataplane.state();
+        let (_, entry) = state.observed.service(fairlead_api::ServiceId(1)).unwrap();
+        assert!(entry.base_length > 0, "slots are moving");
+        let elements = state.loaded.tables.read_table(range_of(&entry)).unwrap();
+        (entry.lut_offset, elements)
+    };
+    let (offset, elements) = life(&fixture, 8, async |dataplane| {
+        dataplane
+            .apply(whole(&state()), Generation(5))
+            .await
+            .unwrap();
+        count_packets(&mut dataplane.state(), 11, 1);
+        dataplane
+            .apply(whole(&draining), Generation(6))
+            .await
+            .unwrap();
+        tables_of(&dataplane)
+    });
+
+    let pins = fixture.config.bpffs.join("v8/maps");
+    for name in ["lut", "flow_tags", "flow_cells", "recent", "recent_counts"] {
+        fs::remove_file(pins.join(name)).unwrap();
+    }
+    let lut = json!({"type": 2, "key_size": 4, "value_size": 4, "max_entries": 1 << 24, "flags": 1 << 10});
+    let mut lut =
+        PinnedMap::create(serde_json::from_value(lut).unwrap(), &pins.join("lut")).unwrap();
+    for (index, element) in (offset..).zip(&elements) {
+        lut.insert(&index.to_ne_bytes(), &element.to_ne_bytes())
+            .unwrap();
+    }
+    let flows = Map::HashMap(MapData::from_pin(pins.join("flows")).unwrap());
+    let mut flows = aya::maps::HashMap::try_from(flows).unwrap();
+
+    life(&fixture, maps::SCHEMA_VERSION, async |dataplane| {
+        assert_eq!(dataplane.state().loaded.served_by(), Some(8));
+        let late = TrackEntry {
+            backend: 11,
+            seen_jiffies: dataplane.jiffies.before(0),
+            ..TrackEntry::default()
+        };
+        flows.insert(KEY, late, 0).unwrap();
+        dataplane
+            .apply(whole(&draining), Generation(7))
+            .await
+            .unwrap();
+        assert_eq!(tables_of(&dataplane).1, elements);
+        let loaded = &dataplane.state().loaded;
+        assert_eq!(loaded.served_by(), None);
+        assert_eq!(loaded.tables.flows.get(KEY).unwrap(), Some(late));
     });
 }

@@ -137,7 +137,7 @@ fn noted_flows_are_listed_by_service_backend_and_client() {
             };
             let mut state = dataplane.state();
             let tables = &mut state.loaded.tables;
-            tables.flows.insert(u64::from(backend), entry, 0).unwrap();
+            tables.flows.insert(u64::from(backend), entry).unwrap();
         };
         note([192, 0, 2, 7], 11, 3);
         note([192, 0, 2, 8], 12, 9);

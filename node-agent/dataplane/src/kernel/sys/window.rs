@@ -3,7 +3,9 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::slice;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, AtomicU64};
+
+use aya::Pod;
 
 /// A range of an array that was created with `BPF_F_MMAPABLE`. The programs share this memory.
 #[derive(Debug)]
@@ -14,6 +16,11 @@ pub(crate) struct Window {
     /// Bytes of the range.
     size: usize,
 }
+
+// SAFETY: the mapping belongs to no thread, and is accessed only by atomic or volatile operations.
+unsafe impl Send for Window {}
+// SAFETY: as above.
+unsafe impl Sync for Window {}
 
 impl Window {
     /// Maps `size` bytes from `offset` on. Fails if they are not all in the array.
@@ -41,6 +48,19 @@ impl Window {
     pub(crate) fn u32s(&self) -> &[AtomicU32] {
         // SAFETY: the range stays mapped while `self` lives, and other writers store whole words.
         unsafe { slice::from_raw_parts(self.first(), self.size / 4) }
+    }
+
+    /// The range as words of eight bytes.
+    pub(crate) fn u64s(&self) -> &[AtomicU64] {
+        // SAFETY: as above.
+        unsafe { slice::from_raw_parts(self.first(), self.size / 8) }
+    }
+
+    /// Copies the value at `index`. If a program is writing it, the copy may mix old and new words.
+    pub(crate) fn read<V: Pod>(&self, index: usize) -> V {
+        assert!(index < self.size / size_of::<V>(), "the value is mapped");
+        // SAFETY: the value is mapped and aligned, and any bytes are a valid `Pod`.
+        unsafe { self.first::<V>().add(index).read_volatile() }
     }
 
     fn first<V>(&self) -> *const V {

@@ -58,7 +58,7 @@ impl Fixture {
             ..TrackEntry::default()
         };
         let key = hash::wide(&self.rules.desired.seed, &entry.flow);
-        self.tables.flows.insert(key, entry, 0).unwrap();
+        self.tables.flows.insert(key, entry).unwrap();
     }
 
     fn sweep(&self) -> Swept {
@@ -291,7 +291,7 @@ fn sweep_of_many_flows_is_complete() {
     let Some(mut fixture) = Fixture::new(state()) else {
         return;
     };
-    // More than one batch.
+    // So many that some find no cell.
     for port in 1..=20_000 {
         let seconds = if port % 4 == 0 { 1 } else { 2_000 };
         fixture.note(port, 1, 11, FLOW_ESTABLISHED, seconds);

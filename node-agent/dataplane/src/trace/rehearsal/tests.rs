@@ -7,11 +7,13 @@ fn every_map_is_either_read_only_or_the_rehearsals_own() {
         maps::META,
         maps::PORT_TURNS,
         maps::NOTED,
+        maps::RECENT,
+        maps::RECENT_COUNTS,
         maps::DROP_SAMPLES,
         maps::COUNTERS,
         maps::DROPS,
     ];
-    let sides = [SHARED, SMALL, BY_BACKEND, BY_SERVICE, &own];
+    let sides = [SHARED, SMALL, FULL, BY_BACKEND, BY_SERVICE, &own];
     let mut sided: Vec<&str> = sides.concat();
     let mut all = maps::ALL.to_vec();
     sided.sort_unstable();

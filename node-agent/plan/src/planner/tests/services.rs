@@ -3,9 +3,9 @@
 use fairlead_dataplane_common::{
     LUT_MOVING, LUT_SETTLING, SCHEDULER_LEAST_CONNECTIONS, SCHEDULER_NEVER_QUEUE,
     SCHEDULER_SHORTEST_EXPECTED_DELAY, SCHEDULER_WEIGHTED_LEAST_CONNECTIONS, SERVICE_AFFINITY,
-    SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN,
-    SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_SCHEDULER_SHIFT,
-    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK,
+    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
+    SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT,
+    SERVICE_SCHEDULER_SHIFT, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK,
 };
 use fairlead_proto::node::{Protocol, Service as ServiceMessage};
 
@@ -38,6 +38,17 @@ fn what_a_service_asks_for_is_in_its_flags() {
         ),
         (
             |s| s.protocol = Protocol::Udp.into(),
+            SERVICE_DR | SERVICE_DATAGRAMS,
+        ),
+        (
+            |s| (s.protocol, s.scheduler) = (Protocol::Udp.into(), "rr".to_owned()),
+            SERVICE_DR | SERVICE_IN_TURN | SERVICE_TRACK,
+        ),
+        (
+            |s| {
+                s.protocol = Protocol::Udp.into();
+                s.timeouts.get_or_insert_default().udp_seconds = 30;
+            },
             SERVICE_DR | SERVICE_TRACK,
         ),
         (
@@ -195,6 +206,39 @@ fn table_that_no_packet_has_met_leaves_no_base() {
     );
     assert!(formers.contains(&first));
     assert_eq!(planned(&state, &maps, 2), [], "and stays so");
+}
+
+#[test]
+fn datagram_slots_move_for_their_own_timeout_without_former_owners() {
+    let mut maps = Maps::default();
+    let mut state = state();
+    state.services[0].protocol = Protocol::Udp.into();
+    apply(&mut maps, &state, 1);
+    let first = maps.table(&maps.hello());
+    for (generation, backend) in [(2, 0), (3, 1)] {
+        state.services[0].backends[backend].state = BackendState::Draining.into();
+        apply(&mut maps, &state, generation);
+    }
+    assert_eq!(maps.base(&maps.hello()), first);
+    assert_eq!(maps.hello().former_length, 0);
+    for (now, is_moving) in [(299, true), (300, false)] {
+        let moment = Moment {
+            now,
+            ..Moment::default()
+        };
+        let (desired, scope) = (desired(&state), Scope::Everything);
+        let plan = plan(
+            &desired,
+            &scope,
+            &local(),
+            &maps.observed,
+            Generation(3),
+            moment,
+        )
+        .unwrap();
+        plan.enter.iter().for_each(|action| maps.execute(action));
+        assert_eq!(maps.hello().base_length > 0, is_moving, "after {now} s");
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::BackendId;
+use fairlead_dataplane_common::recent::Mark;
 
 use super::*;
 use crate::tables::maglev::{self, Candidate};
@@ -45,6 +46,10 @@ struct Model {
     connections: Vec<Connection>,
     /// Flow entries: hash → backend id and slot. In this model, no two connections share a hash.
     notes: BTreeMap<u32, (u32, u32)>,
+    /// The filter of recent flows if the service is for datagrams; otherwise empty.
+    filter: Vec<u64>,
+    /// New flows of datagrams that the filter took for recent ones.
+    false_answers: usize,
     now: Seconds,
     random: u64,
 }
@@ -57,6 +62,8 @@ impl Model {
             backends: BTreeMap::new(),
             connections: Vec::new(),
             notes: BTreeMap::new(),
+            filter: Vec::new(),
+            false_answers: 0,
             now: 0,
             random: seed,
         }
@@ -203,8 +210,27 @@ impl Model {
         in_between
     }
 
-    /// Models the programs' pick for a packet. Returns the backend's id, if there is one.
+    /// Models the programs' handling of a packet. Returns the backend's id, if there is one.
     fn packet(&mut self, hash: u32, is_first: bool) -> Option<u32> {
+        if self.filter.is_empty() {
+            return self.pick(hash, is_first);
+        }
+        let (key, capacity) = (hash::mix(hash.into()), self.filter.len() as u32 * 4);
+        let period = 1 + self.now / WINDOW;
+        let [mark, before] = [period, period - 1].map(|period| Mark::of(key, period, capacity));
+        let has = |mark: Mark| mark.is_in(self.filter[mark.index as usize]);
+        let is_new = !has(mark) && !has(before);
+        self.false_answers += usize::from(is_first && !is_new);
+        let backend = self.pick(hash, is_new)?;
+        if !self.notes.contains_key(&hash) {
+            let word = &mut self.filter[mark.index as usize];
+            *word = mark.added_to(*word);
+        }
+        Some(backend)
+    }
+
+    /// The pick for a packet that seems to be its connection's first, or not.
+    fn pick(&mut self, hash: u32, is_first: bool) -> Option<u32> {
         let length = self.table.elements().len() as u32;
         if length == 0 {
             return None;
@@ -277,6 +303,17 @@ impl Model {
         self.notes.retain(|hash, _| live.contains(hash));
     }
 
+    /// Takes a random step, and checks that every connection still reaches its backend.
+    fn step(&mut self, at: &str) {
+        match self.next(5) {
+            0 => self.change(),
+            1 => self.begin_connections(),
+            2 => self.end_connections(),
+            _ => self.pass_time(),
+        }
+        self.use_connections(at);
+    }
+
     fn pass_time(&mut self) {
         self.now += self.next(WINDOW / 3);
         let table = std::mem::take(&mut self.table).pass_time(self.now, WINDOW);
@@ -290,24 +327,41 @@ impl Model {
     }
 }
 
-#[test]
-fn connection_keeps_its_backend_through_any_history() {
-    let first_seed = std::env::var("SEED")
+/// The seeds from 1 up to `end`, or the one that the variable `SEED` names.
+fn seeds(end: u64) -> std::ops::Range<u64> {
+    let only = std::env::var("SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());
+    only.map_or(1..end, |seed| seed..seed + 1)
+}
+
+/// A false answer of the filter only decides where a flow begins. It never moves one.
+#[test]
+fn datagram_flow_keeps_its_backend_through_any_history() {
+    let mut false_answers = 0;
+    for seed in seeds(30) {
+        let mut model = Model::new(seed);
+        // Odd seeds get a crowded filter. The roomy one would not hide a forgotten flow.
+        model.filter = vec![0; if seed % 2 == 1 { 16 } else { 1 << 14 }];
+        for step in 0..150 {
+            model.step(&format!(
+                "seed {seed}, step {step} (SEED={seed} replays it)"
+            ));
+        }
+        false_answers += model.false_answers;
+    }
+    assert!(false_answers > 500, "{false_answers}");
+}
+
+#[test]
+fn connection_keeps_its_backend_through_any_history() {
     let mut states = [0_usize; 3];
     let mut in_between = 0;
-    for seed in first_seed.map_or(1..40, |seed: u64| seed..seed + 1) {
+    for seed in seeds(40) {
         let mut model = Model::new(seed);
         for step in 0..150 {
             let at = format!("seed {seed}, step {step} (SEED={seed} replays it)");
-            match model.next(5) {
-                0 => model.change(),
-                1 => model.begin_connections(),
-                2 => model.end_connections(),
-                _ => model.pass_time(),
-            }
-            model.use_connections(&at);
+            model.step(&at);
             if step % 10 == 9 {
                 in_between += model.take_over(&at);
             }

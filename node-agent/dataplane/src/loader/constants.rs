@@ -1,0 +1,40 @@
+//! The values that the loader fixes in the programs.
+
+use std::path::Path;
+
+use aya::EbpfLoader;
+use fairlead_dataplane_common::{maps, recent};
+
+use super::error::{Error, files};
+use crate::kernel::{jiffies, sys};
+
+/// The programs' constants. [`maps`] documents them by name.
+pub(crate) struct Constants {
+    host_netns: u64,
+    flow_capacity: u32,
+    periods_per_jiffy: u32,
+}
+
+impl Constants {
+    /// The constants for a flow table of `flow_capacity` cells. The calling thread must be in the
+    /// node's network namespace.
+    pub(crate) fn new(flow_capacity: u32) -> Result<Self, Error> {
+        let hz = jiffies::per_second().map_err(files("read", Path::new("the kernel's clock")))?;
+        Ok(Self {
+            host_netns: sys::own_netns_cookie().map_err(Error::Namespace)?,
+            flow_capacity,
+            periods_per_jiffy: recent::periods_per_jiffy(hz),
+        })
+    }
+
+    /// A loader that sets these constants.
+    pub(crate) fn loader(&self) -> EbpfLoader<'_> {
+        let mut loader = EbpfLoader::new();
+        // An object lacks the constants that none of its programs reads.
+        loader
+            .override_global(maps::HOST_NETNS, &self.host_netns, false)
+            .override_global(maps::FLOW_CAPACITY, &self.flow_capacity, false)
+            .override_global(maps::PERIODS_PER_JIFFY, &self.periods_per_jiffy, false);
+        loader
+    }
+}

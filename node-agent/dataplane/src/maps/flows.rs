@@ -1,0 +1,151 @@
+//! Reads and changes the flow table while the programs use it.
+//! [`fairlead_dataplane_common::flow_table`] describes the layout.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use aya::maps::MapData;
+use fairlead_dataplane_common::TrackEntry;
+use fairlead_dataplane_common::flow_table::{FlowCell, Home, WAYS, tag_mask};
+
+use super::entries::Entries;
+use crate::kernel::sys::{self, Window};
+
+/// A handle to `flow_tags`, `flow_cells` and `flows` together. It needs no lock.
+#[derive(Clone, Debug)]
+pub struct Flows {
+    tags: Arc<Window>,
+    /// Mapped only during a scan, because all mapped pages count as the agent's memory.
+    cells: Arc<MapData>,
+    overflow: Entries<u64, TrackEntry>,
+    capacity: u32,
+}
+
+impl Flows {
+    /// Joins the maps of a table with `capacity` cells.
+    pub(crate) fn of(
+        tags: &MapData,
+        cells: MapData,
+        overflow: Entries<u64, TrackEntry>,
+        capacity: u32,
+    ) -> io::Result<Self> {
+        let size = (capacity / WAYS) as usize * size_of::<u64>();
+        Ok(Self {
+            tags: Arc::new(Window::open(tags.fd().as_fd(), 0, size)?),
+            cells: Arc::new(cells),
+            overflow,
+            capacity,
+        })
+    }
+
+    /// The number of cells.
+    pub fn capacity(&self) -> u32 {
+        self.capacity
+    }
+
+    /// The entry of `key`, if there is one.
+    pub fn get(&self, key: u64) -> io::Result<Option<TrackEntry>> {
+        match self.occupied(key)? {
+            Some((_, entry)) => Ok(Some(entry)),
+            None => self.overflow.get(&key),
+        }
+    }
+
+    /// Calls `visit` with each key and entry. Entries added or removed concurrently may or may not
+    /// appear.
+    pub fn for_each(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
+        let size = self.capacity as usize * size_of::<FlowCell>();
+        let cells = Window::open(self.cells.fd().as_fd(), 0, size)?;
+        for (bucket, tags) in (0..).zip(self.tags.u64s()) {
+            let tags = tags.load(Ordering::Acquire);
+            if tags == 0 {
+                continue;
+            }
+            let indexes = bucket * WAYS..(bucket + 1) * WAYS;
+            for index in indexes.filter(|index| tags & tag_mask(*index) != 0) {
+                let cell: FlowCell = cells.read(index as usize);
+                // A program that has just claimed the cell may not have written it yet.
+                if cell.key != 0 {
+                    visit(cell.key, &cell.entry);
+                }
+            }
+        }
+        self.overflow.for_each_batch(|batch| {
+            batch.iter().for_each(|(key, entry)| visit(*key, entry));
+        })
+    }
+
+    /// All keys and entries, in no order.
+    pub fn all(&self) -> io::Result<Vec<(u64, TrackEntry)>> {
+        let mut all = Vec::new();
+        self.for_each(|key, entry| all.push((key, *entry)))?;
+        Ok(all)
+    }
+
+    /// Adds or replaces the entry of `key`, in the place that a program would choose. Fails if
+    /// there is no room.
+    pub fn insert(&self, key: u64, entry: TrackEntry) -> io::Result<()> {
+        self.remove_if(key, |_| true)?;
+        let home = Home::of(key, self.capacity);
+        let tags = self.tags_of(home);
+        let held = tags.load(Ordering::Acquire);
+        let claimed = home
+            .claim(held)
+            .filter(|_| key != 0)
+            .filter(|(_, claimed)| {
+                let swapped =
+                    tags.compare_exchange(held, *claimed, Ordering::AcqRel, Ordering::Acquire);
+                swapped.is_ok()
+            });
+        let Some((index, _)) = claimed else {
+            return self.overflow.add(&key, &entry);
+        };
+        let cell = FlowCell {
+            entry,
+            key,
+            ..FlowCell::default()
+        };
+        self.write(index, cell)
+    }
+
+    /// Removes the entry of `key` if it `is_over`. Returns whether it did.
+    pub fn remove_if(&self, key: u64, is_over: impl Fn(&TrackEntry) -> bool) -> io::Result<bool> {
+        match self.occupied(key)? {
+            Some((index, entry)) if is_over(&entry) => {
+                self.write(
+                    index,
+                    FlowCell {
+                        entry,
+                        ..FlowCell::default()
+                    },
+                )?;
+                let tags = self.tags_of(Home::of(key, self.capacity));
+                tags.fetch_and(!tag_mask(index), Ordering::AcqRel);
+                Ok(true)
+            }
+            // If two CPUs insert one flow at once, it has an entry in both places.
+            Some(_) | None => self.overflow.remove_if(&key, is_over),
+        }
+    }
+
+    /// The index and the entry of the cell that holds `key`.
+    fn occupied(&self, key: u64) -> io::Result<Option<(u32, TrackEntry)>> {
+        let home = Home::of(key, self.capacity);
+        let Some(index) = home.find(self.tags_of(home).load(Ordering::Acquire)) else {
+            return Ok(None);
+        };
+        let cell: Option<FlowCell> = sys::look_up(self.cells.fd().as_fd(), &index)?;
+        let cell = cell.filter(|cell| cell.key == key && key != 0);
+        Ok(cell.map(|cell| (index, cell.entry)))
+    }
+
+    fn write(&self, index: u32, cell: FlowCell) -> io::Result<()> {
+        sys::write_array(self.cells.fd().as_fd(), index, &[cell])
+    }
+
+    fn tags_of(&self, home: Home) -> &AtomicU64 {
+        &self.tags.u64s()[home.bucket() as usize]
+    }
+}
