@@ -91,9 +91,10 @@ pub(crate) struct Case {
     pub(crate) frame: Vec<u8>,
     /// What has to come out, or the figure would mean something else.
     pub(crate) action: Action,
-    /// How many of its flows have to be noted in the end, which must not be more or less either. Where
-    /// all of many are, they are forgotten before each trial, so that every packet begins one.
+    /// How many of its flows have to be noted in the end, which must not be more or less either.
     pub(crate) noted: u32,
+    /// Whether every packet begins a flow. A trial then has one packet of each, and starts without entries.
+    pub(crate) begins: bool,
     /// The case that it is compared with, to say what its feature costs.
     pub(crate) over: Option<&'static str>,
 }
@@ -113,6 +114,7 @@ impl Case {
             frame,
             action,
             noted: 0,
+            begins: false,
             over: None,
         }
     }
@@ -128,6 +130,7 @@ impl Case {
         Some(Self {
             program,
             flows: FLOWS,
+            noted: self.noted * FLOWS,
             ..self.clone()
         })
     }
@@ -138,6 +141,9 @@ pub(crate) const V6: &str = "ipv6";
 
 /// Data of a segment: enough for a frame to have all bytes that are put back.
 pub(crate) const DATA: [u8; 10] = [0x5a; 10];
+
+/// Data of a datagram, which makes its frame as long as a segment's.
+const DATAGRAM: [u8; 22] = [0x5a; 22];
 
 /// All cases, for a node with this many services. The packets are for the last of them.
 pub(crate) fn all(services: u32) -> Vec<Case> {
@@ -168,6 +174,7 @@ pub(crate) fn all(services: u32) -> Vec<Case> {
         ("established_tun", services::PORT, ACK),
         ("syn_tun", services::PORT, SYN),
         ("established_nat", services::PORT_NAT, ACK),
+        ("noted", services::PORT_NOTED, ACK),
     ];
     let mut cases = vec![floor];
     for (family, frame) in pass {
@@ -182,10 +189,20 @@ pub(crate) fn all(services: u32) -> Vec<Case> {
             if port == services::PORT_NAT {
                 // Ports and addresses of either end become others.
                 case.program = Program::PutBack;
-                case.noted = 1;
             }
+            case.noted = u32::from(matches!(port, services::PORT_NAT | services::PORT_NOTED));
             cases.push(case);
         }
+    }
+    let port = services::PORT_UDP;
+    for (family, frame) in [
+        (V4, frame::udp((CLIENT, 40_000), (vip, port), &DATAGRAM)),
+        (
+            V6,
+            frame_v6::udp((CLIENT_V6, 40_000), (vip_v6, port), &DATAGRAM),
+        ),
+    ] {
+        cases.push(Case::new("established_udp", family, frame, Action::Tx));
     }
     let many: Vec<Case> = cases.iter().filter_map(Case::of_many_flows).collect();
     cases.extend(many);

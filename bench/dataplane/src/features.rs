@@ -225,6 +225,7 @@ fn at_services(world: &mut World) -> Result<Vec<Case>> {
                 case.program = Program::RestoredFlows;
                 case.flows = FLOWS;
             }
+            case.begins = feature.begins && feature.notes;
             case.noted = if feature.notes { case.flows } else { 0 };
             cases.push(case);
         }

@@ -80,9 +80,12 @@ impl Measured {
         {
             pods::set_subjects(world, are_subjects)?;
         }
-        let begins = case.noted > 1;
-        // More would find the flows of the first.
-        let packets = if begins { case.flows } else { effort.packets };
+        let packets = if case.begins {
+            // More would find the flows of the first.
+            case.flows
+        } else {
+            effort.packets.max(case.flows)
+        };
         forget_flows(world)?;
         let mut times = Vec::with_capacity(effort.trials);
         for trial in 0..=effort.trials {
@@ -97,7 +100,7 @@ impl Measured {
                 case.name,
                 case.noted
             );
-            if begins {
+            if case.begins {
                 forget_flows(world)?;
             }
         }

@@ -155,6 +155,8 @@ fn aim(row: &Row) -> &'static str {
         ("established_dr", _) => "48; 64k flows 110",
         ("established_tun", _) => "72",
         ("established_nat", _) => "110",
+        ("established_udp", _) => "established_tun + 12",
+        ("noted", _) => "",
         _ => "established + 5",
     }
 }

@@ -5,9 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use anyhow::{Context, Result};
 use fairlead_api::BackendId;
 use fairlead_dataplane_common::maps::FRONTEND_BUCKETS;
+use fairlead_dataplane_common::protocol::{TCP, UDP};
 use fairlead_dataplane_common::{
     Address, BACKEND_ACTIVE, BackendEntry, Config, FRONTEND_EXTERNAL, FRONTEND_USED, FrontendEntry,
-    FrontendKey, SERVICE_DR, SERVICE_NAT, SERVICE_TRACK, ServiceEntry,
+    FrontendKey, SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_NAT, SERVICE_TRACK, ServiceEntry,
 };
 use fairlead_plan::tables::cuckoo;
 use fairlead_plan::tables::maglev::{self, Candidate};
@@ -46,6 +47,16 @@ pub(crate) const PORT_DR: u16 = 81;
 
 /// The port at which all services are translated (nat).
 pub(crate) const PORT_NAT: u16 = 82;
+
+/// The port of the last VIP at which every flow is tracked.
+pub(crate) const PORT_NOTED: u16 = 83;
+
+/// The port of the last VIP that takes datagrams.
+pub(crate) const PORT_UDP: u16 = 84;
+
+/// The services at these two ports. They share the last service's table and backends.
+const SERVICE_OF_NOTED: u32 = 56_000;
+const SERVICE_OF_UDP: u32 = 56_001;
 
 /// The address of a service.
 pub(crate) fn vip(index: u32) -> Ipv4Addr {
@@ -142,10 +153,29 @@ pub(crate) fn fill(world: &mut World, count: u32, protocol: u8) -> Result<()> {
 
         let vips: [(Address, u32); 2] =
             [(vip(index).into(), nat[0]), (vip_v6(index).into(), nat[1])];
-        let asked = vips.into_iter().flat_map(|(vip, nat)| {
-            [(PORT, service), (PORT_DR, service_dr), (PORT_NAT, nat)].map(|at| (vip, at))
-        });
-        for (vip, (port, service)) in asked {
+        let mut asked = Vec::new();
+        for (vip, nat) in vips {
+            let ports = [(PORT, service), (PORT_DR, service_dr), (PORT_NAT, nat)];
+            asked.extend(ports.map(|(port, service)| (vip, protocol, port, service)));
+        }
+        if index == count - 1 {
+            for (protocol, port, slot, flags) in [
+                (TCP, PORT_NOTED, SERVICE_OF_NOTED, SERVICE_TRACK),
+                (UDP, PORT_UDP, SERVICE_OF_UDP, SERVICE_DATAGRAMS),
+            ] {
+                let entry = ServiceEntry {
+                    id: slot,
+                    flags,
+                    ..entry
+                };
+                tables
+                    .services
+                    .set(ServiceEntry::index(0, slot), entry)
+                    .context("write a service")?;
+                asked.extend(vips.map(|(vip, _)| (vip, protocol, port, slot)));
+            }
+        }
+        for (vip, protocol, port, service) in asked {
             let entry = FrontendEntry {
                 key: FrontendKey::new(0, vip, protocol, port.to_be()),
                 service,
