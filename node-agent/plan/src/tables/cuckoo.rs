@@ -18,6 +18,7 @@
 //! [`maps::FRONTENDS_MAX`]: fairlead_dataplane_common::maps::FRONTENDS_MAX
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use fairlead_dataplane_common::maps::FRONTEND_BUCKETS;
 use fairlead_dataplane_common::{
@@ -28,6 +29,9 @@ use imbl::Vector;
 /// The most buckets that a search visits. With two entries per bucket, this allows chains of about
 /// 11 moves.
 const SEARCH_MAX: usize = 4_096;
+
+/// The buckets that are allocated together: 1 KiB.
+const PAGE_BUCKETS: usize = 16;
 
 /// A write of one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +53,8 @@ pub struct Full {
 /// One bank of `frontends`. Cloning takes constant time, so a plan can try its changes on a copy.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Table {
-    buckets: Vector<FrontendBucket>,
+    /// Pages that were never written share one allocation. A whole bank would take 4 MiB.
+    pages: Vector<Arc<[FrontendBucket; PAGE_BUCKETS]>>,
 }
 
 impl std::fmt::Debug for Table {
@@ -60,9 +65,9 @@ impl std::fmt::Debug for Table {
 
 impl Default for Table {
     fn default() -> Self {
+        let empty = Arc::new([FrontendBucket::default(); PAGE_BUCKETS]);
         Self {
-            buckets: std::iter::repeat_n(FrontendBucket::default(), FRONTEND_BUCKETS as usize)
-                .collect(),
+            pages: std::iter::repeat_n(empty, FRONTEND_BUCKETS as usize / PAGE_BUCKETS).collect(),
         }
     }
 }
@@ -78,15 +83,18 @@ impl Table {
             FRONTEND_BUCKETS as usize,
             "one bank is read whole"
         );
-        Self {
-            buckets: buckets.into(),
+        let mut table = Self::default();
+        for (index, bucket) in (0..).zip(buckets) {
+            if bucket != FrontendBucket::default() {
+                *table.bucket_mut(index) = bucket;
+            }
         }
+        table
     }
 
     /// All entries. An entry may appear twice if an agent died while moving it.
     pub fn iter(&self) -> impl Iterator<Item = &FrontendEntry> {
-        self.buckets
-            .iter()
+        self.buckets()
             .flat_map(|bucket| &bucket.entries)
             .filter(|entry| is_used(entry))
     }
@@ -128,20 +136,29 @@ impl Table {
 
     /// Records an executed write.
     pub fn record(&mut self, write: &Write) {
-        self.buckets[write.bucket as usize] = write.content;
+        *self.bucket_mut(write.bucket) = write.content;
     }
 
     /// A bucket by its index in its bank.
     pub fn bucket(&self, bucket: u32) -> &FrontendBucket {
-        &self.buckets[bucket as usize]
+        &self.pages[bucket as usize / PAGE_BUCKETS][bucket as usize % PAGE_BUCKETS]
+    }
+
+    fn bucket_mut(&mut self, bucket: u32) -> &mut FrontendBucket {
+        let page = Arc::make_mut(&mut self.pages[bucket as usize / PAGE_BUCKETS]);
+        &mut page[bucket as usize % PAGE_BUCKETS]
+    }
+
+    fn buckets(&self) -> impl Iterator<Item = &FrontendBucket> {
+        self.pages.iter().flat_map(|page| page.iter())
     }
 
     fn entry(&self, place: Place) -> &FrontendEntry {
-        &self.buckets[place.bucket as usize].entries[place.index]
+        &self.bucket(place.bucket).entries[place.index]
     }
 
     fn put(&mut self, place: Place, entry: FrontendEntry) -> Write {
-        let content = &mut self.buckets[place.bucket as usize];
+        let content = self.bucket_mut(place.bucket);
         content.entries[place.index] = entry;
         Write {
             bucket: place.bucket,
@@ -263,7 +280,7 @@ mod tests {
     #[test]
     fn reader_finds_every_entry_after_each_single_write() {
         let mut table = Table::default();
-        let mut reader = Reader(table.buckets.iter().copied().collect());
+        let mut reader = Reader(table.buckets().copied().collect());
         let mut model: HashMap<FrontendKey, FrontendEntry> = HashMap::new();
         let mut longest = 0;
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
@@ -320,7 +337,7 @@ mod tests {
             assert_eq!(reader.find(key), Some(*entry));
         }
         assert_eq!(table.iter().count(), model.len());
-        assert!(table.buckets.iter().eq(&reader.0));
+        assert!(table.buckets().eq(&reader.0));
     }
 
     #[test]
