@@ -43,6 +43,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
             .await
             .context("cannot open the dataplane")?,
     );
+    tokio::spawn(fairlead_dataplane::return_unused_memory());
     let dns = Arc::new(Keeper::start(
         // The link follows the running binary even when an upgrade has replaced the file.
         "/proc/self/exe".into(),

@@ -42,6 +42,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let seed = seed(&node)?;
     let dataplane = Dataplane::open(node.dataplane()).await;
     let dataplane = Arc::new(dataplane.context("cannot open the dataplane")?);
+    tokio::spawn(fairlead_dataplane::return_unused_memory());
     let listener = socket::bind(&node.socket()).context("cannot bind the agent's socket")?;
     let mut watch = Watch::new(path).with_context(|| format!("cannot watch {}", path.display()))?;
     let mut balancer = Balancer {

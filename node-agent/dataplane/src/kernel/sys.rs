@@ -10,6 +10,7 @@ mod array;
 mod clock;
 mod ethtool;
 mod hash_map;
+pub(crate) mod memory;
 mod window;
 
 use std::ffi::CString;
