@@ -184,11 +184,12 @@ pub(crate) fn status(
         capacity.insert(resource.clone(), Quantity(all.to_string()));
         allocatable.insert(resource.clone(), Quantity(healthy.to_string()));
     }
-    let names = ["", EMBEDDED_HANDLERS[0]]
+    let foreign = config.runtimes.keys().map(String::as_str);
+    let embedded = EMBEDDED_HANDLERS
         .into_iter()
-        .chain(config.runtimes.keys().map(String::as_str));
-    let handlers = names.map(|name| {
-        let is_embedded = if name.is_empty() { config.pods.default_runtime.is_none() } else { name == EMBEDDED_HANDLERS[0] };
+        .filter(|name| !config.runtimes.contains_key(*name));
+    let handlers = [""].into_iter().chain(embedded).chain(foreign).map(|name| {
+        let is_embedded = if name.is_empty() { config.pods.default_runtime.is_none() } else { !config.runtimes.contains_key(name) };
         json!({"name": name, "features": {"recursiveReadOnlyMounts": is_embedded, "userNamespaces": is_embedded}})
     });
     let internal = config
