@@ -129,9 +129,10 @@ impl Download<'_> {
         }
         let path = self.path.to_owned();
         let hash = move || {
-            File::open(&path)
-                .and_then(Digest::of_reader)
-                .map_err(cannot("read", &path))
+            let file = File::open(&path).map_err(cannot("read", &path))?;
+            // Nobody checks a blob again once it has its name, not even after a loss of power.
+            file.sync_data().map_err(cannot("write", &path))?;
+            Digest::of_reader(file).map_err(cannot("read", &path))
         };
         let found = blocking(hash).await?;
         let what = format!("the blob from {}", self.repository.server());

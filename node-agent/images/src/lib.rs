@@ -30,7 +30,7 @@ pub use node_registry::NodeRegistry;
 pub use push::push;
 pub use registry::{NodeCertificate, Proxies};
 pub use settings::{CredentialProvider, RegistrySettings, Settings};
-pub use store::{Images, LayersInUse, Listed, Policy, Request};
+pub use store::{COLLECT_INTERVAL, Images, LayersInUse, Listed, Policy, Request, is_fuller_than};
 pub use unpack::{STEPS, overlay_options, step_main};
 
 /// An image whose layers are unpacked. The store's index holds it in this form.

@@ -17,6 +17,7 @@ use jiff::Timestamp;
 use tokio::process::Command;
 use tokio::sync::watch;
 
+pub use self::collect::{COLLECT_INTERVAL, is_fuller_than};
 pub(crate) use self::import::archives_in;
 pub(crate) use self::index::Index;
 use crate::blobs::Blobs;

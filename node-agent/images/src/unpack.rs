@@ -136,6 +136,8 @@ fn unpack(blob: impl Read, layers_dir: &Path, diff_ids: &[Digest]) -> Result<(),
             nix::mount::umount(&root)?;
         }
         if checked.is_ok() {
+            // After a loss of power, a layer must not have its name without its content.
+            rustix::fs::syncfs(File::open(&unfinished)?)?;
             let (upper, place) = (unfinished.join("upper"), layers_dir.join(name));
             match renameat_with(CWD, &upper, CWD, &place, RenameFlags::NOREPLACE) {
                 // Another step was faster.

@@ -13,7 +13,8 @@ use super::Images;
 use crate::unpack::{EMPTY_LAYER, UNFINISHED};
 use crate::{Error, blocking, cannot, remove_any};
 
-const INTERVAL: Duration = Duration::from_secs(60);
+/// The time between two collections.
+pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a blob without an image stays: a partial download, or what the node's registry fetched for others.
 const RECENT: Duration = Duration::from_secs(24 * 3600);
 
@@ -26,7 +27,7 @@ pub(super) enum Spare {
 impl Images {
     pub(super) async fn watch_disk(&self) {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(COLLECT_INTERVAL).await;
             if let Err(error) = self.collect().await {
                 tracing::warn!(%error, "cannot collect images");
             }
@@ -42,12 +43,12 @@ impl Images {
         let in_use = self.layers_in_use().await?;
         self.state().index.touch(&in_use, Timestamp::now());
         self.sweep(Spare::RecentExcept(Vec::new())).await?;
-        if !self.is_fuller_than(settings.gc_high_percent)? {
+        if !is_fuller_than(&self.dir, settings.gc_high_percent)? {
             return Ok(());
         }
         self.sweep(Spare::Nothing).await?;
         let unused_min = SignedDuration::from_secs(settings.gc_unused_seconds.into());
-        while self.is_fuller_than(settings.gc_low_percent)? {
+        while is_fuller_than(&self.dir, settings.gc_low_percent)? {
             let victim = self.change(|index| {
                 let name = index.victim(&in_use, unused_min, Timestamp::now())?;
                 index.remove_pulled(&name).map(|_| name)
@@ -83,14 +84,18 @@ impl Images {
         })
         .await
     }
+}
 
-    /// Counts as kubelet does: the blocks that are reserved for root count as used.
-    fn is_fuller_than(&self, percent: u8) -> Result<bool, Error> {
-        let disk = nix::sys::statvfs::statvfs(&self.dir);
-        let disk = disk.map_err(|error| cannot("measure", &self.dir)(error.into()))?;
-        let used = disk.blocks().saturating_sub(disk.blocks_available());
-        Ok(u128::from(used) * 100 > u128::from(disk.blocks()) * u128::from(percent))
-    }
+/// Whether more than `percent` of the file system at `dir` is used. As for kubelet, the blocks that are reserved for
+/// root count as used.
+///
+/// # Errors
+/// The directory is missing.
+pub fn is_fuller_than(dir: &Path, percent: u8) -> Result<bool, Error> {
+    let disk = nix::sys::statvfs::statvfs(dir);
+    let disk = disk.map_err(|error| cannot("measure", dir)(error.into()))?;
+    let used = disk.blocks().saturating_sub(disk.blocks_available());
+    Ok(u128::from(used) * 100 > u128::from(disk.blocks()) * u128::from(percent))
 }
 
 fn sweep_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {

@@ -63,6 +63,7 @@ impl Index {
     pub(super) fn save(&self, dir: &Path) -> io::Result<()> {
         let partial = dir.join(FILE).with_added_extension("partial");
         fs::write(&partial, serde_json::to_vec(self)?)?;
+        fs::File::open(&partial)?.sync_data()?;
         fs::rename(partial, dir.join(FILE))
     }
 
