@@ -18,7 +18,7 @@ pub use document::{
     ConfigFile, DOCUMENT_BYTES_MAX, Descriptor, Document, INDEX_DEPTH_MAX, ImageConfig,
     MANIFEST_TYPES, Manifest, architecture, choose,
 };
-pub use pack::{Recipe, pack};
+pub use pack::{Recipe, pack, pack_layers};
 pub use reference::Reference;
 
 /// Why an image cannot be read or written. Each message includes its cause, because it ends up in an event.

@@ -38,9 +38,21 @@ pub struct Recipe {
 /// # Errors
 /// The name is malformed, or a file cannot be read or written.
 pub fn pack(root: &Path, recipe: &Recipe, archive: &Path) -> Result<Digest, Error> {
+    pack_layers(&[root], recipe, archive)
+}
+
+/// Like [`pack`], with one layer for each of `roots`, the lowest first.
+///
+/// # Errors
+/// As [`pack`].
+pub fn pack_layers(roots: &[&Path], recipe: &Recipe, archive: &Path) -> Result<Digest, Error> {
     let name: Reference = recipe.name.parse()?;
-    let (layer, descriptor, diff_id) = write_layer(root, recipe)
-        .map_err(|error| Error::Io(format!("pack {}", root.display()), error))?;
+    let written = roots.iter().map(|root| {
+        write_layer(root, recipe)
+            .map_err(|error| Error::Io(format!("pack {}", root.display()), error))
+    });
+    let (layers, descriptors, diff_ids): (Vec<_>, Vec<_>, Vec<_>) =
+        written.collect::<Result<_, _>>()?;
     let mut run = json!(recipe.config);
     for port in &recipe.ports {
         run["ExposedPorts"][port] = json!({});
@@ -49,14 +61,14 @@ pub fn pack(root: &Path, recipe: &Recipe, archive: &Path) -> Result<Digest, Erro
         "architecture": recipe.architecture.as_deref().unwrap_or(crate::architecture()),
         "os": "linux",
         "config": run,
-        "rootfs": {"type": "layers", "diff_ids": [diff_id]},
+        "rootfs": {"type": "layers", "diff_ids": diff_ids},
     })
     .to_string();
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST_TYPE,
         "config": describe("application/vnd.oci.image.config.v1+json", &config),
-        "layers": [descriptor],
+        "layers": descriptors,
     })
     .to_string();
     let [complete, given] = NAME_ANNOTATIONS;
@@ -73,7 +85,7 @@ pub fn pack(root: &Path, recipe: &Recipe, archive: &Path) -> Result<Digest, Erro
         (blob_path(&Digest::of(&config)), config),
         (blob_path(&digest), manifest),
     ];
-    write_archive(archive, &documents, layer)
+    write_archive(archive, &documents, layers)
         .map_err(|error| Error::Io(format!("write {}", archive.display()), error))?;
     Ok(digest)
 }
@@ -175,15 +187,21 @@ fn append(
 }
 
 /// Replaces `path` at once, so that a node never imports half of it.
-fn write_archive(path: &Path, documents: &[(String, String)], layer: Layer) -> io::Result<()> {
+fn write_archive(
+    path: &Path,
+    documents: &[(String, String)],
+    layers: Vec<Layer>,
+) -> io::Result<()> {
     let mut partial = path.as_os_str().to_owned();
     partial.push(".partial");
     let mut tar = Builder::new(BufWriter::new(File::create(&partial)?));
     for (name, text) in documents {
         tar.append_data(&mut header(0o644, text.len() as u64), name, text.as_bytes())?;
     }
-    let name = blob_path(&layer.digest);
-    tar.append_data(&mut header(0o644, layer.bytes), name, layer.file)?;
+    for layer in layers {
+        let name = blob_path(&layer.digest);
+        tar.append_data(&mut header(0o644, layer.bytes), name, layer.file)?;
+    }
     tar.into_inner()?.flush()?;
     fs::rename(partial, path)
 }
