@@ -93,19 +93,23 @@ containerd.runtimes.runc = {{ runtime_type = "io.containerd.runc.v2", options = 
     /// # Errors
     /// `ctr` fails.
     pub fn import(&self, archive: &Path, name: &str) -> Result<()> {
+        self.images(&["import", "--index-name", name, &archive.to_string_lossy()])
+            .map(drop)
+    }
+
+    /// Runs `ctr images` on the images of pods, and returns what it printed.
+    ///
+    /// # Errors
+    /// `ctr` fails.
+    pub fn images(&self, arguments: &[&str]) -> Result<String> {
         let mut ctr = Command::new(self.programs.join("ctr"));
         ctr.arg("--address").arg(Self::socket(&self.folder));
-        ctr.args([
-            "--namespace",
-            "k8s.io",
-            "images",
-            "import",
-            "--index-name",
-            name,
-        ]);
-        let done = ctr.arg(archive).output()?;
-        ensure!(done.status.success(), "ctr images import: {done:?}");
-        Ok(())
+        let done = ctr
+            .args(["--namespace", "k8s.io", "images"])
+            .args(arguments)
+            .output()?;
+        ensure!(done.status.success(), "ctr images {arguments:?}: {done:?}");
+        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
     }
 }
 

@@ -1,11 +1,11 @@
-//! Debian's docker-registry with TLS and a password, on the loopback of a test's own network namespace.
+//! Debian's docker-registry, on the loopback of a test's own network namespace.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{Deadline, Workspace};
 
@@ -36,33 +36,48 @@ impl Registry {
         json!({"auths": {Self::HOST: {"username": Self::USER, "password": password}}}).to_string()
     }
 
-    /// Starts `command`, which runs [`Self::program`] in the namespace, with its files in `folder`.
+    /// Starts `command`, which runs [`Self::program`] in the namespace, with its files in `folder`. It has TLS and a password.
     ///
     /// # Errors
     /// It does not start to listen.
     pub fn start(
-        mut command: Command,
+        command: Command,
         folder: &Path,
         certificate_pem: &str,
         key_pem: &str,
     ) -> Result<Self> {
-        let file = |name: &str, text: &str| {
-            let path = folder.join(name);
-            fs::write(&path, text).map(|()| path)
-        };
-        let users = format!("{}:{PASSWORD_HASH}\n", Self::USER);
-        let tls = json!({"certificate": file("registry.pem", certificate_pem)?, "key": file("registry.key", key_pem)?});
+        let (certificate, key, users) = (
+            folder.join("registry.pem"),
+            folder.join("registry.key"),
+            folder.join("htpasswd"),
+        );
+        fs::write(&certificate, certificate_pem)?;
+        fs::write(&key, key_pem)?;
+        fs::write(&users, format!("{}:{PASSWORD_HASH}\n", Self::USER))?;
         let config = json!({
-            "version": "0.1",
-            "storage": {"filesystem": {"rootdirectory": folder.join("storage")}},
-            "http": {"addr": Self::HOST, "tls": tls},
-            "auth": {"htpasswd": {"realm": "test", "path": file("htpasswd", &users)?}},
+            "http": {"tls": {"certificate": certificate, "key": key}},
+            "auth": {"htpasswd": {"realm": "test", "path": users}},
         });
+        Self::start_with(command, folder, config)
+    }
+
+    /// Like [`Self::start`], without TLS and a password. containerd expects that of a registry on the loopback.
+    ///
+    /// # Errors
+    /// It does not start to listen.
+    pub fn start_open(command: Command, folder: &Path) -> Result<Self> {
+        Self::start_with(command, folder, json!({}))
+    }
+
+    fn start_with(mut command: Command, folder: &Path, mut config: Value) -> Result<Self> {
+        config["version"] = "0.1".into();
+        config["storage"] = json!({"filesystem": {"rootdirectory": folder.join("storage")}});
+        config["http"]["addr"] = Self::HOST.into();
+        let path = folder.join("registry.yaml");
+        fs::write(&path, config.to_string())?;
         let log = folder.join("registry.log");
         let output = File::options().append(true).create(true).open(&log)?;
-        command
-            .arg("serve")
-            .arg(file("registry.yaml", &config.to_string())?);
+        command.arg("serve").arg(path);
         let process = command.stdout(output.try_clone()?).stderr(output).spawn();
         let process = process.context("start docker-registry (run `cargo xtask setup`)")?;
         let registry = Self { process, log };
