@@ -36,6 +36,7 @@ mod storage;
 mod streams;
 mod sys;
 mod tokens;
+mod turns;
 mod users;
 mod volumes;
 mod worker;

@@ -3,6 +3,7 @@
 mod connect;
 mod leftovers;
 mod oversight;
+mod volume_health;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -32,6 +33,7 @@ use crate::runtime::{PodState, Runtime, RuntimeError, Runtimes, layers_in_use};
 use crate::shim::protocol::Phase;
 use crate::storage::Storage;
 use crate::tokens::TokenIssuer;
+use crate::turns::Turns;
 use crate::worker::{Desired, Ending, Shared, Worker};
 use crate::{Config, Pressure, cni};
 
@@ -55,6 +57,9 @@ pub enum Error {
     /// The plugin for the runtimes of the CRI cannot be installed.
     #[error("cannot install the CNI plugin; see pods.cni_conf_dir and pods.cni_bin_dir")]
     Cni(#[source] io::Error),
+    /// That plugin cannot be removed.
+    #[error("cannot remove the CNI plugin; see pods.cni_conf_dir and pods.cni_bin_dir")]
+    CniRemoval(#[source] io::Error),
     /// The machine's cgroup hierarchies cannot be found.
     #[error("cannot find the cgroup hierarchies")]
     Cgroups(#[source] io::Error),
@@ -199,6 +204,7 @@ impl Pods {
             network,
             issuer,
             storage,
+            lookups: Turns::default(),
             reports,
         });
         let roster = Mutex::new(Roster {

@@ -85,6 +85,7 @@ pub(crate) trait Runtime: Send + Sync {
     async fn run_sandbox(
         &self,
         sandbox: &Sandbox,
+        pod: &Pod,
         addresses: &[IpAddr],
     ) -> Result<(), RuntimeError>;
 

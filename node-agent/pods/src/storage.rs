@@ -17,12 +17,12 @@ mod tool;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::storage;
 use k8s_openapi::api::core::v1::Pod;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 
 pub use self::csi::DriverInfo;
 use self::csi::Drivers;
@@ -34,6 +34,7 @@ pub(crate) use self::resolve::is_managed;
 use self::resolve::{Source, Wanted};
 pub(crate) use self::tool::PATH as TOOLS_PATH;
 use crate::objects::Objects;
+use crate::turns::{Turns, on_thread};
 
 /// How long an operation waits for another one on the same volume.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +47,7 @@ pub(crate) struct Storage {
     records: Records,
     drivers: Drivers,
     /// One operation at a time for each volume.
-    turns: Mutex<BTreeMap<Backing, Weak<AsyncMutex<()>>>>,
+    turns: Turns<Backing>,
 }
 
 impl Storage {
@@ -57,7 +58,7 @@ impl Storage {
             node: node.to_owned(),
             records: Records::open(root.join("mounts"))?,
             drivers: Drivers::open(root)?,
-            turns: Mutex::default(),
+            turns: Turns::default(),
         })
     }
 
@@ -281,7 +282,7 @@ impl Storage {
     }
 
     async fn turn(&self, backing: &Backing) -> Result<OwnedMutexGuard<()>, String> {
-        let backing = &match backing.clone() {
+        let backing = match backing.clone() {
             // A logout must not overtake the login for another disk of the target.
             Backing::Iscsi { target, .. } => Backing::Iscsi {
                 target: target.by_name(),
@@ -289,17 +290,7 @@ impl Storage {
             },
             other => other,
         };
-        let turn = {
-            let mut turns = locked(&self.turns);
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns
-                .get(backing)
-                .and_then(Weak::upgrade)
-                .unwrap_or_default();
-            turns.insert(backing.clone(), Arc::downgrade(&turn));
-            turn
-        };
-        let taken = tokio::time::timeout(TURN_WAIT_MAX, turn.lock_owned()).await;
+        let taken = tokio::time::timeout(TURN_WAIT_MAX, self.turns.take(backing)).await;
         taken.map_err(|_| "another operation on the volume has not ended yet".to_owned())
     }
 }
@@ -308,8 +299,8 @@ impl Storage {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(io::Error::other)
+    on_thread(work)
+        .await
         .flatten()
         .map_err(|error| error.to_string())
 }

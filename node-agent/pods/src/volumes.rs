@@ -8,10 +8,11 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
-use k8s_openapi::api::core::v1::{Container, Pod, Volume};
+use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, Pod, Volume};
 
 use self::place::is_on_shared_mount;
 pub(crate) use self::place::{check_host_path, sub_directory};
@@ -22,6 +23,10 @@ use crate::shim::protocol::Tmpfs;
 use crate::spec::{BindMount, Device, Environment, Surroundings};
 use crate::storage::{Record, is_managed};
 use crate::tokens::Tokens;
+use crate::turns::Turns;
+
+/// After this long, a volume's file system counts as hanging.
+pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Why a volume cannot be offered yet: Event `FailedMount`, tried again.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +87,7 @@ impl Volumes<'_> {
     }
 
     fn prepare_one(&self, volume: &Volume) -> Result<(), VolumeError> {
-        if is_managed(volume) {
+        if is_managed(volume) || volume.host_path.is_some() {
             return Ok(());
         }
         if volume.image.is_some() {
@@ -90,9 +95,7 @@ impl Volumes<'_> {
             return Ok(());
         }
         let path = self.path(&volume.name);
-        let made = if let Some(host) = &volume.host_path {
-            return check_host_path(&volume.name, host);
-        } else if let Some(empty_dir) = &volume.empty_dir {
+        let made = if let Some(empty_dir) = &volume.empty_dir {
             if path.exists() {
                 return Ok(());
             }
@@ -110,6 +113,26 @@ impl Volumes<'_> {
                 volume: volume.name.clone(),
                 source,
             })
+    }
+
+    /// Checks the types of the `hostPath` volumes, and creates those that ask for it.
+    pub(crate) async fn check_host_paths(
+        &self,
+        lookups: &Turns<PathBuf>,
+    ) -> Result<(), VolumeError> {
+        for volume in self.volumes() {
+            let has_type = |host: &HostPathVolumeSource| {
+                host.type_.as_ref().is_some_and(|kind| !kind.is_empty())
+            };
+            if let Some(host) = volume.host_path.clone().filter(has_type) {
+                let root = PathBuf::from(&host.path);
+                look_up(lookups, &volume.name, root, move |name, _| {
+                    check_host_path(name, &host)
+                })
+                .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Memory volumes, to be mounted by the runtime.
@@ -168,10 +191,11 @@ impl Volumes<'_> {
     }
 
     /// The container's mounts of them. `environment` is the container's.
-    pub(crate) fn mounts(
+    pub(crate) async fn mounts(
         &self,
         container: &Container,
         environment: &Environment,
+        lookups: &Turns<PathBuf>,
     ) -> Result<Vec<BindMount>, VolumeError> {
         let mut mounts = Vec::new();
         for mount in container.volume_mounts.iter().flatten() {
@@ -204,7 +228,8 @@ impl Volumes<'_> {
                 if is_in_memory(volume) {
                     place_in_memory = Some(sub_path);
                 } else {
-                    source = sub_directory(&volume.name, &source, &sub_path)?;
+                    let find = move |name: &str, root: &Path| sub_directory(name, root, &sub_path);
+                    source = look_up(lookups, &volume.name, source, find).await?;
                 }
             }
             let writable = volume.empty_dir.is_some()
@@ -214,7 +239,8 @@ impl Volumes<'_> {
                     .get(&volume.name)
                     .is_some_and(|record| !record.read_only);
             let is_shared = mount.mount_propagation.as_deref() == Some("Bidirectional");
-            if is_shared && !is_on_shared_mount(&source) {
+            let propagates = |_: &str, path: &Path| Ok(is_on_shared_mount(path));
+            if is_shared && !look_up(lookups, &volume.name, source.clone(), propagates).await? {
                 return Err(VolumeError::Unusable {
                     volume: volume.name.clone(),
                     why: format!(
@@ -292,6 +318,21 @@ impl Volumes<'_> {
         }
         Ok(())
     }
+}
+
+/// Calls `work` with a volume's name and a path in it, whose file system may hang.
+async fn look_up<T: Send + 'static>(
+    lookups: &Turns<PathBuf>,
+    volume: &str,
+    path: PathBuf,
+    work: impl FnOnce(&str, &Path) -> Result<T, VolumeError> + Send + 'static,
+) -> Result<T, VolumeError> {
+    let name = volume.to_owned();
+    let found = lookups.attempt(path.clone(), ANSWER_WAIT_MAX, move || work(&name, &path));
+    found.await.map_err(|source| VolumeError::Io {
+        volume: volume.to_owned(),
+        source,
+    })?
 }
 
 pub(crate) fn is_in_memory(volume: &Volume) -> bool {
@@ -397,12 +438,15 @@ mod tests {
     #[test]
     fn host_path_of_the_wrong_type_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let volume = |kind| {
-            pod(serde_json::json!({"name": "v", "hostPath":
-                {"path": dir.path().to_str().unwrap(), "type": kind}}))
+        let check = |kind: &str| {
+            let host = HostPathVolumeSource {
+                path: dir.path().display().to_string(),
+                type_: Some(kind.to_owned()),
+            };
+            check_host_path("v", &host)
         };
-        prepare(&volume("Directory"), &Objects::default(), dir.path()).unwrap();
-        assert!(prepare(&volume("File"), &Objects::default(), dir.path()).is_err());
+        check("Directory").unwrap();
+        assert!(check("File").is_err());
     }
 
     #[test]

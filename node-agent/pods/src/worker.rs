@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<crate::storage::Storage>,
+    /// Looks into volumes, which may hang. The key is the volume's path on the node.
+    pub(crate) lookups: crate::turns::Turns<PathBuf>,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,
@@ -178,12 +180,13 @@ impl Worker {
     async fn serve(&mut self) -> bool {
         // Before the adoption, during which a token may arrive.
         let mut tokens = self.tokens.changes();
-        self.adopt().await;
+        Box::pin(self.adopt()).await;
         let (mut images, mut pulls) = (self.shared.images.changes(), self.pulls.changes());
         let mut verdicts = self.probes.changes();
         let (mut room, mut offer) = (self.shared.ledger.changes(), self.shared.offer.subscribe());
         loop {
-            let wake_at = match self.step().await {
+            // Boxed, so that a waiting pod does not hold the memory of its largest step.
+            let wake_at = match Box::pin(self.step()).await {
                 Step::Gone => return true,
                 Step::Again => continue,
                 Step::Wait(wake_at) => wake_at,

@@ -74,15 +74,12 @@ pub(crate) fn agent(sample: &Sample) -> String {
             let claim = ("persistentvolumeclaim", volume.claim.as_deref()?);
             Some((
                 labels(&[("namespace", &pod.place.namespace), claim]),
-                &volume.path,
+                volume.filesystem?,
             ))
         })
     });
     // Several pods may share a claim.
     let claims: std::collections::BTreeMap<_, _> = claims.collect();
-    let claims = claims
-        .into_iter()
-        .filter_map(|(labels, path)| Some((labels, Filesystem::at(path)?)));
     write(&mut page, &VOLUMES, &Vec::from_iter(claims));
     write_process(&mut page);
     page.finish()

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 
-use crate::Group;
+use crate::{Filesystem, Group};
 
 /// A pod with a running container.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +57,8 @@ pub struct VolumePlace {
     pub path: PathBuf,
     /// The claim behind it. Without one, it is a directory on the node's own disk.
     pub claim: Option<String>,
+    /// The figures of a claim's file system. The caller reads them, because that may hang.
+    pub filesystem: Option<Filesystem>,
 }
 
 impl PodPlace {

@@ -66,18 +66,17 @@ impl Writer<'_> {
                 "rootfs": on_disk(&one.writable), "logs": on_disk(&one.logs),
             })
         }));
-        let volumes = Value::from_iter(place.volumes.iter().map(|volume| {
+        let volumes = Value::from_iter(place.volumes.iter().filter_map(|volume| {
             let mut shown = match &volume.claim {
                 None => on_disk(&volume.path),
                 Some(claim) => {
-                    let mut shown =
-                        self.filesystem(Filesystem::at(&volume.path).unwrap_or_default());
+                    let mut shown = self.filesystem(volume.filesystem?);
                     shown["pvcRef"] = json!({"name": claim, "namespace": place.namespace});
                     shown
                 }
             };
             shown["name"] = volume.name.as_str().into();
-            shown
+            Some(shown)
         }));
         let mut shown = json!({
             "podRef": {"name": place.name, "namespace": place.namespace, "uid": place.uid},

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use super::{INTERFACE, VERSIONS, find_list, result};
+use super::{INTERFACE, VERSIONS, capabilities, find_list, result};
 use crate::Config;
 use crate::files::{remove_file_if_any, write_atomically};
 use crate::shim::protocol::Sandbox;
@@ -26,6 +27,9 @@ struct Chain {
     uid: String,
     netns: PathBuf,
     arguments: String,
+    /// The pod's values, by capability.
+    #[serde(default)]
+    capabilities: Map<String, Value>,
     /// The result of the last plugin that has succeeded.
     previous: Value,
 }
@@ -34,6 +38,7 @@ struct Chain {
 pub(crate) async fn add(
     config: &Config,
     sandbox: &Sandbox,
+    pod: &Pod,
     addresses: &[IpAddr],
 ) -> Result<(), String> {
     let Sandbox {
@@ -50,7 +55,9 @@ pub(crate) async fn add(
     let Some(list) = find_list(&config.settings.cni_conf_dir)? else {
         return Ok(());
     };
+    let cgroup = sandbox.cgroups.oci_path("");
     let mut chain = Chain {
+        capabilities: capabilities::values(pod, cgroup.to_string_lossy().trim_end_matches('/')),
         previous: result(
             list["cniVersion"].as_str().unwrap_or(VERSIONS[3]),
             netns,
@@ -110,6 +117,7 @@ impl Chain {
         for key in ["cniVersion", "name"] {
             plugin[key] = self.list[key].clone();
         }
+        capabilities::grant(&mut plugin, &self.capabilities);
         plugin["prevResult"] = self.previous.clone();
         let programs = &config.settings.cni_bin_dir;
         let ran = async {

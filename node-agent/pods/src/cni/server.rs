@@ -18,6 +18,8 @@ use crate::files::{remove_file_if_any, write_atomically};
 use crate::{Config, PodNetwork};
 
 const SOCKET: &str = "cni.sock";
+/// containerd requires the second plugin.
+const LINKS: [&str; 2] = [PLUGIN, "loopback"];
 const LIST: &str = "10-fairlead.conflist";
 
 /// Links the plugin into its directory, writes a list unless the administrator has one, and listens.
@@ -29,7 +31,7 @@ pub(crate) fn install(config: &Config) -> io::Result<UnixListener> {
     );
     let listener = UnixListener::from_std(fairlead_config::bind_private(&socket)?)?;
     fs::create_dir_all(programs)?;
-    for name in [PLUGIN, "loopback"] {
+    for name in LINKS {
         let link = programs.join(name);
         if name == PLUGIN || !link.exists() {
             remove_file_if_any(&link)?;
@@ -37,11 +39,36 @@ pub(crate) fn install(config: &Config) -> io::Result<UnixListener> {
         }
     }
     if find_list(lists).map_err(io::Error::other)?.is_none() {
-        let list = json!({"cniVersion": VERSIONS[3], "name": PLUGIN, "plugins": [{"type": PLUGIN, "socket": socket}]});
         fs::create_dir_all(lists)?;
-        write_atomically(&lists.join(LIST), format!("{list:#}\n").as_bytes())?;
+        write_atomically(&lists.join(LIST), own_list(config).as_bytes())?;
     }
     Ok(listener)
+}
+
+/// Removes what [`install`] has made. A list that the administrator has written or changed stays, and so does
+/// another program of a link's name.
+pub(crate) fn uninstall(config: &Config) -> io::Result<()> {
+    let list = config.settings.cni_conf_dir.join(LIST);
+    if fs::read_to_string(&list).is_ok_and(|text| text == own_list(config)) {
+        remove_file_if_any(&list)?;
+    }
+    let [own, loopback] = LINKS.map(|name| config.settings.cni_bin_dir.join(name));
+    // Another node of this machine may have the same directory, so only a node with runtimes removes links.
+    if let Ok(program) = fs::read_link(&own)
+        && !config.runtimes.is_empty()
+    {
+        if fs::read_link(&loopback).is_ok_and(|target| target == program) {
+            remove_file_if_any(&loopback)?;
+        }
+        remove_file_if_any(&own)?;
+    }
+    remove_file_if_any(&config.run_dir.join(SOCKET))
+}
+
+fn own_list(config: &Config) -> String {
+    let socket = config.run_dir.join(SOCKET);
+    let list = json!({"cniVersion": VERSIONS[3], "name": PLUGIN, "plugins": [{"type": PLUGIN, "socket": socket}]});
+    format!("{list:#}\n")
 }
 
 pub(crate) async fn serve(

@@ -17,7 +17,7 @@ use crate::{Config, PodNetwork, cni};
 
 impl Pods {
     /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,
-    /// cgroups, logs. No [`Pods`] of this configuration may be alive. Images and the data of volumes stay.
+    /// cgroups, logs, the CNI plugin. No [`Pods`] of this configuration may be alive. Images and the data of volumes stay.
     ///
     /// # Errors
     /// At the first thing that cannot be removed; calling it again goes on from there.
@@ -40,6 +40,8 @@ impl Pods {
             let path = config.pod_data_dir(&uid);
             remove_tree_if_any(&path).map_err(unusable(&path))?;
         }
+        // Last, because a runtime calls the plugin when it removes a pod.
+        cni::server::uninstall(&config).map_err(Error::CniRemoval)?;
         remove_tree_if_any(&config.log_dir).map_err(unusable(&config.log_dir))?;
         Mounts::discover()
             .and_then(|mounts| mounts.remove_node(&config.cgroup_prefix, &config.cgroup_v2))

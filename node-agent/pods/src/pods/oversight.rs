@@ -7,7 +7,7 @@ use fairlead_api::footprint;
 use fairlead_usage::{
     ContainerPlace, Filesystem, MachineSample, PodPlace, Recorder, Sample, VolumePlace,
 };
-use fairlead_views::usage::{PageRequest, Usage};
+use fairlead_views::usage::{Page, PageRequest, Usage};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::spawn_blocking;
@@ -25,9 +25,13 @@ use crate::worker::{Ending, Shared};
 const END_WAIT: Duration = Duration::from_secs(3);
 
 impl Pods {
-    /// Samples the usage and evicts pods under pressure. Never returns.
+    /// Samples the usage, evicts pods under pressure, and reports volumes that hang. Never returns.
     pub async fn watch_over(&self) {
-        tokio::join!(self.record_usage(), self.relieve_pressure());
+        tokio::join!(
+            self.record_usage(),
+            self.relieve_pressure(),
+            self.watch_volumes()
+        );
     }
 
     /// The latest rates of the node and its pods.
@@ -41,7 +45,10 @@ impl Pods {
         let render = self
             .recorder()
             .page(request, config.node_name.as_str(), &config.data_dir);
-        let places = self.places().await;
+        let mut places = self.places().await;
+        if matches!(request.page, Page::Agent | Page::Summary) {
+            self.measure_claims(&mut places).await;
+        }
         let rendered = spawn_blocking(move || render(&Sample::take(places)));
         rendered.await.unwrap_or_default()
     }
@@ -157,7 +164,7 @@ impl Pods {
         sample.await.unwrap_or_default()
     }
 
-    async fn places(&self) -> Vec<PodPlace> {
+    pub(super) async fn places(&self) -> Vec<PodPlace> {
         let roster = self.roster.lock().await;
         let places = roster
             .workers
@@ -234,7 +241,12 @@ fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
             None => return None,
         };
         let name = volume.name.clone();
-        Some(VolumePlace { name, path, claim })
+        Some(VolumePlace {
+            name,
+            path,
+            claim,
+            filesystem: None,
+        })
     });
     places.collect()
 }

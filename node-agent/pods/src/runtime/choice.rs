@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fairlead_api::kinds::runtime_class::{EMBEDDED_HANDLERS, HANDLER_ANNOTATION};
 use fairlead_images::Images;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::cri::{CriRuntime, RUNTIME_FILE};
@@ -64,8 +64,13 @@ impl Runtimes {
         self.embedded.clone()
     }
 
-    /// Follows the runtimes that report no changes by themselves.
+    /// Follows the runtimes that report no changes by themselves, and collects their images.
     pub(crate) async fn follow(&self) {
-        join_all(self.foreign.values().map(|runtime| runtime.follow())).await;
+        join_all(
+            self.foreign
+                .values()
+                .map(|runtime| join(runtime.follow(), runtime.watch_disk())),
+        )
+        .await;
     }
 }

@@ -3,6 +3,7 @@
 //! The runtime holds the sandboxes, containers and images. Each container carries its [`ContainerRecord`] in an
 //! annotation. The agent keeps what it keeps for the embedded runtime: files, volumes, the pod's cgroup and addresses.
 
+mod collect;
 mod config;
 mod images;
 mod state;
@@ -25,6 +26,7 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
+use self::collect::LastUses;
 use self::state::Tracked;
 use super::{PodState, Runtime, RuntimeError, StartError, read_sandbox};
 use crate::Config;
@@ -57,6 +59,7 @@ pub(crate) struct CriRuntime {
     channel: Channel,
     /// By uid.
     pods: Mutex<BTreeMap<String, Arc<Tracked>>>,
+    last_uses: Mutex<LastUses>,
     /// `containerd` or `cri-o`.
     scheme: tokio::sync::OnceCell<String>,
 }
@@ -75,6 +78,7 @@ impl CriRuntime {
             name: name.to_owned(),
             channel: endpoint.connect_lazy(),
             pods: Mutex::default(),
+            last_uses: Mutex::default(),
             scheme: tokio::sync::OnceCell::new(),
             config,
             images,
@@ -229,7 +233,12 @@ impl Runtime for CriRuntime {
         Err(RuntimeError::new("cannot connect the pod", why))
     }
 
-    async fn run_sandbox(&self, sandbox: &Sandbox, _: &[IpAddr]) -> Result<(), RuntimeError> {
+    async fn run_sandbox(
+        &self,
+        sandbox: &Sandbox,
+        _: &Pod,
+        _: &[IpAddr],
+    ) -> Result<(), RuntimeError> {
         let dir = self.config.pod_run_dir(&sandbox.uid);
         let bytes = serde_json::to_vec(sandbox).expect("a sandbox is plain data");
         write_atomically(&dir.join(SANDBOX_FILE), &bytes).map_err(on_disk)?;

@@ -201,13 +201,14 @@ impl Runtime for EmbeddedRuntime {
     async fn run_sandbox(
         &self,
         sandbox: &Sandbox,
+        pod: &Pod,
         addresses: &[IpAddr],
     ) -> Result<(), RuntimeError> {
         let dir = self.dir(&sandbox.uid);
         if self.living_shim(&sandbox.uid).is_some() {
             return Ok(());
         }
-        let chained = crate::cni::chain::add(&self.config, sandbox, addresses).await;
+        let chained = crate::cni::chain::add(&self.config, sandbox, pod, addresses).await;
         chained.map_err(|why| RuntimeError::new("cannot set up the pod's network", why))?;
         let fail = |error: io::Error| RuntimeError::new("cannot start the pod's sandbox", error);
         let bytes = serde_json::to_vec(sandbox).expect("a sandbox is plain data");

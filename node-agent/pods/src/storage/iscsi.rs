@@ -1,5 +1,7 @@
 //! iSCSI disks, through the node's open-iscsi.
 
+mod chap;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,7 +10,7 @@ use k8s_openapi::api::core::v1::ISCSIPersistentVolumeSource;
 use serde::{Deserialize, Serialize};
 
 use super::resolve::Texts;
-use super::tool;
+use super::{blocking, tool};
 
 const PROGRAM: &str = "iscsiadm";
 const PORT: u16 = 3260;
@@ -123,7 +125,12 @@ impl Disk {
             .filter(|_| self.uses_chap);
         // After a reboot, the volume may belong to another node.
         let settings: Vec<_> = chap.chain([("node.startup", "manual")]).collect();
-        for (name, value) in settings {
+        let mut hidden = Texts::new();
+        for (name, mut value) in settings {
+            if chap::is_secret(name) && !value.is_empty() {
+                hidden.insert(name.to_owned(), value.to_owned());
+                value = chap::PLACEHOLDER;
+            }
             target
                 .run(
                     portal,
@@ -131,6 +138,10 @@ impl Disk {
                     None,
                 )
                 .await?;
+        }
+        if !hidden.is_empty() {
+            let name = target.name.clone();
+            blocking(move || chap::write(&name, &hidden)).await?;
         }
         target.run(portal, &["--login"], Some(SESSION_EXISTS)).await
     }

@@ -190,7 +190,12 @@ impl Worker {
         self.tokens.first_answers().await;
         let surroundings = self.surroundings();
         let volumes = self.volumes(desired, &surroundings);
-        match volumes.prepare().and_then(|()| volumes.memory_volumes()) {
+        let checked = volumes.check_host_paths(&self.shared.lookups).await;
+        match volumes
+            .prepare()
+            .and(checked)
+            .and_then(|()| volumes.memory_volumes())
+        {
             Ok(tmpfs) => sandbox.tmpfs.extend(tmpfs),
             Err(error) => {
                 self.awaits_volume = true;
@@ -218,7 +223,13 @@ impl Worker {
         for (name, content) in files {
             fs::write(self.data_dir().join(name), content).map_err(|error| failed(&error))?;
         }
-        let ran = self.runtime.run_sandbox(&sandbox, &self.pod_ips).await;
+        if let Some(message) = cni::capabilities::unmet(&desired.pod) {
+            self.events.warning("BandwidthNotLimited", message).await;
+        }
+        let ran = self
+            .runtime
+            .run_sandbox(&sandbox, &desired.pod, &self.pod_ips)
+            .await;
         ran.map_err(|error| failed(&error))
     }
 

@@ -181,7 +181,10 @@ impl Worker {
         .map_err(unusable)?;
         let volumes = self.volumes(desired, &surroundings);
         volumes.prepare().map_err(unusable)?;
-        let mut mounts = volumes.mounts(container, &environment).map_err(unusable)?;
+        let lookups = &self.shared.lookups;
+        volumes.check_host_paths(lookups).await.map_err(unusable)?;
+        let mounts = volumes.mounts(container, &environment, lookups).await;
+        let mut mounts = mounts.map_err(unusable)?;
         let mut hardware = Hardware {
             devices: volumes.devices(container).map_err(unusable)?,
             numa_node: grant.numa_node,

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use crate::node::{Node, on_node};
 use crate::storage::{bound, claim, merged, objects, plain, run, shell};
 
-const NAME: &str = "test.example.com";
+pub(crate) const NAME: &str = "test.example.com";
 
 /// Each occurrence of a field. A number is given in decimal digits.
 fn fields(mut message: &[u8], number: u64) -> Vec<Vec<u8>> {
@@ -62,7 +62,7 @@ fn field(number: u8, content: impl AsRef<[u8]>) -> Vec<u8> {
     [&bytes, content.as_ref()].concat()
 }
 
-struct Driver {
+pub(crate) struct Driver {
     /// Holds a directory for each volume.
     dir: PathBuf,
     socket: PathBuf,
@@ -72,8 +72,8 @@ struct Driver {
 }
 
 impl Driver {
-    async fn start(node: &mut Node) -> Arc<Self> {
-        let root = &node.config.data_dir;
+    /// Serves the agent whose data directory is `root`.
+    pub(crate) fn listen(root: &Path) -> Arc<Self> {
         let driver = Arc::new(Self {
             dir: root.join("driver"),
             socket: root.join("plugins/s"),
@@ -83,6 +83,23 @@ impl Driver {
         for socket in [driver.socket.clone(), root.join("plugins_registry/s")] {
             tokio::spawn(Arc::clone(&driver).serve(UnixListener::bind(socket).unwrap()));
         }
+        driver
+    }
+
+    /// Makes a volume or a snapshot, empty or as a copy of another one: CreateVolume and CreateSnapshot.
+    pub(crate) fn create(&self, handle: &str, source: Option<&str>) {
+        fs::create_dir_all(self.dir.join(handle)).unwrap();
+        for file in source
+            .into_iter()
+            .flat_map(|source| fs::read_dir(self.dir.join(source)).unwrap())
+        {
+            let file = file.unwrap();
+            fs::copy(file.path(), self.dir.join(handle).join(file.file_name())).unwrap();
+        }
+    }
+
+    async fn start(node: &mut Node) -> Arc<Self> {
+        let driver = Self::listen(&node.config.data_dir);
         let is_registered = |report: &Report| {
             matches!(report, Report::Storage { drivers, .. }
                 if drivers.iter().any(|one| (&*one.name, &*one.node_id, one.volumes_max, &*one.topology["rack"]) == (NAME, "id-1", 9, "r1")))

@@ -3,11 +3,13 @@
 mod changes;
 mod csi;
 mod devices;
+mod hanging;
 mod images;
 mod isolation;
 mod node;
 mod oversight;
 mod runtimes;
+mod snapshots;
 mod storage;
 mod streams;
 mod tokens;

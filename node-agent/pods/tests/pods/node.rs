@@ -147,6 +147,12 @@ impl Node {
         );
     }
 
+    /// Ends the agent, and does what `fairlead-agent cleanup` does for pods.
+    pub(crate) async fn clean_up(&mut self) {
+        self.pods = None;
+        Pods::destroy(&self.config, &*self.network).await.unwrap();
+    }
+
     /// Ends the agent, and takes from a pod of the embedded runtime what a reboot takes.
     pub(crate) async fn lose_power(&mut self, pod: &Pod) {
         self.pods = None;
@@ -157,7 +163,7 @@ impl Node {
         let data = self.config.data_dir.join("pods").join(uid);
         let copied = Command::new("cp").arg("-ax").args([&data, &kept]).status();
         assert!(copied.unwrap().success());
-        Pods::destroy(&self.config, &*self.network).await.unwrap();
+        self.clean_up().await;
         fs::rename(kept, data).unwrap();
     }
 

@@ -1,12 +1,15 @@
 //! One suite of behaviours against the embedded runtime and containerd, and chained CNI plugins.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use fairlead_images::{Keyring, RegistrySettings};
+use fairlead_oci::Recipe;
 use fairlead_pods::{Objects, RuntimeSettings};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use serde_json::{Value, json};
-use testbed::{Containerd, Workspace};
+use testbed::{Containerd, Deadline, Registry, Workspace};
 
 use crate::node::{self, IMAGE, Node, container, on_node, waiting};
 use crate::streams::converse_with;
@@ -30,26 +33,7 @@ fn embedded_runtime_behaves() {
 #[test]
 fn containerd_behaves() {
     on_node(|mut node| async move {
-        let folder = node.config.data_dir.with_file_name("cri");
-        let runtime = RuntimeSettings {
-            socket: Containerd::socket(&folder),
-            handler: String::new(),
-        };
-        node.config
-            .runtimes
-            .insert("containerd".to_owned(), runtime);
-        let settings = &mut node.config.settings;
-        settings.default_runtime = Some("containerd".to_owned());
-        (settings.cni_conf_dir, settings.cni_bin_dir) = (folder.join("net.d"), folder.join("cni"));
-        node.restart_agent().await;
-        start_containerd(&mut node);
-        let archive = folder.join("image.tar");
-        fs::write(&archive, node::image()).unwrap();
-        node.containerd
-            .as_ref()
-            .unwrap()
-            .import(&archive, FOREIGN_IMAGE)
-            .unwrap();
+        use_containerd(&mut node).await;
         Suite {
             node,
             scheme: "containerd://",
@@ -58,6 +42,30 @@ fn containerd_behaves() {
         .run()
         .await;
     });
+}
+
+/// Makes containerd the default runtime, with the test's image.
+async fn use_containerd(node: &mut Node) {
+    let folder = node.config.data_dir.with_file_name("cri");
+    let runtime = RuntimeSettings {
+        socket: Containerd::socket(&folder),
+        handler: String::new(),
+    };
+    node.config
+        .runtimes
+        .insert("containerd".to_owned(), runtime);
+    let settings = &mut node.config.settings;
+    settings.default_runtime = Some("containerd".to_owned());
+    (settings.cni_conf_dir, settings.cni_bin_dir) = (folder.join("net.d"), folder.join("cni"));
+    node.restart_agent().await;
+    start_containerd(node);
+    let archive = folder.join("image.tar");
+    fs::write(&archive, node::image()).unwrap();
+    node.containerd
+        .as_ref()
+        .unwrap()
+        .import(&archive, FOREIGN_IMAGE)
+        .unwrap();
 }
 
 fn start_containerd(node: &mut Node) {
@@ -223,5 +231,160 @@ fn chained_plugin_tunes_the_pods_network_once_it_is_installed() {
         std::os::unix::fs::symlink(plugins, &settings.cni_bin_dir).unwrap();
         node.wait_until_ready(&pod).await;
         node.wait_for_log(&pod, "777\n").await;
+    });
+}
+
+#[test]
+fn chained_plugin_gets_its_capabilities_at_add_and_del() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let (settings, seen) = (node.config.settings.clone(), node.config.run_dir.clone());
+        let plugin =
+            json!({"type": "recorder", "capabilities": {"portMappings": true, "bandwidth": true}});
+        let list = json!({"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "fairlead"}, plugin]});
+        fs::create_dir(&settings.cni_conf_dir).unwrap();
+        fs::write(settings.cni_conf_dir.join("10.conflist"), list.to_string()).unwrap();
+        let program = settings.cni_bin_dir.join("recorder");
+        fs::create_dir(&settings.cni_bin_dir).unwrap();
+        fs::write(
+            &program,
+            format!("#!/bin/sh\ncat > {}/$CNI_COMMAND\n", seen.display()),
+        )
+        .unwrap();
+        fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+        let mut pod = node::pod(
+            "p",
+            json!({"containers": [{"name": "a", "ports": [{"containerPort": 80, "hostPort": 8000}]}]}),
+        );
+        pod.metadata.annotations =
+            Some([("kubernetes.io/egress-bandwidth".to_owned(), "1M".to_owned())].into());
+        node.assign(&[&pod]).await;
+        node.wait_until_ready(&pod).await;
+        node.wait_for_event("BandwidthNotLimited", "egress-bandwidth")
+            .await;
+        node.restart_agent().await;
+        node.assign(&[&pod]).await;
+        node.wait_until_ready(&pod).await;
+        node.assign(&[]).await;
+        node.wait_until_gone(&pod).await;
+        let mapping =
+            json!({"hostPort": 8000, "containerPort": 80, "protocol": "tcp", "hostIP": ""});
+        for command in ["ADD", "DEL"] {
+            let given: Value =
+                serde_json::from_slice(&fs::read(seen.join(command)).unwrap()).unwrap();
+            assert_eq!(
+                given["runtimeConfig"],
+                json!({"portMappings": [mapping]}),
+                "{command}"
+            );
+        }
+    });
+}
+
+#[test]
+fn full_disk_costs_containerd_only_its_unused_pulled_images() {
+    on_node(|mut node| async move {
+        use_containerd(&mut node).await;
+        let dir = tempfile::tempdir().unwrap();
+        let command = Command::new(Registry::program(&Workspace::locate().unwrap()));
+        let _registry = Registry::start_open(command, dir.path()).unwrap();
+        let plain = RegistrySettings {
+            plain_http: true,
+            ..RegistrySettings::default()
+        };
+        node.config.images.registries = [(Registry::HOST.to_owned(), plain)].into();
+        let names =
+            ["used", "unused", "imported"].map(|name| format!("{}/{name}:1", Registry::HOST));
+        let (root, archive) = (dir.path().join("root"), dir.path().join("image.tar"));
+        fs::create_dir(&root).unwrap();
+        for name in &names {
+            fs::write(root.join("name"), name).unwrap();
+            let recipe = Recipe {
+                name: name.clone(),
+                ..Recipe::default()
+            };
+            fairlead_oci::pack(&root, &recipe, &archive).unwrap();
+            let (name, keyring) = (name.parse().unwrap(), Keyring::default());
+            fairlead_images::push(&archive, &name, &keyring, &node.config.images)
+                .await
+                .unwrap();
+        }
+        node.containerd
+            .as_ref()
+            .unwrap()
+            .import(&archive, &names[2])
+            .unwrap();
+        // A container that cannot start uses its image too.
+        let user = |name, image: &str| {
+            node::pod(
+                name,
+                json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": image, "command": ["/none"]}]}),
+            )
+        };
+        let (staying, leaving) = (user("staying", &names[0]), user("leaving", &names[1]));
+        node.assign(&[&staying, &leaving]).await;
+        node.wait_until_ended(&staying).await;
+        node.wait_until_ended(&leaving).await;
+        node.assign(&[&staying]).await;
+        node.wait_until_gone(&leaving).await;
+
+        let listed = |node: &Node| {
+            node.containerd
+                .as_ref()
+                .unwrap()
+                .images(&["list", "--quiet"])
+                .unwrap()
+        };
+        assert!(listed(&node).contains(&names[1]));
+        let images = &mut node.config.images;
+        (
+            images.gc_high_percent,
+            images.gc_low_percent,
+            images.gc_unused_seconds,
+        ) = (0, 0, 0);
+        node.restart_agent().await;
+        let is_collected = async || !listed(&node).contains(&names[1]);
+        Deadline::seconds(30)
+            .until_async("the unused image is gone", is_collected)
+            .await
+            .unwrap();
+        for kept in [&names[0], &names[2], FOREIGN_IMAGE] {
+            assert!(listed(&node).contains(kept), "{kept}");
+        }
+    });
+}
+
+#[test]
+fn cleanup_removes_the_cni_files_that_the_agent_has_made() {
+    on_node(|mut node| async move {
+        let runtime = RuntimeSettings {
+            socket: node.config.run_dir.join("absent.sock"),
+            handler: String::new(),
+        };
+        node.config.runtimes.insert("other".to_owned(), runtime);
+        let settings = node.config.settings.clone();
+        let files = || {
+            let entries = [&settings.cni_conf_dir, &settings.cni_bin_dir]
+                .into_iter()
+                .flat_map(|dir| fs::read_dir(dir).unwrap());
+            let mut names = Vec::from_iter(entries.map(|entry| entry.unwrap().file_name()));
+            names.sort();
+            names
+        };
+        node.restart_agent().await;
+        assert_eq!(files(), ["10-fairlead.conflist", "fairlead", "loopback"]);
+        node.clean_up().await;
+        assert!(files().is_empty());
+
+        let edited = json!({"plugins": [{"type": "fairlead"}, {"type": "tuning"}]});
+        fs::write(
+            settings.cni_conf_dir.join("10-fairlead.conflist"),
+            edited.to_string(),
+        )
+        .unwrap();
+        fs::write(settings.cni_bin_dir.join("loopback"), "another program").unwrap();
+        node.restart_agent().await;
+        node.clean_up().await;
+        assert_eq!(files(), ["10-fairlead.conflist", "loopback"]);
     });
 }

@@ -1,6 +1,7 @@
 //! The images of a runtime. It pulls and keeps them itself, with the credentials that the agent finds.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use fairlead_images::{Image, Policy, Request};
 use fairlead_oci::Reference;
@@ -60,7 +61,7 @@ impl CriRuntime {
         Err(failures.join("; "))
     }
 
-    async fn describe_image(&self, name: &str) -> Result<Option<Arc<Image>>, String> {
+    pub(super) async fn describe_image(&self, name: &str) -> Result<Option<Arc<Image>>, String> {
         let request = cri::ImageStatusRequest {
             image: Some(spec(name)),
             verbose: true,
@@ -73,6 +74,7 @@ impl CriRuntime {
         let Some(image) = answer.image else {
             return Ok(None);
         };
+        self.last_uses().touch(&image.id, Instant::now());
         // containerd and CRI-O both put the image's configuration here.
         let info: Option<Value> = answer
             .info

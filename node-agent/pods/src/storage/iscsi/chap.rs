@@ -1,0 +1,67 @@
+//! Puts CHAP credentials into open-iscsi's record of a target.
+//!
+//! `iscsiadm` takes values only on its command line, which every user of the node can read. So it is given a
+//! placeholder, and the agent replaces that in the record's file.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use crate::storage::resolve::Texts;
+
+pub(super) const PLACEHOLDER: &str = "fairlead-placeholder";
+/// Where the distributions keep the records, each with a directory for a target.
+const DATABASES: [&str; 2] = ["/etc/iscsi/nodes", "/var/lib/iscsi/nodes"];
+
+/// Whether a setting is a name or a password, of either direction.
+pub(super) fn is_secret(setting: &str) -> bool {
+    let key = setting.strip_prefix("node.session.auth.");
+    matches!(
+        key,
+        Some("username" | "password" | "username_in" | "password_in")
+    )
+}
+
+/// Replaces the placeholders in the target's records.
+pub(super) fn write(target: &str, secrets: &Texts) -> io::Result<()> {
+    if let Some((key, _)) = secrets
+        .iter()
+        .find(|(_, value)| value.contains(['\n', '\0']))
+    {
+        return Err(io::Error::other(format!(
+            "the Secret's key {key} holds a line break or a NUL: remove it"
+        )));
+    }
+    let mut unread = Vec::from(DATABASES.map(|dir| Path::new(dir).join(target)));
+    let mut is_written = false;
+    while let Some(path) = unread.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            unread.extend(entries.flatten().map(|entry| entry.path()));
+        } else if let Ok(record) = fs::read_to_string(&path)
+            && record.contains(PLACEHOLDER)
+        {
+            fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+            fs::write(&path, fill(&record, secrets))?;
+            is_written = true;
+        }
+    }
+    if is_written {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "cannot set up CHAP: open-iscsi has no record of {target} in {}; link its database to one of them",
+        DATABASES.join(" or ")
+    )))
+}
+
+fn fill(record: &str, secrets: &Texts) -> String {
+    let lines = record.lines().map(|line| {
+        let filled = line.split_once(" = ").and_then(|(name, value)| {
+            let secret = secrets.get(name).filter(|_| value == PLACEHOLDER)?;
+            Some(format!("{name} = {secret}\n"))
+        });
+        filled.unwrap_or_else(|| format!("{line}\n"))
+    });
+    lines.collect()
+}
