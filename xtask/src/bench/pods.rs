@@ -1,5 +1,7 @@
 //! Pods on one node: the embedded runtime, and containerd behind the same agent.
 
+mod pull;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, Read, Write};
@@ -16,12 +18,11 @@ use testbed::cluster::{Cluster, Host, Spec, TestCluster};
 use testbed::table::{Style, Table};
 use testbed::{Deadline, Progress, Workspace};
 
+use self::pull::Upstream;
 use crate::{build, cargo, image, setup};
 
 const NODE: Host = Host::Node(1);
 const PODS: &str = "/api/v1/namespaces/default/pods";
-/// How many pods start one by one, and how many at once.
-const COUNT: usize = 100;
 const IDLE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
@@ -35,15 +36,31 @@ pub(crate) struct Options {
     /// How many pods the embedded runtime has started and removed before leaks are counted.
     #[arg(long, default_value_t = 1000)]
     churn: usize,
+    /// How many pods start one by one, and how many at once.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(2..=100))]
+    pods: u8,
+    /// The size of the image that is pulled, in MB after compression.
+    #[arg(long, default_value_t = 26)]
+    image_mb: usize,
+    /// Use the debug binaries: to try the benchmark, not to measure.
+    #[arg(long)]
+    debug: bool,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Measured {
     start_ms_p50: f64,
     start_ms_p99: f64,
     hundred_pods_s: f64,
     exec_ms_p50: f64,
+    /// `kubectl version --client`, which sends nothing.
+    kubectl_start_ms_p50: f64,
+    pull_ms_p50: f64,
+    pulled_mb: f64,
     agent_mb: f64,
+    agent_anonymous_mb: f64,
+    /// Its code and constants, which the shims and the DNS share, and the eBPF maps that it has mapped.
+    agent_file_mb: f64,
     shim_mb_per_pod: f64,
     idle_percent: f64,
     leaks: f64,
@@ -53,13 +70,23 @@ struct Measured {
 pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
     setup::ensure_tests(workspace, progress)?;
     build::ebpf(workspace, progress)?;
-    cargo::run(workspace, "build --release --workspace --bins")?;
+    let (flag, profile) = if options.debug {
+        ("", "debug")
+    } else {
+        (" --release", "release")
+    };
+    cargo::run(workspace, &format!("build{flag} --workspace --bins"))?;
     image::build(workspace, progress)?;
-    let release = workspace.clone().with_profile("release");
-    let mut cluster = TestCluster::up_in(&release, Spec::named("bench-pods").nodes(1))?;
+    let built = workspace.clone().with_profile(profile);
+    let mut cluster = TestCluster::up_in(&built, Spec::named("bench-pods").nodes(1))?;
+    cluster.reconfigure(NODE, &Upstream::settings())?;
+    let upstream = Upstream::start(&cluster, options.image_mb)?;
     let api = Api::open(&cluster)?;
     progress.step("measure: the embedded runtime");
-    let ours = measure(&cluster, &api, "fairlead/hello:0.1", options.churn)?;
+    let count = usize::from(options.pods);
+    let mut ours = measure(&cluster, &api, "fairlead/hello:0.1", count, options.churn)?;
+    (ours.pull_ms_p50, ours.pulled_mb) =
+        (upstream.pull_ms(&cluster, &api, None)?, upstream.megabytes);
     progress.step("measure: containerd");
     let settings = cluster.containerd_settings(NODE) + "default_runtime = \"containerd\"\n";
     cluster.reconfigure(NODE, &settings)?;
@@ -71,8 +98,12 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
             .exists()
     })?;
     let daemon = cluster.start_containerd(NODE)?;
-    let theirs = measure(&cluster, &api, Cluster::FOREIGN_HELLO, 0)?;
-    drop((daemon, api));
+    let mut theirs = measure(&cluster, &api, Cluster::FOREIGN_HELLO, count, 0)?;
+    (theirs.pull_ms_p50, theirs.pulled_mb) = (
+        upstream.pull_ms(&cluster, &api, Some(&daemon))?,
+        upstream.megabytes,
+    );
+    drop((daemon, api, upstream));
     cluster.down()?;
 
     let json = format!("{:#}", json!({"embedded": ours, "containerd": theirs}));
@@ -87,13 +118,13 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         if options.json {
             json
         } else {
-            table([&ours, &theirs]).text(style)
+            table([&ours, &theirs], count).text(style)
         }
     );
     Ok(())
 }
 
-fn table(both: [&Measured; 2]) -> Table {
+fn table(both: [&Measured; 2], count: usize) -> Table {
     let mut table = Table::new("Pods on one node", ["", "embedded", "containerd"]);
     let mut row = |what: &str, of: fn(&Measured) -> f64| {
         table.add(
@@ -104,44 +135,74 @@ fn table(both: [&Measured; 2]) -> Table {
     };
     row("created to Running, p50, ms", |one| one.start_ms_p50);
     row("created to Running, p99, ms", |one| one.start_ms_p99);
-    row("100 pods at once, s", |one| one.hundred_pods_s);
-    row("kubectl exec, p50, ms", |one| one.exec_ms_p50);
-    row("agent with 100 pods, resident MB", |one| one.agent_mb);
-    row("shim, proportional MB a pod", |one| one.shim_mb_per_pod);
-    row("idle agent with 100 pods, % of a core", |one| {
-        one.idle_percent
+    row(&format!("{count} pods at once, s"), |one| {
+        one.hundred_pods_s
     });
+    row("kubectl exec, p50, ms", |one| one.exec_ms_p50);
+    row("of that, kubectl's own start", |one| {
+        one.kubectl_start_ms_p50
+    });
+    row("of that, the rest", |one| {
+        one.exec_ms_p50 - one.kubectl_start_ms_p50
+    });
+    let pulled = format!(
+        "pull and unpack {:.0} MB in {} layers, p50, ms",
+        both[0].pulled_mb,
+        pull::LAYERS
+    );
+    row(&pulled, |one| one.pull_ms_p50);
+    row(&format!("agent with {count} pods, resident MB"), |one| {
+        one.agent_mb
+    });
+    row("of that, anonymous", |one| one.agent_anonymous_mb);
+    row("of that, mapped files", |one| one.agent_file_mb);
+    row("shim, proportional MB a pod", |one| one.shim_mb_per_pod);
+    row(
+        &format!("idle agent with {count} pods, % of a core"),
+        |one| one.idle_percent,
+    );
     row("leaked directories, mounts, cgroups, veths", |one| {
         one.leaks
     });
     table
 }
 
-fn measure(cluster: &Cluster, api: &Api, image: &str, churn: usize) -> Result<Measured> {
-    let clear = || {
-        api.send("DELETE", PODS, "")?.read_to_end(&mut Vec::new())?;
-        cluster.wait_gone("pods", Deadline::seconds(300))
-    };
-    let mut watch = BufReader::new(api.send("GET", &format!("{PODS}?watch=1"), "")?).lines();
+fn measure(
+    cluster: &Cluster,
+    api: &Api,
+    image: &str,
+    count: usize,
+    churn: usize,
+) -> Result<Measured> {
+    let mut watch = api.watch()?;
     // The first pod waits for the image.
     api.start(&mut watch, image, &["first".to_owned()])?;
-    let starts = (0..COUNT).map(|index| api.start(&mut watch, image, &[format!("single-{index}")]));
+    let starts = (0..count).map(|index| api.start(&mut watch, image, &[format!("single-{index}")]));
     let starts = sorted(starts)?;
     let mut hundred = 0.0;
-    for round in (0..churn.div_ceil(COUNT).max(2) - 1).rev() {
-        clear()?;
-        let mut watch = BufReader::new(api.send("GET", &format!("{PODS}?watch=1"), "")?).lines();
-        let names = Vec::from_iter((0..COUNT).map(|index| format!("burst-{round}-{index}")));
+    for round in (0..churn.div_ceil(count).max(2) - 1).rev() {
+        api.clear(cluster)?;
+        let mut watch = api.watch()?;
+        let names = Vec::from_iter((0..count).map(|index| format!("burst-{round}-{index}")));
         let begun = Instant::now();
         api.start(&mut watch, image, &names)?;
         hundred = begun.elapsed().as_secs_f64();
     }
     let kubectl = cluster.kubectl()?;
-    let execs = sorted((0..21).map(|_| {
+    let time_ms = |arguments: &str| {
         let begun = Instant::now();
-        kubectl.ok("exec burst-0-0 -- /hello --version")?;
+        kubectl.ok(arguments)?;
         Ok(begun.elapsed().as_secs_f64() * 1e3)
-    }))?;
+    };
+    // In turns, so that both see the same machine.
+    let pairs = (0..21).map(|_| {
+        (
+            time_ms("exec burst-0-0 -- /hello --version"),
+            time_ms("version --client"),
+        )
+    });
+    let (execs, floors): (Vec<_>, Vec<_>) = pairs.unzip();
+    let (execs, floors) = (sorted(execs.into_iter())?, sorted(floors.into_iter())?);
     let agent = PathBuf::from(format!(
         "/proc/{}",
         cluster.process(NODE).context("no agent")?.pid
@@ -150,16 +211,21 @@ fn measure(cluster: &Cluster, api: &Api, image: &str, churn: usize) -> Result<Me
     std::thread::sleep(IDLE);
     let idle_percent = (cpu_s(&agent)? - before) / IDLE.as_secs_f64() * 100.0;
     let (agent_mb, shims_mb) = (megabytes(&agent, "Rss:"), shims_mb(cluster)?);
-    clear()?;
+    let agent_anonymous_mb = megabytes(&agent, "Anonymous:");
+    api.clear(cluster)?;
     Ok(Measured {
-        start_ms_p50: starts[COUNT / 2],
-        start_ms_p99: starts[COUNT * 99 / 100 - 1],
+        start_ms_p50: starts[count / 2],
+        start_ms_p99: starts[count * 99 / 100 - 1],
         hundred_pods_s: hundred,
         exec_ms_p50: execs[execs.len() / 2],
+        kubectl_start_ms_p50: floors[floors.len() / 2],
         agent_mb,
-        shim_mb_per_pod: shims_mb / COUNT as f64,
+        agent_anonymous_mb,
+        agent_file_mb: agent_mb - agent_anonymous_mb,
+        shim_mb_per_pod: shims_mb / count as f64,
         idle_percent,
         leaks: cluster.traces_of_pods(NODE)?.len() as f64,
+        ..Measured::default()
     })
 }
 
@@ -233,6 +299,17 @@ impl Api {
         while !head.ends_with("\r\n\r\n") && answer.read_line(&mut head)? > 0 {}
         ensure!(head.contains(" 20"), "{method} {path}: {head}");
         Ok(answer)
+    }
+
+    fn watch(&self) -> Result<Lines<impl BufRead + use<>>> {
+        Ok(BufReader::new(self.send("GET", &format!("{PODS}?watch=1"), "")?).lines())
+    }
+
+    /// Deletes all pods, and waits until they are gone.
+    fn clear(&self, cluster: &Cluster) -> Result<()> {
+        self.send("DELETE", PODS, "")?
+            .read_to_end(&mut Vec::new())?;
+        cluster.wait_gone("pods", Deadline::seconds(300))
     }
 
     /// Creates pods, and returns the milliseconds from the last answer until all are running.
