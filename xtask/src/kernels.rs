@@ -2,15 +2,16 @@
 //!
 //! Each kernel boots in a virtual machine with one program in memory, `kernel-check` of
 //! `tests/packets`: it loads the eBPF object as the agent would, and sends a packet through each
-//! program. Then it boots as a whole [`node`]. Nothing of the kernels is installed on this machine.
+//! program. Then it boots as a whole [`node`]. One kernel also runs [`pods`] through a loss of power.
+//! Nothing of the kernels is installed on this machine.
 
 mod control;
+mod guest;
 mod initramfs;
 mod machine;
 mod node;
+mod pods;
 mod wiring;
-
-use std::fs;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -18,6 +19,7 @@ use testbed::{Progress, Workspace};
 
 use self::initramfs::Cpio;
 use self::machine::{Hardware, Machine};
+use crate::cards::WIRES;
 use crate::setup::kernels::{SERIES, image};
 use crate::{build, cargo, image as hello, setup};
 
@@ -39,6 +41,9 @@ pub(crate) struct Options {
     /// Only boot nodes whose cards have this MTU: 1500 or 9000.
     #[arg(long)]
     mtu: Option<u32>,
+    /// Only check pods: NFS, iSCSI, huge pages, swap, devices, and a loss of power.
+    #[arg(long, conflicts_with_all = ["node", "mtu"])]
+    pods: bool,
 }
 
 /// Builds what is needed, and checks all kernels.
@@ -54,6 +59,9 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     let programs = programs.replace(' ', " --bin ");
     cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
     hello::build(workspace, progress)?;
+    if options.pods {
+        return pods::check(workspace, progress, &[(0, WIRES[0])], |_, _| Ok(()));
+    }
     let nodes = NODES.into_iter().filter(|(series, mtu)| {
         options.node.as_ref().is_none_or(|only| only == series)
             && options.mtu.is_none_or(|only| only == *mtu)
@@ -89,8 +97,7 @@ fn check_nodes(workspace: &Workspace, progress: &Progress, nodes: &[(&str, u32)]
 fn check_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
     let program = workspace.binary("kernel-check")?;
     let folder = tempfile::tempdir().context("make a folder for the machines")?;
-    let memory = folder.path().join("initramfs");
-    fs::write(&memory, Cpio::of(&program)?.finish()).context("write the initramfs")?;
+    let memory = Cpio::of(&program)?.save(folder.path())?;
     for series in SERIES {
         progress.step(format!("check: kernel {series}"));
         let mut machine = Machine::start(Hardware {

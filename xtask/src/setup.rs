@@ -7,6 +7,7 @@ mod client_go;
 mod clients;
 mod containerd;
 mod debian;
+pub(crate) mod guest;
 pub(crate) mod kernels;
 mod kubectl;
 mod packages;
@@ -94,7 +95,7 @@ const NEEDS: [Need; 8] = [
 ];
 
 /// What only the check of other kernels needs.
-const NEEDS_OF_KERNELS: [Need; 2] = [
+const NEEDS_OF_KERNELS: [Need; 3] = [
     Need {
         name: "qemu",
         purpose: "runs other kernels than this machine's",
@@ -106,6 +107,12 @@ const NEEDS_OF_KERNELS: [Need; 2] = [
         purpose: "those that Debian ships, in target/tools/kernels",
         find: kernels::find,
         install: kernels::install,
+    },
+    Need {
+        name: "NFS and iSCSI tools",
+        purpose: "serve and mount volumes in a virtual machine, in target/tools/guest",
+        find: guest::find,
+        install: guest::install,
     },
 ];
 

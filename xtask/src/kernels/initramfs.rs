@@ -70,13 +70,54 @@ impl Cpio {
     /// # Errors
     /// It cannot be read.
     pub(super) fn file(&mut self, path: &Path, source: &Path) -> Result<()> {
+        if !self.files.contains(path) {
+            let data = fs::read(source).with_context(|| format!("read {}", source.display()))?;
+            self.add(path, &data);
+        }
+        Ok(())
+    }
+
+    /// Adds a file that holds `text`.
+    pub(super) fn text(&mut self, path: &str, text: &str) {
+        self.add(Path::new(path), text.as_bytes());
+    }
+
+    /// Adds programs that this machine has on its `PATH` to `/usr/bin`.
+    ///
+    /// # Errors
+    /// One is missing.
+    pub(super) fn installed(&mut self, names: &[&str]) -> Result<()> {
+        for name in names {
+            let path = cargo::probe("which", &[name])
+                .with_context(|| format!("{name} is not installed"))?;
+            self.program(&Path::new("/usr/bin").join(name), Path::new(&path))?;
+        }
+        Ok(())
+    }
+
+    /// Adds modules from the folder `known`. One that is not there is built into the kernel.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub(super) fn modules<'a>(
+        &mut self,
+        known: &Path,
+        modules: impl IntoIterator<Item = &'a str>,
+    ) -> Result<()> {
+        let names = modules
+            .into_iter()
+            .flat_map(|module| [format!("{module}.ko"), format!("{module}.ko.xz")]);
+        for name in names.filter(|name| known.join(name).exists()) {
+            self.file(&Path::new("/modules").join(&name), &known.join(&name))?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, path: &Path, data: &[u8]) {
         /// `S_IFREG`, `S_IFDIR`: inode(7).
         const FILE: u32 = 0o100_755;
         const FOLDER: u32 = 0o040_755;
-        if !self.files.insert(path.to_owned()) {
-            return Ok(());
-        }
-        let data = fs::read(source).with_context(|| format!("read {}", source.display()))?;
+        self.files.insert(path.to_owned());
         let mut folders: Vec<&Path> = path.ancestors().skip(1).collect();
         folders.reverse();
         for folder in folders
@@ -87,8 +128,7 @@ impl Cpio {
                 self.entry(folder, FOLDER, &[]);
             }
         }
-        self.entry(path, FILE, &data);
-        Ok(())
+        self.entry(path, FILE, data);
     }
 
     fn entry(&mut self, path: &Path, mode: u32, data: &[u8]) {
@@ -127,8 +167,18 @@ impl Cpio {
         self.bytes.resize(self.bytes.len().next_multiple_of(4), 0);
     }
 
+    /// Writes the archive into `folder`, and returns its path.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub(super) fn save(self, folder: &Path) -> Result<PathBuf> {
+        let path = folder.join("initramfs");
+        fs::write(&path, self.finish()).context("write the initramfs")?;
+        Ok(path)
+    }
+
     /// The whole archive.
-    pub(super) fn finish(mut self) -> Vec<u8> {
+    fn finish(mut self) -> Vec<u8> {
         self.entry(Path::new("TRAILER!!!"), 0, &[]);
         self.bytes
     }

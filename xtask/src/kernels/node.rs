@@ -1,34 +1,19 @@
 //! A whole node in a virtual machine: the agent of a real cluster, a pod behind a VIP, and clients on the other ends of
 //! its wires, one for each kind of card. The control plane runs beside the machine.
 
-use std::fs;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
-use testbed::machine::{Answer, MARK, Request};
+use testbed::machine::Request;
 use testbed::traffic::{Report, TransferReport};
-use testbed::{Deadline, NetNs, Progress, Workspace};
+use testbed::{Deadline, Progress, Workspace};
 
-use super::control::{Control, ECHO_PORT, READY_S, VIPS};
-use super::initramfs::Cpio;
-use super::machine::{Hardware, Machine};
-use super::wiring;
-use crate::cards::{End, WIRES, Wire, address, modules};
+use super::control::{Control, ECHO_PORT, READY_S};
+use super::guest::{self, DATA, Guest, RUN, words};
+use super::{pods, wiring};
+use crate::cards::{End, WIRES, Wire, address};
 use crate::cargo;
-use crate::setup::kernels::{folder, image};
-
-/// Of the machine.
-const MEMORY_MIB: u32 = 3072;
-
-/// Where the node keeps what is its own, in the machine.
-const DATA: &str = "/node";
-const RUN: &str = "/run/fairlead";
-/// The cgroup of the node's own processes and pods. The clients are in none: programs would translate their sockets.
-const CGROUP: &str = "node";
-const AGENT_LOG: &str = "/run/agent.log";
 
 /// How many bytes go each way through a connection.
 const TRANSFERRED: u64 = 4 << 20;
@@ -68,6 +53,7 @@ endpoints: [{addresses: [198.18.10.254]}]
 "#;
 
 /// Boots the kernel of a series with a node whose wires take packets of `mtu` bytes, and reaches its VIP by each.
+/// One of the nodes then goes on to the checks of [`pods`].
 ///
 /// # Errors
 /// The node does not come up, or does not serve by one of the wires; the error has what shows why.
@@ -89,12 +75,26 @@ pub(super) fn check(
             wire.name
         ));
     }
+    if (series, mtu) == (pods::KERNEL, pods::MTU) {
+        let serve =
+            |control: &Control, node: &mut Guest| serve(control, node, &wires, mtu, progress);
+        return pods::check(workspace, progress, &wires, serve);
+    }
     let files = tempfile::tempdir().context("make a folder for the node")?;
     let netns = wiring::build(&wires, mtu)?;
     let control = Control::start(workspace, &netns, files.path())?;
-    let mut node = Node::boot(workspace, &netns, &wires, series, mtu, files.path())?;
+    let mut memory = guest::memory(workspace, series, &wires, files.path())?;
+    memory.file(
+        &Path::new(DATA).join("images/hello.tar"),
+        &workspace.hello_image(),
+    )?;
+    let initramfs = memory.save(files.path())?;
+    let mut node = Guest::boot(workspace, &netns, &wires, series, mtu, &initramfs, &[])?;
     let checked = node
-        .join(&control, &wires, mtu)
+        .configure(&wires, mtu)
+        .and_then(|()| node.join(&control, &wires, mtu))
+        .and_then(|()| node.start_agent())
+        .and_then(|()| control.wait_until_ready("node/node"))
         .and_then(|()| serve(&control, &mut node, &wires, mtu, progress));
     checked.with_context(|| format!("the end of the agent's log:\n{}", node.log()))
 }
@@ -102,7 +102,7 @@ pub(super) fn check(
 /// Puts a pod behind a VIP, and reaches it by each wire.
 fn serve(
     control: &Control,
-    node: &mut Node,
+    node: &mut Guest,
     wires: &[(usize, Wire)],
     mtu: u32,
     progress: &Progress,
@@ -152,118 +152,8 @@ fn serve(
     Ok(())
 }
 
-fn words(text: &str) -> Vec<String> {
-    text.split_whitespace().map(str::to_owned).collect()
-}
-
-/// The machine, and whoever listens to requests in it.
-struct Node {
-    machine: Machine,
-}
-
-impl Node {
-    /// Boots a machine that has everything a node needs.
-    fn boot(
-        workspace: &Workspace,
-        netns: &NetNs,
-        wires: &[(usize, Wire)],
-        series: &str,
-        mtu: u32,
-        files: &Path,
-    ) -> Result<Self> {
-        let initramfs = files.join("initramfs");
-        fs::write(&initramfs, memory(workspace, series, wires, files)?)
-            .context("write the initramfs")?;
-        let ends = [End::Node, End::Client];
-        let plugs = wires
-            .iter()
-            .flat_map(|(number, wire)| ends.iter().flat_map(|end| wire.plugs(*number, *end)));
-        let machine = Machine::start(Hardware {
-            kernel: &image(workspace, series),
-            initramfs: &initramfs,
-            memory_mib: MEMORY_MIB,
-            processors: 2,
-            devices: plugs.flat_map(|plug| plug.arguments()).collect(),
-            netns: Some(netns.file()?),
-        })?;
-        wiring::plug_in(netns, wires, mtu)?;
-        let mut node = Self { machine };
-        node.answer().context("wait for the machine")?;
-        Ok(node)
-    }
-
-    /// Makes the machine a node of the cluster, as docs/deploy.md has it, on a hardened host.
-    fn join(&mut self, control: &Control, wires: &[(usize, Wire)], mtu: u32) -> Result<()> {
-        self.run("nft add table inet hardened")?;
-        self.run("nft add chain inet hardened forward { type filter hook forward priority filter ; policy drop ; }")?;
-        for links in ["all", "default"] {
-            let setting = format!("/proc/sys/net/ipv4/conf/{links}/rp_filter");
-            self.ask(Request {
-                command: ["sh", "-c", &format!("echo 1 > {setting}")]
-                    .map(str::to_owned)
-                    .to_vec(),
-                ..Request::default()
-            })?;
-        }
-        self.name_cards(wires)?;
-        let mut uplinks = String::new();
-        for (number, wire) in wires {
-            let (uplink, commands) = wire.interface(*number, End::Node, mtu);
-            for command in commands {
-                self.run(&format!("ip {command}"))?;
-            }
-            uplinks.push_str(&format!(" --uplink {uplink}"));
-            let client = format!("client{number}");
-            self.run(&format!("ip netns add {client}"))?;
-            for plug in wire.plugs(*number, End::Client) {
-                self.run(&format!("ip link set {} netns {client}", plug.interface))?;
-            }
-            let (link, commands) = wire.interface(*number, End::Client, mtu);
-            for command in commands {
-                self.run(&format!("ip -n {client} {command}"))?;
-            }
-            // It asks who has the VIP, and the node answers.
-            self.run(&format!("ip -n {client} route add {VIPS} dev {link}"))?;
-        }
-        let cgroup = format!("/sys/fs/cgroup/{CGROUP}");
-        self.run(&format!("mkdir {cgroup}"))?;
-        let (own, server, token) = (address(0, End::Node), wiring::CONTROL, control.token()?);
-        self.run(&format!(
-            "fairlead-agent join --data-dir {DATA} --run-dir {RUN} --cgroup {cgroup} \
-             --cgroup-prefix {CGROUP} --node-name node --address {own}{uplinks} \
-             --server {server}:6444 --token {token}"
-        ))?;
-        self.ask(Request {
-            command: words(&format!("fairlead-agent run --data-dir {DATA}")),
-            log: Some(AGENT_LOG.into()),
-            ..Request::default()
-        })?;
-        control.wait_until_ready("node/node")
-    }
-
-    /// Gives the cards the names that wires know them by.
-    fn name_cards(&mut self, wires: &[(usize, Wire)]) -> Result<()> {
-        let links: Value =
-            serde_json::from_str(&self.run("ip -json link show")?).context("understand ip")?;
-        for (number, wire) in wires {
-            for plug in [End::Node, End::Client]
-                .iter()
-                .flat_map(|end| wire.plugs(*number, *end))
-            {
-                let link = links
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .find(|link| link["address"] == *plug.mac);
-                let name = link.and_then(|link| link["ifname"].as_str());
-                let name = name
-                    .with_context(|| format!("no card with the address {}: {links}", plug.mac))?;
-                self.run(&format!("ip link set {name} name {}", plug.interface))?;
-            }
-        }
-        Ok(())
-    }
-
+/// Traffic from the other ends of the wires.
+impl Guest {
     /// Sends requests and bulk data over a wire: to the pod behind `vip`, and through the node to
     /// the server behind `nat_vip`.
     fn reach(&mut self, number: usize, vip: Ipv4Addr, nat_vip: Ipv4Addr) -> Result<String> {
@@ -322,82 +212,4 @@ impl Node {
             log: None,
         })
     }
-
-    /// The end of what the agent has said.
-    fn log(&mut self) -> String {
-        let log = self.run(&format!("tail -n 40 {AGENT_LOG}"));
-        log.unwrap_or_else(|error| format!("{error:#}"))
-    }
-
-    /// Runs a command in the machine to its end, and answers what it printed.
-    fn run(&mut self, command: &str) -> Result<String> {
-        self.ask(Request {
-            command: words(command),
-            ..Request::default()
-        })
-    }
-
-    fn ask(&mut self, request: Request) -> Result<String> {
-        let json = serde_json::to_string(&request).context("write a request")?;
-        self.machine.type_line(&json)?;
-        self.answer()
-    }
-
-    fn answer(&mut self) -> Result<String> {
-        let answer = self.machine.wait_for(MARK)?;
-        let answer: Answer =
-            serde_json::from_str(&answer).context("understand the machine's answer")?;
-        match answer.error {
-            None => Ok(answer.output),
-            Some(error) => bail!("in the machine: {error}"),
-        }
-    }
-}
-
-/// What the machine's kernel unpacks: programs of ours and of this machine, modules, the pod's image.
-fn memory(
-    workspace: &Workspace,
-    series: &str,
-    wires: &[(usize, Wire)],
-    files: &Path,
-) -> Result<Vec<u8>> {
-    let stripped = |name: &str| -> Result<PathBuf> {
-        let small = files.join(name);
-        let mut strip = Command::new("strip");
-        strip
-            .args(["--strip-debug", "-o"])
-            .arg(&small)
-            .arg(workspace.binary(name)?);
-        cargo::run_to_end(&mut strip, &format!("strip {name}"))?;
-        Ok(small)
-    };
-    let mut archive = Cpio::of(&stripped("machine-init")?)?;
-    let bin = Path::new("/usr/bin");
-    for name in ["fairlead-agent", "netctl", "traffic"] {
-        archive.program(&bin.join(name), &stripped(name)?)?;
-    }
-    for name in ["ip", "mkdir", "nft", "sh", "tail"] {
-        let path =
-            cargo::probe("which", &[name]).with_context(|| format!("{name} is not installed"))?;
-        archive.program(&bin.join(name), Path::new(&path))?;
-    }
-    archive.file(
-        &Path::new(DATA).join("images/hello.tar"),
-        &workspace.hello_image(),
-    )?;
-    let resolv_conf = files.join("resolv.conf");
-    fs::write(&resolv_conf, format!("nameserver {}\n", wiring::CONTROL))
-        .context("write resolv.conf")?;
-    archive.file(Path::new("/etc/resolv.conf"), &resolv_conf)?;
-    let known = folder(workspace, series).join("modules");
-    for module in modules(wires) {
-        // One that is not there is built into this kernel.
-        for name in [format!("{module}.ko"), format!("{module}.ko.xz")] {
-            let path = known.join(&name);
-            if path.exists() {
-                archive.file(&Path::new("/modules").join(&name), &path)?;
-            }
-        }
-    }
-    Ok(archive.finish())
 }

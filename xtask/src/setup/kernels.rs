@@ -21,6 +21,16 @@ const SOURCE: &str = "package";
 /// The folder of its modules that machines need.
 const MODULES: &str = "modules";
 
+/// Beside a kernel, lists the modules that were looked for. If the list changes, the kernel is unpacked again.
+const WANTED: &str = "wanted";
+
+/// The modules for a disk with ext4, loop devices, and both ends of NFS and of iSCSI, with those that they need.
+pub(crate) const STORAGE_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16 loop \
+    nfs nfsv4 nfsd nfs_acl sunrpc auth_rpcgss lockd grace fscache netfs dns_resolver \
+    iscsi_tcp libiscsi libiscsi_tcp scsi_transport_iscsi scsi_mod scsi_common sd_mod \
+    t10-pi crc-t10dif crct10dif_common crct10dif_generic crc64 crc64-rocksoft crc64_rocksoft_generic \
+    iscsi_target_mod target_core_mod target_core_file configfs";
+
 /// Where setup puts the kernel of a series, as `vmlinuz`, and its `modules`.
 pub(crate) fn folder(workspace: &Workspace, series: &str) -> PathBuf {
     workspace.target().join("tools/kernels").join(series)
@@ -38,7 +48,8 @@ pub(super) fn find(workspace: &Workspace) -> Option<String> {
         .map(|series| {
             let kernel = image(workspace, series);
             let package = fs::read_to_string(kernel.with_file_name(SOURCE)).ok()?;
-            let is_whole = kernel.is_file() && kernel.with_file_name(MODULES).is_dir();
+            let is_whole = kernel.is_file()
+                && fs::read_to_string(kernel.with_file_name(WANTED)).ok()? == wanted().join(" ");
             is_whole.then_some(package)
         })
         .collect();
@@ -75,13 +86,20 @@ fn install_series(workspace: &Workspace, series: &str) -> Result<()> {
         .and_then(|()| fs::rename(kernel, image(workspace, series)))
         .and_then(|()| take_modules(&unpacked.join("lib/modules"), &modules))
         .and_then(|()| fs::write(place.join(SOURCE), &package))
+        .and_then(|()| fs::write(place.join(WANTED), wanted().join(" ")))
         .and_then(|()| fs::remove_dir_all(&unpacked))
         .with_context(|| format!("place {}", place.display()))
 }
 
+fn wanted() -> Vec<&'static str> {
+    let mut modules = cards::all_modules();
+    modules.extend(STORAGE_MODULES.split(' '));
+    modules
+}
+
 /// Moves the modules that machines need out of a tree of folders, into one.
 fn take_modules(tree: &Path, to: &Path) -> io::Result<()> {
-    let wanted = cards::all_modules();
+    let wanted = wanted();
     for entry in fs::read_dir(tree)? {
         let path = entry?.path();
         if path.is_dir() {

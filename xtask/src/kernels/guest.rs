@@ -1,0 +1,228 @@
+//! A virtual machine that has everything a node needs, and the commands that make it one.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+use testbed::machine::{Answer, MARK, Request};
+use testbed::{NetNs, Workspace};
+
+use super::control::{Control, VIPS};
+use super::initramfs::Cpio;
+use super::machine::{Hardware, Machine};
+use super::wiring;
+use crate::cards::{End, Wire, address, modules};
+use crate::cargo;
+use crate::setup::kernels::{folder, image};
+
+/// Of the machine.
+const MEMORY_MIB: u32 = 3072;
+
+/// Where the node keeps what is its own, in the machine.
+pub(super) const DATA: &str = "/node";
+pub(super) const RUN: &str = "/run/fairlead";
+/// The cgroup of the node's own processes and pods. The clients are in none: programs would translate their sockets.
+const CGROUP: &str = "node";
+const AGENT_LOG: &str = "/run/agent.log";
+
+pub(super) fn words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+/// The machine, and whoever listens to requests in it.
+pub(super) struct Guest {
+    machine: Machine,
+}
+
+impl Guest {
+    /// Boots it. `disks` are files, which become `/dev/vda`, `/dev/vdb` and so on.
+    pub(super) fn boot(
+        workspace: &Workspace,
+        netns: &NetNs,
+        wires: &[(usize, Wire)],
+        series: &str,
+        mtu: u32,
+        initramfs: &Path,
+        disks: &[PathBuf],
+    ) -> Result<Self> {
+        let disks = disks.iter().flat_map(|disk| {
+            // What the machine has written stays when it is killed. This machine need not survive a crash.
+            [
+                "-drive".to_owned(),
+                format!("file={},format=raw,if=virtio,cache=unsafe", disk.display()),
+            ]
+        });
+        let ends = [End::Node, End::Client];
+        let plugs = wires
+            .iter()
+            .flat_map(|(number, wire)| ends.iter().flat_map(|end| wire.plugs(*number, *end)));
+        let machine = Machine::start(Hardware {
+            kernel: &image(workspace, series),
+            initramfs,
+            memory_mib: MEMORY_MIB,
+            processors: 2,
+            devices: plugs
+                .flat_map(|plug| plug.arguments())
+                .chain(disks)
+                .collect(),
+            netns: Some(netns.file()?),
+        })?;
+        wiring::plug_in(netns, wires, mtu)?;
+        let mut node = Self { machine };
+        node.answer().context("wait for the machine")?;
+        Ok(node)
+    }
+
+    /// Sets up what a hardened host has after each boot: its firewall, its addresses, and the node's cgroup.
+    pub(super) fn configure(&mut self, wires: &[(usize, Wire)], mtu: u32) -> Result<()> {
+        self.run("nft add table inet hardened")?;
+        self.run("nft add chain inet hardened forward { type filter hook forward priority filter ; policy drop ; }")?;
+        for links in ["all", "default"] {
+            let setting = format!("/proc/sys/net/ipv4/conf/{links}/rp_filter");
+            self.shell(&format!("echo 1 > {setting}"))?;
+        }
+        self.name_cards(wires)?;
+        for (number, wire) in wires {
+            let (_, commands) = wire.interface(*number, End::Node, mtu);
+            for command in commands {
+                self.run(&format!("ip {command}"))?;
+            }
+            let client = format!("client{number}");
+            self.run(&format!("ip netns add {client}"))?;
+            for plug in wire.plugs(*number, End::Client) {
+                self.run(&format!("ip link set {} netns {client}", plug.interface))?;
+            }
+            let (link, commands) = wire.interface(*number, End::Client, mtu);
+            for command in commands {
+                self.run(&format!("ip -n {client} {command}"))?;
+            }
+            // It asks who has the VIP, and the node answers.
+            self.run(&format!("ip -n {client} route add {VIPS} dev {link}"))?;
+        }
+        self.run(&format!("mkdir /sys/fs/cgroup/{CGROUP}"))
+            .map(drop)
+    }
+
+    /// Makes the machine a node of the cluster, as docs/deploy.md has it.
+    pub(super) fn join(
+        &mut self,
+        control: &Control,
+        wires: &[(usize, Wire)],
+        mtu: u32,
+    ) -> Result<()> {
+        let uplinks = wires
+            .iter()
+            .map(|(number, wire)| wire.interface(*number, End::Node, mtu).0);
+        let uplinks = String::from_iter(uplinks.map(|uplink| format!(" --uplink {uplink}")));
+        let (own, server, token) = (address(0, End::Node), wiring::CONTROL, control.token()?);
+        self.run(&format!(
+            "fairlead-agent join --data-dir {DATA} --run-dir {RUN} --log-dir {DATA}/logs \
+             --cgroup /sys/fs/cgroup/{CGROUP} \
+             --cgroup-prefix {CGROUP} --node-name node --address {own}{uplinks} \
+             --server {server}:6444 --token {token}"
+        ))
+        .map(drop)
+    }
+
+    pub(super) fn start_agent(&mut self) -> Result<()> {
+        self.ask(Request {
+            command: words(&format!("fairlead-agent run --data-dir {DATA}")),
+            log: Some(AGENT_LOG.into()),
+            ..Request::default()
+        })
+        .map(drop)
+    }
+
+    /// Gives the cards the names that wires know them by.
+    fn name_cards(&mut self, wires: &[(usize, Wire)]) -> Result<()> {
+        let links: Value =
+            serde_json::from_str(&self.run("ip -json link show")?).context("understand ip")?;
+        for (number, wire) in wires {
+            for plug in [End::Node, End::Client]
+                .iter()
+                .flat_map(|end| wire.plugs(*number, *end))
+            {
+                let link = links
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .find(|link| link["address"] == *plug.mac);
+                let name = link.and_then(|link| link["ifname"].as_str());
+                let name = name
+                    .with_context(|| format!("no card with the address {}: {links}", plug.mac))?;
+                self.run(&format!("ip link set {name} name {}", plug.interface))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The end of what the agent has said.
+    pub(super) fn log(&mut self) -> String {
+        let log = self.run(&format!("tail -n 40 {AGENT_LOG}"));
+        log.unwrap_or_else(|error| format!("{error:#}"))
+    }
+
+    /// Runs a command in the machine to its end, and answers what it printed.
+    pub(super) fn run(&mut self, command: &str) -> Result<String> {
+        self.ask(Request {
+            command: words(command),
+            ..Request::default()
+        })
+    }
+
+    /// Like [`Self::run`], for a script that ends at its first failure.
+    pub(super) fn shell(&mut self, script: &str) -> Result<String> {
+        self.ask(Request {
+            command: ["sh", "-ec", script].map(str::to_owned).to_vec(),
+            ..Request::default()
+        })
+    }
+
+    pub(super) fn ask(&mut self, request: Request) -> Result<String> {
+        let json = serde_json::to_string(&request).context("write a request")?;
+        self.machine.type_line(&json)?;
+        self.answer()
+    }
+
+    fn answer(&mut self) -> Result<String> {
+        let answer = self.machine.wait_for(MARK)?;
+        let answer: Answer =
+            serde_json::from_str(&answer).context("understand the machine's answer")?;
+        match answer.error {
+            None => Ok(answer.output),
+            Some(error) => bail!("in the machine: {error}"),
+        }
+    }
+}
+
+/// What the machine's kernel unpacks: programs of ours and of this machine, and modules.
+pub(super) fn memory(
+    workspace: &Workspace,
+    series: &str,
+    wires: &[(usize, Wire)],
+    files: &Path,
+) -> Result<Cpio> {
+    let stripped = |name: &str| -> Result<PathBuf> {
+        let small = files.join(name);
+        let mut strip = Command::new("strip");
+        strip
+            .args(["--strip-debug", "-o"])
+            .arg(&small)
+            .arg(workspace.binary(name)?);
+        cargo::run_to_end(&mut strip, &format!("strip {name}"))?;
+        Ok(small)
+    };
+    let mut archive = Cpio::of(&stripped("machine-init")?)?;
+    let bin = Path::new("/usr/bin");
+    for name in ["fairlead-agent", "netctl", "traffic"] {
+        archive.program(&bin.join(name), &stripped(name)?)?;
+    }
+    archive.installed(&["ip", "mkdir", "nft", "sh", "tail"])?;
+    archive.text(
+        "/etc/resolv.conf",
+        &format!("nameserver {}\n", wiring::CONTROL),
+    );
+    archive.modules(&folder(workspace, series).join("modules"), modules(wires))?;
+    Ok(archive)
+}
