@@ -22,7 +22,7 @@ use k8s_openapi::{
 use tracing::{info, warn};
 
 use self::{
-    disruption::{Pods, Turns},
+    disruption::{Census, Pods, Turns},
     eviction::Eviction,
     health::{Health, Leaving},
 };
@@ -42,6 +42,7 @@ pub(crate) struct NodeLifecycle {
     renewals: Mutex<HashMap<String, Renewal>>,
     /// Of nodes whose pods are told to leave.
     turns: Mutex<Turns>,
+    census: Mutex<Census>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -175,8 +176,9 @@ impl NodeLifecycle {
             return Leaving::Unchanged;
         }
         let is_left = health::is_left(node);
-        let nodes = cache.nodes.iter().map(|node| &**node);
-        match disruption::plan(node, nodes, &context.config.eviction_rates) {
+        let mut census = self.census.lock().unwrap_or_else(PoisonError::into_inner);
+        census.follow(&cache.nodes);
+        match disruption::plan(node, &census, &context.config.eviction_rates) {
             Pods::Stay => {
                 if is_left {
                     warn!(node = %node.object_name(), "no node is ready: pods stay where they are");

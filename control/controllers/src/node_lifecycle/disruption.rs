@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use fairlead_objects::Table;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Node;
 
@@ -20,14 +21,15 @@ const FEW_NODES: u32 = 2;
 const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 
 /// Where nodes are likely to fail together: region and zone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Zone<'a>(&'a str, &'a str);
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Zone(String, String);
 
-impl<'a> Zone<'a> {
-    fn of(node: &'a Node) -> Self {
+impl Zone {
+    fn of(node: &Node) -> Self {
         let label = |name: &str| {
             let labels = node.metadata.labels.as_ref();
-            labels.and_then(|labels| labels.get(name)).map_or("", |v| v)
+            let value = labels.and_then(|labels| labels.get(name));
+            value.cloned().unwrap_or_default()
         };
         Self(
             label("topology.kubernetes.io/region"),
@@ -44,13 +46,43 @@ struct Count {
 }
 
 impl Count {
-    fn add(&mut self, is_ready: bool) {
-        self.total += 1;
-        self.not_ready += u32::from(!is_ready);
+    fn add(&mut self, is_ready: bool, nodes: i32) {
+        self.total = self.total.saturating_add_signed(nodes);
+        if !is_ready {
+            self.not_ready = self.not_ready.saturating_add_signed(nodes);
+        }
     }
 
     fn is_all_down(self) -> bool {
         self.total > 0 && self.not_ready == self.total
+    }
+}
+
+/// How many nodes are ready. In an outage every node asks, so it follows changes instead of counting anew.
+#[derive(Default)]
+pub(super) struct Census {
+    counted: Table<Node>,
+    everywhere: Count,
+    zones: HashMap<Zone, Count>,
+}
+
+impl Census {
+    pub(super) fn follow(&mut self, nodes: &Table<Node>) {
+        let before = std::mem::replace(&mut self.counted, nodes.clone());
+        for (_, then, now) in nodes.since(&before) {
+            then.inspect(|node| self.add(node, -1));
+            now.inspect(|node| self.add(node, 1));
+        }
+    }
+
+    fn add(&mut self, node: &Node, nodes: i32) {
+        if is_excluded(node) {
+            return;
+        }
+        let is_ready = health::judge(node, false) == Health::Ready;
+        self.everywhere.add(is_ready, nodes);
+        let zone = self.zones.entry(Zone::of(node)).or_default();
+        zone.add(is_ready, nodes);
     }
 }
 
@@ -66,21 +98,10 @@ pub(super) enum Pods {
 }
 
 /// Judges a node that is not ready among all nodes.
-pub(super) fn plan<'a>(
-    node: &Node,
-    nodes: impl Iterator<Item = &'a Node>,
-    rates: &EvictionRates,
-) -> Pods {
-    let zone = Zone::of(node);
-    let (mut everywhere, mut here) = (Count::default(), Count::default());
-    for other in nodes.filter(|other| !is_excluded(other)) {
-        let is_ready = health::judge(other, false) == Health::Ready;
-        everywhere.add(is_ready);
-        if Zone::of(other) == zone {
-            here.add(is_ready);
-        }
-    }
-    if everywhere.is_all_down() {
+pub(super) fn plan(node: &Node, census: &Census, rates: &EvictionRates) -> Pods {
+    let here = census.zones.get(&Zone::of(node));
+    let here = here.copied().unwrap_or_default();
+    if census.everywhere.is_all_down() {
         return Pods::Stay;
     }
     // A whole zone may lose its power; the others are there to take its pods.
@@ -106,7 +127,7 @@ fn is_excluded(node: &Node) -> bool {
 
 /// When nodes had their turn, by zone.
 #[derive(Debug, Default)]
-pub(super) struct Turns(HashMap<(String, String), Timestamp>);
+pub(super) struct Turns(HashMap<Zone, Timestamp>);
 
 impl Turns {
     /// Gives a node its turn, if the last one of its zone was at least `apart` ago; otherwise says how
@@ -117,8 +138,7 @@ impl Turns {
         apart: Duration,
         now: Timestamp,
     ) -> Result<(), Duration> {
-        let Zone(region, zone) = Zone::of(node);
-        match self.0.entry((region.to_owned(), zone.to_owned())) {
+        match self.0.entry(Zone::of(node)) {
             Entry::Vacant(first) => {
                 first.insert(now);
             }
@@ -139,6 +159,7 @@ impl Turns {
 
 #[cfg(test)]
 mod tests {
+    use fairlead_objects::ObjectName;
     use serde_json::json;
 
     use super::*;
@@ -163,6 +184,16 @@ mod tests {
         ready.chain(not_ready).collect()
     }
 
+    /// Replaces all nodes that the census knows.
+    fn recount(census: &mut Census, nodes: &[Node]) {
+        let mut table = Table::default();
+        for (number, node) in nodes.iter().enumerate() {
+            let name = ObjectName::cluster(number.to_string());
+            table.set(name, Some(node.clone().into()));
+        }
+        census.follow(&table);
+    }
+
     fn every(seconds: u64) -> Pods {
         Pods::Leave {
             next_after: Duration::from_secs(seconds),
@@ -171,6 +202,7 @@ mod tests {
 
     #[test]
     fn pods_leave_by_how_much_of_the_zone_is_down() {
+        let mut census = Census::default();
         // (zone a: ready, not ready; zone b likewise; what becomes of the pods of one in a)
         for (a, b, expected) in [
             ((0, 1), (0, 0), Pods::Stay),
@@ -193,7 +225,8 @@ mod tests {
             ((9, 1), (1, 9), every(10)),
         ] {
             let all = [nodes("a", a.0, a.1), nodes("b", b.0, b.1)].concat();
-            let found = plan(&node("a", false), all.iter(), &EvictionRates::default());
+            recount(&mut census, &all);
+            let found = plan(&node("a", false), &census, &EvictionRates::default());
             assert_eq!(found, expected, "a: {a:?}, b: {b:?}");
         }
     }
@@ -206,8 +239,11 @@ mod tests {
         let mut all = nodes("a", 3, 1);
         all.extend(std::iter::repeat_n(edge.clone(), 20));
         let rates = EvictionRates::default();
-        assert_eq!(plan(&edge, all.iter(), &rates), every(10));
-        assert_eq!(plan(&edge, [edge.clone()].iter(), &rates), every(10));
+        let mut census = Census::default();
+        for nodes in [&all[..], &all[all.len() - 1..]] {
+            recount(&mut census, nodes);
+            assert_eq!(plan(&edge, &census, &rates), every(10));
+        }
     }
 
     #[test]
