@@ -137,6 +137,9 @@ names! {
     PROBES "probes",
     /// Per-CPU array of [`BackendStats`](crate::BackendStats) by backend slot.
     BACKEND_STATS "backend_stats",
+    /// Per-CPU array of `u64` by backend slot: datagrams and pushed TCP segments from clients. It is never reset,
+    /// because only its growth is read.
+    REQUESTS "requests",
     /// Per-CPU hash: [`ServiceDropKey`](crate::ServiceDropKey) → `u64`.
     SERVICE_DROPS "service_drops",
     /// LRU hash: [`DropSampleKey`](crate::DropSampleKey) → [`DropSample`](crate::DropSample).

@@ -36,11 +36,7 @@ pub fn send_xdp(
     if !node.takes_from(|| ctx.ifindex()) {
         return Ok(XDP_PASS);
     }
-    stats::packet(
-        pick.found.backend_slot(),
-        packet.frame_length(),
-        pick.found.begins(),
-    );
+    count(packet, pick);
     if is_server_or_nat(service, node) {
         let flags = service.flags;
         let action = if is_translated(pick) {
@@ -66,6 +62,13 @@ pub fn send_xdp(
     Ok(FORWARDED)
 }
 
+#[inline(always)]
+fn count(packet: &Packet, pick: &Pick) {
+    let slot = pick.found.backend_slot();
+    stats::packet(slot, packet.frame_length(), pick.found.begins());
+    stats::request(slot, packet.tcp_flags);
+}
+
 /// Sends a packet that XDP left to TC, to a local pod or through the kernel's neighbour resolution.
 /// An oversized packet stays unchanged and goes to [`Stage::TooBig`].
 #[inline(always)]
@@ -80,11 +83,7 @@ pub fn send_skb(
     // The first node has already counted a dr frame. Its table may briefly differ from this node's.
     let came_by_dr = is_dr_frame(ctx)?;
     if !came_by_dr {
-        stats::packet(
-            pick.found.backend_slot(),
-            packet.frame_length(),
-            pick.found.begins(),
-        );
+        count(packet, pick);
     }
     if came_by_dr || backend.node == NODE_LOCAL {
         let stage = match packet.shape {

@@ -276,6 +276,8 @@ impl Tcp {
     pub const SYN: u8 = 0x02;
     /// Ends a connection at once.
     pub const RST: u8 = 0x04;
+    /// Marks the end of what the sender has written.
+    pub const PSH: u8 = 0x08;
     /// Marks the acknowledgement number as valid.
     pub const ACK: u8 = 0x10;
     /// Offset of the checksum in the header.

@@ -254,6 +254,10 @@ pub static PROBES: HashMap<u32, ProbeEntry> =
 pub static BACKEND_STATS: PerCpuArray<BackendStats> =
     PerCpuArray::with_max_entries(BACKENDS_MAX, 0);
 
+/// Backend slot to the number of requests.
+#[map(name = "requests")]
+pub static REQUESTS: PerCpuArray<u64> = PerCpuArray::with_max_entries(BACKENDS_MAX, 0);
+
 /// Drops by service and reason.
 #[map(name = "service_drops")]
 pub static SERVICE_DROPS: PerCpuHashMap<ServiceDropKey, u64> =

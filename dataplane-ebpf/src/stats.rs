@@ -2,7 +2,8 @@
 
 use fairlead_dataplane_common::Counter;
 
-use crate::maps::{BACKEND_STATS, BACKENDS, COUNTERS, SERVICE_STATS};
+use crate::header::Tcp;
+use crate::maps::{BACKEND_STATS, BACKENDS, COUNTERS, REQUESTS, SERVICE_STATS};
 
 /// Counts a packet of `bytes` for the backend in `slot`, and a connection if the packet `begins`
 /// one.
@@ -15,6 +16,18 @@ pub fn packet(slot: u32, bytes: u32, begins: bool) {
             (*stats).bytes += u64::from(bytes);
             (*stats).connections += u64::from(begins);
         }
+    }
+}
+
+/// Counts a request for the backend in `slot`, if the packet ends one: it has no TCP flags, as a
+/// datagram, or it is the last segment of what a TCP client has written.
+#[inline(always)]
+pub fn request(slot: u32, tcp_flags: u8) {
+    if (tcp_flags & Tcp::PSH != 0 || tcp_flags == 0)
+        && let Some(requests) = REQUESTS.get_ptr_mut(slot)
+    {
+        // SAFETY: as above.
+        unsafe { *requests += 1 }
     }
 }
 

@@ -111,6 +111,7 @@ fn try_fast_request(ctx: &XdpContext) -> Option<u32> {
     change(ctx, family, &query.flow, &new)?;
     track::record_packet(tracked, query);
     stats::packet(tracked.backend_slot, query.bytes, false);
+    stats::request(tracked.backend_slot, query.tcp_flags as u8);
     let Some(mac) = mac else {
         translation.backend = *backend;
         translation.hash = query.hash;

@@ -6,6 +6,7 @@ web:
   maxReplicas: 8
   # The autoscaler's targets for one pod.
   connectionsPerSecond: 100
+  requestsPerSecond: 2000
   cpuPercent: 400
 
 database:

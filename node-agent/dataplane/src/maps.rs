@@ -86,6 +86,7 @@ pub struct Tables {
     pub conflicts: HashMap<MapData, Address, ConflictEntry>,
     pub probes: HashMap<MapData, u32, ProbeEntry>,
     pub backend_stats: PerCpuArray<MapData, BackendStats>,
+    pub requests: PerCpuArray<MapData, u64>,
     pub service_drops: PerCpuHashMap<MapData, ServiceDropKey, u64>,
     pub drop_samples: HashMap<MapData, DropSampleKey, DropSample>,
     pub counters: PerCpuArray<MapData, u64>,

@@ -186,6 +186,10 @@ fn under_load(cluster: &mut Cluster) -> Result<()> {
         &kubectl(cluster, "describe hpa shop")?,
         &["Service metric connections-per-second above target"],
     )?;
+    let requests = ".status.currentMetrics[1].object.current.averageValue";
+    wait_for(cluster, "hpa/shop", requests, |rate| {
+        !["", "0"].contains(&rate)
+    })?;
 
     let greetings = || {
         kubectl(

@@ -28,6 +28,8 @@ pub const FIN: u8 = 0x01;
 pub const RST: u8 = 0x04;
 /// TCP's ACK.
 pub const ACK: u8 = 0x10;
+/// TCP's PSH.
+pub const PSH: u8 = 0x08;
 
 /// One end of a flow.
 pub type Peer = (Ipv4Addr, u16);

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use fairlead_dataplane_common::{Counter, DropReason, mac, protocol};
 use packet_tests::frame::{
-    ACK, NETWORK, OVERHEAD, OWN_MAC, ROUTER_MAC, RST, SYN, TRANSPORT, assert_checksums, echo, ends,
-    ipv4, mend_ip, tcp, udp,
+    ACK, NETWORK, OVERHEAD, OWN_MAC, PSH, ROUTER_MAC, RST, SYN, TRANSPORT, assert_checksums, echo,
+    ends, ipv4, mend_ip, tcp, udp,
 };
 use packet_tests::{CLIENT, NODE_1, NODE_2, POD_2, VIP, Verdict, World};
 
@@ -318,12 +318,12 @@ fn flows_spread_over_the_backends_of_a_service() {
 }
 
 #[test]
-fn backend_counts_packets_bytes_and_connections() {
+fn backend_counts_packets_bytes_connections_and_requests() {
     let Some(mut world) = World::open() else {
         return;
     };
     let slot = world.add_service(protocol::TCP, 91, &[2]);
-    let packets = [(SYN, &b""[..]), (ACK, b""), (ACK, b"0123456789")];
+    let packets = [(SYN, &b""[..]), (ACK, b""), (ACK | PSH, b"0123456789")];
     let mut bytes = 0;
     for (flags, payload) in packets {
         let frame = tcp((CLIENT, 40_000), (VIP, 91), flags, payload);
@@ -333,6 +333,8 @@ fn backend_counts_packets_bytes_and_connections() {
     let stats = world.backend_stats(2);
     let seen = (stats.packets, stats.bytes, stats.connections);
     assert_eq!(seen, (3, bytes, 1));
+    let requests = world.tables.requests.get(&2, 0).unwrap();
+    assert_eq!(requests.iter().sum::<u64>(), 1);
     assert_eq!(world.service_stats(slot).drops, 0);
 }
 

@@ -70,6 +70,11 @@ spec:
         describedObject: {apiVersion: v1, kind: Service, name: {{ .Release.Name }}}
         metric: {name: connections-per-second}
         target: {type: AverageValue, averageValue: {{ .Values.web.connectionsPerSecond | quote }}}
+    - type: Object
+      object:
+        describedObject: {apiVersion: v1, kind: Service, name: {{ .Release.Name }}}
+        metric: {name: requests-per-second}
+        target: {type: AverageValue, averageValue: {{ .Values.web.requestsPerSecond | quote }}}
     - type: Resource
       resource:
         name: cpu

@@ -57,10 +57,7 @@ impl Viewer {
         let maps_dir = pins.join("maps");
         let object = object::embedded().map_err(loader::Error::Object)?;
         let tables = Tables::open(object, &maps_dir)?;
-        let counters = sampler::open(&maps_dir).map_err(|source| loader::Error::Map {
-            name: maps::BACKEND_STATS,
-            source: Box::new(source),
-        })?;
+        let counters = sampler::Counters::open(&maps_dir)?;
         let rates = Arc::new(Mutex::new(Rates::default()));
         let sampling = sampler::keep_rates(Arc::clone(state), Arc::clone(&rates), counters);
         Ok(Self {

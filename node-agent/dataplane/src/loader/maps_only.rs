@@ -13,7 +13,7 @@ use crate::maps::Tables;
 use crate::object;
 
 /// The large maps (megabytes each) that only the programs fill.
-const FILLED_BY_PROGRAMS: [&str; 21] = [
+const FILLED_BY_PROGRAMS: [&str; 22] = [
     maps::REPLIES,
     maps::NEWCOMERS,
     maps::SNAT_OUT,
@@ -31,6 +31,7 @@ const FILLED_BY_PROGRAMS: [&str; 21] = [
     maps::POLICY_COUNTS,
     maps::CONFLICTS,
     maps::BACKEND_STATS,
+    maps::REQUESTS,
     maps::SERVICE_DROPS,
     maps::DROP_SAMPLES,
     maps::SERVICE_STATS,

@@ -123,6 +123,7 @@ impl Tables {
             conflicts: open(ebpf, maps::CONFLICTS, maps::CONFLICTS_MAX)?,
             probes: open(ebpf, maps::PROBES, maps::NODES_MAX)?,
             backend_stats: open(ebpf, maps::BACKEND_STATS, maps::BACKENDS_MAX)?,
+            requests: open(ebpf, maps::REQUESTS, maps::BACKENDS_MAX)?,
             service_drops: open(ebpf, maps::SERVICE_DROPS, maps::SERVICE_DROPS_MAX)?,
             drop_samples: open(ebpf, maps::DROP_SAMPLES, maps::DROP_SAMPLES_MAX)?,
             counters: open(ebpf, maps::COUNTERS, maps::COUNTERS_MAX)?,

@@ -131,7 +131,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 37] = [
+const SHARED: [(&str, Needs); 38] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -147,6 +147,7 @@ const SHARED: [(&str, Needs); 37] = [
     (maps::AFFINITY, BackendSlots),
     (maps::LOADS, BackendSlots),
     (maps::BACKEND_STATS, BackendSlots),
+    (maps::REQUESTS, BackendSlots),
     (maps::ENDPOINTS, Nothing),
     (maps::PODS, Nothing),
     (maps::NETNS, Nothing),

@@ -17,11 +17,22 @@ const BYTE_BITS: u32 = 5;
 /// The share of a new sample in the average: a quarter.
 const DECAY_BITS: u32 = 2;
 
+/// What all CPUs have counted for a backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Counted {
+    /// Its entry of `backend_stats`.
+    pub stats: BackendStats,
+    /// Its entry of `requests`.
+    pub requests: u64,
+}
+
 /// Traffic per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Rate {
     /// New connections.
     pub connections: u64,
+    /// Datagrams and pushed TCP segments.
+    pub requests: u64,
     /// Packets.
     pub packets: u64,
     /// Bytes.
@@ -37,6 +48,7 @@ impl Rate {
     pub fn plus(self, other: Self) -> Self {
         Self {
             connections: self.connections + other.connections,
+            requests: self.requests + other.requests,
             packets: self.packets + other.packets,
             bytes: self.bytes + other.bytes,
             answers: self.answers + other.answers,
@@ -48,25 +60,27 @@ impl Rate {
 /// The rates of one set of counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Estimator {
-    last: BackendStats,
-    /// Fixed-point averages per second: connections, packets, bytes, reply packets, reply bytes.
-    averages: [u64; 5],
+    last: Counted,
+    /// Fixed-point averages per second: requests, connections, packets, bytes, reply packets, reply bytes.
+    averages: [u64; 6],
 }
 
 impl Estimator {
     /// Starts from the current counters, ignoring earlier traffic.
-    pub fn start(counters: BackendStats) -> Self {
+    pub fn start(counters: Counted) -> Self {
         Self {
             last: counters,
-            averages: [0; 5],
+            averages: [0; 6],
         }
     }
 
     /// Adds a sample, taken one [`PERIOD`] after the previous one.
-    pub fn sample(&mut self, counters: BackendStats) {
-        let last = std::mem::replace(&mut self.last, counters);
+    pub fn sample(&mut self, counted: Counted) {
+        let before = std::mem::replace(&mut self.last, counted);
+        let (counters, last) = (counted.stats, before.stats);
         // A counter decreases when it is reset for the slot's next backend.
         let grown = [
+            counted.requests.saturating_sub(before.requests) << (COUNT_BITS - 1),
             counters.connections.saturating_sub(last.connections) << (COUNT_BITS - 1),
             counters.packets.saturating_sub(last.packets) << (COUNT_BITS - 1),
             counters.bytes.saturating_sub(last.bytes) << (BYTE_BITS - 1),
@@ -81,10 +95,11 @@ impl Estimator {
 
     /// The rates, rounded to whole numbers.
     pub fn rate(&self) -> Rate {
-        let [connections, packets, bytes, answers, answer_bytes] = self.averages;
+        let [requests, connections, packets, bytes, answers, answer_bytes] = self.averages;
         let rounded = |average: u64, bits: u32| (average + (1 << (bits - 1)) - 1) >> bits;
         Rate {
             connections: rounded(connections, COUNT_BITS),
+            requests: rounded(requests, COUNT_BITS),
             packets: rounded(packets, COUNT_BITS),
             bytes: rounded(bytes, BYTE_BITS),
             answers: rounded(answers, COUNT_BITS),
@@ -102,7 +117,7 @@ pub struct Rates {
 
 impl Rates {
     /// Adds a sample for all backends, given as (slot, id, counters).
-    pub fn sample(&mut self, counters: impl IntoIterator<Item = (u32, u32, BackendStats)>) {
+    pub fn sample(&mut self, counters: impl IntoIterator<Item = (u32, u32, Counted)>) {
         let mut before = std::mem::take(&mut self.backends);
         for (slot, id, counted) in counters {
             let estimator = match before.remove(&slot) {
@@ -129,14 +144,16 @@ impl Rates {
 mod tests {
     use super::*;
 
-    fn counters(connections: u64, packets: u64, bytes: u64) -> BackendStats {
-        BackendStats {
+    fn counters(connections: u64, packets: u64, bytes: u64) -> Counted {
+        let stats = BackendStats {
             packets,
             bytes,
             connections,
             answers: packets,
             answer_bytes: bytes,
-        }
+        };
+        let requests = connections * 4;
+        Counted { stats, requests }
     }
 
     #[test]
@@ -162,7 +179,10 @@ mod tests {
         let mut estimator = Estimator::start(counters(0, 0, 0));
         estimator.sample(counters(100, 1_000, 1_500_000));
         let rate = estimator.rate();
-        assert_eq!((rate.connections, rate.packets), (12, 125));
+        assert_eq!(
+            (rate.connections, rate.requests, rate.packets),
+            (12, 50, 125)
+        );
         assert_eq!(rate.bytes, 187_500);
         assert_eq!((rate.answers, rate.answer_bytes), (125, 187_500));
         for _ in 0..80 {

@@ -4,26 +4,27 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use aya::maps::{MapData, MapError};
+use aya::maps::MapData;
 use fairlead_dataplane_common::{BackendStats, maps};
 use tokio::time::MissedTickBehavior;
 
-use super::rates::{self, Rates};
+use super::rates::{self, Counted, Rates};
 use crate::kernel::sys;
+use crate::loader;
 use crate::state::State;
 
 /// Slots per system call. Each slot has one set of counters per CPU.
 const BATCH: u32 = 1_024;
 
 /// Samples the counters of the backends that `state` knows, for as long as it is polled.
-pub(crate) async fn keep_rates(state: Arc<Mutex<State>>, rates: Arc<Mutex<Rates>>, map: MapData) {
-    let map = Arc::new(map);
+pub(crate) async fn keep_rates(state: Arc<Mutex<State>>, rates: Arc<Mutex<Rates>>, maps: Counters) {
+    let maps = Arc::new(maps);
     let mut turn = tokio::time::interval(rates::PERIOD);
     // Do not catch up on missed ticks: the estimator assumes a full period between samples.
     turn.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         turn.tick().await;
-        let (state, rates, map) = (Arc::clone(&state), Arc::clone(&rates), Arc::clone(&map));
+        let (state, rates, maps) = (Arc::clone(&state), Arc::clone(&rates), Arc::clone(&maps));
         let sampled = tokio::task::spawn_blocking(move || {
             // Hold the lock only while listing the backends.
             let known = {
@@ -34,7 +35,7 @@ pub(crate) async fn keep_rates(state: Arc<Mutex<State>>, rates: Arc<Mutex<Rates>
                 known.sort_unstable();
                 known
             };
-            let counters = read(&map, &known)?;
+            let counters = maps.read(&known)?;
             rates
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
@@ -47,33 +48,49 @@ pub(crate) async fn keep_rates(state: Arc<Mutex<State>>, rates: Arc<Mutex<Rates>
     }
 }
 
-/// The map of the counters, opened by its pin.
-pub(crate) fn open(pins: &Path) -> Result<MapData, MapError> {
-    MapData::from_pin(pins.join(maps::BACKEND_STATS))
+/// The maps of the backends' counters.
+pub(crate) struct Counters {
+    stats: MapData,
+    requests: MapData,
 }
 
-/// The counters of the backends in `known`, pairs of slot and id in ascending order.
-fn read(map: &MapData, known: &[(u32, u32)]) -> std::io::Result<Vec<(u32, u32, BackendStats)>> {
-    let mut counters = Vec::with_capacity(known.len());
-    let mut rest = known;
-    while let Some((first, _)) = rest.first() {
-        let end = first.saturating_add(BATCH);
-        let count = rest.partition_point(|(slot, _)| *slot < end);
-        let (batch, behind) = rest.split_at(count);
-        let last = batch.last().map_or(*first, |(slot, _)| *slot);
-        let read = sys::read_per_cpu::<BackendStats>(
-            map.fd().as_fd(),
-            *first,
-            (last - first + 1) as usize,
-        )?;
-        for (slot, id) in batch {
-            let of_cpus = read.of((slot - first) as usize);
-            let sum = of_cpus
-                .iter()
-                .fold(BackendStats::default(), BackendStats::plus);
-            counters.push((*slot, *id, sum));
-        }
-        rest = behind;
+impl Counters {
+    pub(crate) fn open(pins: &Path) -> Result<Self, loader::Error> {
+        let open = |name| {
+            MapData::from_pin(pins.join(name)).map_err(|source| loader::Error::Map {
+                name,
+                source: Box::new(source),
+            })
+        };
+        Ok(Self {
+            stats: open(maps::BACKEND_STATS)?,
+            requests: open(maps::REQUESTS)?,
+        })
     }
-    Ok(counters)
+
+    /// The counters of the backends in `known`, pairs of slot and id in ascending order.
+    fn read(&self, known: &[(u32, u32)]) -> std::io::Result<Vec<(u32, u32, Counted)>> {
+        let mut counters = Vec::with_capacity(known.len());
+        let mut rest = known;
+        while let Some(&(first, _)) = rest.first() {
+            let end = first.saturating_add(BATCH);
+            let count = rest.partition_point(|(slot, _)| *slot < end);
+            let (batch, behind) = rest.split_at(count);
+            let last = batch.last().map_or(first, |(slot, _)| *slot);
+            let slots = (last - first + 1) as usize;
+            let stats = sys::read_per_cpu::<BackendStats>(self.stats.fd().as_fd(), first, slots)?;
+            let requests = sys::read_per_cpu::<u64>(self.requests.fd().as_fd(), first, slots)?;
+            for (slot, id) in batch {
+                let index = (slot - first) as usize;
+                let of_cpus = stats.of(index).iter();
+                let counted = Counted {
+                    stats: of_cpus.fold(BackendStats::default(), BackendStats::plus),
+                    requests: requests.of(index).iter().sum(),
+                };
+                counters.push((*slot, *id, counted));
+            }
+            rest = behind;
+        }
+        Ok(counters)
+    }
 }

@@ -74,7 +74,7 @@ const SMALL: &[&str] = &[
 /// The flow table's arrays. The rehearsal has no free cell, so `flows` holds its entry.
 const FULL: &[&str] = &[maps::FLOW_TAGS, maps::FLOW_CELLS];
 /// Private maps indexed by backend slot, sized for the slots in use.
-const BY_BACKEND: &[&str] = &[maps::LOADS, maps::BACKEND_STATS];
+const BY_BACKEND: &[&str] = &[maps::LOADS, maps::BACKEND_STATS, maps::REQUESTS];
 /// Private maps indexed by service slot, sized for the slots in use.
 const BY_SERVICE: &[&str] = &[maps::TURNS, maps::SERVICE_STATS];
 

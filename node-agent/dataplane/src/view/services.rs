@@ -109,7 +109,7 @@ pub(crate) fn traffic(state: &State, rates: &Rates) -> Vec<Traffic> {
             packets_per_second: rate.packets,
             bytes_per_second: rate.bytes,
             connections_per_second: rate.connections,
-            requests_per_second: 0,
+            requests_per_second: rate.requests,
         })
     });
     busy.collect()

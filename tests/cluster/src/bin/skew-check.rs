@@ -10,7 +10,9 @@ use testbed::{Deadline, Progress, Workspace};
 const NAME: &str = "skew";
 
 fn main() -> Result<()> {
-    let commit = std::env::args().nth(1).context("usage: skew-check COMMIT")?;
+    let commit = std::env::args()
+        .nth(1)
+        .context("usage: skew-check COMMIT")?;
     let (workspace, progress) = (Workspace::locate()?, Progress::start());
     let release = workspace.clone().with_release(&commit);
     let earlier = TestCluster::up_in(&release, Spec::named(NAME).controls(3))?;
