@@ -183,7 +183,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         let snapshots = Arc::clone(&self.snapshots);
         let written = spawn_blocking(move || {
             let path = snapshots.unfinished();
-            snapshots::write(snapshots.create(&path)?, &meta, &state)?;
+            in_background(|| snapshots::write(snapshots.create(&path)?, &meta, &state))?;
             snapshots.keep(&path, meta.last_log_id)
         });
         let snapshot = written.await.map_err(panicked)??;
@@ -199,6 +199,18 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         }
         Ok(RaftSnapshot { meta, snapshot })
     }
+}
+
+/// Runs `work` at a low priority, so that it delays no request. It gets a thread of its own, because only a privileged
+/// process can raise a thread's priority again.
+fn in_background<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let lowered = || {
+        // On Linux this concerns the calling thread alone. Where it is refused, the work is merely more urgent.
+        let _ = rustix::process::nice(10);
+        work()
+    };
+    std::thread::scope(|scope| scope.spawn(lowered).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn bytes(ops: &[Op]) -> u64 {
