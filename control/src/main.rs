@@ -21,6 +21,10 @@ use fairlead_api::{FamilyRanges, duration};
 use ipnetwork::IpNetwork;
 use tracing_subscriber::EnvFilter;
 
+/// A member spends its time on small objects that one thread makes and another frees, where glibc is slow.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The control plane of a Fairlead cluster.
 #[derive(Parser)]
 #[command(name = "fairlead-control", version)]
