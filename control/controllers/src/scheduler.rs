@@ -6,6 +6,7 @@
 
 mod affinity;
 mod allocation;
+mod assignments;
 mod binding;
 mod changes;
 mod cluster;
@@ -39,13 +40,14 @@ use std::{
 use fairlead_objects::{Cache, Object, ObjectName};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{
-    sync::{Semaphore, oneshot, watch},
+    sync::{Semaphore, mpsc, oneshot, watch},
     task::JoinSet,
 };
 use tracing::debug;
 
 pub(crate) use self::{affinity::allows as allows_node, filter::tolerates};
 use self::{
+    assignments::Assignment,
     cluster::{Applicant, Unfit},
     pod_queue::{Causes, PodQueue, Turn},
     preemption::Preemption,
@@ -76,6 +78,7 @@ pub(crate) struct Scheduler {
     volume_turn: tokio::sync::Mutex<()>,
     /// Fires when a claim or a volume changes.
     storage: watch::Sender<()>,
+    assignments: mpsc::Sender<Assignment>,
 }
 
 /// What is to become of a pod.
@@ -88,6 +91,7 @@ struct Decision {
 impl Scheduler {
     /// Starts it and returns the route for what it must know.
     pub(crate) fn start(context: &Context, tasks: &mut JoinSet<()>) -> Route {
+        let (assignments, waiting) = mpsc::channel(assignments::WAITING_MAX);
         let scheduler = Arc::new(Self {
             context: context.clone(),
             queue: PodQueue::new(context.config.scheduler.back_off),
@@ -95,7 +99,10 @@ impl Scheduler {
             deciding: Mutex::default(),
             volume_turn: tokio::sync::Mutex::default(),
             storage: watch::Sender::new(()),
+            assignments,
         });
+        let recording = scheduler.clone();
+        tasks.spawn(async move { assignments::record_all(waiting, &recording.queue).await });
         tasks.spawn(scheduler.clone().run());
         let retried = scheduler.clone();
         tasks.spawn(async move {

@@ -97,8 +97,20 @@ impl Recorder {
     }
 
     /// Records an event. An event that cannot be written is dropped: it is news, not state.
-    pub async fn record(
+    pub fn record(
         &self,
+        about: &About,
+        event_type: EventType,
+        reason: &str,
+        message: impl Into<String>,
+    ) -> impl Future<Output = ()> {
+        self.record_at(Timestamp::now(), about, event_type, reason, message)
+    }
+
+    /// As [`record`](Self::record), for something that happened earlier.
+    pub async fn record_at(
+        &self,
+        time: Timestamp,
         about: &About,
         event_type: EventType,
         reason: &str,
@@ -111,13 +123,12 @@ impl Recorder {
             message: message.into(),
             component: self.component.clone(),
         };
-        if let Err(cause) = self.write(&key).await {
+        if let Err(cause) = self.write(&key, Time(time)).await {
             debug!(object = %about.name, reason, %cause, "event not written");
         }
     }
 
-    async fn write(&self, key: &Key) -> Result<(), WriteError> {
-        let now = Time(Timestamp::now());
+    async fn write(&self, key: &Key, now: Time) -> Result<(), WriteError> {
         let known = self.recent().get(key).cloned();
         if let Some(name) = known {
             let counted = self

@@ -1,12 +1,13 @@
 //! Writes the scheduler's decisions: a pod's node, or why it has none.
 
-use fairlead_objects::{About, EventType, Object, WriteError};
+use fairlead_objects::{About, EventType, Object, Recorder, WriteError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use tracing::{debug, warn};
 
 use super::{
     Scheduler,
+    assignments::Assignment,
     pod_queue::{Causes, Turn},
     volume_binding,
     volumes::Choice,
@@ -30,9 +31,12 @@ impl Scheduler {
             .await
         {
             Ok(Some(_)) => {
-                let message = format!("Successfully assigned {name} to {node}");
-                self.record(pod, EventType::Normal, "Scheduled", message)
-                    .await;
+                let _dropped = self.assignments.try_send(Assignment {
+                    pod: About::object(pod),
+                    node: node.to_owned(),
+                    recorder: self.recorder(pod),
+                    at: Timestamp::now(),
+                });
             }
             // The pod was bound by somebody else, or deleted. Its change corrects the state.
             Ok(None) => {}
@@ -97,19 +101,18 @@ impl Scheduler {
             .await
         {
             Ok(_) => {
-                self.record(pod, EventType::Warning, "FailedScheduling", message)
-                    .await
+                let about = About::object(pod);
+                self.recorder(pod)
+                    .record(&about, EventType::Warning, "FailedScheduling", message)
+                    .await;
             }
             Err(cause) => debug!(%cause, "condition of an unschedulable pod not written"),
         }
     }
 
-    async fn record(&self, pod: &Pod, kind: EventType, reason: &str, message: String) {
+    fn recorder(&self, pod: &Pod) -> Recorder {
         let source = self.profiles().name_for(pod);
-        let recorder = self.context.recorder.speaking_as(source, None);
-        recorder
-            .record(&About::object(pod), kind, reason, message)
-            .await;
+        self.context.recorder.speaking_as(source, None)
     }
 }
 

@@ -101,6 +101,11 @@ impl PodQueue {
         state.attempts.remove(name);
     }
 
+    /// Whether a pod waits for its turn.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.state().active.is_empty()
+    }
+
     /// The next pod to try.
     pub(super) async fn next(&self) -> Turn {
         loop {
