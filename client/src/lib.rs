@@ -1,5 +1,5 @@
 //! Small clients: JSON over HTTP to the API server (by a kubeconfig) or to an agent (by its
-//! socket), and the one question a newcomer asks a cluster.
+//! socket), the one question a newcomer asks a cluster, and a node's connections to the members.
 //!
 //! Refuses to know: what the documents mean. Whoever needs watches, retries or types uses a
 //! Kubernetes client.
@@ -8,6 +8,7 @@
 
 mod join;
 mod kubeconfig;
+mod line;
 
 use std::{
     path::{Path, PathBuf},
@@ -30,6 +31,7 @@ use tokio_rustls::TlsConnector;
 
 pub use join::{JoinError, join};
 pub use kubeconfig::{Kubeconfig, KubeconfigError};
+pub use line::Line;
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,13 +5,13 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use fairlead_api::{BackendId, Generation};
+use fairlead_client::Line;
 use fairlead_config::read;
 use fairlead_proto::node::{
     AgentMessage, ControlMessage, Heartbeat, Hello, agent_message, control_message::Message,
     node_client::NodeClient,
 };
-use futures::{StreamExt, stream::FuturesUnordered};
-use hyper_util::client::legacy::connect::HttpConnector;
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
@@ -19,7 +19,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Streaming,
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
+    transport::{Certificate, Channel, ClientTlsConfig, Identity},
 };
 
 use crate::{config::Layout, desired::Update, loads::Told, node, renewal, tunnel, work::Node};
@@ -29,15 +29,13 @@ use crate::{config::Layout, desired::Update, loads::Told, node, renewal, tunnel,
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// How often the control plane is told how busy backends are, at most.
 const LOADS_PERIOD: Duration = Duration::from_secs(1);
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Before a member is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// How long the member's machine may leave heartbeats unacknowledged (`TCP_USER_TIMEOUT`, tcp(7)):
-/// after that it is gone, and another member may lead. How busy the member itself is does not matter
-/// to that.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
-/// Notices a member that does not read any more.
-const KEEPALIVE_PERIOD: Duration = Duration::from_secs(5);
+/// How long a session lasts before spare connections are made. A new leader has more urgent work.
+const SPARE_DELAY: Duration = Duration::from_secs(10);
+/// How often they are replaced, because members restart and certificates are renewed.
+const SPARE_PERIOD: Duration = Duration::from_secs(300);
 /// Snapshots of large clusters are long messages.
 const MESSAGE_SIZE_MAX: usize = 256 << 20;
 
@@ -48,6 +46,7 @@ pub(crate) struct Session {
     /// The connection of the present session, for requests beside it.
     connection: watch::Sender<Option<Channel>>,
     layout: Layout,
+    lines: Vec<Line>,
     received: Received,
 }
 
@@ -91,7 +90,9 @@ impl Session {
         connection: watch::Sender<Option<Channel>>,
     ) -> anyhow::Result<Self> {
         tls(&layout)?;
+        let members = node.config.control_endpoints.iter().copied();
         Ok(Self {
+            lines: members.map(Line::new).collect(),
             node,
             updates,
             connection,
@@ -121,8 +122,7 @@ impl Session {
     /// Asks all members at once, each again and again, until one gives a session: only the one that
     /// leads does, and nobody is waited for whose machine is gone.
     async fn find_leader(&self) -> Opened {
-        let endpoints = &self.node.config.control_endpoints;
-        let asked = endpoints.iter().map(|one| self.ask(*one));
+        let asked = self.lines.iter().map(|line| self.ask(line));
         let mut asked: FuturesUnordered<_> = asked.collect();
         match asked.next().await {
             Some(opened) => opened,
@@ -132,16 +132,16 @@ impl Session {
     }
 
     /// Asks a member for a session until it gives one.
-    async fn ask(&self, endpoint: SocketAddr) -> Opened {
+    async fn ask(&self, line: &Line) -> Opened {
         let mut last_failure = String::new();
         loop {
-            let failure = match self.open(endpoint).await {
+            let failure = match self.open(line).await {
                 Ok(opened) => return opened,
                 Err(error) => format!("{error:#}"),
             };
             // The same failure is told once, not several times a second for as long as it lasts.
             if failure != last_failure {
-                tracing::warn!(%endpoint, failure, "no session");
+                tracing::warn!(endpoint = %line.member, failure, "no session");
                 last_failure = failure;
             }
             sleep(RETRY_PAUSE).await;
@@ -149,20 +149,9 @@ impl Session {
     }
 
     /// Opens a session with a member.
-    async fn open(&self, endpoint: SocketAddr) -> anyhow::Result<Opened> {
-        let mut connector = HttpConnector::new();
-        // The endpoint's own settings add TLS.
-        connector.enforce_http(false);
-        connector.set_nodelay(true);
-        connector.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
-        let channel = Endpoint::from_shared(format!("https://{endpoint}"))?
-            .tls_config(tls(&self.layout)?)?
-            .connect_timeout(DIAL_TIMEOUT)
-            .http2_keep_alive_interval(KEEPALIVE_PERIOD)
-            .keep_alive_timeout(KEEPALIVE_PERIOD)
-            .connect_with_connector(connector)
-            .await
-            .context("cannot connect")?;
+    async fn open(&self, line: &Line) -> anyhow::Result<Opened> {
+        let channel = line.take(tls(&self.layout)?).await;
+        let channel = channel.context("cannot connect")?;
         let mut client = NodeClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_SIZE_MAX)
             .max_encoding_message_size(MESSAGE_SIZE_MAX);
@@ -171,13 +160,16 @@ impl Session {
             .send(self.hello())
             .await
             .context("the session ended at once")?;
-        let opened = timeout(DIAL_TIMEOUT, client.session(ReceiverStream::new(receiver)));
+        let opened = timeout(
+            ANSWER_TIMEOUT,
+            client.session(ReceiverStream::new(receiver)),
+        );
         let stream = match opened.await.context("no answer")? {
             Ok(response) => response.into_inner(),
             Err(status) => bail!("{}", status.message()),
         };
         Ok(Opened {
-            endpoint,
+            endpoint: line.member,
             client,
             channel,
             sender,
@@ -195,16 +187,30 @@ impl Session {
         self.node.dataplane.set_in_session(true);
         self.with_outbox(|outbox| outbox.begin_session());
         let Opened {
+            endpoint,
             client,
             channel,
             sender,
             stream,
-            ..
         } = opened;
         let own = self.node.config.node_name.as_str();
         tokio::select! {
             ended = self.converse(channel, sender, stream, received) => ended,
             never = renewal::keep(client, &self.layout, own) => match never {},
+            never = self.keep_spares(endpoint) => match never {},
+        }
+    }
+
+    /// Stays connected to the members that may lead next.
+    async fn keep_spares(&self, leader: SocketAddr) -> std::convert::Infallible {
+        sleep(SPARE_DELAY).await;
+        loop {
+            // The next attempt at a session reports files that cannot be read.
+            if let Ok(tls) = tls(&self.layout) {
+                let others = self.lines.iter().filter(|line| line.member != leader);
+                join_all(others.map(|line| line.prepare(tls.clone()))).await;
+            }
+            sleep(SPARE_PERIOD).await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use fairlead_client::Line;
 use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken};
 use fairlead_proto::node::{
     Acknowledgement, AgentMessage, ControlMessage, Heartbeat, Hello, Pod, PodStatus,
@@ -20,12 +21,13 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
-/// These three are the agents'.
+/// These four are the agents'.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const SPARE_DELAY: Duration = Duration::from_secs(10);
 
 /// What the benchmark sees of a node, and how it makes a pod fail.
 pub(crate) struct Handle {
@@ -46,14 +48,14 @@ pub(crate) struct Record {
 pub(crate) struct Node {
     name: String,
     address: Ipv4Addr,
-    members: Vec<SocketAddr>,
+    lines: Arc<[Line]>,
     tls: ClientTlsConfig,
     record: Arc<Mutex<Record>>,
     failures: mpsc::UnboundedReceiver<String>,
     /// The first address of its pods' range.
     range: u32,
-    /// The status of each pod, and its address.
-    pods: BTreeMap<String, (Names, Ipv4Addr, bool)>,
+    /// Each pod with its address and its last report. Encoding these anew would take CPU from a new leader.
+    pods: BTreeMap<String, (Names, Ipv4Addr, ToControl)>,
     /// The generation and the digest that it received last.
     received: (u64, u64),
 }
@@ -115,7 +117,7 @@ impl Node {
             Self {
                 name,
                 address,
-                members,
+                lines: members.into_iter().map(Line::new).collect(),
                 tls,
                 record,
                 failures,
@@ -130,33 +132,35 @@ impl Node {
     /// Keeps a session with whichever member leads.
     pub(crate) async fn live(mut self) {
         loop {
-            let asked = (0..self.members.len()).map(|member| self.ask(member));
+            let asked = (0..self.lines.len()).map(|member| self.ask(member));
             let Some((member, session)) = FuturesUnordered::from_iter(asked).next().await else {
                 return;
             };
             lock(&self.record).sessions.push((Instant::now(), member));
+            let (lines, tls) = (Arc::clone(&self.lines), self.tls.clone());
+            let spares = tokio::spawn(async move {
+                sleep(SPARE_DELAY).await;
+                for other in (0..lines.len()).filter(|other| *other != member) {
+                    lines[other].prepare(tls.clone()).await;
+                }
+            });
             // The benchmark counts sessions, so it shows if one has ended without a reason.
             let _ended = self.converse(session).await;
+            spares.abort();
         }
     }
 
     async fn ask(&self, member: usize) -> (usize, Session) {
         loop {
-            match self.open(self.members[member]).await {
+            match self.open(&self.lines[member]).await {
                 Ok(session) => return (member, session),
                 Err(_refused) => sleep(RETRY_PAUSE).await,
             }
         }
     }
 
-    async fn open(&self, member: SocketAddr) -> Result<Session> {
-        let endpoint =
-            Endpoint::from_shared(format!("https://{member}"))?.tls_config(self.tls.clone())?;
-        let channel = endpoint
-            .tcp_nodelay(true)
-            .connect_timeout(DIAL_TIMEOUT)
-            .connect()
-            .await?;
+    async fn open(&self, line: &Line) -> Result<Session> {
+        let channel = line.take(self.tls.clone()).await?;
         let room = json!({"pods": "110", "cpu": "16", "memory": "64Gi"});
         let node = json!({
             "metadata": {"name": self.name, "labels": {"kubernetes.io/hostname": self.name}},
@@ -180,7 +184,11 @@ impl Node {
         let (sender, receiver) = mpsc::channel(64);
         sender.send(message(ToControl::Hello(hello))).await?;
         let mut client = NodeClient::new(channel);
-        let opened = timeout(DIAL_TIMEOUT, client.session(ReceiverStream::new(receiver))).await??;
+        let opened = timeout(
+            ANSWER_TIMEOUT,
+            client.session(ReceiverStream::new(receiver)),
+        )
+        .await??;
         Ok((sender, opened.into_inner()))
     }
 
@@ -188,7 +196,7 @@ impl Node {
         let mut heartbeat = interval(HEARTBEAT_PERIOD);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // An agent cannot know which of its reports the last leader has written.
-        let mut outbox = Vec::from_iter(self.pods.values().map(status));
+        let mut outbox = Vec::from_iter(self.pods.values().map(|pod| pod.2.clone()));
         loop {
             for next in outbox.drain(..) {
                 sender.send(message(next)).await?;
@@ -197,8 +205,8 @@ impl Node {
                 _ = heartbeat.tick() => outbox.push(ToControl::Heartbeat(Heartbeat {})),
                 Some(name) = self.failures.recv() => {
                     let pod = self.pods.get_mut(&name).context("the pod is on another node")?;
-                    pod.2 = false;
-                    outbox.push(status(pod));
+                    pod.2 = status(&pod.0, pod.1, false);
+                    outbox.push(pod.2.clone());
                 }
                 received = stream.message() => self.take(received?.context("the session ended")?, &mut outbox)?,
             }
@@ -243,22 +251,21 @@ impl Node {
             return Ok(None);
         }
         let address = Ipv4Addr::from(self.range + 2 + u32::try_from(self.pods.len())?);
-        Ok(Some(status(
-            self.pods
-                .entry(metadata.name.clone())
-                .or_insert((metadata, address, true)),
-        )))
+        let report = status(&metadata, address, true);
+        let name = metadata.name.clone();
+        self.pods.insert(name, (metadata, address, report.clone()));
+        Ok(Some(report))
     }
 }
 
-fn status((names, address, is_ready): &(Names, Ipv4Addr, bool)) -> ToControl {
+fn status(names: &Names, address: Ipv4Addr, is_ready: bool) -> ToControl {
     const STARTED: &str = "2026-01-01T00:00:00Z";
     let condition = |(kind, holds): (&str, bool)| json!({"type": kind, "status": if holds { "True" } else { "False" }, "lastTransitionTime": STARTED});
     let conditions = [
         ("PodScheduled", true),
         ("Initialized", true),
-        ("ContainersReady", *is_ready),
-        ("Ready", *is_ready),
+        ("ContainersReady", is_ready),
+        ("Ready", is_ready),
     ];
     let status = json!({
         "phase": "Running", "startTime": STARTED, "podIP": address, "podIPs": [{"ip": address}],
