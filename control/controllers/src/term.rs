@@ -48,6 +48,10 @@ use crate::{
     tokens::{self, TokenSecrets},
 };
 
+/// The controllers begin by looking at every object. The nodes get their sessions before that.
+const HEAD_START_PER_NODE: Duration = Duration::from_micros(1_500);
+const HEAD_START_MAX: Duration = Duration::from_secs(2);
+
 /// Runs until it is dropped; its tasks end with it.
 pub(crate) async fn run(
     store: Store,
@@ -70,6 +74,8 @@ pub(crate) async fn run(
     };
     registry.catch_up(&store);
     informer.reached(confirmed).await;
+    let nodes = u32::try_from(informer.cache().nodes.count()).unwrap_or(u32::MAX);
+    tokio::time::sleep((HEAD_START_PER_NODE * nodes).min(HEAD_START_MAX)).await;
     let writer = Writer::new(store.clone());
     let context = Context {
         config: Arc::new(config),

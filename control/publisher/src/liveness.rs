@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 /// The shortest time between two looks for silent nodes: a take-over is late by as much.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_millis(50);
+/// A look covers all nodes. This keeps its share of the CPU the same in a cluster of any size.
+const LOOK_PERIOD_PER_NODE: Duration = Duration::from_micros(150);
 
 /// The times that decide how a node stands.
 #[derive(Clone, Copy, Debug)]
@@ -194,8 +196,10 @@ impl Liveness {
             Some(_) | None => now,
         };
         // A node that joins meanwhile cannot fall silent earlier either.
-        let first = nodes.map(steady_until).fold(now + quiet_max, Instant::min);
-        first.max(now + LOOK_PERIOD)
+        let mut count = 0;
+        let times = nodes.inspect(|_| count += 1).map(steady_until);
+        let first = times.fold(now + quiet_max, Instant::min);
+        first.max(now + LOOK_PERIOD.max(LOOK_PERIOD_PER_NODE * count))
     }
 
     /// Whether a node's machine lives.

@@ -16,7 +16,6 @@ use self::sending::Sender;
 use crate::{
     liveness::Liveness,
     loads::{Loads, TELL_PERIOD, Told},
-    progress::Progress,
     reports::Reports,
     shared::Shared,
 };
@@ -33,6 +32,9 @@ const HEARD_PERIOD: Duration = Duration::from_millis(250);
 
 /// How long an agent that refused a state is left alone before it gets the whole state again.
 const REFUSED_WAIT: Duration = Duration::from_secs(5);
+
+/// How long reports wait for a new leader's first state.
+const FIRST_STATE_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) type Outgoing = mpsc::Sender<Result<ControlMessage, Status>>;
 
@@ -60,14 +62,7 @@ impl Session {
             &shared.loads,
             shared.config.idle_max,
         );
-        let taking = take(
-            node,
-            reported,
-            reports,
-            &shared.progress,
-            refused,
-            shared.config.lease_renewal,
-        );
+        let taking = take(node, reported, reports, shared, refused);
         tokio::pin!(receiving, taking);
         let reason = tokio::select! {
             reason = sending => reason,
@@ -184,12 +179,16 @@ async fn take(
     node: &str,
     mut reported: mpsc::Receiver<agent_message::Message>,
     mut reports: Reports,
-    progress: &Progress,
+    shared: &Shared,
     refused: mpsc::Sender<()>,
-    lease_renewal: Duration,
 ) {
+    let (progress, lease_renewal) = (&shared.progress, shared.config.lease_renewal);
     // Registration has renewed it.
     let mut renewed = Instant::now();
+    // All nodes repeat their reports to a new leader, which must give them sessions and a state first.
+    let mut states = shared.states.subscribe();
+    let compiled = async { states.wait_for(Option::is_some).await.is_ok() };
+    let _compiled = tokio::time::timeout(FIRST_STATE_WAIT, compiled).await;
     while let Some(message) = reported.recv().await {
         let taken = match message {
             agent_message::Message::Acknowledgement(ack) => {

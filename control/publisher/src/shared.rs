@@ -37,8 +37,8 @@ const LEADER: &str = "fairlead-leader";
 const TUNNELS_MAX: usize = 16;
 
 /// How long a member that does not lead keeps a request for a session, in case it is elected. Agents would
-/// otherwise repeat their handshakes throughout an election. They give up after 3 s.
-const ELECTION_WAIT: Duration = Duration::from_millis(1_500);
+/// otherwise repeat their handshakes during the election, which ends 1.5 to 2 s after a death. They give up after 3 s.
+const ELECTION_WAIT: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct Shared {
     pub(crate) config: Config,
