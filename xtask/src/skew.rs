@@ -53,8 +53,9 @@ fn unpack(workspace: &Workspace, commit: &str, tree: &Path) -> Result<()> {
     let mut git = Command::new("git");
     git.current_dir(workspace.root());
     git.args(["archive", commit, "--output"]).arg(&archive);
-    cargo::run_to_end(&mut git, "git archive")
-        .with_context(|| format!("this clone lacks {commit}: try `git fetch --unshallow --tags`"))?;
+    cargo::run_to_end(&mut git, "git archive").with_context(|| {
+        format!("this clone lacks {commit}: try `git fetch --unshallow --tags`")
+    })?;
     let mut tar = Command::new("tar");
     tar.current_dir(partial.path()).arg("-xf").arg(&archive);
     cargo::run_to_end(&mut tar, "tar")?;

@@ -13,7 +13,7 @@ use crate::node::{self, Handle, Node};
 pub(crate) const SERVICES_PER_NODE: u32 = 5;
 pub(crate) const PODS_PER_SERVICE: u32 = 6;
 const SERVICES_PER_NAMESPACE: u32 = 100;
-const CONNECTIONS: usize = 16;
+const CONNECTIONS: usize = 128;
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// The slices of the benchmark's Services.
@@ -55,14 +55,11 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
             )]
         });
     send_all(login, "namespaces", namespaces.collect(), CONNECTIONS).await?;
-    let groups = (0..services).map(|service| calls(service, nodes));
-    send_all(
-        login,
-        "Services with their pods",
-        groups.collect(),
-        CONNECTIONS,
-    )
-    .await?;
+    // Pods without a Service concern one node each, so this order is the quickest.
+    let pods = (0..services).map(|service| create_pods(service, nodes));
+    send_all(login, "groups of pods", pods.collect(), CONNECTIONS).await?;
+    let creations = (0..services).map(|service| vec![create_service(service)]);
+    send_all(login, "Services", creations.collect(), CONNECTIONS).await?;
 
     let (mut api, began) = (Connection::open(login).await?, Instant::now());
     let newest = loop {
@@ -110,33 +107,32 @@ fn namespace(service: u32) -> String {
 }
 
 /// The first Service of each namespace has a VIP.
-fn calls(service: u32, nodes: u32) -> Vec<Call> {
-    let (name, path) = (
-        service_name(service),
-        format!("/api/v1/namespaces/{}", namespace(service)),
-    );
+fn create_service(service: u32) -> Call {
     let kind = if service.is_multiple_of(SERVICES_PER_NAMESPACE) {
         "LoadBalancer"
     } else {
         "ClusterIP"
     };
-    let labels = json!({"app": name});
+    let name = service_name(service);
     let object = json!({
         "metadata": {"name": name, "labels": {"bench": ""}},
-        "spec": {"type": kind, "selector": labels, "ports": [{"port": 80, "targetPort": 8080}]},
+        "spec": {"type": kind, "selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]},
     });
+    let path = format!("/api/v1/namespaces/{}/services", namespace(service));
+    Call::post(path, object)
+}
+
+fn create_pods(service: u32, nodes: u32) -> Vec<Call> {
+    let path = format!("/api/v1/namespaces/{}/pods", namespace(service));
     let pods = (0..PODS_PER_SERVICE).map(|replica| {
         let (name, node) = pod(service, replica, nodes);
         let container =
             json!({"name": "web", "image": "web", "resources": {"requests": {"cpu": "100m"}}});
-        let spec = json!({"nodeName": node::name(node), "containers": [container]});
-        Call::post(
-            format!("{path}/pods"),
-            json!({"metadata": {"name": name, "labels": labels}, "spec": spec}),
-        )
+        let object = json!({
+            "metadata": {"name": name, "labels": {"app": service_name(service)}},
+            "spec": {"nodeName": node::name(node), "containers": [container]},
+        });
+        Call::post(path.clone(), object)
     });
-    [Call::post(format!("{path}/services"), object)]
-        .into_iter()
-        .chain(pods)
-        .collect()
+    pods.collect()
 }

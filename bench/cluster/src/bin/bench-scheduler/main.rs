@@ -23,7 +23,8 @@ use self::workload::{PROFILE, Workload};
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const DECISIONS: &str = "scheduler_scheduling_algorithm_duration_seconds";
 const CONNECTIONS: usize = 32;
-const LOOK_PERIOD: Duration = Duration::from_millis(50);
+/// Each look makes the member count its objects.
+const LOOK_PERIOD: Duration = Duration::from_millis(250);
 /// The nodes have no agents, and count as unreachable 40 s after the member's start.
 const PATIENCE: Duration = Duration::from_secs(60);
 
