@@ -24,7 +24,8 @@ pub(crate) struct EndpointsController;
 
 impl Controller for EndpointsController {
     const NAME: &'static str = "endpointslice";
-    const WORKERS: usize = 4;
+    /// Each waits for two commits, which take tens of milliseconds on a busy leader.
+    const WORKERS: usize = 32;
 
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         let namespace = &change.name.namespace;
