@@ -220,7 +220,7 @@ fn under_load(cluster: &mut Cluster) -> Result<()> {
     wait_for(
         cluster,
         "hpa/shop",
-        ".status.currentMetrics[1].resource.current.averageValue",
+        ".status.currentMetrics[2].resource.current.averageValue",
         |usage| !usage.is_empty(),
     )?;
     let report = load.finish()?;
