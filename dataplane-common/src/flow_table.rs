@@ -2,7 +2,7 @@
 //! to a [`TrackEntry`].
 //!
 //! The table is an array of cells, in *buckets* of eight. A key selects a *home* cell. An entry takes
-//! that cell or, if it is in use, the bucket's next free one. Most lookups therefore end at the
+//! that cell or, if it is in use, a free one nearby in the bucket. Most lookups therefore end at the
 //! home cell, after one wait for memory.
 //!
 //! The others go by the key's *tag* of one byte. A word of `flow_tags` holds the tags of one
@@ -16,11 +16,17 @@
 //!
 //! If a bucket is full or already has the tag, the entry goes to the hash map `flows`. That happens
 //! to 0.5 % of the entries if a quarter of the cells is in use, and to 6 % at three quarters.
+//!
+//! Most packets read no cell at all, but its much smaller [`FlowHead`].
 
+mod head;
+
+pub use self::head::FlowHead;
 use crate::{TrackEntry, hash};
 
 /// The cells of a bucket.
 pub const WAYS: u32 = 8;
+const HALF: u32 = WAYS / 2;
 
 /// An element of `flow_cells`: two cache lines.
 #[repr(C)]
@@ -62,12 +68,6 @@ impl Home {
         self.cell / WAYS
     }
 
-    /// The cell that lies `steps` after the home cell, around the bucket.
-    #[inline(always)]
-    const fn after(self, steps: u32) -> u32 {
-        self.bucket() * WAYS + self.cell.wrapping_add(steps) % WAYS
-    }
-
     /// The only cell that may hold the key, given the bucket's `tags`.
     #[inline(always)]
     pub const fn find(self, tags: u64) -> Option<u32> {
@@ -81,12 +81,15 @@ impl Home {
     /// must go to `flows`.
     #[inline(always)]
     pub const fn claim(self, tags: u64) -> Option<(u32, u64)> {
-        match (
-            self.find(tags),
-            first_zero(tags.rotate_right(tag_shift(self.cell))),
-        ) {
-            (None, Some(steps)) => {
-                let cell = self.after(steps);
+        // The home cell's half of the bucket comes first, because its heads share a cache line.
+        let halves = tags.rotate_right(tag_shift(self.cell & HALF));
+        let own = (halves as u32).rotate_right(tag_shift(self.cell % HALF));
+        let in_order = halves >> 32 << 32 | own as u64;
+        match (self.find(tags), first_zero(in_order)) {
+            (None, Some(step)) => {
+                let half = (self.cell ^ step & HALF) / HALF * HALF;
+                let turn = if step < HALF { self.cell } else { 0 };
+                let cell = half + turn.wrapping_add(step) % HALF;
                 Some((cell, tags | self.tag << tag_shift(cell)))
             }
             _ => None,
@@ -140,6 +143,22 @@ mod tests {
     fn tags_fill_a_byte_and_are_never_zero() {
         assert_eq!(Home::of(0, 64), Home { cell: 0, tag: 1 });
         assert_eq!(Home::of(u64::MAX, 64), Home { cell: 63, tag: 255 });
+    }
+
+    #[test]
+    fn claims_fill_the_home_cells_half_of_the_bucket_first() {
+        for (cell, order) in [
+            (10, [10, 11, 8, 9, 12, 13, 14, 15]),
+            (15, [15, 12, 13, 14, 8, 9, 10, 11]),
+        ] {
+            let mut tags = 0;
+            for (tag, expected) in (1..).zip(order) {
+                let claimed;
+                (claimed, tags) = Home { cell, tag }.claim(tags).unwrap();
+                assert_eq!(claimed, expected);
+            }
+            assert_eq!(Home { cell, tag: 9 }.claim(tags), None);
+        }
     }
 
     #[test]

@@ -89,6 +89,8 @@ names! {
     FLOW_TAGS "flow_tags",
     /// Memory-mappable array of [`FlowCell`](crate::flow_table::FlowCell).
     FLOW_CELLS "flow_cells",
+    /// Memory-mappable array of [`FlowHead`](crate::flow_table::FlowHead).
+    FLOW_HEADS "flow_heads",
     /// Hash: [`hash::wide`](crate::hash::wide) of client → VIP, to [`TrackEntry`](crate::TrackEntry).
     /// It holds the entries that found no cell, and those that schema version 8 wrote.
     FLOWS "flows",

@@ -7,11 +7,11 @@
 use aya_ebpf::Global;
 use aya_ebpf::bindings::BPF_ANY;
 use fairlead_dataplane_common::TrackEntry;
-use fairlead_dataplane_common::flow_table::{FlowCell, Home, tag_mask};
+use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, tag_mask};
 use fairlead_dataplane_common::maps::FLOW_CAPACITY_DEFAULT;
 
 use crate::atomic;
-use crate::maps::{FLOW_CELLS, FLOW_TAGS, FLOWS};
+use crate::maps::{FLOW_CELLS, FLOW_HEADS, FLOW_TAGS, FLOWS};
 
 /// The loader sets it, see [`maps::FLOW_CAPACITY`](fairlead_dataplane_common::maps::FLOW_CAPACITY).
 #[unsafe(no_mangle)]
@@ -23,7 +23,8 @@ pub fn capacity() -> u32 {
     FLOW_CAPACITY.load()
 }
 
-/// The entry of `key`. It may be that of another flow with the same key.
+/// The entry of `key`, without what its head has counted. It may be that of another flow with the
+/// same key.
 #[inline(always)]
 pub fn get(key: &u64) -> Option<*mut TrackEntry> {
     in_cell(*key).or_else(|| FLOWS.get_ptr_mut(key))
@@ -31,13 +32,42 @@ pub fn get(key: &u64) -> Option<*mut TrackEntry> {
 
 /// Like [`get`], but misses the few entries in `flows`.
 #[inline(always)]
-pub fn in_cell(key: u64) -> Option<*mut TrackEntry> {
+fn in_cell(key: u64) -> Option<*mut TrackEntry> {
     let home = Home::of(key, capacity());
     // The tags are read first, so that the CPU waits for them and for the home cell at once.
     let (_, tags) = tags_of(home)?;
     let cell = holding(home.cell, key).or_else(|| holding(home.find(tags)?, key))?;
     // SAFETY: a live map element.
     Some(unsafe { &raw mut (*cell).entry })
+}
+
+/// The only head that may be that of `key`.
+#[inline(always)]
+pub fn head(key: u64) -> Option<*mut FlowHead> {
+    let home = Home::of(key, capacity());
+    // BPF has no prefetch. This read fetches the head's likely cache line while the tags arrive.
+    // SAFETY: a live map element, which begins with an aligned word.
+    unsafe { FLOW_HEADS.get_ptr(home.cell)?.cast::<u32>().read_volatile() };
+    FLOW_HEADS.get_ptr_mut(home.find(tags_of(home)?.1)?)
+}
+
+/// Moves the counts of the head of `key` to its cell, and copies the cell's backend to the head.
+/// Returns false if the key has no cell. Racing CPUs may miscount.
+#[inline(never)]
+#[unsafe(export_name = "flow_table_renew_head")]
+pub extern "C" fn renew_head(key: u64) -> bool {
+    let home = Home::of(key, capacity());
+    let Some((cell, head)) =
+        tags_of(home).and_then(|(_, tags)| cell_and_head(home.find(tags)?, key))
+    else {
+        return false;
+    };
+    // SAFETY: both are live map elements.
+    unsafe {
+        (*head).add_to(&mut (*cell).entry);
+        *head = FlowHead::of(key, &(*cell).entry);
+    }
+    true
 }
 
 /// Inserts an entry for a key that has none. Returns false if there is no room.
@@ -62,12 +92,13 @@ pub extern "C" fn remove(key: u64) -> bool {
     let home = Home::of(key, capacity());
     if let Some((place, tags)) = tags_of(home)
         && let Some(index) = home.find(tags)
-        && let Some(cell) = holding(index, key)
+        && let Some((cell, head)) = cell_and_head(index, key)
     {
-        // SAFETY: both are live map elements. Of two CPUs, only one clears the key.
+        // SAFETY: all three are live map elements. Of two CPUs, only one clears the key.
         unsafe {
             let is_first = atomic::replace(&raw mut (*cell).key, key, 0);
             if is_first {
+                *head = FlowHead::default();
                 atomic::clear(place, tag_mask(index));
             }
             return is_first;
@@ -83,6 +114,12 @@ fn holding(index: u32, key: u64) -> Option<*mut FlowCell> {
     FLOW_CELLS
         .get_ptr_mut(index)
         .filter(|cell| unsafe { (**cell).key } == key)
+}
+
+/// The cell at `index` and its head, if the cell holds `key`.
+#[inline(always)]
+fn cell_and_head(index: u32, key: u64) -> Option<(*mut FlowCell, *mut FlowHead)> {
+    Some((holding(index, key)?, FLOW_HEADS.get_ptr_mut(index)?))
 }
 
 /// The place and the value of the bucket's tags.

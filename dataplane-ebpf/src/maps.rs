@@ -5,7 +5,7 @@
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
-use fairlead_dataplane_common::flow_table::{FlowCell, WAYS};
+use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS};
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
     FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_EVENTS_SIZE, FLOWS_MAX, FRAGMENTS_MAX,
@@ -146,6 +146,11 @@ pub static FLOW_TAGS: Array<u64> =
 /// The cells of the flow table. A mappable array starts on a page, so they align with cache lines.
 #[map(name = "flow_cells")]
 pub static FLOW_CELLS: Array<FlowCell> =
+    Array::with_max_entries(FLOW_CAPACITY_DEFAULT, BPF_F_MMAPABLE);
+
+/// The head of each cell.
+#[map(name = "flow_heads")]
+pub static FLOW_HEADS: Array<FlowHead> =
     Array::with_max_entries(FLOW_CAPACITY_DEFAULT, BPF_F_MMAPABLE);
 
 /// The flow entries that found no cell.

@@ -101,6 +101,8 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
     if entry.flags & FLOW_GUESSED == 0 || entry.backend != refused.id {
         // The backend is certain, or another packet has already advanced the search.
         let is_sure = entry.flags & FLOW_GUESSED == 0;
+        // A CPU that raced with that packet may have left the old backend in the head.
+        flow_table::renew_head(key);
         return send(ctx, config, packet, entry.backend_slot, is_sure);
     }
     let is_first = entry.search == 0;
@@ -117,12 +119,12 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
     match successor(refused.node) {
         Successor::Here => {
             let (Delivery { backend_slot, .. }, found) = reply::delivery()?;
-            set_backend(entry, *backend_slot, found);
+            set_backend(key, entry, *backend_slot, found);
             Ok(Stage::DeliverFinal.into())
         }
         Successor::Elsewhere(slot) => {
             let found = BACKENDS.get(slot).ok_or(DropReason::NoBackend)?;
-            set_backend(entry, slot, found);
+            set_backend(key, entry, slot, found);
             send(ctx, config, packet, slot, false)
         }
         Successor::None => give_up(config, flow, is_sent_back),
@@ -130,9 +132,10 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
 }
 
 #[inline(always)]
-fn set_backend(entry: &mut TrackEntry, slot: u32, backend: &BackendEntry) {
+fn set_backend(key: u64, entry: &mut TrackEntry, slot: u32, backend: &BackendEntry) {
     entry.backend_slot = slot;
     entry.backend = backend.id;
+    flow_table::renew_head(key);
 }
 
 #[inline(always)]

@@ -1,9 +1,10 @@
 //! Reads and writes the flow entries that picks follow.
 
+use fairlead_dataplane_common::flow_table::FlowHead;
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, BACKEND_EMPTY, BACKEND_SILENT, BackendEntry, ClientPlace, FLOW_CLOSING,
     FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FlowKey, LUT_SLOT_MASK,
-    NODE_LOCAL, ServiceEntry, TrackEntry, protocol,
+    NODE_LOCAL, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, ServiceEntry, TrackEntry, protocol,
 };
 
 use super::query::{Found, QUERY_ERROR, QUERY_STALE, QUERY_XDP, Query, current_query};
@@ -23,7 +24,7 @@ pub(super) enum Followed {
 }
 
 /// [`follow`] for the common case in XDP, without a query: a [plain](crate::parse::Packet::is_plain)
-/// packet of `bytes` that changes nothing but the entry's counters. Returns `None` for any other.
+/// packet of `bytes` that the flow's head can decide and count. Returns `None` for any other.
 #[inline(always)]
 pub fn follow_established<F: Frame>(
     frame: &F,
@@ -33,15 +34,20 @@ pub fn follow_established<F: Frame>(
     bytes: u32,
 ) -> Option<Found> {
     // SAFETY: as in `follow`.
-    let entry = unsafe { &mut *flow_table::in_cell(key)? };
-    let backend = sure_backend(entry, flow, service)?;
-    if entry.state == FLOW_OPENING || entry.packets == 0 {
+    let head = unsafe { &mut *flow_table::head(key)? };
+    let slot = head.backend_slot();
+    let backend = BACKENDS.get(slot)?;
+    let now = kernel::jiffies();
+    let fingerprint = FlowHead::fingerprint(key, flow, service.id, backend.id);
+    // Only the cell knows whether the flow should leave a silent backend.
+    let is_sure = backend.state != BACKEND_EMPTY && backend.flags & BACKEND_SILENT == 0;
+    if !is_sure || !head.takes(fingerprint, now) {
         return None;
     }
     if is_sent_by_xdp(backend, || frame.ifindex()) {
-        count_packet(entry, bytes);
+        head.count(bytes, now);
     }
-    let found = Found::plain(entry.backend_slot & LUT_SLOT_MASK, false);
+    let found = Found::plain(slot, false);
     Some(Found(found.0 | Found::IS_PRIVATE))
 }
 
@@ -98,9 +104,20 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
         begins |= entry.state == FLOW_DATAGRAMS && entry.packets == 0;
         record_packet(entry, query);
     }
+    if entry.state != FLOW_OPENING && entry.packets != 0 && uses_head(query, service) {
+        flow_table::renew_head(query.key);
+    }
     let mut found = Found::plain(entry.backend_slot & LUT_SLOT_MASK, begins);
     found.0 |= u64::from(entry.nat_port_be) << Found::NAT_PORT_SHIFT;
     Followed::To(found)
+}
+
+/// Whether the flow's next packets may come to [`follow_established`].
+#[inline(always)]
+fn uses_head(query: &Query, service: &ServiceEntry) -> bool {
+    query.has(QUERY_XDP)
+        && service.flags & (SERVICE_SOURCE_RANGES | SERVICE_EXTERNAL_LOCAL) == 0
+        && !query.may_be_translated(service)
 }
 
 /// Handles a packet whose entry names a removed backend. The entry stays until a sweep, because the

@@ -1,10 +1,13 @@
-//! Flow entries behave alike in a cell and in the hash map that takes the overflow.
+//! Flow entries behave alike in a cell, in its head, and in the hash map that takes the overflow.
+
+use std::net::Ipv6Addr;
 
 use fairlead_dataplane_common::{
-    BACKEND_SILENT, FLOW_ESTABLISHED, LUT_MOVING, SERVICE_IN_TURN, SERVICE_TRACK, protocol,
+    BACKEND_SILENT, BackendEntry, FLOW_ESTABLISHED, FlowKey, LUT_MOVING, SERVICE_IN_TURN,
+    SERVICE_TRACK, protocol,
 };
 use packet_tests::frame::{ACK, FIN, SYN};
-use packet_tests::{Client, Service, World};
+use packet_tests::{CLIENT_V6, Client, Service, VIP_V6, World, frame_v6, key_of};
 
 const XDP: &str = "xdp_ingress";
 /// Backends of node 2.
@@ -84,4 +87,100 @@ fn new_guess_replaces_an_entry_that_had_found_no_cell() {
     world.set_backend_flags(OLD, BACKEND_SILENT);
     assert_eq!(send(&mut world, 1, ACK), NEW);
     assert_eq!(world.flows(), 1);
+}
+
+/// Opens a connection from port 1, and sends so many segments that its head forwards the last.
+fn establish(world: &mut World) {
+    for flags in [SYN, ACK, ACK] {
+        assert_eq!(send(world, 1, flags), OLD);
+    }
+}
+
+#[test]
+fn every_packet_of_a_long_connection_is_counted() {
+    // A head is full after 8,192.
+    const SEGMENTS: u64 = 10_000;
+    let Some((mut world, _)) = world(&service(&[OLD], SERVICE_TRACK)) else {
+        return;
+    };
+    let flow = Client::V4.flow(protocol::TCP, 1, 90);
+    establish(&mut world);
+    let before = world.flow(&flow).unwrap();
+    for _ in 0..SEGMENTS {
+        assert_eq!(send(&mut world, 1, ACK), OLD);
+    }
+    let after = world.flow(&flow).unwrap();
+    let length = Client::V4.tcp(1, 90, ACK).len() as u64;
+    assert_eq!((before.packets, after.packets), (3, 3 + SEGMENTS));
+    assert_eq!(after.bytes, before.bytes + SEGMENTS * length);
+    assert!(after.seen_jiffies > before.seen_jiffies);
+    assert_eq!(world.tables.flows.all().unwrap(), [(key_of(&flow), after)]);
+}
+
+#[test]
+fn new_connection_on_the_same_ports_inherits_nothing() {
+    let flow = Client::V4.flow(protocol::TCP, 1, 90);
+    for is_swept in [false, true] {
+        let Some((mut world, slot)) = world(&service(&[OLD], SERVICE_TRACK)) else {
+            return;
+        };
+        establish(&mut world);
+        assert_eq!(send(&mut world, 1, FIN | ACK), OLD);
+        assert_eq!(send(&mut world, 1, ACK), OLD);
+        if is_swept {
+            world.forget(&flow);
+        }
+        world.change(slot, &service(&[NEW], SERVICE_TRACK));
+        for flags in [SYN, ACK, ACK] {
+            assert_eq!(send(&mut world, 1, flags), NEW);
+        }
+        assert_eq!(world.flow(&flow).unwrap().packets, 3);
+    }
+}
+
+#[test]
+fn established_connection_is_reset_when_another_backend_has_its_slot() {
+    let Some((mut world, slot)) = world(&service(&[OLD], SERVICE_TRACK)) else {
+        return;
+    };
+    establish(&mut world);
+    let successor = BackendEntry {
+        id: 999,
+        ..world.backend(OLD)
+    };
+    world.set_backend(OLD, successor);
+    world.run(XDP, &Client::V4.tcp(1, 90, ACK));
+    assert_eq!(world.service_stats(slot).resets, 1);
+}
+
+#[test]
+fn ipv6_flow_does_not_follow_an_established_flow_with_the_same_key() {
+    let Some((mut world, slot)) = world(&service(&[OLD], SERVICE_TRACK)) else {
+        return;
+    };
+    // The hash folds the upper half of an address into the lower one, rotated by 29 bits.
+    let mut octets = CLIENT_V6.octets();
+    let words = [0, 1, 0, 1 << 29].map(u32::to_ne_bytes);
+    for (octet, change) in octets.iter_mut().zip(words.as_flattened()) {
+        *octet ^= change;
+    }
+    let twin = Ipv6Addr::from(octets);
+    let flow = Client::V6.flow(protocol::TCP, 1, 90);
+    let other = FlowKey {
+        source: twin.into(),
+        ..flow
+    };
+    assert_eq!(key_of(&flow), key_of(&other));
+
+    let send_from = |world: &mut World, source, flags| {
+        let frame = frame_v6::tcp((source, 1), (VIP_V6, 90), flags, b"");
+        world.run(XDP, &frame).named().unwrap() - 100
+    };
+    for flags in [SYN, ACK, ACK] {
+        assert_eq!(send_from(&mut world, twin, flags), OLD);
+    }
+    world.change(slot, &service(&[NEW], SERVICE_TRACK));
+    for flags in [SYN, ACK, ACK] {
+        assert_eq!(send_from(&mut world, CLIENT_V6, flags), NEW);
+    }
 }

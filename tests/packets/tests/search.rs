@@ -157,6 +157,23 @@ fn nodes_are_asked_one_after_the_other_and_then_the_client_is_told() {
 }
 
 #[test]
+fn xdp_follows_a_guess_that_a_search_has_corrected() {
+    let Some((mut world, _)) = world(SERVICE_IN_TURN, &[SECOND]) else {
+        return;
+    };
+    let ack = Client::V4.tcp(1000, PORT, ACK);
+    for _ in 0..3 {
+        assert_eq!(world.run("xdp_ingress", &ack).named(), Some(100 + SECOND));
+    }
+    join(&mut world, &[SECOND, THIRD]);
+    let asked = world.run(IN, &sent(&ack, NODE_2, SECOND, mac::of_sent_back(2)));
+    assert_eq!(asked.named(), Some(100 + THIRD));
+    // Only node 2 is known well enough for XDP to send to it.
+    world.add_backend(THIRD, 1);
+    assert_eq!(world.run("xdp_ingress", &ack).named(), Some(100 + THIRD));
+}
+
+#[test]
 fn connection_of_a_pod_of_the_balancing_node_is_found_on_the_way_round() {
     let Some((mut world, _)) = world(SERVICE_IN_TURN, &[THIRD]) else {
         return;

@@ -13,7 +13,7 @@ use crate::maps::Tables;
 use crate::object;
 
 /// The large maps (megabytes each) that only the programs fill.
-const FILLED_BY_PROGRAMS: [&str; 22] = [
+const FILLED_BY_PROGRAMS: [&str; 23] = [
     maps::REPLIES,
     maps::NEWCOMERS,
     maps::SNAT_OUT,
@@ -21,6 +21,7 @@ const FILLED_BY_PROGRAMS: [&str; 22] = [
     maps::SOCKET_ORIGINS,
     maps::FLOW_TAGS,
     maps::FLOW_CELLS,
+    maps::FLOW_HEADS,
     maps::FLOWS,
     maps::RECENT,
     maps::RECENT_COUNTS,

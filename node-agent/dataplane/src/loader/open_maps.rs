@@ -24,6 +24,7 @@ pub fn open_object(object: &[u8], pins: Option<&Path>, flow_capacity: u32) -> Re
     loader
         .map_max_entries(maps::FLOW_TAGS, flow_capacity / WAYS)
         .map_max_entries(maps::FLOW_CELLS, flow_capacity)
+        .map_max_entries(maps::FLOW_HEADS, flow_capacity)
         .map_max_entries(maps::RECENT, recent::words(flow_capacity));
     if let Some(pins) = pins {
         for name in maps::ALL {
@@ -140,11 +141,13 @@ impl Flows {
             return Err(Error::Absent { name });
         };
         let capacity = flow_capacity(&cells)?;
+        let heads = array(ebpf, maps::FLOW_HEADS, capacity)?;
         // These two stay in the object, because programs that load later need their descriptors.
         let tags = checked(ebpf, maps::FLOW_TAGS, capacity / WAYS)?;
         checked(ebpf, maps::FLOWS, maps::FLOWS_MAX)?;
         let overflow = entries(ebpf, maps::FLOWS)?;
-        Self::of(tags, cells, overflow, capacity).map_err(files("map", Path::new(maps::FLOW_TAGS)))
+        Self::of(tags, cells, heads, overflow, capacity)
+            .map_err(files("map", Path::new(maps::FLOW_TAGS)))
     }
 }
 

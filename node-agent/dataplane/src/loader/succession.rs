@@ -131,7 +131,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 38] = [
+const SHARED: [(&str, Needs); 39] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -143,6 +143,7 @@ const SHARED: [(&str, Needs); 38] = [
     (maps::RECENT, Nothing),
     (maps::FLOW_TAGS, BackendSlots),
     (maps::FLOW_CELLS, BackendSlots),
+    (maps::FLOW_HEADS, BackendSlots),
     (maps::FLOWS, BackendSlots),
     (maps::AFFINITY, BackendSlots),
     (maps::LOADS, BackendSlots),

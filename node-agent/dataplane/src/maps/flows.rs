@@ -8,17 +8,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aya::maps::MapData;
 use fairlead_dataplane_common::TrackEntry;
-use fairlead_dataplane_common::flow_table::{FlowCell, Home, WAYS, tag_mask};
+use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, WAYS, tag_mask};
 
 use super::entries::Entries;
 use crate::kernel::sys::{self, Window};
 
-/// A handle to `flow_tags`, `flow_cells` and `flows` together. It needs no lock.
+/// A handle to all maps of the flow table. It needs no lock. The entries that it returns include what
+/// their heads have counted.
 #[derive(Clone, Debug)]
 pub struct Flows {
     tags: Arc<Window>,
-    /// Mapped only during a scan, because all mapped pages count as the agent's memory.
+    /// These two are mapped only during a scan, because all mapped pages count as the agent's memory.
     cells: Arc<MapData>,
+    heads: Arc<MapData>,
     overflow: Entries<u64, TrackEntry>,
     capacity: u32,
 }
@@ -28,6 +30,7 @@ impl Flows {
     pub(crate) fn of(
         tags: &MapData,
         cells: MapData,
+        heads: MapData,
         overflow: Entries<u64, TrackEntry>,
         capacity: u32,
     ) -> io::Result<Self> {
@@ -35,6 +38,7 @@ impl Flows {
         Ok(Self {
             tags: Arc::new(Window::open(tags.fd().as_fd(), 0, size)?),
             cells: Arc::new(cells),
+            heads: Arc::new(heads),
             overflow,
             capacity,
         })
@@ -56,8 +60,11 @@ impl Flows {
     /// Calls `visit` with each key and entry. Entries added or removed concurrently may or may not
     /// appear.
     pub fn for_each(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
-        let size = self.capacity as usize * size_of::<FlowCell>();
-        let cells = Window::open(self.cells.fd().as_fd(), 0, size)?;
+        let whole = |map: &MapData, value_size| {
+            Window::open(map.fd().as_fd(), 0, self.capacity as usize * value_size)
+        };
+        let cells = whole(&self.cells, size_of::<FlowCell>())?;
+        let heads = whole(&self.heads, size_of::<FlowHead>())?;
         for (bucket, tags) in (0..).zip(self.tags.u64s()) {
             let tags = tags.load(Ordering::Acquire);
             if tags == 0 {
@@ -65,9 +72,11 @@ impl Flows {
             }
             let indexes = bucket * WAYS..(bucket + 1) * WAYS;
             for index in indexes.filter(|index| tags & tag_mask(*index) != 0) {
-                let cell: FlowCell = cells.read(index as usize);
+                let mut cell: FlowCell = cells.read(index as usize);
                 // A program that has just claimed the cell may not have written it yet.
                 if cell.key != 0 {
+                    let head: FlowHead = heads.read(index as usize);
+                    head.add_to(&mut cell.entry);
                     visit(cell.key, &cell.entry);
                 }
             }
@@ -121,6 +130,7 @@ impl Flows {
                         ..FlowCell::default()
                     },
                 )?;
+                sys::write_array(self.heads.fd().as_fd(), index, &[FlowHead::default()])?;
                 let tags = self.tags_of(Home::of(key, self.capacity));
                 tags.fetch_and(!tag_mask(index), Ordering::AcqRel);
                 Ok(true)
@@ -137,8 +147,12 @@ impl Flows {
             return Ok(None);
         };
         let cell: Option<FlowCell> = sys::look_up(self.cells.fd().as_fd(), &index)?;
-        let cell = cell.filter(|cell| cell.key == key && key != 0);
-        Ok(cell.map(|cell| (index, cell.entry)))
+        let Some(mut cell) = cell.filter(|cell| cell.key == key && key != 0) else {
+            return Ok(None);
+        };
+        let head: Option<FlowHead> = sys::look_up(self.heads.fd().as_fd(), &index)?;
+        head.unwrap_or_default().add_to(&mut cell.entry);
+        Ok(Some((index, cell.entry)))
     }
 
     fn write(&self, index: u32, cell: FlowCell) -> io::Result<()> {

@@ -72,7 +72,7 @@ const SMALL: &[&str] = &[
     maps::PROBES,
 ];
 /// The flow table's arrays. The rehearsal has no free cell, so `flows` holds its entry.
-const FULL: &[&str] = &[maps::FLOW_TAGS, maps::FLOW_CELLS];
+const FULL: &[&str] = &[maps::FLOW_TAGS, maps::FLOW_CELLS, maps::FLOW_HEADS];
 /// Private maps indexed by backend slot, sized for the slots in use.
 const BY_BACKEND: &[&str] = &[maps::LOADS, maps::BACKEND_STATS, maps::REQUESTS];
 /// Private maps indexed by service slot, sized for the slots in use.

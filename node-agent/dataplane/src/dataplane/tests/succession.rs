@@ -502,7 +502,14 @@ fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
     });
 
     let pins = fixture.config.bpffs.join("v8/maps");
-    for name in ["lut", "flow_tags", "flow_cells", "recent", "recent_counts"] {
+    for name in [
+        "lut",
+        "flow_tags",
+        "flow_cells",
+        "flow_heads",
+        "recent",
+        "recent_counts",
+    ] {
         fs::remove_file(pins.join(name)).unwrap();
     }
     let lut = json!({"type": 2, "key_size": 4, "value_size": 4, "max_entries": 1 << 24, "flags": 1 << 10});
