@@ -82,7 +82,12 @@ impl Cluster {
             cluster.spec().controls,
             cluster.spec().nodes
         ));
-        network::build(cluster.spec(), &cluster.layout)?;
+        if workspace.is_earlier() {
+            // Its pods' replies pass through the host's stack, which a hardened host forbids.
+            network::build_forwarding(cluster.spec(), &cluster.layout)?;
+        } else {
+            network::build(cluster.spec(), &cluster.layout)?;
+        }
         Ok(cluster)
     }
 
