@@ -195,6 +195,7 @@ fn main() -> ExitCode {
         eprintln!("{}", <Cli as CommandFactory>::command().render_help());
         return ExitCode::from(2);
     };
+    fairlead_dataplane::share_heaps();
     match serve(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

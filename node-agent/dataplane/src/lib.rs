@@ -43,4 +43,4 @@ pub use dataplane::{Applied, Config, Dataplane};
 pub use error::Error;
 pub use hooks::links::Tc;
 pub use maps_only::MapsOnly;
-pub use memory::return_unused_memory;
+pub use memory::{return_unused_memory, share_heaps};

@@ -9,6 +9,13 @@ use crate::kernel::sys::memory;
 
 const PERIOD: Duration = Duration::from_secs(10);
 
+/// Makes the process' threads share two heaps. Call it before the first thread starts.
+///
+/// glibc would make up to eight for each CPU, and a burst of pods leaves half-used pages in all of them.
+pub fn share_heaps() {
+    memory::limit_heaps(2);
+}
+
 /// Returns the process' unused memory to the kernel, now and periodically. Never returns.
 pub async fn return_unused_memory() {
     memory::fix_heap_thresholds();

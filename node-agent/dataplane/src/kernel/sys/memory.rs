@@ -13,6 +13,12 @@ pub(crate) fn fix_heap_thresholds() {
     }
 }
 
+/// Makes all threads that have not allocated yet share at most `count` heaps.
+pub(crate) fn limit_heaps(count: libc::c_int) {
+    // SAFETY: mallopt takes two integers, and locks the heap itself.
+    unsafe { libc::mallopt(libc::M_ARENA_MAX, count) };
+}
+
 /// Returns the free pages between the heaps' live blocks.
 pub(crate) fn trim_heaps() {
     // SAFETY: malloc_trim touches only free blocks, and locks each heap itself.
