@@ -17,7 +17,7 @@ pub mod sweep;
 mod uplinks;
 
 use aya::maps::lpm_trie::LpmTrie;
-use aya::maps::{Array, HashMap, MapData, PerCpuArray, PerCpuHashMap, RingBuf};
+use aya::maps::{Array, HashMap, MapData, PerCpuArray, PerCpuHashMap};
 use fairlead_dataplane_common::recent::RecentCount;
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
@@ -116,5 +116,6 @@ pub struct SweptMaps {
 /// The maps through which the programs report flow events.
 pub(crate) struct EventMaps {
     pub(crate) observing: Array<MapData, u32>,
-    pub(crate) events: RingBuf<MapData>,
+    /// A ring buffer.
+    pub(crate) events: MapData,
 }

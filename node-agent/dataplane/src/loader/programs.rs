@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use aya::Ebpf;
-use aya::maps::RingBuf;
+use aya::maps::Map;
 use aya::programs::{Program, ProgramError};
 use fairlead_dataplane_common::maps;
 use fairlead_plan::local::source_ports::SourcePorts;
@@ -101,16 +101,13 @@ impl Programs {
     /// Takes the flow event maps; a second call fails. They belong to this instance alone, so
     /// opening the pinned maps elsewhere gives no events.
     pub(crate) fn take_observing(&mut self) -> Result<EventMaps, Error> {
-        let events = self.ebpf.take_map(maps::FLOW_EVENTS);
-        let events = events.ok_or(Error::Absent {
-            name: maps::FLOW_EVENTS,
-        })?;
+        let name = maps::FLOW_EVENTS;
+        let Some(Map::RingBuf(events)) = self.ebpf.take_map(name) else {
+            return Err(Error::Absent { name });
+        };
         Ok(EventMaps {
             observing: open_maps::open(&mut self.ebpf, maps::OBSERVING, 1)?,
-            events: RingBuf::try_from(events).map_err(|source| Error::Map {
-                name: maps::FLOW_EVENTS,
-                source: Box::new(source),
-            })?,
+            events,
         })
     }
 

@@ -3,10 +3,11 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::offset_of;
+use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use aya::maps::MapError;
+use aya::maps::{Map, MapData, MapError, RingBuf};
 use fairlead_dataplane_common::{Address, FlowEvent, FlowKey, protocol};
 use tokio::task::JoinHandle;
 
@@ -35,6 +36,8 @@ struct Place {
 
 struct Watch {
     maps: EventMaps,
+    /// Mapped only while there are readers, because it counts as 2 MB of the agent's memory.
+    ring: Option<RingBuf<MapData>>,
     /// The programs report one in `share` forwarded flows. 0 while there are no readers.
     share: u32,
     readers: HashMap<String, Place>,
@@ -59,6 +62,7 @@ impl Observer {
     pub(crate) fn new(maps: EventMaps) -> Self {
         let watch = Arc::new(Mutex::new(Watch {
             maps,
+            ring: None,
             share: 0,
             readers: HashMap::new(),
             events: VecDeque::new(),
@@ -90,6 +94,10 @@ impl Observer {
 
 impl Watch {
     fn set_share(&mut self, share: u32) -> Result<(), MapError> {
+        if share != 0 && self.ring.is_none() {
+            let fd = self.maps.events.fd().as_fd().try_clone_to_owned()?;
+            self.ring = Some(Map::RingBuf(MapData::from_fd(fd)?).try_into()?);
+        }
         self.share = share;
         self.maps.observing.set(0, share, 0)
     }
@@ -97,7 +105,7 @@ impl Watch {
     /// Moves events from the ring buffer to `events`.
     fn drain(&mut self) {
         loop {
-            let event = match self.maps.events.next() {
+            let event = match self.ring.as_mut().and_then(RingBuf::next) {
                 Some(item) => read(&item),
                 None => return,
             };
@@ -152,6 +160,7 @@ async fn expire(watch: Arc<Mutex<Watch>>) {
             tracing::error!(%error, "programs still tell of flows, though nobody observes");
         }
         watch.drain();
+        watch.ring = None;
         watch.events.clear();
         watch.flows.clear();
     }
