@@ -19,7 +19,7 @@ use testbed::table::{Style, Table};
 use testbed::{Deadline, Progress, Workspace};
 
 use self::pull::Upstream;
-use crate::{build, cargo, image, setup};
+use crate::{build, cargo, dist, image, setup};
 
 const NODE: Host = Host::Node(1);
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -70,14 +70,13 @@ struct Measured {
 pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
     setup::ensure_tests(workspace, progress)?;
     build::ebpf(workspace, progress)?;
-    let (flag, profile) = if options.debug {
-        ("", "debug")
+    let built = if options.debug {
+        cargo::run(workspace, "build --workspace --bins")?;
+        workspace.clone().with_profile("debug")
     } else {
-        (" --release", "release")
+        build_optimised(workspace)?
     };
-    cargo::run(workspace, &format!("build{flag} --workspace --bins"))?;
     image::build(workspace, progress)?;
-    let built = workspace.clone().with_profile(profile);
     let mut cluster = TestCluster::up_in(&built, Spec::named("bench-pods").nodes(1))?;
     cluster.reconfigure(NODE, &Upstream::settings())?;
     let upstream = Upstream::start(&cluster, options.image_mb)?;
@@ -122,6 +121,26 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         }
     );
     Ok(())
+}
+
+/// Builds release programs, but the agent as the packages have it, because half of its memory is code.
+fn build_optimised(workspace: &Workspace) -> Result<Workspace> {
+    cargo::run(workspace, "build --release --workspace --bins")?;
+    let small = format!("build --profile {} --package fairlead-agent", dist::PROFILE);
+    cargo::run(workspace, &small)?;
+    let gathered = workspace.clone().with_profile("bench/pods");
+    fs::create_dir_all(gathered.binaries()).context("make a folder for the programs")?;
+    for (profile, name) in [
+        (dist::PROFILE, "fairlead-agent"),
+        ("release", "fairlead-control"),
+        ("release", "netctl"),
+        ("release", "traffic"),
+    ] {
+        let program = workspace.clone().with_profile(profile).binary(name)?;
+        fs::copy(program, gathered.binaries().join(name))
+            .with_context(|| format!("copy {name}"))?;
+    }
+    Ok(gathered)
 }
 
 fn table(both: [&Measured; 2], count: usize) -> Table {
