@@ -94,7 +94,7 @@ pub extern "C" fn remove(key: u64) -> bool {
         && let Some(index) = home.find(tags)
         && let Some((cell, head)) = cell_and_head(index, key)
     {
-        // SAFETY: all three are live map elements. Of two CPUs, only one clears the key.
+        // SAFETY: all three are live map elements. Only one CPU can clear the key.
         unsafe {
             let is_first = atomic::replace(&raw mut (*cell).key, key, 0);
             if is_first {

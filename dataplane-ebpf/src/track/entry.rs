@@ -155,14 +155,9 @@ pub fn record_packet(entry: &mut TrackEntry, query: &Query) {
     } else if entry.state == FLOW_OPENING && query.is_midway() {
         entry.state = FLOW_ESTABLISHED;
     }
-    count_packet(entry, query.bytes);
-}
-
-#[inline(always)]
-fn count_packet(entry: &mut TrackEntry, bytes: u32) {
     entry.seen_jiffies = kernel::jiffies();
     entry.packets += 1;
-    entry.bytes += u64::from(bytes);
+    entry.bytes += u64::from(query.bytes);
 }
 
 /// Inserts a flow entry. Returns false if the table is full.
