@@ -33,8 +33,11 @@ pub const LINKER_VERSION: &str = "0.10.3";
 /// Debug information becomes BTF, which names types and source lines to the verifier and bpftool.
 /// `v3` has 32-bit operations and jumps; kernels run it since 5.1. Unless told otherwise, the linker has LLVM
 /// copy in order, which makes a call of `memset` of three bytes of padding.
-const RUSTFLAGS: &str =
-    "-Cdebuginfo=2 -Clink-arg=--btf -Clink-arg=--disable-expand-memcpy-in-order -Ctarget-cpu=v3";
+///
+/// aya's macros wrap each program in a call, which costs up to 10 ns. The threshold lets `#[inline]` remove
+/// it from the long XDP programs too. `#[inline(always)]` would add 40 bytes to their stack.
+const RUSTFLAGS: &str = "-Cdebuginfo=2 -Clink-arg=--btf -Clink-arg=--disable-expand-memcpy-in-order \
+                         -Ctarget-cpu=v3 -Cllvm-args=--inlinehint-threshold=10000";
 
 /// What was built.
 pub struct Built {

@@ -12,6 +12,7 @@ use fairlead_dataplane_ebpf::{
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
 /// drivers split large packets across buffers, so jumbo frames need no slower path.
 #[xdp(frags)]
+#[inline]
 pub fn xdp_ingress(ctx: XdpContext) -> u32 {
     verdict::of_xdp(&ctx, ingress::balance(&ctx))
 }

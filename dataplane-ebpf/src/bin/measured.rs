@@ -39,6 +39,7 @@ pub fn xdp_floor_rewritten(ctx: XdpContext) -> u32 {
 
 /// Runs `xdp_ingress` and restores the frame if it was forwarded.
 #[xdp]
+#[inline]
 pub fn xdp_measured(ctx: XdpContext) -> u32 {
     let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
     if action == XDP_TX && measure::restore(&ctx).is_err() {
@@ -49,6 +50,7 @@ pub fn xdp_measured(ctx: XdpContext) -> u32 {
 
 /// Like `xdp_measured`, but cycles through 65,536 flows.
 #[xdp]
+#[inline]
 pub fn xdp_measured_flows(ctx: XdpContext) -> u32 {
     measure::next_flow(&ctx);
     let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
@@ -60,6 +62,7 @@ pub fn xdp_measured_flows(ctx: XdpContext) -> u32 {
 
 /// Runs `xdp_ingress` and restores the frame after any change.
 #[xdp]
+#[inline]
 pub fn xdp_rewritten(ctx: XdpContext) -> u32 {
     let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
     put_back(&ctx, action)
