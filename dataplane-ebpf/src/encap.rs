@@ -135,14 +135,18 @@ impl Inner {
 }
 
 /// The outer headers including Ethernet, which XDP must write itself.
+///
+/// The addresses are in half-words. As bytes they would be copied through the stack, and read back
+/// in other widths. Such a read waits until all earlier writes have reached the cache.
 #[repr(C, packed(2))]
 #[derive(Clone, Copy)]
 struct Outer<T> {
-    ethernet: Ethernet,
+    addresses: [u16; 6],
+    ethertype_be: u16,
     outer: T,
 }
 
-// SAFETY: the type has alignment 2 and holds only headers.
+// SAFETY: the type has alignment 2 and holds only integers and headers.
 unsafe impl<T: OnWire> OnWire for Outer<T> {}
 
 /// Encapsulates a frame in XDP for a node whose neighbour is resolved. The frame's old destination
@@ -159,36 +163,34 @@ pub fn push_xdp(
     let inner = &Inner::new(packet, hash, label);
     let ethernet: *mut Ethernet = ctx.header(0)?;
     // SAFETY: `header` checked the bounds.
-    let own_mac = unsafe { (*ethernet).destination };
-    let ethernet = |ethertype_be| Ethernet {
-        destination: node.mac,
-        source: own_mac,
-        ethertype_be,
-    };
+    let from = unsafe { *ethernet.cast::<[u16; 3]>() };
+    let to = mac::words(node.mac);
+    let addresses = [to[0], to[1], to[2], from[0], from[1], from[2]];
     if node.is_v4() {
-        let outer = outer_v4(config, node, inner);
         write(
             ctx,
-            Outer {
-                ethernet: ethernet(ETHERTYPE_IPV4_BE),
-                outer,
-            },
+            addresses,
+            ETHERTYPE_IPV4_BE,
+            outer_v4(config, node, inner),
         )
     } else {
-        let outer = outer_v6(config, node, inner);
         write(
             ctx,
-            Outer {
-                ethernet: ethernet(ETHERTYPE_IPV6_BE),
-                outer,
-            },
+            addresses,
+            ETHERTYPE_IPV6_BE,
+            outer_v6(config, node, inner),
         )
     }
 }
 
-/// Grows the frame at the front and writes `headers`, overwriting the old Ethernet header.
+/// Grows the frame at the front and writes the headers, overwriting the old Ethernet header.
 #[inline(always)]
-fn write<T: OnWire>(ctx: &XdpContext, headers: Outer<T>) -> Result<(), DropReason> {
+fn write<T: OnWire>(
+    ctx: &XdpContext,
+    addresses: [u16; 6],
+    ethertype_be: u16,
+    outer: T,
+) -> Result<(), DropReason> {
     let added = mem::size_of::<T>() as i32;
     // SAFETY: the context is the program's own.
     if unsafe { bpf_xdp_adjust_head(ctx.ctx, -added) } != 0 {
@@ -196,7 +198,13 @@ fn write<T: OnWire>(ctx: &XdpContext, headers: Outer<T>) -> Result<(), DropReaso
     }
     let frame: *mut Outer<T> = ctx.header(0)?;
     // SAFETY: `header` checked the bounds.
-    unsafe { *frame = headers };
+    unsafe {
+        *frame = Outer {
+            addresses,
+            ethertype_be,
+            outer,
+        }
+    };
     Ok(())
 }
 
