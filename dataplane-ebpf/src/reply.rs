@@ -7,8 +7,6 @@
 //! evicts only newcomers, and open connections survive any idle time.
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY};
-use aya_ebpf::macros::map;
-use aya_ebpf::maps::PerCpuArray;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
     BackendEntry, Config, DropReason, FLOW_OUTSIDE, FlowEntry, FlowKey, mac, protocol,
@@ -21,7 +19,7 @@ use crate::parse::{self, Packet, Shape};
 use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, kernel, lookup, mss, receiver};
+use crate::{fragment, kernel, lookup, mss, receiver, track};
 
 /// A pending delivery of a client's packet to a local backend.
 ///
@@ -40,10 +38,6 @@ pub struct Delivery {
     /// See [`search`](crate::search).
     pub balancer: u32,
 }
-
-/// Per-CPU scratch space for the pending delivery.
-#[map(name = "delivery")]
-static DELIVERY: PerCpuArray<Delivery> = PerCpuArray::with_max_entries(1, 0);
 
 /// Saves a pending delivery for `stage`, and returns that stage.
 #[inline(always)]
@@ -65,25 +59,19 @@ pub fn prepare_remote_delivery(
     balancer: u32,
     stage: Stage,
 ) -> Result<Next, DropReason> {
-    let delivery = DELIVERY.get_ptr_mut(0).ok_or(DropReason::NoEndpoint)?;
-    // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
-    unsafe {
-        *delivery = Delivery {
-            flow: *flow,
-            backend_slot,
-            chances_left,
-            balancer,
-        };
-    }
+    track::current_query()?.delivery = Delivery {
+        flow: *flow,
+        backend_slot,
+        chances_left,
+        balancer,
+    };
     Ok(stage.into())
 }
 
 /// The pending delivery and its backend.
 #[inline(always)]
 pub fn delivery() -> Result<(&'static Delivery, &'static BackendEntry), DropReason> {
-    let delivery = DELIVERY.get_ptr(0).ok_or(DropReason::NoEndpoint)?;
-    // SAFETY: as in `prepare_remote_delivery`.
-    let delivery = unsafe { &*delivery };
+    let delivery = &track::current_query()?.delivery;
     let backend = BACKENDS
         .get(delivery.backend_slot)
         .ok_or(DropReason::NoEndpoint)?;

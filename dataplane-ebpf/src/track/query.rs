@@ -9,6 +9,7 @@ use fairlead_dataplane_common::{
 };
 
 use crate::header::Tcp;
+use crate::reply::Delivery;
 use crate::stage::{Next, Stage};
 
 /// The packet is an ICMP error about the flow. It follows the flow entry without changing it.
@@ -57,6 +58,8 @@ pub struct Query {
     pub searches: u32,
     /// Scratch space for a new flow entry.
     pub(super) entry: TrackEntry,
+    /// The pending delivery. It has no map of its own, because a program may use only 64.
+    pub delivery: Delivery,
 }
 
 /// Per-CPU scratch space for the current query. It is not pinned, because no flow's state outlives
