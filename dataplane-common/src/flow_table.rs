@@ -2,10 +2,10 @@
 //! to a [`TrackEntry`].
 //!
 //! The table is an array of cells, in *buckets* of eight. A key selects a *home* cell. An entry takes
-//! that cell or, if it is in use, a free one nearby in the bucket. Most lookups therefore end at the
-//! home cell, after one wait for memory.
+//! that cell or, if it is in use, a free one nearby in the bucket. A lookup can therefore fetch the
+//! likely cache line at once.
 //!
-//! The others go by the key's *tag* of one byte. A word of `flow_tags` holds the tags of one
+//! The key's *tag* of one byte tells the exact cell. A word of `flow_tags` holds the tags of one
 //! bucket's cells, and 0 for a free cell. No tag occurs twice in a word, so a lookup needs no loop.
 //! A writer claims a cell by exchanging that word, so it needs no lock.
 //!
@@ -14,12 +14,14 @@
 //! flow_cells[8 · bucket..]  │    │ ▒▒ │ ██ │    │    │ ▒▒ │    │    │
 //! ```
 //!
-//! If a bucket is full or already has the tag, the entry goes to the hash map `flows`. That happens
-//! to 0.5 % of the entries if a quarter of the cells is in use, and to 6 % at three quarters.
+//! If a bucket is full or already has the tag, the entry [spills](spill) into the hash map `flows`.
+//! That happens to 0.5 % of the entries if a quarter of the cells is in use, and to 6 % at three
+//! quarters.
 //!
 //! Most packets read no cell at all, but its much smaller [`FlowHead`].
 
 mod head;
+pub mod spill;
 
 pub use self::head::FlowHead;
 use crate::{TrackEntry, hash};

@@ -91,6 +91,9 @@ names! {
     FLOW_CELLS "flow_cells",
     /// Memory-mappable array of [`FlowHead`](crate::flow_table::FlowHead).
     FLOW_HEADS "flow_heads",
+    /// Memory-mappable array of `u64`: the [marks](crate::flow_table::spill) on buckets with entries
+    /// in `flows`.
+    FLOW_SPILLS "flow_spills",
     /// Hash: [`hash::wide`](crate::hash::wide) of client → VIP, to [`TrackEntry`](crate::TrackEntry).
     /// It holds the entries that found no cell, and those that schema version 8 wrote.
     FLOWS "flows",

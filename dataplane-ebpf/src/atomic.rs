@@ -37,6 +37,26 @@ fn fetch_add_bpf(word: *mut u32, mut value: u32) -> u32 {
     value
 }
 
+/// Writes a word without a lock. The compiler moves no other access across it.
+///
+/// # Safety
+/// `word` points into a live map element and is aligned to its size.
+#[inline(always)]
+pub unsafe fn store(word: *mut u64, value: u64) {
+    // SAFETY: the caller guarantees a valid pointer.
+    unsafe {
+        #[cfg(not(target_arch = "bpf"))]
+        AtomicU64::from_ptr(word).store(value, Ordering::Relaxed);
+        #[cfg(target_arch = "bpf")]
+        asm!(
+            "*(u64 *)({word} + 0) = {value}",
+            word = in(reg) word,
+            value = in(reg) value,
+            options(nostack),
+        );
+    }
+}
+
 /// Replaces a word and returns its previous value.
 ///
 /// # Safety
@@ -112,6 +132,26 @@ pub unsafe fn clear(word: *mut u64, bits: u64) {
             "lock *(u64 *)({word} + 0) &= {kept}",
             word = in(reg) word,
             kept = in(reg) !bits,
+            options(nostack),
+        );
+    }
+}
+
+/// Sets `bits` in a word.
+///
+/// # Safety
+/// `word` points into a live map element and is aligned to its size.
+#[inline(always)]
+pub unsafe fn set(word: *mut u64, bits: u64) {
+    // SAFETY: the caller guarantees a valid pointer.
+    unsafe {
+        #[cfg(not(target_arch = "bpf"))]
+        AtomicU64::from_ptr(word).fetch_or(bits, Ordering::Relaxed);
+        #[cfg(target_arch = "bpf")]
+        asm!(
+            "lock *(u64 *)({word} + 0) |= {bits}",
+            word = in(reg) word,
+            bits = in(reg) bits,
             options(nostack),
         );
     }

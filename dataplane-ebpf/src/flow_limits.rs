@@ -20,20 +20,7 @@ fn counters(index: u32) -> Option<[*mut NotedEntry; 2]> {
 /// beyond its share of the table writes no shared counter, so CPUs do not contend during a flood.
 #[inline(always)]
 pub fn is_admitted(index: u32) -> bool {
-    // The verifier treats a subprogram's result as an arbitrary number.
-    admit(index) != 0
-}
-
-/// Not inlined, because the caller's stack frame is full.
-#[inline(never)]
-fn admit(index: u32) -> u32 {
-    match limit(index) {
-        None => 1,
-        Some(limit) => {
-            stats::count(limit);
-            0
-        }
-    }
+    limit(index).map(stats::count).is_none()
 }
 
 #[inline(always)]
@@ -60,7 +47,7 @@ fn limit(index: u32) -> Option<Counter> {
 }
 
 /// Counts a new flow entry of the service at `index` in `services`.
-#[inline(never)]
+#[inline(always)]
 pub fn count(index: u32) {
     let Some(counters) = counters(index) else {
         return;

@@ -7,11 +7,12 @@
 use aya_ebpf::Global;
 use aya_ebpf::bindings::BPF_ANY;
 use fairlead_dataplane_common::TrackEntry;
+use fairlead_dataplane_common::flow_table::spill::Spill;
 use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, tag_mask};
 use fairlead_dataplane_common::maps::FLOW_CAPACITY_DEFAULT;
 
-use crate::atomic;
-use crate::maps::{FLOW_CELLS, FLOW_HEADS, FLOW_TAGS, FLOWS};
+use crate::maps::{FLOW_CELLS, FLOW_HEADS, FLOW_SPILLS, FLOW_TAGS, FLOWS};
+use crate::{atomic, flow_limits};
 
 /// The loader sets it, see [`maps::FLOW_CAPACITY`](fairlead_dataplane_common::maps::FLOW_CAPACITY).
 #[unsafe(no_mangle)]
@@ -27,18 +28,24 @@ pub fn capacity() -> u32 {
 /// same key.
 #[inline(always)]
 pub fn get(key: &u64) -> Option<*mut TrackEntry> {
-    in_cell(*key).or_else(|| FLOWS.get_ptr_mut(key))
+    let home = Home::of(*key, capacity());
+    if let Some(cell) = cell_of(home, *key) {
+        // SAFETY: a live map element.
+        return Some(unsafe { &raw mut (*cell).entry });
+    }
+    let spill = Spill::of(home);
+    match FLOW_SPILLS.get(spill.index) {
+        Some(word) if !spill.is_in(*word) => None,
+        _ => FLOWS.get_ptr_mut(key),
+    }
 }
 
-/// Like [`get`], but misses the few entries in `flows`.
+/// The cell that holds `key`. For most new flows this reads only the tags.
 #[inline(always)]
-fn in_cell(key: u64) -> Option<*mut TrackEntry> {
-    let home = Home::of(key, capacity());
-    // The tags are read first, so that the CPU waits for them and for the home cell at once.
-    let (_, tags) = tags_of(home)?;
-    let cell = holding(home.cell, key).or_else(|| holding(home.find(tags)?, key))?;
-    // SAFETY: a live map element.
-    Some(unsafe { &raw mut (*cell).entry })
+fn cell_of(home: Home, key: u64) -> Option<*mut FlowCell> {
+    let tagged = home.find(tags_of(home)?.1)?;
+    // The home cell's place is known without the tags, so the CPU waits for both at once.
+    holding(home.cell, key).or_else(|| holding(tagged, key))
 }
 
 /// The only head that may be that of `key`.
@@ -47,8 +54,14 @@ pub fn head(key: u64) -> Option<*mut FlowHead> {
     let home = Home::of(key, capacity());
     // BPF has no prefetch. This read fetches the head's likely cache line while the tags arrive.
     // SAFETY: a live map element, which begins with an aligned word.
-    unsafe { FLOW_HEADS.get_ptr(home.cell)?.cast::<u32>().read_volatile() };
-    FLOW_HEADS.get_ptr_mut(home.find(tags_of(home)?.1)?)
+    unsafe { head_of(home.cell)?.cast::<u32>().read_volatile() };
+    head_of(home.find(tags_of(home)?.1)?)
+}
+
+/// The head of the cell at index `cell`.
+#[inline(always)]
+fn head_of(cell: u32) -> Option<*mut FlowHead> {
+    FLOW_HEADS.get_ptr_mut(cell)
 }
 
 /// Moves the counts of the head of `key` to its cell, and copies the cell's backend to the head.
@@ -70,17 +83,38 @@ pub extern "C" fn renew_head(key: u64) -> bool {
     true
 }
 
-/// Inserts an entry for a key that has none. Returns false if there is no room.
+/// Inserts an entry for a key that has none, and counts it for the service at `service_index` in
+/// `services`. Returns false if there is no room.
 #[inline(always)]
-pub fn insert(key: &u64, entry: &TrackEntry) -> bool {
-    let Some(cell) = claim(*key) else {
-        return FLOWS.insert(key, entry, u64::from(BPF_ANY)).is_ok();
-    };
-    // SAFETY: a live map element, which this CPU has claimed. The exchange orders the two writes,
-    // so a CPU that finds the key also finds the entry.
-    unsafe {
-        (*cell).entry = *entry;
-        atomic::swap(&raw mut (*cell).key, *key);
+pub fn insert(key: &u64, entry: &TrackEntry, service_index: u32) -> bool {
+    let cell = claim(*key);
+    if cell.is_none() && !spill(key, entry) {
+        return false;
+    }
+    // A locked instruction waits for all earlier writes, and the cell is rarely in a cache. So the
+    // cell comes last, and the packet goes on while it is fetched.
+    flow_limits::count(service_index);
+    if let Some(cell) = cell {
+        // SAFETY: a live map element, which this CPU has claimed. On arm64, another CPU may see the
+        // key before the entry. Only a packet of the same flow can, and it races for the pick anyway.
+        unsafe {
+            (*cell).entry = *entry;
+            atomic::store(&raw mut (*cell).key, *key);
+        }
+    }
+    true
+}
+
+/// Inserts an entry into `flows`. Returns false if that map is full.
+#[inline(always)]
+fn spill(key: &u64, entry: &TrackEntry) -> bool {
+    if FLOWS.insert(key, entry, u64::from(BPF_ANY)).is_err() {
+        return false;
+    }
+    let spill = Spill::of(Home::of(*key, capacity()));
+    if let Some(word) = FLOW_SPILLS.get_ptr_mut(spill.index) {
+        // SAFETY: a live map element.
+        unsafe { atomic::set(word, spill.bits) };
     }
     true
 }
@@ -119,7 +153,7 @@ fn holding(index: u32, key: u64) -> Option<*mut FlowCell> {
 /// The cell at `index` and its head, if the cell holds `key`.
 #[inline(always)]
 fn cell_and_head(index: u32, key: u64) -> Option<(*mut FlowCell, *mut FlowHead)> {
-    Some((holding(index, key)?, FLOW_HEADS.get_ptr_mut(index)?))
+    Some((holding(index, key)?, head_of(index)?))
 }
 
 /// The place and the value of the bucket's tags.

@@ -5,7 +5,7 @@
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
-use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS};
+use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS, spill};
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
     FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_EVENTS_SIZE, FLOWS_MAX, FRAGMENTS_MAX,
@@ -152,6 +152,11 @@ pub static FLOW_CELLS: Array<FlowCell> =
 #[map(name = "flow_heads")]
 pub static FLOW_HEADS: Array<FlowHead> =
     Array::with_max_entries(FLOW_CAPACITY_DEFAULT, BPF_F_MMAPABLE);
+
+/// The marks on buckets that may have entries in `flows`.
+#[map(name = "flow_spills")]
+pub static FLOW_SPILLS: Array<u64> =
+    Array::with_max_entries(spill::words(FLOW_CAPACITY_DEFAULT), BPF_F_MMAPABLE);
 
 /// The flow entries that found no cell.
 #[map(name = "flows")]

@@ -74,12 +74,12 @@ fn find() -> Found {
         Followed::To(found) => found,
         Followed::Gone => return Found::NO_BACKEND,
         Followed::Nowhere => {
-            let is_moving = slot.state == LUT_MOVING;
-            let untracked = untracked(query, service, &slot);
-            let found = Found(pick_new(hash, slot.current, untracked, is_moving))
+            query.untracked = untracked(query, service, &slot);
+            let found = without_entry(query, service, &slot)
+                .unwrap_or_else(|| Found(pick_new(hash, slot.current)))
                 .or_no_backend(service, is_local);
             // At a moving slot, a mark would send a new flow without an entry to the base.
-            if is_moving && !query.has(QUERY_RECENT) {
+            if slot.state == LUT_MOVING && !query.has(QUERY_RECENT) {
                 found
             } else {
                 with_mark(query, service, found)
@@ -130,43 +130,39 @@ extern "C" fn mark(slot: u32) -> u32 {
     u32::from(is_sent && !query.has(QUERY_ERROR) && recent::mark(query.key, query.service_index))
 }
 
-/// Picks for a flow without an entry, and inserts one if the service or the slot requires it.
-/// `current` is the table's backend for `hash`.
+/// The pick for a flow that has no entry, if it needs none or may not have one.
+#[inline(always)]
+fn without_entry(query: &Query, service: &ServiceEntry, slot: &TableSlot) -> Option<Found> {
+    if slot.state != LUT_MOVING && !query.is_tracked(service) {
+        return Some(Found::plain(slot.current, query.opens()));
+    }
+    if query.may_track() {
+        if flow_limits::is_admitted(query.service_index) {
+            return None;
+        }
+        if query.may_be_translated(service) {
+            // An untracked translation still takes a `nat` entry, so a flood would fill that map.
+            return Some(Found::refused(DropReason::NatExhausted));
+        }
+    }
+    Some(Found::plain(query.untracked, query.opens()))
+}
+
+/// Picks for a new flow entry, and inserts it. `current` is the table's backend for `hash`.
 #[inline(never)]
 #[unsafe(export_name = "track_pick_new")]
-extern "C" fn pick_new(hash: u32, current: u32, untracked: u32, is_moving: bool) -> u64 {
+extern "C" fn pick_new(hash: u32, current: u32) -> u64 {
     let Ok(query) = current_query() else {
         return Found::NO_BACKEND.0;
     };
     match SERVICES.get(query.service_index) {
-        Some(service) => try_pick_new(query, service, hash, current, untracked, is_moving).0,
+        Some(service) => try_pick_new(query, service, hash, current).0,
         None => Found::NO_BACKEND.0,
     }
 }
 
 #[inline(always)]
-fn try_pick_new(
-    query: &mut Query,
-    service: &ServiceEntry,
-    hash: u32,
-    current: u32,
-    untracked: u32,
-    is_moving: bool,
-) -> Found {
-    if !is_moving && !query.is_tracked(service) {
-        return Found::plain(current, query.opens());
-    }
-    if !query.may_track() {
-        return Found::plain(untracked, query.opens());
-    }
-    if !flow_limits::is_admitted(query.service_index) {
-        return if !query.may_be_translated(service) {
-            Found::plain(untracked, query.opens())
-        } else {
-            // An untracked translation still takes a `nat` entry, so a flood would fill that map.
-            Found::refused(DropReason::NatExhausted)
-        };
-    }
+fn try_pick_new(query: &mut Query, service: &ServiceEntry, hash: u32, current: u32) -> Found {
     let is_local = query.is_local(service);
     let mut picked = LUT_EMPTY;
     if service.flags & SERVICE_AFFINITY != 0 {
@@ -176,7 +172,11 @@ fn try_pick_new(
         picked = schedule::next(query.service_index, hash, is_local.into());
     }
     if picked == LUT_EMPTY {
-        picked = if query.opens() { current } else { untracked };
+        picked = if query.opens() {
+            current
+        } else {
+            query.untracked
+        };
     }
     let backend = match BACKENDS.get(picked) {
         Some(backend) if backend.state != BACKEND_EMPTY => backend,
@@ -194,9 +194,8 @@ fn try_pick_new(
     }
     if !insert(query, service, picked, backend) {
         stats::count(Counter::FlowTableFull);
-        return Found::plain(untracked, query.opens());
+        return Found::plain(query.untracked, query.opens());
     }
-    flow_limits::count(query.service_index);
     if service.flags & SERVICE_LEAST_LOAD != 0 {
         schedule::count_connection(picked);
     }

@@ -7,7 +7,7 @@ use fairlead_dataplane_common::{
     NODE_LOCAL, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, ServiceEntry, TrackEntry, protocol,
 };
 
-use super::query::{Found, QUERY_ERROR, QUERY_STALE, QUERY_XDP, Query, current_query};
+use super::query::{Found, QUERY_ERROR, QUERY_STALE, QUERY_XDP, Query};
 use crate::frame::Frame;
 use crate::header::Tcp;
 use crate::maps::BACKENDS;
@@ -195,16 +195,7 @@ pub(super) fn insert(
     if query.has(QUERY_STALE) {
         flow_table::remove(query.key);
     }
-    store() != 0
-}
-
-/// Inserts the entry that this CPU's query holds, and returns 0 if there is no room. It is a global
-/// function, so that the verifier checks it only once.
-#[inline(never)]
-#[unsafe(export_name = "track_store")]
-extern "C" fn store() -> u32 {
-    let query = current_query();
-    u32::from(query.is_ok_and(|query| flow_table::insert(&query.key, &query.entry)))
+    flow_table::insert(&query.key, &query.entry, query.service_index)
 }
 
 /// Whether XDP will pass the packet to TC, which then counts it.

@@ -56,6 +56,8 @@ pub struct Query {
     /// The time window to which `searches` applies. See [`search`](crate::search).
     pub search_window: u32,
     pub searches: u32,
+    /// The slot of the backend that the flow's packets reach without a flow entry.
+    pub(super) untracked: u32,
     /// Scratch space for a new flow entry.
     pub(super) entry: TrackEntry,
     /// The pending delivery. It has no map of its own, because a program may use only 64.

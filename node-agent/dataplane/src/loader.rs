@@ -152,6 +152,8 @@ impl Loaded {
         for other in &others {
             self.links.adopt(&other.links())?;
         }
+        let adopted = self.tables.flows.adopt();
+        adopted.map_err(files("prepare the flow table in", &own.maps()))?;
         self.attach()?;
         self.programs.pin(&own.programs())?;
         for other in &others {

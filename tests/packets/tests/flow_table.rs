@@ -47,14 +47,15 @@ fn thousands_of_flows_each_follow_their_own_entry() {
         return;
     };
     let mut round = |flags| PORTS.map(|port| send(&mut world, port, flags)).collect();
-    let (first, second): (Vec<u32>, Vec<u32>) = (round(SYN), round(ACK));
+    // Heads forward the third round.
+    let [first, second, third]: [Vec<u32>; 3] = [SYN, ACK, ACK].map(&mut round);
     assert!(first.chunks(2).all(|pair| pair == [OLD, NEW]));
-    assert!(first == second);
+    assert!(first == second && first == third);
     assert_eq!(world.noted(slot) as usize, PORTS.len());
     let entries = world.tables.flows.all().unwrap();
     assert_eq!(entries.len(), PORTS.len());
     for (_, entry) in entries {
-        assert_eq!((entry.state, entry.packets), (FLOW_ESTABLISHED, 2));
+        assert_eq!((entry.state, entry.packets), (FLOW_ESTABLISHED, 3));
     }
 }
 
@@ -71,6 +72,23 @@ fn flow_in_a_full_bucket_is_tracked_and_ends_like_any_other() {
         assert_eq!(send(&mut world, 1, flags), backend, "flags {flags:#x}");
         assert_eq!(world.flows(), others.len() + 1);
     }
+}
+
+#[test]
+fn retransmitted_syn_finds_its_entry_after_the_full_bucket_was_swept() {
+    let Some((mut world, _)) = world(&service(&[OLD, NEW], SERVICE_IN_TURN)) else {
+        return;
+    };
+    let others = world.fill_bucket(&Client::V4.flow(protocol::TCP, 1, 90));
+    assert_eq!(send(&mut world, 1, SYN), OLD);
+    for key in others {
+        assert!(world.tables.flows.remove_if(key, |_| true).unwrap());
+    }
+    for flags in [SYN, SYN, SYN, ACK] {
+        world.tables.flows.sweep(|_, _| {}).unwrap();
+        assert_eq!(send(&mut world, 1, flags), OLD);
+    }
+    assert_eq!(world.flows(), 1);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::maps::Tables;
 use crate::object;
 
 /// The large maps (megabytes each) that only the programs fill.
-const FILLED_BY_PROGRAMS: [&str; 23] = [
+const FILLED_BY_PROGRAMS: [&str; 24] = [
     maps::REPLIES,
     maps::NEWCOMERS,
     maps::SNAT_OUT,
@@ -22,6 +22,7 @@ const FILLED_BY_PROGRAMS: [&str; 23] = [
     maps::FLOW_TAGS,
     maps::FLOW_CELLS,
     maps::FLOW_HEADS,
+    maps::FLOW_SPILLS,
     maps::FLOWS,
     maps::RECENT,
     maps::RECENT_COUNTS,

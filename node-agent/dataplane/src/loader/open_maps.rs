@@ -5,7 +5,7 @@ use std::path::Path;
 
 use aya::maps::{Array, Map, MapData, MapError};
 use aya::{Ebpf, Pod};
-use fairlead_dataplane_common::flow_table::WAYS;
+use fairlead_dataplane_common::flow_table::{WAYS, spill};
 use fairlead_dataplane_common::{maps, recent};
 
 use super::constants::Constants;
@@ -25,6 +25,7 @@ pub fn open_object(object: &[u8], pins: Option<&Path>, flow_capacity: u32) -> Re
         .map_max_entries(maps::FLOW_TAGS, flow_capacity / WAYS)
         .map_max_entries(maps::FLOW_CELLS, flow_capacity)
         .map_max_entries(maps::FLOW_HEADS, flow_capacity)
+        .map_max_entries(maps::FLOW_SPILLS, spill::words(flow_capacity))
         .map_max_entries(maps::RECENT, recent::words(flow_capacity));
     if let Some(pins) = pins {
         for name in maps::ALL {
@@ -142,11 +143,12 @@ impl Flows {
         };
         let capacity = flow_capacity(&cells)?;
         let heads = array(ebpf, maps::FLOW_HEADS, capacity)?;
-        // These two stay in the object, because programs that load later need their descriptors.
+        // These three stay in the object, because programs that load later need their descriptors.
         let tags = checked(ebpf, maps::FLOW_TAGS, capacity / WAYS)?;
+        let spills = checked(ebpf, maps::FLOW_SPILLS, spill::words(capacity))?;
         checked(ebpf, maps::FLOWS, maps::FLOWS_MAX)?;
         let overflow = entries(ebpf, maps::FLOWS)?;
-        Self::of(tags, cells, heads, overflow, capacity)
+        Self::of(tags, spills, cells, heads, overflow, capacity)
             .map_err(files("map", Path::new(maps::FLOW_TAGS)))
     }
 }

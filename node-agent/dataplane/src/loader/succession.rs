@@ -131,7 +131,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 39] = [
+const SHARED: [(&str, Needs); 40] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -144,6 +144,7 @@ const SHARED: [(&str, Needs); 39] = [
     (maps::FLOW_TAGS, BackendSlots),
     (maps::FLOW_CELLS, BackendSlots),
     (maps::FLOW_HEADS, BackendSlots),
+    (maps::FLOW_SPILLS, BackendSlots),
     (maps::FLOWS, BackendSlots),
     (maps::AFFINITY, BackendSlots),
     (maps::LOADS, BackendSlots),

@@ -3,44 +3,49 @@
 
 use std::io;
 use std::os::fd::AsFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use aya::maps::MapData;
 use fairlead_dataplane_common::TrackEntry;
+use fairlead_dataplane_common::flow_table::spill::{self, Spill};
 use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, WAYS, tag_mask};
 
 use super::entries::Entries;
 use crate::kernel::sys::{self, Window};
 
-/// A handle to all maps of the flow table. It needs no lock. The entries that it returns include what
-/// their heads have counted.
+/// A handle to all maps of the flow table. The entries that it returns include what their heads have
+/// counted.
 #[derive(Clone, Debug)]
 pub struct Flows {
     tags: Arc<Window>,
+    spills: Arc<Window>,
     /// These two are mapped only during a scan, because all mapped pages count as the agent's memory.
     cells: Arc<MapData>,
     heads: Arc<MapData>,
     overflow: Entries<u64, TrackEntry>,
     capacity: u32,
+    sweeping: Arc<Mutex<()>>,
 }
 
 impl Flows {
     /// Joins the maps of a table with `capacity` cells.
     pub(crate) fn of(
         tags: &MapData,
+        spills: &MapData,
         cells: MapData,
         heads: MapData,
         overflow: Entries<u64, TrackEntry>,
         capacity: u32,
     ) -> io::Result<Self> {
-        let size = (capacity / WAYS) as usize * size_of::<u64>();
         Ok(Self {
-            tags: Arc::new(Window::open(tags.fd().as_fd(), 0, size)?),
+            tags: Arc::new(whole::<u64>(tags, capacity / WAYS)?),
+            spills: Arc::new(whole::<u64>(spills, spill::words(capacity))?),
             cells: Arc::new(cells),
             heads: Arc::new(heads),
             overflow,
             capacity,
+            sweeping: Arc::default(),
         })
     }
 
@@ -60,11 +65,42 @@ impl Flows {
     /// Calls `visit` with each key and entry. Entries added or removed concurrently may or may not
     /// appear.
     pub fn for_each(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
-        let whole = |map: &MapData, value_size| {
-            Window::open(map.fd().as_fd(), 0, self.capacity as usize * value_size)
-        };
-        let cells = whole(&self.cells, size_of::<FlowCell>())?;
-        let heads = whole(&self.heads, size_of::<FlowHead>())?;
+        self.for_each_cell(&mut visit)?;
+        self.for_each_spilled(visit)
+    }
+
+    /// [`Self::for_each`], which also ages the [`spill`] marks. Waits for any other sweep.
+    pub fn sweep(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
+        let _alone = self.sweeping.lock().unwrap_or_else(PoisonError::into_inner);
+        self.for_each_cell(&mut visit)?;
+        self.for_each_spilled(|key, entry| {
+            self.mark_spilled(key);
+            visit(key, entry);
+        })?;
+        for word in self.spills.u64s() {
+            let aged = |word| (word != 0).then(|| spill::aged(word));
+            let _ = word.fetch_update(Ordering::AcqRel, Ordering::Acquire, aged);
+        }
+        Ok(())
+    }
+
+    /// Prepares a table that earlier programs have filled, and may still use.
+    pub(crate) fn adopt(&self) -> io::Result<()> {
+        // They may add entries to `flows` without marks, which the next sweep will find.
+        for word in self.spills.u64s() {
+            word.store(u64::MAX, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    fn mark_spilled(&self, key: u64) {
+        let spill = Spill::of(Home::of(key, self.capacity));
+        self.spills.u64s()[spill.index as usize].fetch_or(spill.bits, Ordering::AcqRel);
+    }
+
+    fn for_each_cell(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
+        let cells = whole::<FlowCell>(&self.cells, self.capacity)?;
+        let heads = whole::<FlowHead>(&self.heads, self.capacity)?;
         for (bucket, tags) in (0..).zip(self.tags.u64s()) {
             let tags = tags.load(Ordering::Acquire);
             if tags == 0 {
@@ -75,12 +111,16 @@ impl Flows {
                 let mut cell: FlowCell = cells.read(index as usize);
                 // A program that has just claimed the cell may not have written it yet.
                 if cell.key != 0 {
-                    let head: FlowHead = heads.read(index as usize);
+                    let head: FlowHead = heads.read(self.head_of(index) as usize);
                     head.add_to(&mut cell.entry);
                     visit(cell.key, &cell.entry);
                 }
             }
         }
+        Ok(())
+    }
+
+    fn for_each_spilled(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
         self.overflow.for_each_batch(|batch| {
             batch.iter().for_each(|(key, entry)| visit(*key, entry));
         })
@@ -109,7 +149,9 @@ impl Flows {
                 swapped.is_ok()
             });
         let Some((index, _)) = claimed else {
-            return self.overflow.add(&key, &entry);
+            self.overflow.add(&key, &entry)?;
+            self.mark_spilled(key);
+            return Ok(());
         };
         let cell = FlowCell {
             entry,
@@ -130,7 +172,7 @@ impl Flows {
                         ..FlowCell::default()
                     },
                 )?;
-                sys::write_array(self.heads.fd().as_fd(), index, &[FlowHead::default()])?;
+                self.clear_head(self.head_of(index))?;
                 let tags = self.tags_of(Home::of(key, self.capacity));
                 tags.fetch_and(!tag_mask(index), Ordering::AcqRel);
                 Ok(true)
@@ -150,7 +192,7 @@ impl Flows {
         let Some(mut cell) = cell.filter(|cell| cell.key == key && key != 0) else {
             return Ok(None);
         };
-        let head: Option<FlowHead> = sys::look_up(self.heads.fd().as_fd(), &index)?;
+        let head: Option<FlowHead> = sys::look_up(self.heads.fd().as_fd(), &self.head_of(index))?;
         head.unwrap_or_default().add_to(&mut cell.entry);
         Ok(Some((index, cell.entry)))
     }
@@ -159,7 +201,23 @@ impl Flows {
         sys::write_array(self.cells.fd().as_fd(), index, &[cell])
     }
 
+    fn head_of(&self, cell: u32) -> u32 {
+        cell
+    }
+
+    fn clear_head(&self, index: u32) -> io::Result<()> {
+        sys::write_array(self.heads.fd().as_fd(), index, &[FlowHead::default()])
+    }
+
     fn tags_of(&self, home: Home) -> &AtomicU64 {
         &self.tags.u64s()[home.bucket() as usize]
     }
 }
+
+/// Maps all `length` elements of an array of `V`.
+fn whole<V>(array: &MapData, length: u32) -> io::Result<Window> {
+    Window::open(array.fd().as_fd(), 0, length as usize * size_of::<V>())
+}
+
+#[cfg(test)]
+mod tests;

@@ -40,7 +40,7 @@ pub(crate) fn sweep(maps: &SweptMaps, rules: &Rules, jiffies: &Jiffies) -> io::R
     let mut expired = Vec::new();
     let removals_max = REMOVALS_MAX.max(maps.flows.capacity() as usize / 4);
     let now = jiffies.now()?;
-    maps.flows.for_each(|key, entry| {
+    maps.flows.sweep(|key, entry| {
         // A translated flow lives as long as either side sends.
         let seen = translations.seen(&entry.flow).max(entry.seen_jiffies);
         let age = Duration::from_secs(jiffies.age(seen, now).into());

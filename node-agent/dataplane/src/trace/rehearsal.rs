@@ -72,7 +72,12 @@ const SMALL: &[&str] = &[
     maps::PROBES,
 ];
 /// The flow table's arrays. The rehearsal has no free cell, so `flows` holds its entry.
-const FULL: &[&str] = &[maps::FLOW_TAGS, maps::FLOW_CELLS, maps::FLOW_HEADS];
+const FULL: &[&str] = &[
+    maps::FLOW_TAGS,
+    maps::FLOW_CELLS,
+    maps::FLOW_HEADS,
+    maps::FLOW_SPILLS,
+];
 /// Private maps indexed by backend slot, sized for the slots in use.
 const BY_BACKEND: &[&str] = &[maps::LOADS, maps::BACKEND_STATS, maps::REQUESTS];
 /// Private maps indexed by service slot, sized for the slots in use.
@@ -241,9 +246,11 @@ impl Rehearsal {
                 Error::Load(loader::Error::Program { name, source })
             })?;
         }
-        let mut tags: Array<_, u64> = take(&mut ebpf, maps::FLOW_TAGS)?;
-        let filled = tags.set(0, u64::MAX, 0);
-        filled.map_err(Error::map("write", maps::FLOW_TAGS))?;
+        for name in [maps::FLOW_TAGS, maps::FLOW_SPILLS] {
+            let mut words: Array<_, u64> = take(&mut ebpf, name)?;
+            let filled = words.set(0, u64::MAX, 0);
+            filled.map_err(Error::map("write", name))?;
+        }
         Ok(Self {
             replies: take(&mut ebpf, maps::REPLIES)?,
             newcomers: take(&mut ebpf, maps::NEWCOMERS)?,

@@ -8,6 +8,8 @@ use std::thread;
 use std::time::Instant;
 
 use aya::maps::{Map, MapData};
+use fairlead_dataplane_common::flow_table::Home;
+use fairlead_dataplane_common::flow_table::spill::Spill;
 use fairlead_dataplane_common::{FlowEntry, FlowKey, TrackEntry};
 use fairlead_plan::entries::range_of;
 use fairlead_proto::node::{BackendState, Protocol};
@@ -507,6 +509,7 @@ fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
         "flow_tags",
         "flow_cells",
         "flow_heads",
+        "flow_spills",
         "recent",
         "recent_counts",
     ] {
@@ -538,5 +541,11 @@ fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
         let loaded = &dataplane.state().loaded;
         assert_eq!(loaded.served_by(), None);
         assert_eq!(loaded.tables.flows.get(KEY).unwrap(), Some(late));
+        let own = format!("v{}/maps/flow_spills", maps::SCHEMA_VERSION);
+        let spills = Map::Array(MapData::from_pin(fixture.config.bpffs.join(own)).unwrap());
+        let spills = aya::maps::Array::<_, u64>::try_from(spills).unwrap();
+        let spill = Spill::of(Home::of(KEY, loaded.tables.flows.capacity()));
+        let word = spills.get(&spill.index, 0).unwrap();
+        assert!(spill.is_in(word), "programs look for the entry");
     });
 }

@@ -1,0 +1,39 @@
+use super::*;
+use crate::loader::Programs;
+use crate::object;
+
+/// A private, empty table. Returns `None` and prints the reason if programs cannot be loaded.
+fn table() -> Option<Flows> {
+    let object = object::embedded();
+    if testbed::skip_without_programs(object.is_ok()) {
+        return None;
+    }
+    Some(Programs::load(object.unwrap(), None).unwrap().1.flows)
+}
+
+fn marked_buckets(flows: &Flows) -> usize {
+    let words = flows.spills.u64s().iter();
+    words
+        .map(|word| (word.load(Ordering::Acquire) as u32).count_ones() as usize)
+        .sum()
+}
+
+#[test]
+fn sweeps_leave_marks_only_on_buckets_with_spilled_entries() {
+    let Some(flows) = table() else {
+        return;
+    };
+    let marks_after_sweeps = || {
+        [(); 3].map(|()| {
+            flows.sweep(|_, _| {}).unwrap();
+            marked_buckets(&flows)
+        })
+    };
+    flows.adopt().unwrap();
+    // As by a program of schema version 8.
+    flows.overflow.add(&7, &TrackEntry::default()).unwrap();
+    let all = (flows.capacity / WAYS) as usize;
+    assert_eq!(marks_after_sweeps(), [all, 1, 1]);
+    assert!(flows.remove_if(7, |_| true).unwrap());
+    assert_eq!(marks_after_sweeps(), [0; 3]);
+}
