@@ -30,6 +30,14 @@ use crate::{TrackEntry, hash};
 pub const WAYS: u32 = 8;
 const HALF: u32 = WAYS / 2;
 
+/// Whether a table of `capacity` cells is *compact*: its home cells are all in the first halves of
+/// their buckets, and the heads of those halves [lie together](FlowHead::index). More of them then
+/// stay in a core's cache. A larger table's would not, so it prefers to have more entries at home.
+#[inline(always)]
+pub const fn is_compact(capacity: u32) -> bool {
+    capacity <= 1 << 18
+}
+
 /// An element of `flow_cells`: two cache lines.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -58,8 +66,9 @@ impl Home {
     /// The home of `key` in a table of `capacity` cells.
     #[inline(always)]
     pub const fn of(key: u64, capacity: u32) -> Self {
+        let second_half = if is_compact(capacity) { HALF } else { 0 };
         Self {
-            cell: hash::reduce((key >> 32) as u32, capacity),
+            cell: hash::reduce((key >> 32) as u32, capacity) & !second_half,
             tag: (((key & 0xffff) * 255) >> 16) + 1,
         }
     }
@@ -144,7 +153,7 @@ mod tests {
     #[test]
     fn tags_fill_a_byte_and_are_never_zero() {
         assert_eq!(Home::of(0, 64), Home { cell: 0, tag: 1 });
-        assert_eq!(Home::of(u64::MAX, 64), Home { cell: 63, tag: 255 });
+        assert_eq!(Home::of(u64::MAX, 64), Home { cell: 59, tag: 255 });
     }
 
     #[test]
@@ -165,13 +174,17 @@ mod tests {
 
     #[test]
     fn claimed_cells_are_found_and_most_are_home_cells() {
-        const CAPACITY: u32 = 1 << 16;
         // Quarters of the cells in use; then, per mille, the keys at home and those without a cell.
-        for (quarters, at_home, overflowing) in [(1, 860..890, 3..6), (3, 620..660, 50..65)] {
-            let mut tags = vec![0; (CAPACITY / WAYS) as usize];
-            let mut cells = vec![0; CAPACITY as usize];
-            let count = (CAPACITY / 4 * quarters) as usize;
-            let homes = || keys().take(count).map(|key| (key, Home::of(key, CAPACITY)));
+        for (capacity, quarters, at_home, overflowing) in [
+            (1 << 18, 1, 740..770, 3..6),
+            (1 << 18, 3, 390..450, 50..65),
+            (1 << 19, 1, 860..890, 3..6),
+            (1 << 19, 3, 620..660, 50..65),
+        ] {
+            let mut tags = vec![0; (capacity / WAYS) as usize];
+            let mut cells = vec![0; capacity as usize];
+            let count = (capacity / 4 * quarters) as usize;
+            let homes = || keys().take(count).map(|key| (key, Home::of(key, capacity)));
             let mut claimed = 0;
             for (key, home) in homes() {
                 if let Some((cell, with_key)) = home.claim(tags[home.bucket() as usize]) {

@@ -8,7 +8,7 @@ use aya_ebpf::Global;
 use aya_ebpf::bindings::BPF_ANY;
 use fairlead_dataplane_common::TrackEntry;
 use fairlead_dataplane_common::flow_table::spill::Spill;
-use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, tag_mask};
+use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, is_compact, tag_mask};
 use fairlead_dataplane_common::maps::FLOW_CAPACITY_DEFAULT;
 
 use crate::maps::{FLOW_CELLS, FLOW_HEADS, FLOW_SPILLS, FLOW_TAGS, FLOWS};
@@ -44,6 +44,9 @@ pub fn get(key: &u64) -> Option<*mut TrackEntry> {
 #[inline(always)]
 fn cell_of(home: Home, key: u64) -> Option<*mut FlowCell> {
     let tagged = home.find(tags_of(home)?.1)?;
+    if is_compact(capacity()) {
+        return holding(tagged, key);
+    }
     // The home cell's place is known without the tags, so the CPU waits for both at once.
     holding(home.cell, key).or_else(|| holding(tagged, key))
 }
@@ -61,7 +64,7 @@ pub fn head(key: u64) -> Option<*mut FlowHead> {
 /// The head of the cell at index `cell`.
 #[inline(always)]
 fn head_of(cell: u32) -> Option<*mut FlowHead> {
-    FLOW_HEADS.get_ptr_mut(cell)
+    FLOW_HEADS.get_ptr_mut(FlowHead::index(cell, capacity()))
 }
 
 /// Moves the counts of the head of `key` to its cell, and copies the cell's backend to the head.

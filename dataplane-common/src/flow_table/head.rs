@@ -1,10 +1,11 @@
 //! What XDP needs of a flow entry to forward a packet from the middle of the flow.
 
+use super::{HALF, WAYS, is_compact};
 use crate::maps::BACKENDS_MAX;
 use crate::{FlowKey, TrackEntry, hash};
 
-/// An element of `flow_heads`, which belongs to the cell with the same index. It is all zero until
-/// the flow is established, and again when the cell is freed.
+/// An element of `flow_heads`, which [belongs](Self::index) to one cell. It is all zero until the flow
+/// is established, and again when the cell is freed.
 ///
 /// With many flows, a packet's time is mostly the wait for memory. Heads take an eighth of the
 /// cells' memory, so they stay in the CPU's caches much longer. A head counts the packets that it
@@ -28,6 +29,17 @@ const PACKET: u32 = BACKENDS_MAX.next_power_of_two();
 const ERA: u32 = 1 << 30;
 
 impl FlowHead {
+    /// The index in `flow_heads` of the head of `cell`. The heads of half a bucket share a cache
+    /// line. In a [compact](is_compact) table, all first halves come before the second ones.
+    #[inline(always)]
+    pub const fn index(cell: u32, capacity: u32) -> u32 {
+        if is_compact(capacity) {
+            cell / HALF % 2 * (capacity / 2) + cell / WAYS * HALF + cell % HALF
+        } else {
+            cell
+        }
+    }
+
     /// A head for `entry` that has counted nothing.
     #[inline(always)]
     pub const fn of(key: u64, entry: &TrackEntry) -> Self {
@@ -46,6 +58,11 @@ impl FlowHead {
         let network = (flow.source.words[0] as u64) << 32 | flow.source.words[1] as u64;
         let ids = (service as u64) << 32 | backend as u64;
         (hash::mix(hash::mix(key ^ network) ^ ids) >> 32) as u32
+    }
+
+    /// Whether the head was made for this entry.
+    pub const fn is_of(&self, key: u64, entry: &TrackEntry) -> bool {
+        self.fingerprint == Self::of(key, entry).fingerprint
     }
 
     /// The slot of the flow's backend.
@@ -114,6 +131,13 @@ mod tests {
         head.add_to(&mut entry);
         assert_eq!((entry.packets, entry.bytes), (8_194, 100 + 8_192 * 65_589));
         assert_eq!(head.backend_slot(), BACKENDS_MAX - 1);
+    }
+
+    #[test]
+    fn each_cell_has_a_head_in_the_line_of_its_half() {
+        let indexes = Vec::from_iter((0..24).map(|cell| FlowHead::index(cell, 24)));
+        let lines = [0, 12, 4, 16, 8, 20].map(|first| [first, first + 1, first + 2, first + 3]);
+        assert_eq!(indexes, lines.concat());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! [`fairlead_dataplane_common::flow_table`] describes the layout.
 
 use std::io;
+use std::mem::offset_of;
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -89,6 +90,35 @@ impl Flows {
         // They may add entries to `flows` without marks, which the next sweep will find.
         for word in self.spills.u64s() {
             word.store(u64::MAX, Ordering::Release);
+        }
+        self.dissolve_misplaced_heads()
+    }
+
+    /// Earlier programs keep each head at its cell's index. Moves the counts and times of such heads
+    /// to their cells, or else a sweep would take their flows for idle.
+    fn dissolve_misplaced_heads(&self) -> io::Result<()> {
+        let cells = whole::<FlowCell>(&self.cells, self.capacity)?;
+        let heads = whole::<FlowHead>(&self.heads, self.capacity)?;
+        for index in (0..self.capacity).filter(|index| self.head_of(*index) != *index) {
+            let head: FlowHead = heads.read(index as usize);
+            if head == FlowHead::default() {
+                continue;
+            }
+            let FlowCell { mut entry, key, .. } = cells.read(index as usize);
+            if !head.is_of(key, &entry) {
+                continue;
+            }
+            self.clear_head(index)?;
+            head.add_to(&mut entry);
+            // A program may change the cell's other words meanwhile.
+            for (offset, value) in [
+                (offset_of!(FlowCell, entry.seen_jiffies), entry.seen_jiffies),
+                (offset_of!(FlowCell, entry.packets), entry.packets),
+                (offset_of!(FlowCell, entry.bytes), entry.bytes),
+            ] {
+                let word = (index as usize * size_of::<FlowCell>() + offset) / size_of::<u64>();
+                cells.u64s()[word].store(value, Ordering::Relaxed);
+            }
         }
         Ok(())
     }
@@ -202,7 +232,7 @@ impl Flows {
     }
 
     fn head_of(&self, cell: u32) -> u32 {
-        cell
+        FlowHead::index(cell, self.capacity)
     }
 
     fn clear_head(&self, index: u32) -> io::Result<()> {
