@@ -3,7 +3,7 @@ use std::path::Path;
 
 use aya::maps::lpm_trie::Key;
 use aya::programs::{Program, TestRun, TestRunOptions};
-use fairlead_dataplane::loader::Programs;
+use fairlead_dataplane::loader::{Programs, open_object};
 use fairlead_dataplane::maps::Tables;
 use fairlead_dataplane::object;
 use fairlead_dataplane_common::{
@@ -121,11 +121,18 @@ pub fn stay_on_one_cpu() {
 impl World {
     /// Loads the embedded programs, or nothing (after saying so) if the test has to be skipped.
     pub fn open() -> Option<Self> {
+        Self::with_flow_capacity(maps::FLOW_CAPACITY_DEFAULT)
+    }
+
+    /// Like [`Self::open`], with a flow table of `capacity` cells.
+    pub fn with_flow_capacity(capacity: u32) -> Option<Self> {
         if is_root_missing() {
             return None;
         }
         let object = object::embedded().expect("the object is built before the packet tests run");
-        Some(Self::load(object, None))
+        let opened = open_object(object, None, capacity).and_then(Programs::of);
+        let (programs, tables) = opened.expect("the maps can be made");
+        Some(Self::of(programs, tables))
     }
 
     /// Opens the programs of `object`, over the maps pinned in `pins` if it is given. Each is loaded when a

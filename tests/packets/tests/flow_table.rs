@@ -2,9 +2,10 @@
 
 use std::net::Ipv6Addr;
 
+use fairlead_dataplane_common::flow_table::is_compact;
 use fairlead_dataplane_common::{
     BACKEND_SILENT, BackendEntry, FLOW_ESTABLISHED, FlowKey, LUT_MOVING, SERVICE_IN_TURN,
-    SERVICE_TRACK, protocol,
+    SERVICE_TRACK, maps, protocol,
 };
 use packet_tests::frame::{ACK, FIN, SYN};
 use packet_tests::{CLIENT_V6, Client, Service, VIP_V6, World, frame_v6, key_of};
@@ -26,7 +27,11 @@ fn service(table: &[u32], flags: u32) -> Service<'_> {
 }
 
 fn world(service: &Service<'_>) -> Option<(World, u32)> {
-    let mut world = World::open()?;
+    world_of(maps::FLOW_CAPACITY_DEFAULT, service)
+}
+
+fn world_of(capacity: u32, service: &Service<'_>) -> Option<(World, u32)> {
+    let mut world = World::with_flow_capacity(capacity)?;
     world.add_backend(OLD, 1);
     world.add_backend(NEW, 1);
     let slot = world.add(service);
@@ -41,9 +46,20 @@ fn send(world: &mut World, port: u16, flags: u8) -> u32 {
 
 #[test]
 fn thousands_of_flows_each_follow_their_own_entry() {
+    assert_flows_follow_their_entries(maps::FLOW_CAPACITY_DEFAULT);
+}
+
+#[test]
+fn flows_follow_their_entries_in_a_table_that_is_not_compact() {
+    const CAPACITY: u32 = 2 * maps::FLOW_CAPACITY_DEFAULT;
+    assert!(!is_compact(CAPACITY));
+    assert_flows_follow_their_entries(CAPACITY);
+}
+
+fn assert_flows_follow_their_entries(capacity: u32) {
     // Among so many, dozens share a bucket and some also a tag.
     const PORTS: std::ops::Range<u16> = 1_000..9_000;
-    let Some((mut world, slot)) = world(&service(&[OLD, NEW], SERVICE_IN_TURN)) else {
+    let Some((mut world, slot)) = world_of(capacity, &service(&[OLD, NEW], SERVICE_IN_TURN)) else {
         return;
     };
     let mut round = |flags| PORTS.map(|port| send(&mut world, port, flags)).collect();

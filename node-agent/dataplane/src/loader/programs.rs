@@ -62,7 +62,7 @@ impl Programs {
     }
 
     /// Takes the maps out of an opened object.
-    pub(super) fn of(mut ebpf: Ebpf) -> Result<(Self, Tables), Error> {
+    pub fn of(mut ebpf: Ebpf) -> Result<(Self, Tables), Error> {
         let mut tables = Tables::take(&mut ebpf)?;
         // Masquerading needs its ports before the first packet arrives.
         tables.set_source_ports(&SourcePorts::beside(&local_ports()?))?;
