@@ -15,8 +15,6 @@
 //! ```
 //!
 //! If a bucket is full or already has the tag, the entry [spills](spill) into the hash map `flows`.
-//! That happens to 0.5 % of the entries if a quarter of the cells is in use, and to 6 % at three
-//! quarters.
 //!
 //! Most packets read no cell at all, but its much smaller [`FlowHead`].
 

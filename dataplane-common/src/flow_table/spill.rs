@@ -7,7 +7,7 @@
 //! │ marked lately  │ marked           │
 //! ```
 //!
-//! Whoever adds an entry to `flows` then sets both. A sweep does so again for each entry that it
+//! A writer sets both bits after it adds an entry to `flows`. A sweep sets them for each entry that it
 //! finds there, and then [ages](aged) all words. An entry that the sweep missed was marked lately, so
 //! its mark lasts until the next sweep has seen it.
 
