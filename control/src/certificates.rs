@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn certificates_of_earlier_versions_are_replaced_by_strictly_valid_ones() {
         // A member that the version before wrote, and a node's certificate.
-        let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("../pki/testdata/earlier");
+        let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("../lib/pki/testdata/earlier");
         let directory = tempfile::tempdir().unwrap();
         let layout = Layout::new(directory.path());
         layout.create().unwrap();

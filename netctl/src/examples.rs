@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// The example answer of `node-1`, with `changes` applied.
 pub(crate) fn answer<Q: Query>(changes: Value) -> OnNode<Q::Answer> {
-    let examples = include_str!("../../views/tests/answers/node-1.json");
+    let examples = include_str!("../../lib/views/tests/answers/node-1.json");
     let examples: Value = serde_json::from_str(examples).unwrap();
     OnNode {
         body: serde_json::from_value(overlay(&examples[Q::VIEW.name()], changes)).unwrap(),

@@ -14,8 +14,8 @@ const SOURCES: [&str; 5] = [
     "dataplane-ebpf/src",
     "dataplane-ebpf/Cargo.toml",
     "dataplane-ebpf/Cargo.lock",
-    "dataplane-common/src",
-    "dataplane-common/Cargo.toml",
+    "lib/dataplane-common/src",
+    "lib/dataplane-common/Cargo.toml",
 ];
 
 fn main() -> Result<()> {

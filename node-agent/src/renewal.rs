@@ -247,7 +247,7 @@ mod tests {
         let client = dial(&layout, serve(authority).await).await.unwrap();
 
         // What the version before wrote.
-        let earlier = include_str!("../../pki/testdata/earlier/node.pem");
+        let earlier = include_str!("../../lib/pki/testdata/earlier/node.pem");
         write_private(&layout.certificate(), earlier).unwrap();
         let renewed = renewed(client, &layout).await;
         let due_in = fairlead_pki::renewal_in(&renewed, SystemTime::now());

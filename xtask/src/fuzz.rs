@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: runs the targets of `fuzz/` under libFuzzer.
+//! `cargo xtask fuzz`: runs the targets of `tests/fuzz/` under libFuzzer.
 
 use std::fs;
 
@@ -48,19 +48,19 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         cargo::probe("cargo", &["fuzz", "--version"]).is_some(),
         "cargo-fuzz is missing: run `cargo install --locked cargo-fuzz`"
     );
-    let folder = workspace.root().join("fuzz");
+    let folder = workspace.root().join("tests/fuzz");
     // The targets get the product's versions of all dependencies.
     fs::copy(
         workspace.root().join("Cargo.lock"),
         folder.join("Cargo.lock"),
     )
-    .context("copy Cargo.lock to fuzz/")?;
+    .context("copy Cargo.lock to tests/fuzz/")?;
     let (_, most) = getrlimit(Resource::RLIMIT_STACK)?;
     setrlimit(Resource::RLIMIT_STACK, STACK_BYTES.min(most), most)?;
     let is_chosen = |name: &str| options.target.as_ref().is_none_or(|target| target == name);
     for (name, length) in TARGETS.into_iter().filter(|(name, _)| is_chosen(name)) {
         progress.step(format!("fuzz: {name}"));
-        fs::create_dir_all(folder.join("corpus").join(name)).context("create fuzz/corpus")?;
+        fs::create_dir_all(folder.join("corpus").join(name)).context("create tests/fuzz/corpus")?;
         let arguments = format!(
             "fuzz run {BUILD} {name} corpus/{name} seeds/{name} -- {LIMITS} -runs={} \
              -max_len={length} -dict=dictionaries/{name}.dict -print_final_stats=1",
@@ -81,7 +81,7 @@ mod tests {
     /// libFuzzer would cut a longer seed without a word.
     #[test]
     fn every_target_has_its_files_and_its_seeds_fit() {
-        let folder = Workspace::locate().unwrap().root().join("fuzz");
+        let folder = Workspace::locate().unwrap().root().join("tests/fuzz");
         let wrappers = fs::read_dir(folder.join("fuzz_targets")).unwrap();
         assert_eq!(wrappers.count(), TARGETS.len());
         for (name, length) in TARGETS {

@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::process::Command;
 use tokio_rustls::TlsAcceptor;
 
-const NODE_1: &str = include_str!("../../../views/tests/answers/node-1.json");
-const NODE_2: &str = include_str!("../../../views/tests/answers/node-2.json");
+const NODE_1: &str = include_str!("../../../lib/views/tests/answers/node-1.json");
+const NODE_2: &str = include_str!("../../../lib/views/tests/answers/node-2.json");
 
 pub(crate) struct Cluster {
     /// Holds the kubeconfig, and the sockets `node-1` and `node-2`.

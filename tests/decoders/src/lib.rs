@@ -1,4 +1,4 @@
-//! The properties of every decoder and merge, as functions of arbitrary bytes. `fuzz/` calls them under libFuzzer,
+//! The properties of every decoder and merge, as functions of arbitrary bytes. `tests/fuzz/` calls them under libFuzzer,
 //! and this crate's test calls them with damaged copies of the fuzzer's seeds.
 //!
 //! A check calls the functions that the API server calls. It panics if a property fails, and returns a [`Refusal`]

@@ -14,7 +14,7 @@ use crate::Outcome;
 /// `RANDOM_ROUNDS` sets the number of damaged copies.
 fn replay(target: &str, check: impl Fn(&[u8]) -> Outcome) {
     let rounds = std::env::var("RANDOM_ROUNDS").map_or(100, |text| text.parse().unwrap());
-    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/seeds");
+    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds");
     let run = |input: &[u8]| catch_unwind(AssertUnwindSafe(|| check(input))).ok();
     let mut failed = Vec::new();
     for file in fs::read_dir(seeds.join(target)).unwrap() {

@@ -78,7 +78,7 @@ async fn request_names_its_sender_and_keeps_its_spec() {
 #[tokio::test]
 async fn malformed_request_and_one_for_administrators_are_refused() {
     let server = Server::start().await;
-    let masters = include_str!("../../../../pki/testdata/masters.csr");
+    let masters = include_str!("../../../../lib/pki/testdata/masters.csr");
     for (pem, code, says) in [
         ("text", 422, "PEM block type must be CERTIFICATE REQUEST"),
         (masters, 403, "system:masters group is not allowed"),

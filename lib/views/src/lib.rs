@@ -11,7 +11,7 @@
 //! 2. Build the answer in `node-agent/dataplane/src/view/`. The compiler asks for the new match arm
 //!    in `Dataplane::view`.
 //! 3. Add a command to `netctl/src/cli.rs`, and print the answer in `netctl/src/commands/`.
-//! 4. Add an example answer to the files in `views/tests/answers/`.
+//! 4. Add an example answer to the files in `lib/views/tests/answers/`.
 //!
 //! # Compatibility
 //!
