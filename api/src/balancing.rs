@@ -1,13 +1,12 @@
 //! What annotations below `net.fairlead.io/` ask of the load balancer: read once, here, by whoever
 //! admits a Service and by whoever compiles it.
 
-mod choice;
 mod health_check;
 mod text;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-pub use choice::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
+pub use fairlead_types::balancing::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
 pub use health_check::{BrokenRule, HealthCheck};
 
 use crate::status::FieldError;

@@ -17,12 +17,9 @@ pub mod decode;
 pub mod discovery;
 pub mod duration;
 pub mod encode;
-mod error_chain;
 pub mod flow_control;
 pub mod footprint;
 pub mod generation;
-mod identity;
-mod index;
 pub mod indexes;
 pub mod json;
 mod json_path;
@@ -41,18 +38,17 @@ mod ranges;
 pub mod resource;
 pub mod schema;
 pub mod selector;
-mod stamp;
 pub mod state;
 pub mod status;
 pub mod storage;
 pub mod structural;
 pub mod table;
 
-pub use error_chain::error_chain;
 pub use fairlead_syntax::{names, quantity};
-pub use identity::{BackendId, Generation, NodeName, Revision, ServiceId, VpcId};
-pub use index::{Index, Pairs};
+pub use fairlead_types::{
+    BackendId, Generation, Index, NodeName, Pairs, Revision, RevisionedBytes, ServiceId, VpcId,
+    error_chain,
+};
 pub use k8s_openapi;
 pub use object::Encoded;
 pub use ranges::{FamilyRanges, InvalidRanges};
-pub use stamp::RevisionedBytes;

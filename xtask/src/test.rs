@@ -19,7 +19,12 @@ pub(crate) fn run(workspace: &Workspace, progress: &Progress) -> Result<()> {
     progress.step("check: formatting");
     cargo::run(workspace, "fmt --all --check")
         .and_then(|()| cargo::run(workspace, &format!("fmt {EBPF} --check")))
-        .and_then(|()| cargo::run(workspace, "fmt --manifest-path tests/fuzz/Cargo.toml --check"))
+        .and_then(|()| {
+            cargo::run(
+                workspace,
+                "fmt --manifest-path tests/fuzz/Cargo.toml --check",
+            )
+        })
         .context("run `cargo fmt --all`")?;
     // Before the lints, so that the crate that embeds the object is compiled once.
     build::ebpf(workspace, progress)?;

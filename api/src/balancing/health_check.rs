@@ -1,4 +1,4 @@
-use super::choice::{CheckKind, Choice};
+use super::{CheckKind, Choice};
 use super::text;
 
 /// Between two checks, at most: an hour.

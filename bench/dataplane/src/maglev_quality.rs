@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::hint::black_box;
 
-use fairlead_api::BackendId;
 use fairlead_plan::tables::maglev::{self, Candidate, SLOTS_MAX};
+use fairlead_types::BackendId;
 use serde::Serialize;
 
 use crate::timing::Times;

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Context, Result};
-use fairlead_api::BackendId;
 use fairlead_dataplane_common::maps::FRONTEND_BUCKETS;
 use fairlead_dataplane_common::protocol::{TCP, UDP};
 use fairlead_dataplane_common::{
@@ -12,6 +11,7 @@ use fairlead_dataplane_common::{
 };
 use fairlead_plan::tables::cuckoo;
 use fairlead_plan::tables::maglev::{self, Candidate};
+use fairlead_types::BackendId;
 use packet_tests::World;
 
 /// The port of all services.

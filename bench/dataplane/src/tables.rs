@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use fairlead_api::{Generation, NodeName};
 use fairlead_dataplane::{Config, Dataplane, Tc};
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
@@ -16,6 +15,7 @@ use fairlead_proto::node::{
     Backend, BackendState, DataplaneState, Frontend, FrontendScope, NodeAddress, Parameters,
     Protocol, Route, RouteKey, Service,
 };
+use fairlead_types::{Generation, NodeName};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use serde::Serialize;

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use fairlead_api::{Generation, NodeName};
 use fairlead_dataplane::{Config, Dataplane, Tc};
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
@@ -16,6 +15,7 @@ use fairlead_proto::node::{
     Backend, BackendState, ClusterDns, DataplaneState, Frontend, FrontendScope, NodeAddress,
     Parameters, Protocol, Route, RouteKey, Service,
 };
+use fairlead_types::{Generation, NodeName};
 use serde_json::json;
 use testbed::{Deadline, NetNs, NetNsHandle};
 

@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bench_api::{Call, Connection, Control, send_all};
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::ROUTE_NEXT_HOPS;
 use fairlead_pki::JoinToken;
+use fairlead_types::VpcId;
 use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};
 use nix::sys::time::TimeValLike;
 use serde::Serialize;

@@ -7,10 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_api::Index;
 use fairlead_store::{
     Config, Expect, Key, Limits, MemberId, Op, RevisionedBytes, Store, Timing, Transaction,
 };
+use fairlead_types::Index;
 use tokio::net::TcpListener;
 use tonic::transport::{Server, server::TcpIncoming};
 

@@ -42,7 +42,7 @@ pub(crate) fn decode_first<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<(T, 
 mod tests {
     use std::collections::BTreeMap;
 
-    use fairlead_api::Index;
+    use fairlead_types::Index;
 
     use super::*;
 

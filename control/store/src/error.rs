@@ -1,6 +1,6 @@
 use std::{io, path::PathBuf};
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 
 use crate::MemberId;
 

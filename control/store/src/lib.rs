@@ -45,7 +45,7 @@ mod watch;
 pub use config::{Config, Limits, Timing};
 pub use encryption::Keys;
 pub use error::{JoinError, OpenError, RevisionError, WatchError};
-pub use fairlead_api::RevisionedBytes;
+pub use fairlead_types::RevisionedBytes;
 pub use key::Key;
 pub use member::{Leadership, Member, MemberId};
 pub use peer_service::Service as RaftService;

@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use tokio::sync::watch;
 
 use crate::{

@@ -4,7 +4,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use tokio::sync::watch;
 
 use crate::Event;

@@ -1,6 +1,6 @@
 use std::{ops::Bound, sync::Arc};
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use imbl::OrdMap;
 
 use crate::{Entry, Event, Key};

@@ -8,7 +8,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use imbl::OrdMap;
 
 pub(crate) use command::{Command, Outcome, ProposerId, Refusal};

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use fairlead_api::Revision;
 use fairlead_proto::raft::raft_server::RaftServer;
+use fairlead_types::Revision;
 use openraft::{
     RaftState, ServerState, SnapshotPolicy, async_runtime::WatchReceiver, errors::Fatal,
 };

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use fairlead_api::{Index, Revision, RevisionedBytes};
+use fairlead_types::{Index, Revision, RevisionedBytes};
 use serde::{Deserialize, Serialize};
 
 use crate::{Entry, Key};

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairlead_api::{Index, Revision};
+use fairlead_types::{Index, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::Key;

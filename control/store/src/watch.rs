@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 
 use crate::{
     Event, RevisionError, WatchError,

@@ -10,12 +10,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use fairlead_api::{BackendId, Generation, NodeName};
 use fairlead_dataplane_common::{DropReason, maps};
 use fairlead_plan::desired::inquiry::{self, LocalBackends, ServerCheck};
 use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::local::{FlowLimits, Local};
 use fairlead_plan::sweep::Swept;
+use fairlead_types::{BackendId, Generation, NodeName};
 use ipnetwork::IpNetwork;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;

@@ -1,9 +1,9 @@
 use std::path::PathBuf;
 
-use fairlead_api::Generation;
 use fairlead_plan::capacity::Full;
 use fairlead_plan::desired;
 use fairlead_plan::local::host_ports;
+use fairlead_types::Generation;
 use fairlead_views::View;
 
 use crate::kernel::netlink;

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex};
 
 use aya::maps::MapError;
 use aya::maps::lpm_trie::Key;
-use fairlead_api::{Generation, NodeName, VpcId};
 use fairlead_dataplane_common::{
     EndpointKey, LUT_EMPTY, LUT_SLOT_MASK, RouteEntry, RouteKey, ServiceEntry, identity_of, maps,
 };
 use fairlead_plan::desired::{Changes, DEFAULT_NETWORK, FrontendAt};
 use fairlead_plan::entries::table_of;
 use fairlead_plan::local::Local;
+use fairlead_types::{Generation, NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
 use crate::Error;

@@ -14,7 +14,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Instant;
 
-use fairlead_api::{BackendId, Generation, NodeName, ServiceId};
 use fairlead_dataplane_common::UplinkEntry;
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::{Changes, Desired, Scope, Touched};
@@ -28,6 +27,7 @@ use fairlead_plan::policies::{CutOff, Extent};
 use fairlead_plan::probing::Proofs;
 use fairlead_plan::sweep::Swept;
 use fairlead_plan::tables::moving::Seconds;
+use fairlead_types::{BackendId, Generation, NodeName, ServiceId};
 use tokio::sync::{Notify, watch};
 
 use crate::Error;

@@ -1,9 +1,9 @@
 //! The output of a plan: actions that each change one map.
 
-use fairlead_api::{BackendId, Generation};
 use fairlead_dataplane_common::{
     Address, BackendEntry, Config, NextHop, NodeEntry, RouteEntry, ServiceEntry,
 };
+use fairlead_types::{BackendId, Generation};
 
 use crate::entries::{Load, Prefix, SourceRange};
 use crate::policies;

@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use fairlead_api::{BackendId, NodeName, ServiceId, VpcId};
 use fairlead_dataplane_common::maps;
+use fairlead_types::{BackendId, NodeName, ServiceId, VpcId};
 use imbl::OrdMap;
 use ipnetwork::IpNetwork;
 

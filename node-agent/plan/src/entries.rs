@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-use fairlead_api::{ServiceId, VpcId};
 use fairlead_dataplane_common::{
     Address, EndpointKey, FORMERS_PER_SLOT, FrontendKey, POD_SUBJECT, RouteKey, ServiceEntry,
     SourceRangeKey, VipPrefix,
 };
+use fairlead_types::{ServiceId, VpcId};
 use ipnetwork::IpNetwork;
 
 use crate::tables::lut;

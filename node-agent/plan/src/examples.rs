@@ -1,10 +1,10 @@
 //! Example states for tests: a cluster with three nodes and two services. This node is the first.
 
-use fairlead_api::NodeName;
 use fairlead_proto::node::{
     Backend, BackendState, DataplaneState, Frontend, FrontendScope, HealthCheck, NodeAddress,
     Parameters, Protocol, Route, RouteKey, Service,
 };
+use fairlead_types::NodeName;
 
 /// The name of this node.
 pub fn own() -> NodeName {

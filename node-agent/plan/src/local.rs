@@ -8,10 +8,10 @@ pub mod source_ports;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use fairlead_api::BackendId;
 use fairlead_dataplane_common::{
     Address, CONFIG_PORTS, Config, NODE_ADJACENT, NODE_RESOLVED, NODE_SERVER, NodeEntry,
 };
+use fairlead_types::BackendId;
 use ipnetwork::IpNetwork;
 
 use crate::Mac;

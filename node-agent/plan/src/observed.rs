@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use fairlead_api::{Generation, ServiceId};
 use fairlead_dataplane_common::{
     Address, BackendEntry, Config, LUT_EMPTY, LUT_STABLE, NODE_SERVER, NextHop, NodeEntry,
     RouteEntry, SERVICE_EXTERNAL_LOCAL, ServiceEntry, maps,
 };
+use fairlead_types::{Generation, ServiceId};
 
 use crate::action::Action;
 use crate::entries::{Load, Prefix, SourceRange, range_of};

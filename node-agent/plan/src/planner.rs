@@ -23,12 +23,12 @@ mod services;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use fairlead_api::{BackendId, Generation, ServiceId, VpcId};
 use fairlead_dataplane_common::{
     Address, CONFIG_ADDRESSES, CONFIG_NODE_SUBJECT, CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES,
     CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_HERE, FRONTEND_TRANSLATED, FrontendEntry,
     FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
 };
+use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
 use crate::action::Action;
 use crate::capacity::Full;

@@ -1,11 +1,11 @@
 //! Translates between a [`Scheduler`] and the flags of a service's map entry.
 
-use fairlead_api::balancing::{Choice, Scheduler};
 use fairlead_dataplane_common::{
     SCHEDULER_LEAST_CONNECTIONS, SCHEDULER_NEVER_QUEUE, SCHEDULER_SHORTEST_EXPECTED_DELAY,
     SCHEDULER_WEIGHTED_LEAST_CONNECTIONS, SERVICE_DESTINATION_HASH, SERVICE_IN_TURN,
     SERVICE_LEAST_LOAD, SERVICE_SCHEDULER_SHIFT, SERVICE_SOURCE_HASH,
 };
+use fairlead_types::balancing::{Choice, Scheduler};
 
 /// The flags that select `scheduler` in the eBPF programs. A new flag or `SCHEDULER_*` number needs
 /// its implementation in `dataplane-ebpf/src/schedule.rs`.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::{
     AffinityEntry, AffinityKey, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_OPENING, FlowKey,
     SERVICE_AFFINITY, SERVICE_DESTINATION_HASH, SERVICE_SOURCE_HASH, TrackEntry, hash,
 };
+use fairlead_types::{BackendId, ServiceId};
 
 use crate::desired::{Desired, Service, Timeouts};
 use crate::tables::moving::Seconds;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use fairlead_api::{Generation, NodeName, VpcId};
 use fairlead_dataplane::MapsOnly;
 use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken};
 use fairlead_plan::desired::Changes;
@@ -15,6 +14,7 @@ use fairlead_proto::node::{
     Acknowledgement, AgentMessage, ControlMessage, Heartbeat, Hello, agent_message,
     control_message, node_client::NodeClient,
 };
+use fairlead_types::{Generation, NodeName, VpcId};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};

@@ -1,6 +1,6 @@
 use std::{io, sync::Arc};
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use futures::{Stream, TryStreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,

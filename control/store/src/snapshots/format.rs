@@ -4,7 +4,7 @@
 
 use std::io;
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::{NewFile, SnapshotFile};

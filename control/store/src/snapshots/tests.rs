@@ -1,6 +1,6 @@
 use std::{fs, sync::Arc};
 
-use fairlead_api::Index;
+use fairlead_types::Index;
 use openraft::{alias::CommittedLeaderIdOf, vote::RaftLeaderIdExt};
 use tempfile::TempDir;
 

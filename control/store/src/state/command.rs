@@ -1,6 +1,6 @@
 use std::fmt;
 
-use fairlead_api::Revision;
+use fairlead_types::Revision;
 use serde::{Deserialize, Serialize};
 
 use crate::{Committed, Expect, Key, Transaction};

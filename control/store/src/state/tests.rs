@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use fairlead_api::Index;
+use fairlead_types::Index;
 
 use super::*;
 use crate::RevisionedBytes;

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use crate::support::{
     CLUSTER, Cluster, PATIENCE, config, eventually, knows_leader, pod, put, shows,
 };
-use fairlead_api::Revision;
 use fairlead_store::{CommitError, Expect, JoinError, Key, Limits, MemberId, OpenError, Store};
+use fairlead_types::Revision;
 use tokio::time::timeout;
 
 /// Small enough that a handful of writes makes snapshots and purges the log.

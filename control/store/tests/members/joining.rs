@@ -9,8 +9,8 @@ use std::{
     task::{Context, Poll},
 };
 
-use fairlead_api::Revision;
 use fairlead_store::{Expect, JoinError, Limits, MemberId, Store};
+use fairlead_types::Revision;
 use tokio::net::TcpListener;
 use tonic::{
     Status,

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use fairlead_api::Index;
 use fairlead_store::{
     Config, Expect, Key, Keys, Leadership, Limits, MemberId, Op, RevisionedBytes, Store, Timing,
     Transaction,
 };
+use fairlead_types::Index;
 use tempfile::TempDir;
 use tokio::{
     net::TcpListener,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::support::{Cluster, PATIENCE, delete, pod, put};
-use fairlead_api::Revision;
 use fairlead_store::{Event, Expect, Key, Limits, RevisionError, Store, Watch, WatchError};
+use fairlead_types::Revision;
 use tokio::time::timeout;
 
 async fn write(store: &Store, key: &str, text: &str) -> Revision {

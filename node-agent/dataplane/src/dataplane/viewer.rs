@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::{EndpointKey, maps};
+use fairlead_types::VpcId;
 use fairlead_views::flows::Event;
 use fairlead_views::status::Attachments;
 use fairlead_views::trace::Trace;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use aya::Pod;
 use aya::maps::lpm_trie::Key;
-use fairlead_api::{Generation, ServiceId};
 use fairlead_dataplane_common::{EndpointKey, FrontendKey, RouteKey, ServiceEntry, maps as names};
 use fairlead_plan::action::Action;
 use fairlead_plan::entries::{Load, Prefix, SourceRange, range_of};
 use fairlead_plan::observed::Observed;
 use fairlead_plan::tables::{cuckoo, lut};
+use fairlead_types::{Generation, ServiceId};
 
 use super::Tables;
 use super::access::collect;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use fairlead_api::{NodeName, VpcId};
 use fairlead_plan::desired::{Desired, Scope, Touched};
 use fairlead_plan::local::host_ports::{Connected, HostPort};
 use fairlead_plan::policies::LocalPod;
+use fairlead_types::{NodeName, VpcId};
 
 use super::State;
 use crate::Error;

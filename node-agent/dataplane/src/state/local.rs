@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use fairlead_api::ServiceId;
 use fairlead_dataplane_common::{NODE_SERVER, SourceRangeKey};
 use fairlead_plan::Mac;
 use fairlead_plan::action::Action;
@@ -12,6 +11,7 @@ use fairlead_plan::desired::{Desired, Scope};
 use fairlead_plan::entries::SourceRange;
 use fairlead_plan::local::Way;
 use fairlead_plan::local::source_ports::SourcePorts;
+use fairlead_types::ServiceId;
 use ipnetwork::IpNetwork;
 
 use super::State;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::LUT_SETTLING;
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::{Desired, Scope};
@@ -10,6 +9,7 @@ use fairlead_plan::entries::{Load, range_of};
 use fairlead_plan::observed::Content;
 use fairlead_plan::sweep::{Rules, Swept};
 use fairlead_plan::tables::moving::Seconds;
+use fairlead_types::{BackendId, ServiceId};
 
 use super::State;
 use crate::Error;

@@ -116,7 +116,7 @@ impl Upkeep {
                 Ok(restored) => {
                     pods = restored.pods;
                     for (uid, error) in restored.failures {
-                        failures.insert(uid, fairlead_api::error_chain(&error));
+                        failures.insert(uid, fairlead_types::error_chain(&error));
                     }
                     for (uid, lease) in restored.lost {
                         // Skip a pod that is being removed: its namespace is already gone.
@@ -131,7 +131,7 @@ impl Upkeep {
                         let made =
                             connect(pods, state, &uid, &lease.namespace, &lease.subnet).await;
                         if let Err(error) = made {
-                            failures.insert(uid, fairlead_api::error_chain(&error));
+                            failures.insert(uid, fairlead_types::error_chain(&error));
                         }
                     }
                 }
@@ -139,7 +139,7 @@ impl Upkeep {
                     let error = Error::from(error);
                     return Some(format!(
                         "what pods need of this host cannot be looked at: {}",
-                        fairlead_api::error_chain(&error)
+                        fairlead_types::error_chain(&error)
                     ));
                 }
             }
@@ -155,7 +155,7 @@ impl Upkeep {
             (Ok(links), Ok(present)) => {
                 trouble(&self.addresses, &present, &self.uplinks, &links, &failures)
             }
-            (Err(error), _) | (_, Err(error)) => Some(fairlead_api::error_chain(&error)),
+            (Err(error), _) | (_, Err(error)) => Some(fairlead_types::error_chain(&error)),
         }
     }
 

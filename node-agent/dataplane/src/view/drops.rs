@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::{Counter, DropReason, DropSample, mac};
 use fairlead_plan::desired::DEFAULT_NETWORK;
+use fairlead_types::VpcId;
 use fairlead_views::drops::{self, DroppedPacket, Drops, Sample, ServiceDrops};
 use fairlead_views::{NameOrNumber, query};
 

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::{DropReason, FlowEvent, OBSERVED_FROM_POD};
 use fairlead_plan::desired::{DEFAULT_NETWORK, Desired};
+use fairlead_types::VpcId;
 use fairlead_views::flows::{Event, Verdict, matches_pod};
 use fairlead_views::query;
 use ipnetwork::IpNetwork;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-use fairlead_api::BackendId;
 use fairlead_dataplane_common::{
     Address, FLOW_ESTABLISHED, FlowEntry, FlowKey, NatEntry, TrackEntry,
 };
+use fairlead_types::BackendId;
 use fairlead_views::flows::{self, FlowId, FlowKind};
 use fairlead_views::query;
 

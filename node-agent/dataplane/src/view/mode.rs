@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use fairlead_api::balancing::Forwarding;
 use fairlead_dataplane_common::{NODE_SERVER, NodeEntry, SERVICE_DATAGRAMS, SERVICE_NOTED};
 use fairlead_plan::probing::Reach;
+use fairlead_types::balancing::Forwarding;
 use fairlead_views::services::Mode;
 
 /// Returns the mode for a backend on `node` (`None` is this node), and a sentence with the reason.

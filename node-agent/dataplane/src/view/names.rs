@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use fairlead_api::{BackendId, ServiceId, VpcId};
 use fairlead_dataplane_common::{NODE_LOCAL, NODE_SERVER, protocol};
 use fairlead_plan::desired::DEFAULT_NETWORK;
+use fairlead_types::{BackendId, ServiceId, VpcId};
 use fairlead_views::{LOCAL_NODE, NameOrNumber};
 
 use crate::Error;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::{
     Address, NODE_ADJACENT, NODE_LOCAL, NODE_RESOLVED, NODE_SERVER, ROUTE_GATEWAY, ROUTE_LOCAL,
     ROUTE_NEXT_HOPS, ROUTE_NODE_HOST, ROUTE_OUTSIDE, ROUTE_PODS, ROUTE_SERVICES, RouteEntry,
@@ -11,6 +10,7 @@ use fairlead_dataplane_common::{
 };
 use fairlead_plan::desired::Desired;
 use fairlead_plan::entries::Prefix;
+use fairlead_types::VpcId;
 use fairlead_views::network::{Endpoint, Node, Route, RouteKind};
 use fairlead_views::query;
 

@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::{
     Address, NODE_LOCAL, NodeEntry, ROUTE_GATEWAY, ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_NODE_HOST,
     ROUTE_OUTSIDE, ROUTE_PODS, ROUTE_SERVICES, RouteEntry, mac, protocol,
 };
 use fairlead_plan::desired::RouteWay;
 use fairlead_plan::entries::Prefix;
+use fairlead_types::VpcId;
 use fairlead_views::network::{RouteKind, RouteLookup};
 use fairlead_views::{LOCAL_NODE, query};
 

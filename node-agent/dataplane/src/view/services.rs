@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::{
     Address, BACKEND_SERVER, FRONTEND_ANNOUNCED, LUT_EMPTY, LUT_SLOT_MASK, NODE_LOCAL,
     SERVICE_AFFINITY, SERVICE_EXTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NOTED, ServiceEntry,
 };
 use fairlead_plan::desired::{Service, range_text};
 use fairlead_plan::entries::{range_of_key, table_of};
+use fairlead_types::{BackendId, ServiceId};
 use fairlead_views::services::{
     self, Backend, BackendPath, BackendState, BackendStats, Frontend, Owner, ServiceBackend,
     ServiceSpec, ServiceStats, SlotCounts, Table, Totals,

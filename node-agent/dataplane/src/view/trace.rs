@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::FlowKey;
+use fairlead_types::VpcId;
 use fairlead_views::network::{RouteKind, RouteLookup};
 use fairlead_views::trace::{self as view, Line};
 

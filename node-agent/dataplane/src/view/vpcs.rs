@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_api::VpcId;
 use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, RouteWay};
+use fairlead_types::VpcId;
 use fairlead_views::network::{Block, Nat, NatKind, Subnet, Vpc};
 use ipnetwork::IpNetwork;
 

@@ -5,11 +5,11 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use fairlead_api::{Generation, NodeName};
 use fairlead_dataplane::{Config, Dataplane, Tc};
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
 use fairlead_proto::node::DataplaneState;
+use fairlead_types::{Generation, NodeName};
 use serde_json::{Value, json};
 use testbed::{Deadline, NetNs, NetNsHandle};
 

@@ -5,13 +5,13 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_api::Generation;
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::Changes;
 use fairlead_plan::policies::CutOff;
 use fairlead_proto::node::{
     DataplaneState, Endpoint, EndpointKey, PolicyRule, PortRange, Protocol, SubjectPolicy,
 };
+use fairlead_types::Generation;
 use serde_json::json;
 use testbed::{Deadline, NetNsHandle};
 

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_api::Generation;
 use fairlead_dataplane::Dataplane;
 use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_plan::desired::Changes;
@@ -15,6 +14,7 @@ use fairlead_proto::node::{
     Announcement, Backend, BackendState, DataplaneState, FloatingIp, Frontend, FrontendScope,
     NatGateway, Protocol, Route, RouteKey, Service, Vpc,
 };
+use fairlead_types::Generation;
 use testbed::{Deadline, NetNs, NetNsHandle};
 
 use crate::family::{Family, V4, V6, address, octets};

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairlead_api::{NodeName, ServiceId, VpcId};
 use fairlead_proto::node as proto;
+use fairlead_types::{NodeName, ServiceId, VpcId};
 use ipnetwork::IpNetwork;
 
 use super::changes::Changes;

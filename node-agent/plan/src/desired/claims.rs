@@ -1,6 +1,6 @@
 //! Records which service owns each frontend, node port and backend, and refuses conflicting claims.
 
-use fairlead_api::ServiceId;
+use fairlead_types::ServiceId;
 
 use super::field::invalid;
 use super::{

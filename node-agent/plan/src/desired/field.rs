@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
+use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
 /// An invalid field of a message.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use fairlead_api::BackendId;
+use fairlead_types::BackendId;
 
 use super::{Desired, HealthCheck, Place, Service};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use fairlead_api::{NodeName, VpcId};
 use fairlead_proto::node as proto;
+use fairlead_types::{NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
 use super::field::{Invalid, address, invalid, network, vpc};

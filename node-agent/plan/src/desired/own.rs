@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use fairlead_api::ServiceId;
+use fairlead_types::ServiceId;
 
 use super::{DEFAULT_NETWORK, Desired, Node, Service, Touched};
 

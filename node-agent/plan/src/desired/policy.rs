@@ -3,8 +3,8 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_proto::node as proto;
+use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
 use super::field::{Invalid, address, invalid, port, vpc};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use fairlead_api::balancing::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
-use fairlead_api::{BackendId, NodeName, VpcId};
 use fairlead_dataplane_common::protocol;
 use fairlead_proto::node::{self as proto, BackendState, FrontendScope, Protocol};
+use fairlead_types::balancing::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
+use fairlead_types::{BackendId, NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
 use super::field::{Invalid, address, invalid, network, nonzero, optional_port, port, vpc};

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fairlead_api::balancing::{Choice, Forwarding, Scheduler, Tunnel};
 use fairlead_proto::node::{self as proto, DataplaneState, Service as ServiceMessage};
+use fairlead_types::balancing::{Choice, Forwarding, Scheduler, Tunnel};
 
 use super::*;
 use crate::examples::{backend, own, service, state};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_api::BackendId;
+use fairlead_types::BackendId;
 
 use crate::desired::{Backend, Desired, Scope};
 use crate::tables::moving::Seconds;
@@ -60,8 +60,8 @@ impl Drains {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::ServiceId;
     use fairlead_proto::node::BackendState;
+    use fairlead_types::ServiceId;
 
     use super::*;
     use crate::desired::Changes;

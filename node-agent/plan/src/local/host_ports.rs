@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use fairlead_api::balancing::{Forwarding, Scheduler, Tunnel};
-use fairlead_api::{BackendId, NodeName, ServiceId, VpcId};
 use fairlead_dataplane_common::{Address, hash, protocol};
+use fairlead_types::balancing::{Forwarding, Scheduler, Tunnel};
+use fairlead_types::{BackendId, NodeName, ServiceId, VpcId};
 
 use crate::desired::{Backend, DEFAULT_NETWORK, Frontend, Service, Timeouts};
 

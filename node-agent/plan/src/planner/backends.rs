@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_SERVER, BACKEND_SILENT, BackendEntry, NODE_LOCAL,
     maps,
 };
+use fairlead_types::{BackendId, ServiceId};
 
 use super::{NODE_ELSEWHERE, Planner};
 use crate::action::Action;

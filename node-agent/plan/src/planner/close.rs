@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_api::BackendId;
+use fairlead_types::BackendId;
 
 use super::Planner;
 use crate::desired::{Backend, Service};

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use fairlead_api::{ServiceId, VpcId};
 use fairlead_dataplane_common::{
     FRONTEND_ADDRESS, FRONTEND_ANNOUNCED, FRONTEND_CLUSTER, FRONTEND_EVERY_NODE, FRONTEND_EXTERNAL,
     FRONTEND_HERE, FRONTEND_NODE_PORT, FRONTEND_TRANSLATED, FRONTEND_USED, FrontendEntry,
     FrontendKey,
 };
+use fairlead_types::{ServiceId, VpcId};
 use ipnetwork::IpNetwork;
 
 use super::Planner;

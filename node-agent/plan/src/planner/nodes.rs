@@ -121,9 +121,9 @@ impl Planner<'_> {
 #[cfg(test)]
 mod tests {
 
-    use fairlead_api::Generation;
     use fairlead_dataplane_common::{BACKEND_SERVER, NODE_ADJACENT, NODE_RESOLVED};
     use fairlead_proto::node as proto;
+    use fairlead_types::Generation;
 
     use super::*;
     use crate::desired::{Changes, Desired, Scope};

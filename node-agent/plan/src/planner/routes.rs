@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::{
     Address, HOP_OUTSIDE, HOP_USED, NODE_LOCAL, NextHop, ROUTE_GATEWAY, ROUTE_LOCAL,
     ROUTE_NEXT_HOPS, ROUTE_NODE_HOST, ROUTE_OUTSIDE, ROUTE_PODS, ROUTE_SERVICES, ROUTE_UNREACHABLE,
     RouteEntry, maps,
 };
+use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
 use super::Planner;

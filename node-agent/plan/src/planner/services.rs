@@ -3,8 +3,6 @@
 use std::collections::{BTreeSet, HashSet};
 use std::mem;
 
-use fairlead_api::balancing::{Forwarding, Tunnel};
-use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::{
     FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_CLOSE, SERVICE_DATAGRAMS,
     SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN,
@@ -12,6 +10,8 @@ use fairlead_dataplane_common::{
     SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, hash, maps, protocol,
     recent,
 };
+use fairlead_types::balancing::{Forwarding, Tunnel};
+use fairlead_types::{BackendId, ServiceId};
 
 use super::Planner;
 use super::close::Close;

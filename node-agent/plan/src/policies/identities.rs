@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use fairlead_api::VpcId;
 use fairlead_dataplane_common::Address;
+use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
 use super::Held;

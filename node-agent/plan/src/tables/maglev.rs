@@ -9,7 +9,7 @@
 //! A table is a pure function of the set of (id, weight) pairs. Every node computes the same table,
 //! regardless of the order in which it learned of the backends.
 
-use fairlead_api::BackendId;
+use fairlead_types::BackendId;
 
 /// The possible table sizes. They are primes, so every skip generates a full permutation. Resizing
 /// moves nearly every slot, so the sizes are a factor of four apart to make it rare.

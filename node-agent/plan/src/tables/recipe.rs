@@ -1,7 +1,7 @@
 //! Builds a service's tables from its scheduler and backends.
 
-use fairlead_api::balancing::Scheduler;
 use fairlead_dataplane_common::LEAST_LOAD_BACKENDS_MAX;
+use fairlead_types::balancing::Scheduler;
 
 use super::maglev::{self, Candidate};
 
@@ -220,7 +220,7 @@ fn least_load(shares: &[Share]) -> Vec<u32> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use fairlead_api::BackendId;
+    use fairlead_types::BackendId;
 
     use super::*;
 

@@ -25,7 +25,7 @@ fn hello(dataplane: &Dataplane) -> fairlead_dataplane_common::ServiceEntry {
     let state = dataplane.state();
     state
         .observed
-        .service(fairlead_api::ServiceId(1))
+        .service(fairlead_types::ServiceId(1))
         .unwrap()
         .1
 }
@@ -212,7 +212,7 @@ fn sweep_puts_right_how_many_flows_are_noted() {
             .unwrap();
         let slot = |id| {
             let observed = &dataplane.state().observed;
-            observed.service(fairlead_api::ServiceId(id)).unwrap().0
+            observed.service(fairlead_types::ServiceId(id)).unwrap().0
         };
         let indexes = [
             NotedEntry::OF_ALL,

@@ -485,7 +485,10 @@ fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
     draining.services[0].backends[0].state = BackendState::Draining.into();
     let tables_of = |dataplane: &Dataplane| {
         let state = dataplane.state();
-        let (_, entry) = state.observed.service(fairlead_api::ServiceId(1)).unwrap();
+        let (_, entry) = state
+            .observed
+            .service(fairlead_types::ServiceId(1))
+            .unwrap();
         assert!(entry.base_length > 0, "slots are moving");
         let elements = state.loaded.tables.read_table(range_of(&entry)).unwrap();
         (entry.lut_offset, elements)

@@ -1,13 +1,13 @@
 //! The views of a running dataplane.
 
 use aya::maps::PerCpuValues;
-use fairlead_api::ServiceId;
 use fairlead_dataplane_common::{
     Address, DropReason, DropSample, DropSampleKey, FLOW_ESTABLISHED, FlowKey, SAMPLE_BYTES,
     ServiceDropKey, TrackEntry, protocol,
 };
 use fairlead_plan::desired::NODE_IDENTITY;
 use fairlead_proto::node::{Announcement, FloatingIp, SubjectPolicy, Vpc};
+use fairlead_types::ServiceId;
 use fairlead_views::{Query, query};
 
 use super::*;
@@ -54,7 +54,7 @@ fn trace_runs_the_attached_programs_and_speaks_in_names() {
 
         let error = dataplane.view("trace", &json!({})).unwrap_err();
         assert_eq!(
-            fairlead_api::error_chain(&error),
+            fairlead_types::error_chain(&error),
             "trace a packet: from: is missing"
         );
         let elsewhere = json!({"from": "192.0.2.7:5555", "to": to, "interface": "lo"});

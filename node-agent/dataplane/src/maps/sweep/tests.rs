@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::{BackendId, ServiceId};
 use fairlead_dataplane_common::masquerade::{
     FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, FLOW_UNANSWERED,
 };
@@ -12,6 +11,7 @@ use fairlead_dataplane_common::{
 use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::examples::{own, state};
 use fairlead_proto::node::{DataplaneState, Timeouts as TimeoutsMessage};
+use fairlead_types::{BackendId, ServiceId};
 
 use super::*;
 use crate::loader::Programs;

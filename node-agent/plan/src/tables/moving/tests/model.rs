@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_api::BackendId;
 use fairlead_dataplane_common::recent::Mark;
+use fairlead_types::BackendId;
 
 use super::*;
 use crate::tables::maglev::{self, Candidate};

@@ -1,3 +1,5 @@
+//! The labels and fields by which selectors find a stored object.
+
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,0 +1,17 @@
+//! The types that the API shares with the store, the planner and the dataplane: ids, the form of a stored object,
+//! and the ways to balance a service.
+//!
+//! Refuses to know: kinds, schemas and JSON. An edit of a kind therefore rebuilds none of those three.
+
+#![forbid(unsafe_code)]
+
+pub mod balancing;
+mod error_chain;
+mod identity;
+mod index;
+mod stamp;
+
+pub use error_chain::error_chain;
+pub use identity::{BackendId, Generation, NodeName, Revision, ServiceId, VpcId};
+pub use index::{Index, Pairs};
+pub use stamp::RevisionedBytes;
