@@ -1,5 +1,5 @@
 //! The help texts of Kubernetes' types and fields, which `kubectl explain` prints. They are the Kubernetes
-//! authors' (Apache-2.0), and the build takes them from k8s-openapi.
+//! authors' (Apache-2.0), and `generate.rs` takes them from k8s-openapi.
 //!
 //! Refuses to know: which kinds are served, and everything else about their schemas.
 #![forbid(unsafe_code)]
@@ -11,9 +11,9 @@ use serde_json::{Map, Value};
 
 /// By the name of a schema: a JSON object with the texts of its fields.
 static TEXTS: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
-    let table = include_str!(concat!(env!("OUT_DIR"), "/descriptions.txt"));
-    table
+    include_str!("descriptions.txt")
         .lines()
+        .filter(|line| !line.starts_with('#'))
         .filter_map(|line| line.split_once(' '))
         .collect()
 });
@@ -25,7 +25,7 @@ pub fn describe(schemas: &mut Map<String, Value>) {
             continue;
         };
         let texts: Map<String, Value> =
-            serde_json::from_str(texts).expect("the build script writes JSON objects");
+            serde_json::from_str(texts).expect("the generator writes JSON objects");
         for (field, text) in texts {
             if field.is_empty() {
                 schema["description"] = text;
