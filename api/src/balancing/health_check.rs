@@ -1,5 +1,5 @@
-use super::{CheckKind, Choice};
 use super::text;
+use super::{CheckKind, Choice};
 
 /// Between two checks, at most: an hour.
 const MILLISECONDS_MAX: u32 = 3_600_000;

@@ -20,6 +20,7 @@ pub(crate) mod grafts;
 mod identity;
 mod interactive;
 pub(crate) mod log_file;
+mod orphans;
 mod owners;
 mod processes;
 pub(crate) mod protocol;

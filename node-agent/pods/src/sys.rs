@@ -46,6 +46,18 @@ pub(crate) fn pidfd_send_signal(pidfd: BorrowedFd<'_>, signal: i32) -> io::Resul
     }
 }
 
+/// A child that has exited. It stays a zombie (waitid(2)).
+pub(crate) fn first_zombie() -> Option<i32> {
+    let flags = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
+    // SAFETY: all zeros are a valid `siginfo_t`, which lives for the call. Its pid stays 0 unless a child has exited.
+    let pid = unsafe {
+        let mut info: libc::siginfo_t = std::mem::zeroed();
+        libc::waitid(libc::P_ALL, 0, &raw mut info, flags);
+        info.si_pid()
+    };
+    (pid != 0).then_some(pid)
+}
+
 /// Has the kernel ask `filter` about each system call of this process and its children (seccomp(2)). There is no
 /// way back.
 pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {

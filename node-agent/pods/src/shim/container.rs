@@ -159,6 +159,20 @@ impl Container {
         }
     }
 
+    /// Whether the shim needs the exit code of the process `pid` for this container.
+    pub(super) fn awaits(&self, pid: i32) -> bool {
+        match &self.life {
+            // The container may exit before the shim has seen the end of its create step.
+            Life::Creating { step, .. } => {
+                step.id() as i32 == pid || self.created_pid() == Some(pid)
+            }
+            Life::Running { .. } => {
+                matches!(self.state.phase, Phase::Running { pid: own, .. } if own == pid)
+            }
+            Life::Draining { .. } | Life::Ended => false,
+        }
+    }
+
     /// When [`Self::tick`] has something to do, should nothing else happen.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.life {

@@ -8,6 +8,7 @@ use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
 
 use libcontainer::container::builder::ContainerBuilder;
+use libcontainer::error::LibcontainerError;
 use libcontainer::syscall::syscall::SyscallType;
 use serde_json::Value;
 
@@ -70,7 +71,7 @@ fn create(container_dir: &Path) -> Result<(), String> {
         .with_console_socket(console.as_ref().map(|console| &console.path))
         .with_root_path(&state_dir)
         .and_then(|builder| builder.as_init(container_dir).with_systemd(false).build())
-        .map_err(|error| fairlead_api::error_chain(&error))?;
+        .map_err(|error| explain(&error))?;
     let pid = container.pid().ok_or("the container has no process")?;
     fs::write(container_dir.join(PID_FILE), pid.to_string())
         .map_err(|error| format!("cannot write the container's process id: {error}"))?;
@@ -88,9 +89,14 @@ fn create(container_dir: &Path) -> Result<(), String> {
     }
     super::grafts::apply(&spec, pid.as_raw())
         .map_err(|error| format!("cannot share a mount with the node: {error}"))?;
-    container
-        .start()
-        .map_err(|error| fairlead_api::error_chain(&error))
+    container.start().map_err(|error| explain(&error))
+}
+
+/// libcontainer's error for people. If the new process gave a reason, such as a missing program, that is all of it.
+pub(super) fn explain(error: &LibcontainerError) -> String {
+    let text = fairlead_api::error_chain(error);
+    let reason = text.split_once("error in executing process : ");
+    reason.map_or(&*text, |(_, reason)| reason).to_owned()
 }
 
 /// The user of an OCI process.

@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::confinement::Confinement;
-use super::create::{STATE_DIR, join_unified, load};
+use super::create::{STATE_DIR, explain, join_unified, load};
 use super::protocol::SPEC_FILE;
 use crate::sys;
 
@@ -75,7 +75,7 @@ pub(super) fn start(
         });
     // It goes with the container's directory otherwise.
     let _ = fs::remove_file(&process);
-    let pid = started.map_err(|error| fairlead_api::error_chain(&error))?;
+    let pid = started.map_err(|error| explain(&error))?;
     // libcontainer has a nix of its own, and so a Pid of its own.
     Ok(Pid::from_raw(pid.as_raw()))
 }

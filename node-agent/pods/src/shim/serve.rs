@@ -18,6 +18,7 @@ use super::client::Client;
 use super::container::Container;
 use super::execution::Execution;
 use super::identity::Identity;
+use super::orphans::Orphans;
 use super::protocol::{
     ContainerRecord, IDENTITY_FILE, Request, Response, SANDBOX_FILE, SOCKET, Sandbox,
 };
@@ -39,6 +40,7 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
             serde_json::from_slice(&bytes).map_err(|error| fail("understand the sandbox", &error))
         })?;
     detach().map_err(|error| fail("leave the agent's session", &error))?;
+    let orphans = Orphans::watch().map_err(|error| fail("watch for orphans", &error))?;
     isolate(&sandbox).map_err(|error| fail("make the pod's namespaces", &error))?;
     sandbox.tmpfs.iter().try_for_each(rootfs::mount_tmpfs)?;
     if sandbox.shares_processes {
@@ -59,6 +61,7 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
         clients: Vec::new(),
         executions: Vec::new(),
         attachments: Attachments::default(),
+        orphans,
         next_client: 0,
         shutdown: None,
     }
@@ -74,6 +77,7 @@ struct Shim {
     clients: Vec<Client>,
     executions: Vec<Execution>,
     attachments: Attachments,
+    orphans: Orphans,
     next_client: u64,
     /// The client that asked for it, and when it is done regardless.
     shutdown: Option<(u64, Instant)>,
@@ -89,6 +93,7 @@ enum Source {
     Execution(usize),
     ExecutionOutput(usize),
     Attachment,
+    Orphans,
 }
 
 impl Shim {
@@ -100,6 +105,13 @@ impl Shim {
             for source in ready.into_iter().rev() {
                 changed |= self.handle(source);
             }
+            self.orphans.reap(|pid| {
+                self.containers.iter().any(|one| one.awaits(pid))
+                    || self
+                        .executions
+                        .iter()
+                        .any(|one| one.step.id() as i32 == pid)
+            });
             let now = Instant::now();
             for container in &mut self.containers {
                 changed |= container.tick(now, &self.sandbox);
@@ -128,6 +140,7 @@ impl Shim {
             sources.push(source);
             fds.push(PollFd::new(fd, flags));
         };
+        add(Source::Orphans, self.orphans.as_fd(), PollFlags::POLLIN);
         for (index, client) in self.clients.iter().enumerate() {
             let mut flags = PollFlags::POLLIN;
             if client.is_behind() {
@@ -212,8 +225,8 @@ impl Shim {
             Source::Output(index, pipe) => {
                 self.containers[index].read_output(pipe, &self.sandbox, &mut self.attachments)
             }
-            // Every turn of the loop flushes them.
-            Source::Attachment => false,
+            // Every turn of the loop serves these.
+            Source::Attachment | Source::Orphans => false,
             Source::ExecutionOutput(index) => {
                 if let Some(execution) = self.executions.get_mut(index) {
                     execution.read();

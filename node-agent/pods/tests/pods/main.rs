@@ -7,6 +7,7 @@ mod hanging;
 mod images;
 mod isolation;
 mod node;
+mod orphans;
 mod oversight;
 mod runtimes;
 mod snapshots;
