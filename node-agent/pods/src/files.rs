@@ -1,11 +1,15 @@
 //! Writing files so that a reader sees the old or the new one, never half of either.
 
+mod sub_path;
+
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use nix::mount::{MntFlags, umount2};
+
+pub(crate) use sub_path::{bind_sub_path, unbind};
 
 /// Replaces `path` by a file that holds `bytes`. Survives a crash of the process at any point;
 /// whether it survives one of the machine is left to the caller, who mostly must not wait for it.

@@ -9,6 +9,7 @@ mod cri;
 mod embedded;
 
 use std::collections::HashMap;
+use std::fs::File;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
@@ -92,6 +93,9 @@ pub(crate) trait Runtime: Send + Sync {
     /// The pod's state and its changes (ListContainers, GetContainerEvents). A sandbox that died
     /// is cleaned up first: its containers are killed and have an exit.
     async fn watch(&self, uid: &str) -> Result<watch::Receiver<PodState>, RuntimeError>;
+
+    /// The mount namespace in which the runtime looks up the sources of a pod's mounts; `None` for the agent's.
+    fn mount_namespace(&self, uid: &str) -> Result<Option<File>, RuntimeError>;
 
     /// Creates and starts a container (CreateContainer, StartContainer). Why it could not start
     /// is found in its state.

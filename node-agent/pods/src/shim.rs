@@ -28,6 +28,7 @@ pub(crate) mod rootfs;
 mod serve;
 mod session;
 mod startup;
+mod sub_paths;
 mod terminal;
 
 use std::ffi::OsString;

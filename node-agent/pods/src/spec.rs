@@ -71,9 +71,6 @@ pub(crate) const READ_ONLY_PATHS: [&str; 5] = [
     "/proc/sysrq-trigger",
 ];
 
-/// Begins an annotation of an OCI spec that says where a mount is below its source: followed by the mount's
-/// destination.
-pub(crate) const SUB_PATH_OF: &str = "net.fairlead.io/sub-path-of:";
 /// Where a container finds its own cgroups.
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
@@ -137,10 +134,15 @@ pub(crate) struct BindMount {
     pub(crate) is_shared: bool,
     /// Whether what is mounted below it is read-only too, if it is.
     pub(crate) read_only_below: bool,
-    /// Where below `source` it is, if that can be found out only where the memory volume is mounted.
-    pub(crate) place_in_memory: Option<String>,
     /// `noexec`, `nodev`, `nosuid`.
     pub(crate) restrictions: Vec<String>,
+}
+
+impl BindMount {
+    /// Whether the embedded runtime takes its source from the agent's mount namespace instead of the shim's.
+    pub(crate) fn is_graft(&self) -> bool {
+        self.is_shared || Path::new("/").join(&self.target) == Path::new("/dev")
+    }
 }
 
 /// What a container gets of the node's hardware.
@@ -293,16 +295,9 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
     }
     let no_new_privileges =
         security.and_then(|security| security.allow_privilege_escalation) == Some(false);
-    let places = from.mounts.iter().filter_map(|mount| {
-        let place = mount.place_in_memory.as_ref()?;
-        Some((
-            format!("{SUB_PATH_OF}{}", mount.target),
-            Value::from(place.clone()),
-        ))
-    });
     let mut spec = json!({
         "ociVersion": "1.0.2",
-        "annotations": serde_json::Map::from_iter(places),
+        "annotations": {},
         "root": {"path": "rootfs", "readonly": read_only},
         "process": {
             "terminal": container.tty == Some(true),

@@ -2,9 +2,10 @@
 
 mod place;
 mod projection;
+mod sub_paths;
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -14,9 +15,10 @@ use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, Pod, Volume};
 
+pub(crate) use self::place::check_host_path;
 use self::place::is_on_shared_mount;
-pub(crate) use self::place::{check_host_path, sub_directory};
 use self::projection::write_projection;
+pub(crate) use self::sub_paths::SubPaths;
 use crate::objects::{Objects, ReferenceError};
 use crate::pod::roles;
 use crate::shim::protocol::Tmpfs;
@@ -190,27 +192,29 @@ impl Volumes<'_> {
         devices.collect()
     }
 
-    /// The container's mounts of them. `environment` is the container's.
+    /// The container's mounts of them. `environment` is the container's. `namespace` is the mount namespace in which
+    /// the runtime looks up their sources, if that is not the agent's.
     pub(crate) async fn mounts(
         &self,
         container: &Container,
         environment: &Environment,
+        (sub_paths, namespace): (&SubPaths, Option<&File>),
         lookups: &Turns<PathBuf>,
     ) -> Result<Vec<BindMount>, VolumeError> {
         let mut mounts = Vec::new();
-        for mount in container.volume_mounts.iter().flatten() {
+        let wanted = container.volume_mounts.as_deref().unwrap_or_default();
+        for (index, mount) in wanted.iter().enumerate() {
             let volume = self
                 .volumes()
                 .find(|volume| volume.name == mount.name)
                 .ok_or_else(|| VolumeError::NoVolume {
                     name: mount.name.clone(),
                 })?;
-            let mut source = match &volume.host_path {
+            let root = match &volume.host_path {
                 Some(host) => PathBuf::from(&host.path),
                 None if is_managed(volume) => self.record(&volume.name)?.path.clone(),
                 None => self.path(&volume.name),
             };
-            let mut place_in_memory = None;
             let sub_path = match &mount.sub_path_expr {
                 Some(expression) => {
                     let expanded = environment.expand_all(expression);
@@ -222,16 +226,7 @@ impl Volumes<'_> {
                 }
                 None => mount.sub_path.clone(),
             };
-            if let Some(sub_path) = sub_path.filter(|path| !path.is_empty()) {
-                // Its content is in the shim's mount namespace alone: only there can anybody say where a path in it
-                // leads.
-                if is_in_memory(volume) {
-                    place_in_memory = Some(sub_path);
-                } else {
-                    let find = move |name: &str, root: &Path| sub_directory(name, root, &sub_path);
-                    source = look_up(lookups, &volume.name, source, find).await?;
-                }
-            }
+            let sub_path = sub_path.filter(|path| !path.is_empty());
             let writable = volume.empty_dir.is_some()
                 || volume.host_path.is_some()
                 || self
@@ -240,18 +235,18 @@ impl Volumes<'_> {
                     .is_some_and(|record| !record.read_only);
             let is_shared = mount.mount_propagation.as_deref() == Some("Bidirectional");
             let propagates = |_: &str, path: &Path| Ok(is_on_shared_mount(path));
-            if is_shared && !look_up(lookups, &volume.name, source.clone(), propagates).await? {
+            if is_shared && !look_up(lookups, &volume.name, root.clone(), propagates).await? {
                 return Err(VolumeError::Unusable {
                     volume: volume.name.clone(),
                     why: format!(
                         "path {} is not on a shared mount: run `mount --make-rshared /` on the node",
-                        source.display()
+                        root.display()
                     ),
                 });
             }
-            mounts.push(BindMount {
+            let mut bind = BindMount {
                 is_shared,
-                source,
+                source: root,
                 target: environment.expand(&mount.mount_path),
                 read_only: mount.read_only == Some(true) || !writable,
                 follows_node: mount.mount_propagation.as_deref() == Some("HostToContainer"),
@@ -259,9 +254,20 @@ impl Volumes<'_> {
                     mount.recursive_read_only.as_deref(),
                     Some("Enabled" | "IfPossible")
                 ),
-                place_in_memory,
                 restrictions: mount.bind_mount_options.clone().unwrap_or_default(),
-            });
+            };
+            if let Some(sub_path) = sub_path {
+                let name = format!("{}.{index}", container.name);
+                let namespace = namespace.filter(|_| !bind.is_graft());
+                let bound = sub_paths
+                    .bind(&name, (&bind.source, &sub_path), namespace, lookups)
+                    .await;
+                bind.source = bound.map_err(|source| VolumeError::Io {
+                    volume: volume.name.clone(),
+                    source,
+                })?;
+            }
+            mounts.push(bind);
         }
         Ok(mounts)
     }

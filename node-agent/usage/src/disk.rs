@@ -1,8 +1,12 @@
 //! The size of file systems and of trees of files.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
+use nix::sys::stat::Mode;
 
 /// The figures of a file system. One without a limit has 0 in all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,18 +39,52 @@ impl Filesystem {
 }
 
 /// How much of the disk a tree takes. What vanishes while it is being read takes none.
+///
+/// A pod may replace a directory by a link during the walk, so each one is opened beneath `path` and without links.
 pub fn tree_bytes(path: &Path) -> u64 {
-    let (mut bytes, mut unread) = (0, vec![path.to_owned()]);
-    while let Some(path) = unread.pop() {
-        let Ok(metadata) = fs::symlink_metadata(&path) else {
+    let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
+    let Ok(root) = open(path, flags | OFlag::O_NOFOLLOW, Mode::empty()).map(File::from) else {
+        return 0;
+    };
+    let how = OpenHow::new()
+        .flags(flags)
+        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    let mut blocks = root.metadata().map_or(0, |metadata| metadata.blocks());
+    let mut unread = vec![PathBuf::from(".")];
+    while let Some(relative) = unread.pop() {
+        let Ok(dir) = openat2(&root, &relative, how) else {
             continue;
         };
-        // Blocks have 512 bytes here, whatever the file system's (stat(2)).
-        bytes += metadata.blocks() * 512;
-        if metadata.is_dir() {
-            let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            unread.extend(entries.map(|entry| entry.path()));
+        let entries = fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd()));
+        for entry in entries.into_iter().flatten().flatten() {
+            let Ok(metadata) = entry.metadata() else {
+                continue;
+            };
+            blocks += metadata.blocks();
+            if metadata.is_dir() {
+                unread.push(relative.join(entry.file_name()));
+            }
         }
     }
-    bytes
+    // Blocks have 512 bytes here, whatever the file system's (stat(2)).
+    blocks * 512
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tree_counts_nested_files_but_not_the_targets_of_links() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tree, outside) = (dir.path().join("tree"), dir.path().join("outside"));
+        for folder in [&tree.join("a/b"), &outside] {
+            fs::create_dir_all(folder).unwrap();
+            fs::write(folder.join("file"), vec![1; 1 << 20]).unwrap();
+        }
+        std::os::unix::fs::symlink(&outside, tree.join("link")).unwrap();
+        assert_eq!(tree_bytes(&tree) >> 20, 1);
+        assert_eq!(tree_bytes(&outside.join("file")) >> 20, 1);
+        assert_eq!(tree_bytes(&dir.path().join("absent")), 0);
+    }
 }

@@ -13,6 +13,8 @@ use crate::cgroup::Mounts;
 use crate::files::remove_tree_if_any;
 use crate::runtime::Runtimes;
 use crate::storage::Storage;
+use crate::turns::Turns;
+use crate::volumes::SubPaths;
 use crate::{Config, PodNetwork, cni};
 
 impl Pods {
@@ -33,6 +35,10 @@ impl Pods {
                 return Err(Error::Network { uid, source });
             }
             runtime.remove_sandbox(&uid).await?;
+            let sub_paths = SubPaths::of_pod(&config.run_dir, &uid);
+            if let Err(why) = sub_paths.release(&Turns::default()).await {
+                return Err(Error::Volume { uid, why });
+            }
             // The drivers were pods too.
             if let Err(why) = storage.release(&uid, true).await {
                 return Err(Error::Volume { uid, why });
@@ -53,6 +59,7 @@ impl Pods {
 pub(super) fn find(config: &Config, storage: &Storage) -> Result<BTreeMap<String, Pod>, Error> {
     let mut uids = storage.holders();
     uids.extend(names(&config.run_dir.join("pods"))?);
+    uids.extend(names(&SubPaths::dir_of_node(&config.run_dir))?);
     uids.extend(names(&config.data_dir.join("pods"))?);
     let logs = names(&config.log_dir)?;
     let pods = uids.into_iter().map(|uid| {

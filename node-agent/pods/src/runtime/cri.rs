@@ -268,6 +268,10 @@ impl Runtime for CriRuntime {
         Ok(self.tracked(uid).subscribe())
     }
 
+    fn mount_namespace(&self, _: &str) -> Result<Option<fs::File>, RuntimeError> {
+        Ok(None)
+    }
+
     async fn start_container(
         &self,
         uid: &str,

@@ -268,6 +268,20 @@ impl Runtime for EmbeddedRuntime {
         Ok(receiver)
     }
 
+    fn mount_namespace(&self, uid: &str) -> Result<Option<fs::File>, RuntimeError> {
+        let fail = |why: &dyn std::fmt::Display| {
+            RuntimeError::new("cannot enter the pod's mount namespace", why)
+        };
+        let ended = || fail(&"the pod's shim has ended");
+        let pid = self.living_shim(uid).ok_or_else(ended)?;
+        let namespace =
+            fs::File::open(format!("/proc/{pid}/ns/mnt")).map_err(|error| fail(&error))?;
+        // If the shim still lives, no other process can have had its pid in between.
+        self.living_shim(uid)
+            .map(|_| Some(namespace))
+            .ok_or_else(ended)
+    }
+
     async fn start_container(
         &self,
         uid: &str,
@@ -431,9 +445,9 @@ fn for_steps(
         spec["process"]["terminal"] = false.into();
     }
     if steps < STEPS_CONFINEMENT {
-        let places = spec["annotations"].as_object();
-        if places.is_some_and(|places| !places.is_empty()) {
-            return Err("this pod was started by an older agent, which knows no subPath in memory: delete the pod".into());
+        let grafts = spec["annotations"].as_object();
+        if grafts.is_some_and(|grafts| !grafts.is_empty()) {
+            return Err("this pod was started by an older agent, which cannot share mounts with the node: delete the pod".into());
         }
         // Unfiltered, as its containers were before.
         return Ok(None);

@@ -17,9 +17,7 @@ use super::protocol::{ContainerRecord, RECORD_FILE, SANDBOX_FILE, SPEC_FILE, San
 use super::terminal::ConsoleSocket;
 use crate::cgroup::devices;
 use crate::files::write_atomically;
-use crate::spec::SUB_PATH_OF;
 use crate::sys;
-use crate::volumes::sub_directory;
 
 /// Holds the container's process id once it runs.
 pub(super) const PID_FILE: &str = "pid";
@@ -44,7 +42,10 @@ fn create(container_dir: &Path) -> Result<(), String> {
     let (sandbox, record) = load(container_dir)?;
     join_unified(&sandbox, &record)?;
     sys::reset_signals().map_err(|error| format!("cannot reset signals: {error}"))?;
-    let mut spec = place_mounts(container_dir)?;
+    let mut spec: Value = read(container_dir.join(SPEC_FILE))?;
+    if super::sub_paths::bind(&mut spec, container_dir)? {
+        write_spec(container_dir, &spec)?;
+    }
     if let Some(users) = &sandbox.users {
         super::owners::map_volumes(users, &mut spec, container_dir)?;
         write_spec(container_dir, &spec)?;
@@ -102,33 +103,6 @@ pub(super) fn explain(error: &LibcontainerError) -> String {
 /// The user of an OCI process.
 pub(super) fn process_uid(process: &Value) -> Option<u32> {
     process["user"]["uid"].as_u64()?.try_into().ok()
-}
-
-/// Finds the places in memory volumes that mounts are to begin at: these are mounted here, not where the agent is.
-/// Returns the container's spec with them.
-fn place_mounts(container_dir: &Path) -> Result<Value, String> {
-    let mut spec: Value = read(container_dir.join(SPEC_FILE))?;
-    let annotations = spec["annotations"].as_object().cloned().unwrap_or_default();
-    let places = annotations.iter().filter_map(|(key, place)| {
-        let destination = key.strip_prefix(SUB_PATH_OF)?;
-        Some((destination, place.as_str()?))
-    });
-    let places: Vec<_> = places.collect();
-    if places.is_empty() {
-        return Ok(spec);
-    }
-    for (destination, place) in places {
-        let mounts = spec["mounts"].as_array_mut().into_iter().flatten();
-        for mount in mounts.filter(|mount| mount["destination"] == destination) {
-            let source = PathBuf::from(mount["source"].as_str().unwrap_or_default());
-            let volume = source.file_name().unwrap_or_default().to_string_lossy();
-            let found =
-                sub_directory(&volume, &source, place).map_err(|error| error.to_string())?;
-            mount["source"] = found.to_string_lossy().into();
-        }
-    }
-    write_spec(container_dir, &spec)?;
-    Ok(spec)
 }
 
 fn write_spec(container_dir: &Path, spec: &Value) -> Result<(), String> {

@@ -6,11 +6,11 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sched::{CloneFlags, unshare};
+use nix::mount::{MntFlags, umount2};
 use nix::unistd::chdir;
 use serde_json::Value;
 
+use super::rootfs::leave_namespace;
 use crate::sys;
 use crate::users::Users;
 
@@ -33,17 +33,13 @@ pub(super) fn enter_layers(users: &Users, layers: &Path, upper: &Path) -> io::Re
     Ok(covered)
 }
 
-/// Replaces the sources of a spec's volumes by mapped mounts. These exist only in a new namespace of the calling
-/// step, so that nobody who removes the container's directory can reach into a volume.
+/// Replaces the sources of a spec's volumes by mapped mounts.
 pub(super) fn map_volumes(
     users: &Users,
     spec: &mut Value,
     container_dir: &Path,
 ) -> Result<(), String> {
-    let (none, follow) = (None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC);
-    unshare(CloneFlags::CLONE_NEWNS)
-        .and_then(|()| mount(none, "/", none, follow, none))
-        .map_err(|error| format!("cannot make a mount namespace: {error}"))?;
+    leave_namespace()?;
     let mounts = spec["mounts"].as_array_mut().into_iter().flatten();
     for (index, one) in mounts.filter(|one| one["type"] == "bind").enumerate() {
         let destination = one["destination"].as_str().unwrap_or_default();

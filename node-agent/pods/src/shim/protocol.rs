@@ -35,8 +35,7 @@ pub(crate) const READY: &str = "ready";
 
 /// The version of the shim and its steps. A shim keeps its version when the agent is upgraded.
 pub(crate) const STEPS: u32 = STEPS_STREAMS;
-/// The first version with a [`Confinement`](super::confinement::Confinement), and with `subPath` in
-/// memory volumes.
+/// The first version with a [`Confinement`](super::confinement::Confinement).
 pub(crate) const STEPS_CONFINEMENT: u32 = 1;
 /// The first version with terminals, [`Request::Spawn`] and [`Request::Attach`].
 pub(crate) const STEPS_STREAMS: u32 = 2;

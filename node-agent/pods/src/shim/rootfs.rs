@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use fairlead_images::overlay_options;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
 use nix::unistd::chdir;
 
 use super::owners;
@@ -75,6 +76,15 @@ pub(super) fn mount_overlay(
     chdir("/").map_err(|error| fail("leave the layer store", &error))?;
     mounted.map_err(|error| fail("mount the image's layers", &error))?;
     Ok(target)
+}
+
+/// Moves a step into a mount namespace of its own. It may then mount volumes in the container's directory: whoever
+/// removes that directory cannot reach into them.
+pub(super) fn leave_namespace() -> Result<(), String> {
+    let (none, follow) = (None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC);
+    unshare(CloneFlags::CLONE_NEWNS)
+        .and_then(|()| mount(none, "/", none, follow, none))
+        .map_err(|error| format!("cannot make a mount namespace: {error}"))
 }
 
 /// Unmounts a container's root; what still uses it keeps it until it ends.

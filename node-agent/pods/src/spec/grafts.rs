@@ -10,14 +10,14 @@ use crate::shim::grafts::{self, Graft};
 /// Marks shared mounts and a mount at `/dev` in an OCI spec.
 pub(super) fn separate(spec: &mut Value, mounts: &[BindMount]) -> Result<(), SpecError> {
     let mut grafts = Vec::new();
-    for mount in mounts {
+    for mount in mounts.iter().filter(|mount| mount.is_graft()) {
         let target = Path::new("/").join(&mount.target);
         if target == Path::new("/dev") {
             // The runtime would replace the node's `/dev/ptmx` while it fills the container's `/dev`.
             if let Some(all) = spec["mounts"].as_array_mut() {
                 all.retain(|one| one["type"] != "bind" || one["destination"] != mount.target);
             }
-        } else if mount.is_shared {
+        } else {
             let mut others = mounts
                 .iter()
                 .map(|other| Path::new("/").join(&other.target));
@@ -26,8 +26,6 @@ pub(super) fn separate(spec: &mut Value, mounts: &[BindMount]) -> Result<(), Spe
                 let why = format!("{} is below a Bidirectional mount", below.display());
                 return Err(SpecError::Unusable(why));
             }
-        } else {
-            continue;
         }
         grafts.push(Graft {
             source: mount.source.clone(),

@@ -1,8 +1,7 @@
 //! Where on the node a volume, or a part of it, lies.
 
 use std::fs;
-use std::io;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, chown};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Component, Path, PathBuf};
 
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
@@ -63,40 +62,6 @@ pub(super) fn relative(volume: &str, path: &str) -> Result<PathBuf, VolumeError>
     }
 }
 
-/// The place below a volume's root that a subPath means, made where it is missing, for whom the volume is for.
-/// Containers write into volumes: a symlink one of them left must not lead another out to the node's files.
-pub(crate) fn sub_directory(
-    volume: &str,
-    root: &Path,
-    sub_path: &str,
-) -> Result<PathBuf, VolumeError> {
-    let io_error = |source| VolumeError::Io {
-        volume: volume.to_owned(),
-        source,
-    };
-    let root = root.canonicalize().map_err(io_error)?;
-    let whole = fs::metadata(&root).map_err(io_error)?;
-    let mut place = root.clone();
-    for component in relative(volume, sub_path)?.components() {
-        let next = place.join(component);
-        match fs::create_dir(&next) {
-            Ok(()) => chown(&next, Some(whole.uid()), Some(whole.gid()))
-                .and_then(|()| fs::set_permissions(&next, whole.permissions()))
-                .map_err(io_error)?,
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(io_error(error)),
-        }
-        place = next.canonicalize().map_err(io_error)?;
-        if !place.starts_with(&root) {
-            return Err(VolumeError::Path {
-                volume: volume.to_owned(),
-                path: sub_path.to_owned(),
-            });
-        }
-    }
-    Ok(place)
-}
-
 /// Whether mounts below `path` propagate to its other views.
 pub(super) fn is_on_shared_mount(path: &Path) -> bool {
     let (Ok(path), Ok(table)) = (
@@ -113,34 +78,4 @@ pub(super) fn is_on_shared_mount(path: &Path) -> bool {
     mounts
         .max_by_key(|(length, _)| *length)
         .is_some_and(|(_, is_shared)| is_shared)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::{PermissionsExt, symlink};
-
-    use super::*;
-
-    #[test]
-    fn sub_path_through_a_symlink_stays_in_the_volume_or_is_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let (volume, outside) = (dir.path().join("v"), dir.path().join("outside"));
-        fs::create_dir_all(volume.join("real")).unwrap();
-        fs::set_permissions(&volume, fs::Permissions::from_mode(0o2770)).unwrap();
-        fs::create_dir(&outside).unwrap();
-        symlink(&outside, volume.join("escape")).unwrap();
-        symlink("real", volume.join("alias")).unwrap();
-        let find = |sub_path| sub_directory("v", &volume, sub_path);
-        assert_eq!(find("alias/new").unwrap(), volume.join("real/new"));
-        assert!(volume.join("real/new").is_dir());
-        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode();
-        assert_eq!(mode(&volume.join("real/new")), mode(&volume));
-        for sub_path in ["escape", "escape/new", "../outside", "/etc"] {
-            assert!(
-                matches!(find(sub_path), Err(VolumeError::Path { .. })),
-                "{sub_path}"
-            );
-        }
-        assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
-    }
 }

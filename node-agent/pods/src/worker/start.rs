@@ -183,7 +183,11 @@ impl Worker {
         volumes.prepare().map_err(unusable)?;
         let lookups = &self.shared.lookups;
         volumes.check_host_paths(lookups).await.map_err(unusable)?;
-        let mounts = volumes.mounts(container, &environment, lookups).await;
+        let namespace = self.runtime.mount_namespace(&self.uid).map_err(unusable)?;
+        let sub_paths = (&self.sub_paths(), namespace.as_ref());
+        let mounts = volumes
+            .mounts(container, &environment, sub_paths, lookups)
+            .await;
         let mut mounts = mounts.map_err(unusable)?;
         let mut hardware = Hardware {
             devices: volumes.devices(container).map_err(unusable)?,

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use super::{Desired, Worker, has_ended};
 use crate::runtime::PodState;
 use crate::storage::is_managed;
+use crate::volumes::SubPaths;
 
 /// How long a mount may take before the pod gets an event.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -77,6 +78,11 @@ impl Worker {
             return Err("a volume is still being mounted".to_owned());
         }
         self.mounting = Mounting::Idle;
+        self.sub_paths().release(&self.shared.lookups).await?;
         self.shared.storage.release(&self.uid, false).await
+    }
+
+    pub(super) fn sub_paths(&self) -> SubPaths {
+        SubPaths::of_pod(&self.shared.config.run_dir, &self.uid)
     }
 }

@@ -13,6 +13,7 @@ mod runtimes;
 mod snapshots;
 mod storage;
 mod streams;
+mod sub_paths;
 mod tokens;
 mod wishes;
 

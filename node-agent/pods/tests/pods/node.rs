@@ -339,6 +339,7 @@ impl Node {
     pub(crate) fn assert_nothing_left(&self) {
         for dir in [
             self.config.run_dir.join("pods"),
+            self.config.run_dir.join("sub-paths"),
             self.config.data_dir.join("pods"),
         ] {
             let left: Vec<_> = fs::read_dir(&dir).into_iter().flatten().collect();

@@ -140,9 +140,13 @@ impl Suite {
             "restartPolicy": "Never",
             "initContainers": [{"name": "i", "args": ["touch", "/work/made"], "volumeMounts": [work]}],
             "containers": [{
-                "name": "a", "args": ["env", "FROM_IMAGE", "env", "OWN", "cat", "/config/key", "exists", "/work/made"],
+                "name": "a", "args": ["env", "FROM_IMAGE", "env", "OWN", "cat", "/config/key", "cat", "/key", "touch", "/part/x", "open", "/work/part/x", "exists", "/work/made"],
                 "env": [{"name": "OWN", "value": "1"}],
-                "volumeMounts": [work, {"name": "config", "mountPath": "/config"}],
+                "volumeMounts": [
+                    work, {"name": "config", "mountPath": "/config"},
+                    {"name": "config", "mountPath": "/key", "subPath": "key"},
+                    {"name": "work", "mountPath": "/part", "subPath": "part"},
+                ],
             }],
             "volumes": [{"name": "work", "emptyDir": {"medium": "Memory"}}, {"name": "config", "configMap": {"name": "m"}}],
         }));
@@ -160,7 +164,7 @@ impl Suite {
             .node
             .logs(&pod, |request| request.container = Some("a".to_owned()))
             .await;
-        assert_eq!(logs, "FROM_IMAGE=yes\nOWN=1\nvalue\n");
+        assert_eq!(logs, "FROM_IMAGE=yes\nOWN=1\nvalue\nvalue\nopened\n");
         self.remove(&[&pod]).await;
     }
 

@@ -13,7 +13,6 @@ use crate::shim::protocol::{ContainerRecord, Sandbox};
 use crate::spec::{
     self, BindMount, Ingredients, MASKED_PATHS, Processes, READ_ONLY_PATHS, Resources, SpecError,
 };
-use crate::volumes::sub_directory;
 
 /// Tools such as `crictl` and log shippers know pods by kubelet's labels.
 pub(super) const UID_LABEL: &str = "io.kubernetes.pod.uid";
@@ -186,10 +185,6 @@ fn mount(mount: &BindMount) -> Result<cri::Mount, SpecError> {
     if mount.read_only && mount.read_only_below {
         return Err(only_embedded("recursiveReadOnly"));
     }
-    let source = match &mount.place_in_memory {
-        Some(place) => sub_directory(&mount.target, &mount.source, place),
-        None => Ok(mount.source.clone()),
-    };
     let propagation = match (mount.is_shared, mount.follows_node) {
         (true, _) => cri::MountPropagation::PropagationBidirectional,
         (false, true) => cri::MountPropagation::PropagationHostToContainer,
@@ -197,7 +192,7 @@ fn mount(mount: &BindMount) -> Result<cri::Mount, SpecError> {
     };
     Ok(cri::Mount {
         container_path: mount.target.clone(),
-        host_path: text(&source.map_err(|error| SpecError::Unusable(error.to_string()))?),
+        host_path: text(&mount.source),
         readonly: mount.read_only,
         propagation: propagation.into(),
         ..Default::default()

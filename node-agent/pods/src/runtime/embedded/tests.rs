@@ -24,7 +24,7 @@ fn capabilities_stay_in_the_spec_for_steps_that_know_no_confinement() {
     );
     assert!(new["process"]["capabilities"].is_null());
     assert_eq!(new["process"]["terminal"], false);
-    old["annotations"] = json!({"net.fairlead.io/sub-path-of:/v": "a"});
+    old["annotations"] = json!({"net.fairlead.io/grafts": "[1, []]"});
     assert!(
         for_steps(&mut old, 0, None)
             .unwrap_err()
