@@ -59,7 +59,8 @@ async fn observe_prints_one_json_line_per_event_oldest_first() {
     );
 }
 
-/// Returns the command's queries, stdout and stderr. JSON is shortened to one line per item.
+/// Returns the command's queries, stdout and stderr. JSON is shortened to one line per item, and
+/// netctl's version becomes `X`.
 async fn run(cluster: &Cluster, arguments: &str) -> String {
     let output = cluster.netctl(arguments).output().await.unwrap();
     let [mut stdout, stderr] =
@@ -73,6 +74,7 @@ async fn run(cluster: &Cluster, arguments: &str) -> String {
         assert_eq!(stdout, serde_json::to_string_pretty(&items).unwrap() + "\n");
         stdout = items.iter().map(|item| format!("{item}\n")).collect();
     }
+    let stdout = stdout.replace(concat!("version ", env!("CARGO_PKG_VERSION")), "version X");
     let queries = cluster.take_queries().into_iter();
     let queries: String = queries.map(|query| format!("> GET {query}\n")).collect();
     format!("{queries}{stdout}{stderr}\n")
