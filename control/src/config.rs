@@ -1,4 +1,4 @@
-//! What a member knows before it has spoken to anybody: `control.toml` and the files beside it.
+//! A member's own configuration: `control.toml` and the files beside it.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -19,41 +19,47 @@ pub(crate) const NODE_PORT: u16 = 6444;
 /// gRPC of the other members.
 pub(crate) const PEER_PORT: u16 = 6445;
 
-/// `control.toml`.
+/// `init` and `join` write this file into the member's data directory. The member reads it when it
+/// starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The cluster's settings. They must be the same on every member. Only `vip_pools` may change after
+    /// `init`.
     pub(crate) cluster: Cluster,
+    /// This member's identity.
     pub(crate) member: Member,
+    /// Optional settings. The flag of `run` with the same name overrides a key. A joining member
+    /// does not inherit them.
     #[serde(default, skip_serializing_if = "Options::is_empty")]
     pub(crate) options: Options,
 }
 
-/// The same on every member; fixed when the cluster is made.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Cluster {
-    /// Random; members of another cluster are refused by it.
+    /// A random id. Members refuse a member that has another one.
     pub(crate) id: String,
-    /// All pods' addresses.
+    /// The range of all pods' addresses, or one of each family.
     pub(crate) cluster_cidr: FamilyRanges,
-    /// ClusterIPs, of the same families in the same order.
+    /// The ranges of ClusterIPs, of the same families in the same order.
     pub(crate) service_cidr: FamilyRanges,
-    /// Addresses for Services of type LoadBalancer.
+    /// The ranges of addresses for Services of type LoadBalancer.
     pub(crate) vip_pools: Vec<IpNetwork>,
-    /// Keys the dataplane's flow hash: 32 hexadecimal digits.
+    /// The key of the nodes' flow hash: 32 hexadecimal digits.
     pub(crate) hash_seed: String,
 }
 
-/// This member's own.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Member {
+    /// The member's name, unique among members.
     pub(crate) name: String,
-    /// Random, never reused: a member that lost its data joins under a fresh one.
+    /// A random id that is never reused. A member that has lost its data joins with a new one.
     pub(crate) id: u64,
+    /// The address that all of the member's ports listen on.
     pub(crate) advertise: IpAddr,
-    /// The member to join the cluster through; none on the first.
+    /// The URL of the member that this one joins through. The first member has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) join_through: Option<String>,
 }

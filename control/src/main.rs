@@ -1,5 +1,5 @@
-//! A member of the control plane: reads its configuration, wires the rooms together, waits for the
-//! end. What the rooms do is theirs.
+//! A member of the control plane. It reads its configuration, starts the store, the API server, the
+//! controllers and the publisher, and runs until it is stopped.
 
 #![forbid(unsafe_code)]
 
@@ -41,7 +41,7 @@ enum Command {
     Join(Join),
     /// Run this member until it is told to stop.
     Run(Box<Run>),
-    /// Join tokens.
+    /// Manage the tokens with which machines join.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Replace a key.
@@ -97,8 +97,8 @@ struct Member {
 struct Init {
     #[command(flatten)]
     member: Member,
-    /// The range of all pods' addresses; for both families one of each, the family of Services
-    /// that name none first.
+    /// The range of all pods' addresses. For dual stack, give one of each family; the first sets the
+    /// default family of Services.
     #[arg(long, default_value = "10.244.0.0/16", value_name = "CIDR[,CIDR]")]
     cluster_cidr: FamilyRanges,
     /// The range of ClusterIPs, of the same families.
@@ -134,7 +134,7 @@ struct TokenCreate {
     /// How long the token may be used, as 30m, 24h or 7d.
     #[arg(long, default_value = "24h", value_parser = parse_lifetime)]
     ttl: Duration,
-    /// What its holder may become: node or control.
+    /// The role that the token allows a machine to join in: node or control.
     #[arg(long, default_value = "node", value_parser = parse_role)]
     role: fairlead_pki::Role,
 }
@@ -177,7 +177,22 @@ async fn main() -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+    use reference_page::SettingsFile;
+
     use super::*;
+
+    #[test]
+    fn reference_lists_the_flags_and_keys() {
+        reference_page::check_flags(Cli::command());
+        let file = SettingsFile {
+            title: "control.toml",
+            root: "Config",
+            sources: &["control/src/config.rs", "control/src/options.rs"],
+            defaults: serde_json::json!({}),
+        };
+        file.check();
+    }
 
     #[test]
     fn lifetimes_are_read_with_their_unit() {

@@ -18,7 +18,7 @@ const AUDIT_SIZE_MB_DEFAULT: u32 = 100;
 const AUDIT_BACKUPS_DEFAULT: u32 = 10;
 
 macro_rules! options {
-    ($($(#[$attribute:meta])* $name:ident: Option<$kind:ty>,)+) => {
+    (struct Options { $($(#[$attribute:meta])* $name:ident: Option<$kind:ty>,)+ }) => {
         // Their names are those of kube-apiserver's flags.
         #[derive(Clone, Debug, Default, PartialEq, Args, Serialize, Deserialize)]
         #[serde(deny_unknown_fields)]
@@ -36,51 +36,53 @@ macro_rules! options {
 }
 
 options! {
-    /// Record requests in this file.
-    #[arg(long, value_name = "FILE")]
-    audit_log_path: Option<PathBuf>,
-    /// An audit.k8s.io/v1 Policy that selects what is recorded [default: the metadata of all requests].
-    #[arg(long, value_name = "FILE")]
-    audit_policy_file: Option<PathBuf>,
-    /// Rotate the audit log at this size [default: 100].
-    #[arg(long, value_name = "MB")]
-    audit_log_maxsize: Option<u32>,
-    /// Keep this many rotated files [default: 10].
-    #[arg(long, value_name = "COUNT")]
-    audit_log_maxbackup: Option<u32>,
-    /// Accept the ID tokens of this OpenID Connect provider.
-    #[arg(long, value_name = "URL")]
-    oidc_issuer_url: Option<String>,
-    /// The audience that these tokens must have.
-    #[arg(long, value_name = "ID")]
-    oidc_client_id: Option<String>,
-    /// The authority that signs the provider's certificate [default: the machine's authorities].
-    #[arg(long, value_name = "FILE")]
-    oidc_ca_file: Option<PathBuf>,
-    /// The claim with the user's name [default: sub].
-    #[arg(long, value_name = "CLAIM")]
-    oidc_username_claim: Option<String>,
-    /// Goes before that name; - for nothing [default: URL#, or nothing for the claim email].
-    #[arg(long, value_name = "PREFIX")]
-    oidc_username_prefix: Option<String>,
-    /// The claim with the user's groups.
-    #[arg(long, value_name = "CLAIM")]
-    oidc_groups_claim: Option<String>,
-    /// Goes before each group.
-    #[arg(long, value_name = "PREFIX")]
-    oidc_groups_prefix: Option<String>,
-    /// Claims that a token must have, separated by commas.
-    #[arg(long, value_name = "CLAIM=VALUE")]
-    oidc_required_claims: Option<String>,
-    /// The accepted signature algorithms, separated by commas [default: RS256].
-    #[arg(long, value_name = "ALGORITHMS")]
-    oidc_signing_algs: Option<String>,
-    /// Encrypt the store's files with the keys in this file, from `rotate encryption-key`.
-    #[arg(long, value_name = "FILE")]
-    encryption_key_file: Option<PathBuf>,
-    /// A KubeSchedulerConfiguration with the scheduler's profiles [default: default-scheduler alone].
-    #[arg(long, value_name = "FILE")]
-    scheduler_config_file: Option<PathBuf>,
+    struct Options {
+        /// Write an audit log to this file.
+        #[arg(long, value_name = "FILE")]
+        audit_log_path: Option<PathBuf>,
+        /// An audit.k8s.io/v1 Policy that selects what is recorded [default: the metadata of all requests].
+        #[arg(long, value_name = "FILE")]
+        audit_policy_file: Option<PathBuf>,
+        /// Rename the audit log to FILE.1 at this size, in MiB [default: 100].
+        #[arg(long, value_name = "MB")]
+        audit_log_maxsize: Option<u32>,
+        /// Keep this many renamed audit logs; 0 keeps none [default: 10].
+        #[arg(long, value_name = "COUNT")]
+        audit_log_maxbackup: Option<u32>,
+        /// Accept the ID tokens of this OpenID Connect provider: its https URL, exactly as in the claim iss.
+        #[arg(long, value_name = "URL")]
+        oidc_issuer_url: Option<String>,
+        /// The audience that an ID token must have.
+        #[arg(long, value_name = "ID")]
+        oidc_client_id: Option<String>,
+        /// The authority that signs the provider's certificate [default: the machine's authorities].
+        #[arg(long, value_name = "FILE")]
+        oidc_ca_file: Option<PathBuf>,
+        /// The claim with the user's name [default: sub].
+        #[arg(long, value_name = "CLAIM")]
+        oidc_username_claim: Option<String>,
+        /// The prefix of the user's name; - means none [default: the issuer's URL and #, or nothing for the claim email].
+        #[arg(long, value_name = "PREFIX")]
+        oidc_username_prefix: Option<String>,
+        /// The claim with the user's groups.
+        #[arg(long, value_name = "CLAIM")]
+        oidc_groups_claim: Option<String>,
+        /// The prefix of each group's name.
+        #[arg(long, value_name = "PREFIX")]
+        oidc_groups_prefix: Option<String>,
+        /// Claims that an ID token must have, as CLAIM=VALUE, separated by commas.
+        #[arg(long, value_name = "CLAIM=VALUE")]
+        oidc_required_claims: Option<String>,
+        /// The accepted signature algorithms, separated by commas [default: RS256].
+        #[arg(long, value_name = "ALGORITHMS")]
+        oidc_signing_algs: Option<String>,
+        /// Encrypt the store's files with the keys in this file, from `rotate encryption-key`.
+        #[arg(long, value_name = "FILE")]
+        encryption_key_file: Option<PathBuf>,
+        /// A KubeSchedulerConfiguration with the scheduler's profiles [default: default-scheduler alone].
+        #[arg(long, value_name = "FILE")]
+        scheduler_config_file: Option<PathBuf>,
+    }
 }
 
 impl Options {

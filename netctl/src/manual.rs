@@ -22,3 +22,13 @@ pub(crate) fn write_pages(folder: &Path) -> anyhow::Result<()> {
     clap_mangen::generate_to(Cli::command(), folder)
         .with_context(|| format!("write manual pages to {}", folder.display()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reference_lists_the_flags() {
+        reference_page::check_flags(Cli::command());
+    }
+}

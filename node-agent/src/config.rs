@@ -1,4 +1,4 @@
-//! What a node knows before it has spoken to anybody: `agent.toml` and its certificate.
+//! A node's own configuration: `agent.toml` and its certificate.
 
 use std::{
     collections::BTreeMap,
@@ -15,48 +15,59 @@ use fairlead_plan::local::FlowLimits;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
-/// Where a machine says whom it asks for names.
+/// The file that lists a machine's DNS servers.
 pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// `agent.toml`.
+/// `join` writes this file into the agent's data directory. The agent reads it when it starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The node's name, unique in the cluster.
     pub(crate) node_name: NodeName,
-    /// Where the other nodes reach this one.
+    /// The node's address on an uplink. The other nodes reach it there.
     pub(crate) address: IpAddr,
     /// The node's address of the other family, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) other_address: Option<IpAddr>,
+    /// The interfaces on which packets for VIPs arrive, and by which pods' packets leave.
     pub(crate) uplinks: Vec<String>,
-    /// Members of the control plane, tried in order.
+    /// All members of the control plane. The agent keeps a session with the one that leads.
     pub(crate) control_endpoints: Vec<SocketAddr>,
+    /// Where programs, maps and links are pinned.
     pub(crate) bpffs: PathBuf,
+    /// The cgroup (version 2) whose sockets reach Services.
     pub(crate) cgroup: PathBuf,
+    /// The name of the cgroup that contains the pods' cgroups.
     pub(crate) cgroup_prefix: String,
+    /// The directory for files that end with a reboot: pods' sockets and network namespaces.
     pub(crate) run_dir: PathBuf,
+    /// The directory for containers' logs.
     pub(crate) log_dir: PathBuf,
-    /// Whom to ask for names that are not the cluster's, in the form of resolv.conf(5).
+    /// The file that lists the DNS servers for names outside the cluster.
     #[serde(default = "resolv_conf")]
     pub(crate) resolv_conf: PathBuf,
-    /// Whom to ask instead of those that the file names.
+    /// DNS servers to use instead of those in `resolv_conf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dns_upstreams: Vec<SocketAddr>,
     /// Balancers outside the cluster that send packets for VIPs to this node in IP in IP or GUE.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tunnel_sources: Vec<IpNetwork>,
+    /// Limits on tracked flows.
     #[serde(default, skip_serializing_if = "Flows::is_default")]
     pub(crate) flows: Flows,
-    /// Whether uplinks may run XDP.
+    /// Whether uplinks may run XDP. Otherwise TC does the same work with more CPU time.
     #[serde(default = "default_xdp", skip_serializing_if = "is_default_xdp")]
     pub(crate) xdp: bool,
+    /// How the node pulls and collects images.
     #[serde(default, skip_serializing_if = "Settings::is_default")]
     pub(crate) images: Settings,
-    /// Put on the Node at every start.
+    /// Labels that the agent puts on its Node at every start.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) labels: BTreeMap<String, String>,
+    /// How the node runs its pods.
     #[serde(default, skip_serializing_if = "fairlead_pods::Settings::is_default")]
     pub(crate) pods: fairlead_pods::Settings,
+    /// A CRI runtime. `NAME` is the handler of the RuntimeClass that selects it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) runtimes: BTreeMap<String, fairlead_pods::RuntimeSettings>,
 }
@@ -73,15 +84,15 @@ fn resolv_conf() -> PathBuf {
     PathBuf::from(RESOLV_CONF)
 }
 
-/// How much the noting of flows may take of the node.
+/// Limits on tracked flows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "GivenFlows")]
 pub(crate) struct Flows {
-    /// Flow entries that the table has room for.
+    /// The size of the flow table, from 1024 to 4194304 entries.
     pub(crate) capacity: Capacity,
-    /// Flows noted in a second at most; 0: as many as come.
+    /// The most new flow entries per second; 0 means no limit.
     pub(crate) notes_per_second: u32,
-    /// Percent of what the other services leave that one service may have.
+    /// The percentage that one service may use of the space that other services leave free.
     pub(crate) service_share: Percent,
 }
 
@@ -334,7 +345,30 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
+    use reference_page::SettingsFile;
+
     use super::*;
+
+    #[test]
+    fn reference_lists_the_keys() {
+        let file = SettingsFile {
+            title: "agent.toml",
+            root: "Config",
+            sources: &[
+                "node-agent/src/config.rs",
+                "node-agent/images/src/settings.rs",
+                "node-agent/pods/src/settings.rs",
+            ],
+            defaults: serde_json::json!({
+                "resolv_conf": resolv_conf(),
+                "xdp": default_xdp(),
+                "flows": Flows::default(),
+                "images": Settings::default(),
+                "pods": fairlead_pods::Settings::default(),
+            }),
+        };
+        file.check();
+    }
 
     #[test]
     fn limits_of_flows_have_defaults_and_bounds() {

@@ -1,5 +1,5 @@
 //! The agent of a node: reads its configuration, opens the dataplane, adopts the pods, keeps one
-//! session with the control plane. What each of these does is its room's.
+//! session with the control plane.
 
 #![forbid(unsafe_code)]
 
@@ -46,7 +46,7 @@ use tracing_subscriber::EnvFilter;
     args_conflicts_with_subcommands = true
 )]
 struct Cli {
-    /// Balance what this file says, with no control plane: short for the command `standalone`.
+    /// Short for the command `standalone FILE`.
     #[arg(long, value_name = "FILE")]
     standalone: Option<PathBuf>,
     #[command(subcommand)]
@@ -67,8 +67,8 @@ enum Command {
     Join(Box<Join>),
     /// Run the agent until it is told to stop. Pods and traffic outlive it.
     Run(DataDir),
-    /// Balance what a file says, with no control plane, until told to stop. Changes of the file take
-    /// effect at once; traffic outlives the agent.
+    /// Balance the services in a file, without a control plane. Changes to the file take effect at
+    /// once, and traffic outlives the agent.
     Standalone(Standalone),
     /// Serve this node's images to the cluster's other nodes, over TLS with the nodes' certificates.
     Registry(Registry),
@@ -81,7 +81,7 @@ enum Command {
 struct Standalone {
     /// Services and their real servers, as YAML.
     file: PathBuf,
-    /// Only say whether the file would be taken.
+    /// Only check the file, and exit.
     #[arg(long)]
     check: bool,
 }
@@ -90,7 +90,7 @@ struct Standalone {
 struct Registry {
     #[command(flatten)]
     data_dir: DataDir,
-    /// Where to listen; port 6446 of the node's address unless given.
+    /// Where to listen [default: port 6446 of the node's address].
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
 }
@@ -99,7 +99,7 @@ struct Registry {
 struct Cleanup {
     #[command(flatten)]
     data_dir: DataDir,
-    /// What the agent made that balanced this file.
+    /// Clean up after the standalone balancer that has this file.
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     standalone: Option<PathBuf>,
 }
@@ -118,8 +118,8 @@ struct Join {
     /// This node's name, unique in the cluster.
     #[arg(long)]
     node_name: String,
-    /// This node's address, on an uplink; the other nodes reach it there. One of the other family
-    /// may follow.
+    /// This node's address, on an uplink; the other nodes reach it there. For dual stack, add an
+    /// address of the other family.
     #[arg(
         long = "address",
         value_name = "IP[,IP]",
@@ -136,22 +136,24 @@ struct Join {
     /// Members of the control plane, as IP:6444.
     #[arg(long, value_name = "IP:PORT", value_delimiter = ',', required = true)]
     server: Vec<SocketAddr>,
-    /// Where programs, maps and links are pinned; of the type bpf, mounted if need be.
+    /// Where programs, maps and links are pinned. The agent mounts a bpf file system if needed.
     #[arg(long, default_value = "/sys/fs/bpf/fairlead")]
     bpffs: PathBuf,
-    /// The cgroup (version 2) whose sockets see Services: the node's root of cgroups.
+    /// The cgroup (version 2) whose sockets reach Services. The default is the root cgroup, which is
+    /// /sys/fs/cgroup/unified if that exists.
     #[arg(long, default_value_os_t = config::default_cgroup())]
     cgroup: PathBuf,
-    /// The name below which pods' cgroups are made.
+    /// The name of the cgroup that contains the pods' cgroups.
     #[arg(long, default_value = "fairlead")]
     cgroup_prefix: String,
-    /// What does not outlive a reboot: sockets of pods, network namespaces.
+    /// The directory for files that end with a reboot: pods' sockets and network namespaces.
     #[arg(long, default_value = "/run/fairlead")]
     run_dir: PathBuf,
-    /// Containers' logs, in Kubernetes' layout.
+    /// The directory for containers' logs, in Kubernetes' layout.
     #[arg(long, default_value = "/var/log/pods")]
     log_dir: PathBuf,
-    /// Whom this node asks for names that are not the cluster's, and pods that want the node's way.
+    /// The file that lists the DNS servers for names outside the cluster, and for pods with the
+    /// dnsPolicy Default.
     #[arg(long, default_value = config::RESOLV_CONF)]
     resolv_conf: PathBuf,
     /// Pull only images that match one of these patterns, such as registry.example/team/.
@@ -220,5 +222,20 @@ async fn serve(command: Command) -> anyhow::Result<()> {
             ..
         }) => standalone::cleanup(&file).await,
         Command::Cleanup(Cleanup { data_dir, .. }) => cleanup::cleanup(&data_dir.data_dir).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reference_lists_the_flags() {
+        // The page must not depend on this machine's cgroups.
+        let fix = |join: clap::Command| {
+            join.mut_arg("cgroup", |cgroup| cgroup.default_value("/sys/fs/cgroup"))
+        };
+        let program = <Cli as CommandFactory>::command();
+        reference_page::check_flags(program.mut_subcommand("join", fix));
     }
 }

@@ -15,11 +15,12 @@ use crate::{Error, NodeCertificate, Proxies};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Patterns of the images that the node may pull; all if `None`.
+    /// Patterns of the images that the node may get from registries and mirrors. An empty list
+    /// allows none [default: all].
     pub allow: Option<Vec<String>>,
     /// Nodes that run `fairlead-agent registry`. They are asked first, in order.
     pub peers: Vec<SocketAddr>,
-    /// How long a registry may send nothing.
+    /// A request fails if the server sends nothing for this long.
     pub stall_seconds: NonZero<u32>,
     /// How many layers of one image are downloaded at once.
     pub parallel_layers: NonZero<usize>,
@@ -29,9 +30,9 @@ pub struct Settings {
     pub gc_low_percent: u8,
     /// An image that was used more recently is not collected.
     pub gc_unused_seconds: u32,
-    /// By `HOST[:PORT]`.
+    /// How to reach one registry or mirror. `NAME` is its `"HOST[:PORT]"`.
     pub registries: BTreeMap<String, RegistrySettings>,
-    /// Programs that supply credentials.
+    /// Kubelet's credential provider plugins: programs that supply credentials.
     pub credential_providers: Vec<CredentialProvider>,
     /// Comes from the environment, not from the file.
     #[serde(skip)]
@@ -45,7 +46,8 @@ pub struct Settings {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RegistrySettings {
-    /// `HOST[:PORT][/PREFIX]` of the registries to try before this one, in order.
+    /// `HOST[:PORT][/PREFIX]` of the registries to try before this one, in order. A mirror may have
+    /// a table of its own.
     pub mirrors: Vec<String>,
     /// Use HTTP without TLS.
     pub plain_http: bool,
@@ -64,7 +66,7 @@ pub struct CredentialProvider {
     /// Its arguments.
     #[serde(default)]
     pub args: Vec<String>,
-    /// Variables in addition to the agent's.
+    /// Environment variables in addition to the agent's.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// Patterns of the images that it is asked about.

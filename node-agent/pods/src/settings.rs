@@ -16,25 +16,26 @@ const RESERVABLE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// How many pods the node takes.
+    /// The most pods on the node.
     pub max: u32,
-    /// The runtime of pods without a RuntimeClass; the embedded one if `None`.
+    /// The runtime of pods without a RuntimeClass: a name from `runtimes` [default: the embedded one].
     pub default_runtime: Option<String>,
-    /// What pods cannot request, as quantities by resource.
+    /// Quantities of `cpu`, `memory` and `ephemeral-storage` that pods cannot request.
     pub reserved: BTreeMap<String, String>,
-    /// How much containers may swap; what the kernel allows if `None`.
+    /// How much containers may swap [default: as much as the kernel allows].
     pub swap: Option<Swap>,
     /// Whether a container stays on the NUMA node of its devices.
     pub topology: Topology,
-    /// Where device plugins put their sockets; `device-plugins` in the data directory if `None`.
+    /// Where device plugins put their sockets [default: `device-plugins` in the data directory].
     pub device_plugins_dir: Option<PathBuf>,
-    /// The CNI's configuration lists.
+    /// The directory of the CNI's configuration lists.
     pub cni_conf_dir: PathBuf,
-    /// The CNI's plugins.
+    /// The directory of the CNI's plugins.
     pub cni_bin_dir: PathBuf,
-    /// When the node is short of a resource.
+    /// The node is under pressure, and evicts pods, while less than a threshold is available. A
+    /// threshold of 0 turns its check off.
     pub eviction: Eviction,
-    /// How long pods may delay the machine's shutdown.
+    /// How long pods may delay the machine's shutdown. If both times are 0, they do not delay it.
     pub shutdown: Shutdown,
 }
 
@@ -64,15 +65,15 @@ pub enum Topology {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Eviction {
-    /// Memory, as a quantity.
+    /// Available memory, as a quantity.
     pub memory: String,
-    /// Of the file system of the data directory.
+    /// Free space on the file system of the data directory.
     pub disk_percent: u8,
-    /// Of its inodes.
+    /// Free inodes on that file system.
     pub inodes_percent: u8,
-    /// Of all process ids.
+    /// Free process ids.
     pub processes_percent: u8,
-    /// How often the node looks. It evicts at most one pod each time.
+    /// How often the agent checks. It evicts at most one pod each time.
     pub period_seconds: NonZero<u32>,
     /// How long a condition stays after the pressure has ended.
     pub hold_seconds: u32,
@@ -82,9 +83,9 @@ pub struct Eviction {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Shutdown {
-    /// For ordinary pods, which stop first.
+    /// The longest grace period of ordinary pods, which stop first.
     pub ordinary_seconds: u32,
-    /// For critical pods, afterwards.
+    /// The longest grace period of critical pods, which stop afterwards.
     pub critical_seconds: u32,
 }
 
@@ -92,9 +93,10 @@ pub struct Shutdown {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RuntimeSettings {
-    /// Its socket.
+    /// The runtime's Unix socket.
     pub socket: PathBuf,
-    /// One of the runtime's own handlers; its default if empty.
+    /// One of the runtime's own handlers. Several tables may share a socket [default: the runtime's
+    /// default].
     #[serde(default)]
     pub handler: String,
 }

@@ -1,5 +1,5 @@
-//! What a standalone balancer's file says: its shape, with the place of everything that can be
-//! wrong in a way the shape does not show.
+//! The structure of a standalone balancer's file. A value keeps its line and column if a later
+//! check may refuse it.
 
 use std::{
     fmt,
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::config::{Flows, default_cgroup, default_xdp};
 
-/// How long a server may take to answer a check that does not say.
+/// The default timeout of a health check.
 const TIMEOUT_MILLISECONDS: u32 = 1_000;
 
 /// Why a file is refused: where it is wrong, and how.
@@ -30,7 +30,7 @@ pub(crate) struct Invalid {
     pub(crate) line: u64,
     /// Counted from 1, in characters.
     pub(crate) column: u64,
-    /// The way to it, "services[0].backends[2].port"; empty where the file is no YAML.
+    /// The field's path, such as "services[0].backends[2].port"; empty if the file is not YAML.
     pub(crate) field: String,
     /// What is wrong, for people.
     pub(crate) problem: String,
@@ -46,11 +46,14 @@ impl fmt::Display for Invalid {
     }
 }
 
-/// The whole file. What may be left out may also have an empty value, with the same meaning.
+/// The file is YAML, and an empty value counts as omitted. Keywords such as `maglev` are
+/// case-insensitive. A duration needs a unit (`500ms`, `30s`, `15m`, `1h`), and is at most `1d`.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct File {
+    /// This machine. A change needs a restart of the agent, which loses no packets.
     pub(crate) node: Spanned<Node>,
+    /// A service: ports that are balanced over the same servers.
     #[serde(default)]
     pub(crate) services: Vec<Service>,
 }
@@ -59,32 +62,37 @@ pub(crate) struct File {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Node {
-    /// The host's name unless given.
+    /// The machine's name in logs [default: the host name].
     #[serde(default = "host_name", deserialize_with = "or::host_name")]
     pub(crate) name: String,
-    /// Its address, on the first uplink.
+    /// The machine's address on the first uplink: the source of encapsulated and translated packets.
     pub(crate) address: IpAddr,
     /// Its address of the other family, if it has one.
     #[serde(default)]
     pub(crate) other_address: Option<IpAddr>,
-    /// Interfaces that packets for VIPs arrive on, and leave by to servers.
+    /// The interfaces that receive packets for VIPs and send them to servers. For a tagged VLAN,
+    /// name its interface, such as `eth0.100`.
     pub(crate) uplinks: Vec<String>,
-    /// Keys the flow hash: 32 hexadecimal digits. Balancers that share VIPs need the same one.
+    /// The key of the flow hash: 32 hexadecimal digits. Use the same one on balancers that share
+    /// VIPs, and keep it secret from clients [default: generated once, and kept in `state_dir`].
     #[serde(default)]
     pub(crate) hash_seed: Option<super::field::Seed>,
+    /// Where programs, maps and links are pinned.
     #[serde(default = "default_bpffs", deserialize_with = "or::default_bpffs")]
     pub(crate) bpffs: PathBuf,
+    /// This machine's sockets reach the VIPs if they are in this cgroup [default: the root cgroup].
     #[serde(default = "default_cgroup", deserialize_with = "or::default_cgroup")]
     pub(crate) cgroup: PathBuf,
-    /// What is kept between two runs, and the socket for netctl.
+    /// Holds the state that is kept between runs, and `agent.sock` for netctl.
     #[serde(
         default = "default_state_dir",
         deserialize_with = "or::default_state_dir"
     )]
     pub(crate) state_dir: PathBuf,
+    /// Limits on tracked flows.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) flows: Flows,
-    /// Whether uplinks may run XDP.
+    /// Whether uplinks may run XDP. Otherwise TC does the same work with more CPU time.
     #[serde(default = "default_xdp", deserialize_with = "or::default_xdp")]
     pub(crate) xdp: bool,
 }
@@ -93,37 +101,47 @@ pub(crate) struct Node {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Service {
+    /// Letters, digits, `-`, `_` and `.`. netctl shows the service as `standalone/NAME`.
     pub(crate) name: Spanned<String>,
-    /// Addresses, or whole prefixes.
+    /// Addresses, or prefixes such as `203.0.113.0/28`.
     pub(crate) vips: Spanned<Vec<Spanned<IpNetwork>>>,
+    /// Every VIP serves each of these ports.
     pub(crate) ports: Spanned<Vec<Spanned<u16>>>,
+    /// The protocol of all ports.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) protocol: Protocol,
+    /// How a new connection gets its server. All names but `maglev` are those of IPVS.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) scheduler: Scheduler,
+    /// How packets reach the servers.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) forwarding: Forwarding,
+    /// The encapsulation of `tun`. `gue` is variant 1, on UDP port 6080.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tunnel: Tunnel,
+    /// `always` tracks every flow, even if the table alone would do.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tracking: Tracking,
-    /// How long a client keeps its server; not at all unless given.
+    /// How long a client keeps its server [default: no affinity].
     #[serde(default)]
     pub(crate) affinity: Option<Seconds>,
+    /// How long a flow entry lasts after the flow's last packet.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) timeouts: Timeouts,
-    /// How long a server of weight 0 keeps its connections; until they end unless given.
+    /// How long a server of weight 0 keeps its connections [default: until they end].
     #[serde(default)]
     pub(crate) drain: Option<Seconds>,
-    /// Who may use it; everybody unless given.
+    /// The clients that may use the service [default: all].
     #[serde(default)]
     pub(crate) source_ranges: Vec<Spanned<IpNetwork>>,
-    /// Whether this node answers for the VIPs on its segment. Off where a router has a route.
+    /// Whether this machine announces the VIPs on its segment. Leave it off if a router routes them
+    /// here [default: `false`].
     #[serde(default)]
     pub(crate) announce: Option<Spanned<bool>>,
-    /// Servers are taken to be healthy unless given.
+    /// The servers' health check. Without it, all servers count as healthy.
     #[serde(default)]
     pub(crate) health: Option<Spanned<Health>>,
+    /// The service's real servers. This key is required.
     pub(crate) backends: Vec<Backend>,
 }
 
@@ -135,46 +153,52 @@ pub(crate) enum Protocol {
     Udp,
 }
 
-/// How long what is known of a flow outlives its last packet; IPVS' defaults unless given.
+/// How long a flow entry lasts after the flow's last packet. The defaults are those of IPVS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Timeouts {
+    /// For an open TCP connection.
     #[serde(default)]
     pub(crate) established: Option<Seconds>,
+    /// For a TCP connection that is closing.
     #[serde(default)]
     pub(crate) fin: Option<Seconds>,
+    /// For a UDP flow.
     #[serde(default)]
     pub(crate) udp: Option<Seconds>,
 }
 
-/// How a server shows that it is healthy. The defaults are keepalived's in spirit: a failure is
-/// believed after three, a recovery after two.
+/// A health check of real servers.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Health {
+    /// `tcp` connects, `http` expects a 2xx or 3xx status, and `ping` expects an echo reply.
     pub(crate) check: Word<CheckKind>,
-    /// The server's own port unless given.
+    /// The port to check [default: the server's port].
     #[serde(default)]
     pub(crate) port: Option<Spanned<u16>>,
-    /// Of `http`; "/" unless given.
+    /// The path that `http` requests [default: `/`].
     #[serde(default)]
     pub(crate) path: Option<Spanned<String>>,
+    /// The time between two checks.
     #[serde(
         default = "default_interval",
         deserialize_with = "or::default_interval"
     )]
     pub(crate) interval: Milliseconds,
-    /// A second unless given, or the interval where that is shorter.
+    /// How long a server may take to answer. The default shrinks to `interval` if that is shorter.
     #[serde(default)]
     pub(crate) timeout: Option<Milliseconds>,
+    /// An unhealthy server returns after this many successes in a row.
     #[serde(default = "default_rise", deserialize_with = "or::default_rise")]
     pub(crate) rise: Spanned<u32>,
+    /// A server becomes unhealthy after this many failures in a row.
     #[serde(default = "default_fall", deserialize_with = "or::default_fall")]
     pub(crate) fall: Spanned<u32>,
 }
 
 impl Health {
-    /// The check it asks for, as annotations of a Service could ask for it.
+    /// The same check in the form that a Service's annotation gives.
     pub(crate) fn asked(&self) -> HealthCheck {
         let kind = self.check.0;
         let path = match &self.path {
@@ -202,17 +226,19 @@ impl Health {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Backend {
+    /// The server's address.
     pub(crate) address: Spanned<IpAddr>,
-    /// The service's own port unless given.
+    /// The server's port [default: the service's port].
     #[serde(default)]
     pub(crate) port: Option<Spanned<u16>>,
-    /// Its share of new connections; 0: none, those it has go on.
+    /// The server's share of new connections. 0 drains it: it keeps its connections, and gets no new
+    /// ones.
     #[serde(default = "default_weight", deserialize_with = "or::default_weight")]
     pub(crate) weight: u16,
 }
 
 impl File {
-    /// Reads the shape. What it means is for [`super::compile`] to check.
+    /// Reads the structure. [`super::compile`] checks its meaning.
     ///
     /// # Errors
     /// The text is no YAML, or something in it is unknown, missing or of another type.
@@ -328,5 +354,50 @@ fn unplaced<T>(value: T) -> Spanned<T> {
         value,
         referenced: Location::UNKNOWN,
         defined: Location::UNKNOWN,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use reference_page::SettingsFile;
+
+    use super::*;
+
+    #[test]
+    fn reference_lists_the_keys() {
+        let timeouts = fairlead_plan::desired::Timeouts::default();
+        let seconds = |time: std::time::Duration| format!("{}s", time.as_secs());
+        let file = SettingsFile {
+            title: "The standalone file",
+            root: "File",
+            sources: &[
+                "node-agent/src/standalone/file.rs",
+                "node-agent/src/config.rs",
+                "lib/types/src/balancing.rs",
+            ],
+            defaults: serde_json::json!({
+                "node": {
+                    "bpffs": default_bpffs(),
+                    "state_dir": default_state_dir(),
+                    "flows": Flows::default(),
+                    "xdp": default_xdp(),
+                },
+                "services": {
+                    "timeouts": {
+                        "established": seconds(timeouts.established),
+                        "fin": seconds(timeouts.closing),
+                        "udp": seconds(timeouts.datagrams),
+                    },
+                    "health": {
+                        "interval": format!("{}ms", default_interval().0),
+                        "timeout": format!("{TIMEOUT_MILLISECONDS}ms"),
+                        "rise": default_rise().value,
+                        "fall": default_fall().value,
+                    },
+                    "backends": {"weight": default_weight()},
+                },
+            }),
+        };
+        file.check();
     }
 }

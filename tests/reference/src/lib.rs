@@ -1,0 +1,89 @@
+//! Generates the sections of `docs/reference.md`, and compares them with that page.
+//!
+//! Each program has a unit test that passes its own definitions, so this crate depends on no
+//! program. Flags come from clap. Keys of files come from the source text of their structs.
+//!
+//! A doc comment may end with `[default: …]`. Use that only if the default is no fixed value.
+
+#![forbid(unsafe_code)]
+
+mod flags;
+mod keys;
+
+use std::{
+    env,
+    fs::{self, File},
+    path::{Path, PathBuf},
+};
+
+pub use self::{flags::check_flags, keys::SettingsFile};
+
+const REGENERATE: &str = "FAIRLEAD_BLESS=1 cargo nextest run -p fairlead-control -p fairlead-agent -p netctl --bins reference_";
+
+/// Compares the section `## title` with `generated`, or replaces it if `FAIRLEAD_BLESS` is set.
+fn check_section(title: &str, generated: &str) {
+    let path = in_repository("docs/reference.md");
+    // Several tests rewrite their sections at the same time.
+    let lock = File::open(&path).expect("docs/reference.md exists");
+    lock.lock().expect("docs/reference.md can be locked");
+    let page = fs::read_to_string(&path).expect("docs/reference.md is text");
+    let heading = format!("\n## {title}\n");
+    let Some((before, rest)) = page.split_once(&heading) else {
+        panic!("add the heading `## {title}` to docs/reference.md");
+    };
+    let (kept, after) = rest.split_at(rest.find("\n## ").unwrap_or(rest.len()));
+    if env::var_os("FAIRLEAD_BLESS").is_some() {
+        fs::write(&path, [before, &heading, generated, after].concat())
+            .expect("docs/reference.md is writable");
+        return;
+    }
+    let difference = (kept.lines().zip(generated.lines())).find(|(kept, new)| kept != new);
+    let (page_line, code_line) = difference.unwrap_or(("…", "another number of lines"));
+    assert!(
+        kept == generated,
+        "docs/reference.md is stale in `{title}`\npage: {page_line}\ncode: {code_line}\nrun {REGENERATE}"
+    );
+}
+
+fn in_repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(path)
+}
+
+/// Splits a description into its meaning and its `[default: …]`.
+fn split_default(description: &str) -> (String, Option<&str>) {
+    let description = description.trim_end_matches('.');
+    match description.split_once(" [default: ") {
+        Some((meaning, default)) => (sentence(meaning), Some(default.trim_end_matches(']'))),
+        None => (sentence(description), None),
+    }
+}
+
+/// Joins the lines of a text, and restores the full stop that clap removes.
+fn sentence(text: &str) -> String {
+    let words: Vec<_> = text.split_whitespace().collect();
+    format!("{}.", words.join(" ").trim_end_matches('.'))
+}
+
+/// A Markdown table after an empty line, or nothing if there are no rows.
+fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("\n| {} |\n|{}\n", columns.join(" | "), "---|".repeat(N));
+    for row in rows {
+        let cells = row.each_ref().map(|cell| cell.replace('|', "\\|"));
+        text += &format!("| {} |\n", cells.join(" | "));
+    }
+    text
+}
+
+/// Writes `a`, `b` or `c`.
+fn alternatives(names: impl Iterator<Item = String>) -> String {
+    let names: Vec<_> = names.map(|name| format!("`{name}`")).collect();
+    match names.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} or {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
