@@ -19,10 +19,11 @@ pub(crate) const PROFILE: &str = "release-small";
 const PROGRAMS: [&str; 3] = ["fairlead-control", "fairlead-agent", "netctl"];
 
 /// Folders and files of the work tree that are copied as they are, and where to.
-const COPIED: [(&str, &str); 4] = [
+const COPIED: [(&str, &str); 5] = [
     ("deploy/systemd", "systemd"),
     ("deploy/examples", "examples"),
     ("docs/deploy.md", "deploy.md"),
+    ("docs/upgrading.md", "upgrading.md"),
     ("LICENSE", "LICENSE"),
 ];
 

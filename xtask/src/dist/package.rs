@@ -34,6 +34,10 @@ const PACKAGES: [Package; 3] = [
         files: &[
             ("deploy.md", "usr/share/doc/fairlead-control/deploy.md"),
             (
+                "upgrading.md",
+                "usr/share/doc/fairlead-control/upgrading.md",
+            ),
+            (
                 "examples/hello.yaml",
                 "usr/share/doc/fairlead-control/examples/hello.yaml",
             ),
