@@ -1,5 +1,7 @@
 //! Checks the rules for the source tree that the compiler does not check.
 
+mod links;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
