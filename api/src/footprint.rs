@@ -9,7 +9,6 @@ use k8s_openapi::apimachinery::pkg::api::resource;
 use serde_json::Value;
 
 use crate::json::list;
-use crate::kinds;
 use crate::quantity::Quantity;
 
 /// The condition of a pod whose node has not accepted its new resources.
@@ -57,9 +56,15 @@ pub fn read(list: Option<&BTreeMap<String, resource::Quantity>>) -> Amounts {
         .collect()
 }
 
+/// The names and amounts in a resource list.
+pub fn amounts(list: &Value) -> impl Iterator<Item = (&str, Quantity)> {
+    let members = list.as_object().into_iter().flatten();
+    members.filter_map(|(name, amount)| Some((name.as_str(), Quantity::from_json(amount).ok()?)))
+}
+
 /// As [`read`], for JSON.
 pub fn read_json(list: &Value) -> Amounts {
-    kinds::amounts(list)
+    amounts(list)
         .map(|(name, amount)| (name.to_owned(), amount))
         .collect()
 }

@@ -18,7 +18,7 @@ pub use ledger::Ledger;
 pub use needs::{Member, Needs, Users};
 
 /// The group of these kinds.
-pub const GROUP: &str = "net.fairlead.io";
+pub const GROUP: &str = crate::schema::FAIRLEAD_GROUP;
 /// Their version.
 pub const VERSION: &str = "v1alpha1";
 

@@ -1,9 +1,8 @@
-//! Labels and annotations below `net.fairlead.io/`: one that nobody reads is most likely mistyped, and what it was to
-//! say is not done.
+//! Warnings for unknown labels and annotations below `net.fairlead.io/`. They have no effect, and are most likely typos.
 
 use serde_json::Value;
 
-use crate::{balancing, network};
+use crate::{balancing, decode::REPORTED_FIELDS_MAX, network};
 
 const PREFIX: &str = "net.fairlead.io/";
 
@@ -29,7 +28,7 @@ const ANNOTATIONS: Keys = &[
 const ALIKE: f64 = 0.6;
 
 /// What to warn of in an object's labels and annotations.
-pub(crate) fn warnings(object: &Value) -> impl Iterator<Item = String> {
+pub(crate) fn warnings(object: &Value) -> Vec<String> {
     let of = |member, [noun, other]: [&'static str; 2], known: Keys, others: Keys| {
         let keys = object["metadata"][member].as_object().into_iter().flatten();
         let own = keys.filter(|(key, _)| key.starts_with(PREFIX));
@@ -47,12 +46,16 @@ pub(crate) fn warnings(object: &Value) -> impl Iterator<Item = String> {
         })
     };
     let labels = of("labels", ["label", "an annotation"], LABELS, ANNOTATIONS);
-    labels.chain(of(
+    let annotations = of(
         "annotations",
         ["annotation", "a label"],
         ANNOTATIONS,
         LABELS,
-    ))
+    );
+    labels
+        .chain(annotations)
+        .take(REPORTED_FIELDS_MAX)
+        .collect()
 }
 
 fn nearest(key: &str, known: &[&'static str]) -> Option<&'static str> {
@@ -101,7 +104,7 @@ mod tests {
             ),
         ];
         for (metadata, expected) in cases {
-            let told: Vec<String> = warnings(&json!({"metadata": metadata})).collect();
+            let told = warnings(&json!({"metadata": metadata}));
             assert_eq!(told.join("\n"), expected);
         }
     }

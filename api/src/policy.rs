@@ -7,7 +7,7 @@ use fairlead_cel::{CompileError, Declarations, Kind, Program, Type};
 use serde_json::Value;
 
 pub use self::{mutation::PatchType, type_check::type_checking};
-use crate::{catalog::Catalog, kinds::match_declarations, resource::Resource};
+use crate::{catalog::Catalog, resource::Resource};
 
 /// The expressions of one policy, each list in the order of its spec. Match conditions are not among them.
 pub struct Expressions {
@@ -191,4 +191,13 @@ pub fn parameter_kind(param_kind: &Value) -> [&str; 3] {
 pub fn parameter_resource<'a>(param_kind: &Value, catalog: &'a Catalog) -> Option<&'a Resource> {
     let [group, version, kind] = parameter_kind(param_kind);
     catalog.by_kind(group, version, kind)
+}
+
+/// The variables of a webhook's `matchConditions`.
+pub fn match_declarations() -> Declarations {
+    Declarations::default()
+        .variable("object", Kind::Dyn)
+        .variable("oldObject", Kind::Dyn)
+        .variable("request", Kind::Dyn)
+        .authorizer()
 }

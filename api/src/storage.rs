@@ -13,8 +13,8 @@ use k8s_openapi::api::storage::v1::CSIDriver;
 use k8s_openapi::apimachinery::pkg::api::resource;
 use sha2::{Digest, Sha256};
 
+use crate::placement;
 use crate::quantity::Quantity;
-use crate::selector::node;
 
 /// The annotation of a claim with the node that the scheduler chose for its first pod.
 pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
@@ -145,7 +145,7 @@ pub fn reaches(volume: &PersistentVolume, node: &Node) -> bool {
         required
             .node_selector_terms
             .iter()
-            .any(|term| node::is_met(term, node))
+            .any(|term| placement::is_met(term, node))
     })
 }
 

@@ -22,7 +22,7 @@ use anyhow::{Context, Result, ensure};
 use testbed::{Progress, Workspace};
 
 /// Where the table lies in the repository.
-const TABLE: &str = "api/src/schema/types.txt";
+const TABLE: &str = "api/machinery/src/schema/types.txt";
 
 /// Which release of the API is served.
 const VERSION: &str = "v0.37";

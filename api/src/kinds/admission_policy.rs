@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, count, list, text};
 use super::defaults::{object, set};
+use super::definition::ALL_METADATA;
 use super::located::Located;
 use super::policy_binding::{default_match_resources, match_resources, mutating_operations};
 use super::validation::{broken_rules, kind_name, metadata};
-use super::{ALL_METADATA, admission_rules, status_rules};
+use super::{admission_rules, status_rules};
 use crate::policy::{self, Expression, Expressions, PatchType};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

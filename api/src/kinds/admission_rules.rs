@@ -17,15 +17,6 @@ const CONDITIONS_MAX: usize = 64;
 const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SELECTORS: [&str; 2] = ["namespaceSelector", "objectSelector"];
 
-/// The variables of a webhook's `matchConditions`.
-pub fn match_declarations() -> Declarations {
-    Declarations::default()
-        .variable("object", Kind::Dyn)
-        .variable("oldObject", Kind::Dyn)
-        .variable("request", Kind::Dyn)
-        .authorizer()
-}
-
 /// The defaults of a webhook or a `MatchResources`. `rule_lists` names its lists of rules.
 pub(super) fn default_matching(parent: &mut Value, rule_lists: &[&str]) {
     set(parent, "matchPolicy", "Equivalent");

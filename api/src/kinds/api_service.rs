@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, list, number, text};
 use super::defaults::set;
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::validation::{PORT_RANGE, broken_rules, metadata};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

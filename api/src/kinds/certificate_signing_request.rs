@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, or_none, text};
 use super::defaults::set;
+use super::definition::{Builtin, builtin, field};
 use super::validation::{metadata, one_of};
-use super::{Builtin, builtin, field};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::rbac::v1::ClusterRole;
 
-use super::{Builtin, builtin, rbac};
+use super::definition::{Builtin, builtin};
+use super::rbac;
 
 /// The kind ClusterRole.
 pub static CLUSTER_ROLE: Builtin = Builtin::new(|| rbac::role(builtin::<ClusterRole>()));

@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 
-use super::{Builtin, builtin, rbac};
+use super::definition::{Builtin, builtin};
+use super::rbac;
 
 /// The kind ClusterRoleBinding.
 pub static CLUSTER_ROLE_BINDING: Builtin =

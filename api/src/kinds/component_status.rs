@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::ComponentStatus;
 
 use super::columns::{NAME, column, text};
-use super::{Builtin, builtin};
+use super::definition::{Builtin, builtin};
 use crate::resource::{Column, Definition, Resource};
 
 /// The kind ComponentStatus.

@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column};
 use super::data::{self, Form};
+use super::definition::{Builtin, builtin};
 use super::validation::metadata;
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -6,8 +6,8 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, list, number, or_none, text};
+use super::definition::{Builtin, builtin};
 use super::validation::{immutable_fields, metadata, not_negative};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -9,11 +9,11 @@ use super::columns::{
     AGE, NAME, column, containers, count, list, or_none, selector, text, typed, wide,
 };
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin};
 use super::job::{default_failure_policy, job_warnings, validate_job_spec};
 use super::located::Located;
 use super::validation::metadata;
 use super::workload::default_template;
-use super::{Builtin, builtin};
 use crate::cron::{self, Schedule};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, containers, joined, list, or_none, typed};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::metadata;
-use super::{Builtin, builtin};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};

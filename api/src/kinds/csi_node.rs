@@ -8,9 +8,10 @@ use k8s_openapi::api::storage::v1::CSINode;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, count, list};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{IMMUTABLE, metadata};
-use super::{Builtin, builtin, volume};
+use super::volume;
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

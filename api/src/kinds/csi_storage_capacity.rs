@@ -6,9 +6,9 @@ use k8s_openapi::api::storage::v1::CSIStorageCapacity;
 use serde_json::Value;
 
 use super::columns::{NAME, column, shown_or, text};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{immutable_in_go, metadata};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 pub use served::{fingerprint, resources};
 pub use status::{next_status, set_condition};
 
+use super::client_config;
 use super::columns::{NAME, column, typed};
-use super::{ALL_METADATA, Builtin, client_config, untyped};
+use super::definition::{ALL_METADATA, Builtin, untyped};
 use crate::json::{list, object, set, text};
 use crate::resource::{Column, Definition, Resource, Scope, Subresource};
 use crate::state::{Record, State};
@@ -22,9 +23,6 @@ use crate::{RevisionedBytes, generation, metadata};
 
 /// Keeps a deleted definition until its objects are gone.
 pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
-
-/// The versions of `ConversionReview` that the server can send.
-pub(crate) const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// The kind CustomResourceDefinition.
 pub static CUSTOM_RESOURCE_DEFINITION: Builtin = Builtin::new(|| {

@@ -7,13 +7,14 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, count, labels, number};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
+use super::status_rules;
 use super::validation::{immutable_in_go, metadata};
 use super::workload::{
     CONTAINERS, IMAGES, SELECTOR, default_template, long_running, selects_template, share,
     workload_warnings,
 };
-use super::{Builtin, builtin, status_rules};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};

@@ -3,10 +3,10 @@
 use k8s_openapi::api::apps::v1::Deployment;
 
 use super::columns::{AGE, NAME, column, number};
+use super::definition::{Builtin, builtin};
 use super::workload::{
     CONTAINERS, IMAGES, SELECTOR, default_deployment, validate_deployment, workload_warnings,
 };
-use super::{Builtin, builtin};
 use crate::generation;
 use crate::resource::{Column, Definition, Resource, ScalePaths, Subresource};
 

@@ -7,8 +7,8 @@ pub(super) mod selector;
 
 use std::collections::BTreeSet;
 
+use super::definition::untyped;
 use super::located::Located;
-use super::untyped;
 use super::validation::broken_rules;
 use super::volume::driver_name;
 use crate::names;

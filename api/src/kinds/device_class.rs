@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use super::defaults::object;
+use super::definition::Builtin;
 use super::device::{self, ITEMS_MAX, selector::selectors};
+use super::is_extended;
 use super::located::Located;
 use super::validation::metadata;
-use super::{Builtin, is_extended};
 use crate::resource::{Definition, Resource, Scope};
 use crate::status::FieldError;
 use crate::{generation, names};

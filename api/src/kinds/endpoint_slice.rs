@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, first_three, list, text};
 use super::defaults::{items, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{immutable, ip, label_map, metadata, one_of, port, special_ip};
-use super::{Builtin, builtin};
 use crate::balancing::weights_of_slice;
 use crate::generation;
 use crate::names;

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, first_three, list, number, or_none, text};
 use super::defaults::{items, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{PROTOCOLS, ip, metadata, port, special_ip};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

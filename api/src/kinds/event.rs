@@ -5,9 +5,9 @@ use k8s_openapi::api::core::v1::Event;
 use serde_json::Value;
 
 use super::columns::{NAME, column, number, only_wide, text, wide};
+use super::definition::{Builtin, builtin, field};
 use super::located::Located;
 use super::validation::metadata;
-use super::{Builtin, builtin, field};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

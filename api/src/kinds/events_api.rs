@@ -4,13 +4,13 @@
 
 use serde_json::{Value, json};
 
+use super::EVENT;
+use super::definition::{Builtin, field, untyped};
 use super::event::content;
 use super::validation::{IMMUTABLE, metadata};
-use super::{Builtin, EVENT, field, untyped};
-use crate::conversion::{Converter, Storage};
 use crate::json::{number, text};
 use crate::names;
-use crate::resource::{Column, Definition, Resource};
+use crate::resource::{Column, Converter, Definition, Resource, Storage};
 use crate::status::FieldError;
 
 /// The kind Event of `events.k8s.io`.

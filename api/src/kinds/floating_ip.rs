@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, or_none, text, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, fixed, named, through};
 use super::validation::{ip, metadata, special_ip};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::network::FloatingIp;

@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use super::columns::{AGE, NAME, column, list, number, or_none, text};
 use super::defaults::{object, set, set_number};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::validation::{broken_rules, metadata};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::flow_control::{EXEMPT, SCHEMAS, fixed_spec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

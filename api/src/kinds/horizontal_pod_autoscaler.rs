@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, count, list, number, shown_or, text};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
+use super::status_rules;
 use super::validation::metadata;
-use super::{Builtin, builtin, status_rules};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

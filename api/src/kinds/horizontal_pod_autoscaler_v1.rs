@@ -5,12 +5,12 @@
 
 use serde_json::{Value, json};
 
-use super::{Builtin, HORIZONTAL_POD_AUTOSCALER as STORED, untyped};
-use crate::conversion::{Converter, Storage};
+use super::HORIZONTAL_POD_AUTOSCALER as STORED;
+use super::definition::{Builtin, untyped};
 use crate::decode::{self, FieldValidation};
 use crate::json::{object, set, set_at};
 use crate::metadata;
-use crate::resource::{Column, Definition, Resource};
+use crate::resource::{Column, Converter, Definition, Resource, Storage};
 use crate::status::FieldError;
 
 /// The kind HorizontalPodAutoscaler, in version `v1`.

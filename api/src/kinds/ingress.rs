@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, list, or_none, text};
 use super::defaults::set;
+use super::definition::{Builtin, builtin};
 use super::located::Located;
+use super::status_rules;
 use super::validation::{ip, metadata, port};
-use super::{Builtin, builtin, status_rules};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};

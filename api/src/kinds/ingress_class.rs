@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, or_none, text};
 use super::defaults::set;
+use super::definition::{Builtin, builtin};
 use super::validation::{broken_rules, immutable_fields, metadata};
-use super::{Builtin, builtin};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};

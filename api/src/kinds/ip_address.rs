@@ -8,9 +8,9 @@ use k8s_openapi::api::networking::v1::IPAddress;
 use serde_json::Value;
 
 use super::columns::{NAME, column, text};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{IP_RULE, immutable_in_go, metadata};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::{FieldError, qualify};

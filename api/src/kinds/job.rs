@@ -17,13 +17,14 @@ pub(super) use spec::{
 
 use super::columns::{AGE, NAME, column, number, text};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin, counter};
 use super::located::Located;
+use super::status_rules;
 use super::status_rules::has_condition;
 use super::validation::metadata;
 use super::workload::{
     CONTAINERS, IMAGES, SELECTOR, default_template, inherit_template_labels, selects_template,
 };
-use super::{Builtin, builtin, counter, status_rules};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names, table};

@@ -4,9 +4,9 @@ use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, text};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{metadata, not_negative};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::columns::{NAME, column, list, text, typed};
 use super::defaults::{items, object, set};
-use super::resource_names::{allows_overcommit, amounts, any_name, container_name};
+use super::definition::{Builtin, builtin};
+use super::resource_names::{allows_overcommit, any_name, container_name};
 use super::validation::{broken_rules, metadata};
-use super::{Builtin, builtin};
+use crate::footprint::amounts;
 use crate::names;
 use crate::quantity::Quantity;
 use crate::resource::{Column, Definition, Resource};

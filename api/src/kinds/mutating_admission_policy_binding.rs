@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::admissionregistration::v1::MutatingAdmissionPolicyBinding;
 
-use super::{Builtin, builtin, policy_binding};
+use super::definition::{Builtin, builtin};
+use super::policy_binding;
 
 /// The kind MutatingAdmissionPolicyBinding.
 pub static MUTATING_ADMISSION_POLICY_BINDING: Builtin =

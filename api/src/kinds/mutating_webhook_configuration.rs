@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 
-use super::{Builtin, builtin, webhooks};
+use super::definition::{Builtin, builtin};
+use super::webhooks;
 
 /// The kind MutatingWebhookConfiguration.
 pub static MUTATING_WEBHOOK_CONFIGURATION: Builtin =

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, list, text};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin, field};
 use super::located::Located;
 use super::network::world::{self, World};
 use super::status_rules;
 use super::validation::{FINALIZER_RULE, immutable, is_qualified_finalizer, metadata};
-use super::{Builtin, builtin, field};
 use crate::names;
 use crate::network::{SUBNET_LABEL, VPC_LABEL};
 use crate::resource::{Admission, Column, Definition, Resource, Subresource};

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, labels as shown_labels, list, or_none, text, wide};
 use super::defaults::object;
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, addresses, fixed, in_use, named, ranges, texts, through};
 use super::subnet::OF_VPC;
 use super::validation::{labels, metadata, special_ip};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::network::NatGateway;

@@ -44,7 +44,7 @@ where
         ("apiVersion".to_owned(), K::API_VERSION.into()),
         ("kind".to_owned(), K::KIND.into()),
     ]);
-    if let Value::Object(members) = super::through::<K>(&without_nulls(value))? {
+    if let Value::Object(members) = super::definition::through::<K>(&without_nulls(value))? {
         whole.extend(members);
     }
     Ok(Value::Object(whole))

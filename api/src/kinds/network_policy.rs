@@ -9,8 +9,8 @@ pub(super) use rules::{default as default_rules, validate as validate_rules};
 
 use super::columns::{AGE, NAME, column, selector};
 use super::defaults::object;
+use super::definition::{Builtin, builtin};
 use super::validation::{label_selector, metadata};
-use super::{Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::resource::{Column, Definition, Resource};

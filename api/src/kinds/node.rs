@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, or_none, text, wide};
 use super::defaults::set;
+use super::definition::{Builtin, builtin, flag};
 use super::located::Located;
 use super::validation::{TAINT_EFFECTS, is_one_per_family, metadata, strict_cidr};
-use super::{Builtin, builtin, flag};
 use crate::names;
 use crate::resource::{Column, Definition, Proxied, Resource, Subresource};
 use crate::status::FieldError;

@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, selector};
 use super::defaults::object;
+use super::definition::{Builtin, builtin, through};
 use super::network_policy::{default_rules, validate_rules};
 use super::validation::{label_selector, metadata};
-use super::{Builtin, builtin, through};
 use crate::generation;
 use crate::names;
 use crate::node_policy::NodePolicy;

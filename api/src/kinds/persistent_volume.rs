@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, shown_or, text, wide};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin, field};
 use super::located::Located;
 use super::pod::validate_node_selector;
 use super::validation::{comparable, metadata};
 use super::volume::{
     self, VOLUME_MODES, access_modes, class_cell, modes_cell, phase_cell, positive, spec_cell,
 };
-use super::{Builtin, builtin, field};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -8,13 +8,14 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, shown_or, text, wide};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin, field};
 use super::located::Located;
+use super::status_rules;
 use super::validation::{IMMUTABLE, comparable, metadata};
 use super::volume::{
     self, CLASS_ANNOTATION, VOLUME_MODES, access_modes, class_cell, modes_cell, phase_cell,
     positive, spec_cell,
 };
-use super::{Builtin, builtin, field, status_rules};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -26,12 +26,12 @@ use k8s_openapi::api::core::v1::Pod;
 
 pub(super) use defaults::pod_spec as default_pod_spec;
 pub(super) use placement::node_selector as validate_node_selector;
-pub use section::Section;
+pub use section::{EPHEMERAL_CONTAINERS, RESIZE};
 pub(super) use support::refusals as refused_pod_fields;
 pub(super) use validation::{pod_spec as validate_pod_spec, tolerations as validate_tolerations};
 pub(super) use warnings::of_spec as pod_warnings;
 
-use super::{Builtin, builtin, field, flag};
+use super::definition::{Builtin, builtin, field, flag};
 use crate::generation;
 use crate::resource::{Definition, Proxied, Resource, Subresource};
 
@@ -43,13 +43,13 @@ pub static POD: Builtin = Builtin::new(|| {
         subresources: vec![
             Subresource::Attach,
             Subresource::Binding,
-            Subresource::Section(Section::EphemeralContainers),
+            Subresource::Section(EPHEMERAL_CONTAINERS),
             Subresource::Eviction,
             Subresource::Exec,
             Subresource::Log,
             Subresource::PortForward,
             Subresource::Proxy(Proxied::Pod),
-            Subresource::Section(Section::Resize),
+            Subresource::Section(RESIZE),
             Subresource::Status,
         ],
         status_keeps: &["ownerReferences"],

@@ -7,10 +7,11 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, shown_or};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
+use super::status_rules;
 use super::validation::metadata;
 use super::workload::share;
-use super::{Builtin, builtin, status_rules};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};

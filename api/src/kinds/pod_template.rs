@@ -6,10 +6,10 @@ use k8s_openapi::api::core::v1::PodTemplate;
 use serde_json::Value;
 
 use super::columns::{NAME, column, containers, labels};
+use super::definition::{Builtin, builtin};
 use super::pod::pod_warnings;
 use super::validation::metadata;
 use super::workload::{default_template, validate_template};
-use super::{Builtin, builtin};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};

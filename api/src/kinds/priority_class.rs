@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, text, typed};
 use super::defaults::set;
+use super::definition::{Builtin, builtin};
 use super::validation::{immutable_fields, metadata, one_of};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 
 use super::columns::{AGE, NAME, column, number, text};
 use super::defaults::{set, set_number};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::flow_schema::conditions;
 use super::validation::metadata;
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::flow_control::{CATCH_ALL, EXEMPT, LEVELS, fixed_spec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -3,10 +3,10 @@
 use k8s_openapi::api::apps::v1::ReplicaSet;
 
 use super::columns::{AGE, NAME, count, number};
+use super::definition::{Builtin, builtin, counter};
 use super::workload::{
     CONTAINERS, IMAGES, SELECTOR, default_replicas, validate_replica_set, workload_warnings,
 };
-use super::{Builtin, builtin, counter};
 use crate::generation;
 use crate::resource::{Column, Definition, Resource, ScalePaths, Subresource};
 

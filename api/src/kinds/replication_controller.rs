@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use super::columns::{labels, wide};
 use super::defaults::{object, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::replica_set::replicated;
 use super::validation::metadata;
 use super::workload::{
     TEMPLATE_NOT_SELECTED, default_template, inherit_template_labels, long_running, replica_counts,
 };
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, list};
 use super::defaults::{object, set};
+use super::definition::{ALL_METADATA, Builtin};
 use super::device::{self, requests};
 use super::located::Located;
+use super::status_rules;
 use super::validation::{immutable_in_go, metadata};
-use super::{ALL_METADATA, Builtin, status_rules};
 use crate::names;
 use crate::resource::{Admission, Definition, Resource, Subresource};
 use crate::state::Record;

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::Builtin;
 use super::defaults::object;
+use super::definition::Builtin;
 use super::device::{self, requests};
 use super::located::Located;
 use super::validation::{annotations, immutable_in_go, labels, metadata};

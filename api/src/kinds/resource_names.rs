@@ -6,8 +6,8 @@
 use serde_json::Value;
 
 use super::validation::{NOT_NEGATIVE, broken_rules};
+use crate::footprint::amounts;
 use crate::names;
-use crate::quantity::Quantity;
 use crate::status::FieldError;
 
 const COMPUTE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
@@ -22,12 +22,6 @@ const OBJECT_COUNTS: [&str; 9] = [
     "services.loadbalancers",
     "services.nodeports",
 ];
-
-/// The names and amounts in a resource list.
-pub fn amounts(list: &Value) -> impl Iterator<Item = (&str, Quantity)> {
-    let members = list.as_object().into_iter().flatten();
-    members.filter_map(|(name, amount)| Some((name.as_str(), Quantity::from_json(amount).ok()?)))
-}
 
 /// Whether Kubernetes itself defines this name for quotas.
 pub(super) fn is_standard_for_quota(name: &str) -> bool {

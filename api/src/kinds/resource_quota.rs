@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, text};
 use super::defaults::set;
-use super::resource_names::{amounts, is_standard_for_quota, quota_name, resource_list};
+use super::definition::{Builtin, builtin};
+use super::resource_names::{is_standard_for_quota, quota_name, resource_list};
 use super::validation::{IMMUTABLE, metadata};
-use super::{Builtin, builtin};
+use crate::footprint::amounts;
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -8,12 +8,12 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, text};
 use super::defaults::{items, object, set};
+use super::definition::{Builtin, field};
 use super::device::{self, ITEMS_MAX, TAINT_EFFECTS, attribute_name, each, pool_name, repeated};
 use super::located::Located;
 use super::pod::validate_node_selector;
 use super::validation::{broken_rules, immutable_fields, metadata};
 use super::volume::driver_name;
-use super::{Builtin, field};
 use crate::resource::{Column, Definition, Resource, Scope};
 use crate::status::FieldError;
 use crate::{generation, names};

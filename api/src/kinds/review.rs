@@ -14,7 +14,7 @@ use k8s_openapi::api::{
 use serde_json::Value;
 
 use super::columns::{list, number, text};
-use super::{Builtin, builtin};
+use super::definition::{Builtin, builtin};
 use crate::resource::{Definition, Resource, Review};
 use crate::status::FieldError;
 

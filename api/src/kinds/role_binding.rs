@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::rbac::v1::RoleBinding;
 
-use super::{Builtin, builtin, rbac};
+use super::definition::{Builtin, builtin};
+use super::rbac;
 
 /// The kind RoleBinding.
 pub static ROLE_BINDING: Builtin = Builtin::new(|| rbac::binding(builtin::<RoleBinding>()));

@@ -8,10 +8,10 @@ use k8s_openapi::api::node::v1::RuntimeClass;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, text};
+use super::definition::{Builtin, builtin};
 use super::pod::validate_tolerations;
 use super::resource_names::{container_name, resource_list};
 use super::validation::{broken_rules, immutable_fields, labels, metadata};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

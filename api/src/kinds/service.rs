@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, labels, list, number, or_none, text, wide};
 use super::defaults::{items, object, set, set_number};
+use super::definition::{Builtin, builtin, field};
 use super::network::world::{self, World};
-use super::{Builtin, builtin, field};
 use crate::claims::Claim;
 use crate::resource::{Admission, Column, Definition, Proxied, Resource, Subresource};
 use crate::state::Record;

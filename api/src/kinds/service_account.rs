@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list};
+use super::definition::{Builtin, builtin};
 use super::validation::metadata;
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

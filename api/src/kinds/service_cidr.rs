@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, joined, list};
 use super::defaults::set;
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
 use super::validation::{IMMUTABLE, cidr, metadata};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

@@ -7,13 +7,14 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, list, number};
 use super::defaults::{items, object, set};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::persistent_volume_claim::{default_claim, validate_claim_spec};
+use super::status_rules;
 use super::validation::{comparable, metadata};
 use super::workload::{
     CONTAINERS, IMAGES, default_replicas, long_running, selects_template, share, workload_warnings,
 };
-use super::{Builtin, builtin, status_rules};
 use crate::resource::{Column, Definition, Resource, ScalePaths, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::columns::{AGE, column, list, text};
 use super::defaults::set;
+use super::definition::{Builtin, builtin};
 use super::validation::{broken_rules, immutable_fields, metadata, one_of};
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, count, list, number, text, wide};
 use super::defaults::{object, set};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, fixed, for_pods, in_use, named, ranges, texts, through};
 use super::validation::metadata;
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::network::{Subnet, default_block_prefix};
@@ -37,7 +37,7 @@ pub static SUBNET: Builtin = Builtin::new(|| {
 });
 
 /// `--field-selector spec.vpc=shop`.
-pub(super) const OF_VPC: SelectableField = super::field("spec.vpc", "/spec/vpc");
+pub(super) const OF_VPC: SelectableField = super::definition::field("spec.vpc", "/spec/vpc");
 
 const COLUMNS: &[Column] = &[
     NAME,

@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
 
-use super::{Builtin, admission_policy, builtin};
+use super::admission_policy;
+use super::definition::{Builtin, builtin};
 
 /// The kind ValidatingAdmissionPolicy.
 pub static VALIDATING_ADMISSION_POLICY: Builtin =

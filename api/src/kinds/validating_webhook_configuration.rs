@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 
-use super::{Builtin, builtin, webhooks};
+use super::definition::{Builtin, builtin};
+use super::webhooks;
 
 /// The kind ValidatingWebhookConfiguration.
 pub static VALIDATING_WEBHOOK_CONFIGURATION: Builtin =

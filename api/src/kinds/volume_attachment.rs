@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 
 use super::columns::{AGE, NAME, column, text, typed};
 use super::defaults::set;
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
 use super::persistent_volume::validate_inline_spec;
 use super::validation::{immutable_in_go, metadata};
-use super::{ALL_METADATA, Builtin, builtin, volume};
+use super::volume;
 use crate::names;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;

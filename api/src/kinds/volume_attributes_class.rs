@@ -6,10 +6,10 @@ use k8s_openapi::api::storage::v1::VolumeAttributesClass;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, text};
+use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::storage_class::{parameters, provisioner};
 use super::validation::metadata;
-use super::{Builtin, builtin};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;

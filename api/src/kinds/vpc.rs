@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, or_none, text};
 use super::defaults::{object, set};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, for_pods, in_use, ranges, texts, through};
 use super::validation::{immutable, metadata};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::network::{DEFAULT_VPC, Ledger, VNI_MAX, Vpc, overlap};

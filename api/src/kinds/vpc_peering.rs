@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, fixed, texts, through};
 use super::validation::metadata;
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::network::VpcPeering;

@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, selector, text, wide};
 use super::defaults::{object, set};
+use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, addresses, fixed, named, range, texts, through};
 use super::subnet::OF_VPC;
 use super::validation::{label_selector, metadata, not_negative};
-use super::{ALL_METADATA, Builtin, builtin};
 use crate::generation;
 use crate::names;
 use crate::network::VpcRoute;

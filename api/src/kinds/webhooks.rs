@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use fairlead_cel::Declarations;
 use serde_json::Value;
 
-use super::admission_rules::{self, match_declarations, strings};
+use super::admission_rules::{self, strings};
 use super::client_config;
 use super::columns::{AGE, NAME, count, list, number, text};
 use super::defaults::{items, set};
 use super::validation::{broken_rules, metadata, one_of};
+use crate::policy::match_declarations;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};

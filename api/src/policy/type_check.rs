@@ -137,7 +137,7 @@ mod tests {
             "variables": [{"name": "replicas", "expression": "object.spec.replicas"}],
             "validations": validations,
         });
-        type_checking(&spec, &Catalog::default())
+        type_checking(&spec, &crate::kinds::catalog())
     }
 
     #[test]

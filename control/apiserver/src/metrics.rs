@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn labels_name_only_what_is_served() {
-        let catalog = Catalog::default();
+        let catalog = fairlead_api::kinds::catalog();
         for (method, uri, expected) in [
             (
                 "GET",

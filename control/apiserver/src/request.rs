@@ -223,7 +223,7 @@ mod tests {
             ("/readyz", false),
         ] {
             assert_eq!(
-                Target::parse(path).needs_nodes(&Catalog::default()),
+                Target::parse(path).needs_nodes(&fairlead_api::kinds::catalog()),
                 expected,
                 "{path}"
             );

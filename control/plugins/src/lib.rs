@@ -28,7 +28,8 @@ mod storage;
 mod write;
 
 use fairlead_api::{
-    resource::{Resource, Section},
+    kinds::pod::{EPHEMERAL_CONTAINERS, RESIZE},
+    resource::Resource,
     status::Status,
     storage::{CLAIM_PROTECTION, VOLUME_PROTECTION},
 };
@@ -66,8 +67,8 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
                 default_tolerations::mutate(object);
                 runtime_class::inherit(old, object);
             }
-            Some(Section::Resize) => limit_ranger::mutate(write, object),
-            Some(Section::EphemeralContainers) => {}
+            Some(section) if section == RESIZE => limit_ranger::mutate(write, object),
+            Some(_) => {}
         },
         (("", "persistentvolumeclaims"), None) => {
             default_class::of_claim(write, object);
@@ -94,14 +95,14 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
             warnings.extend(runtime_class::warning(object));
         }
         (("", "pods"), Some(old)) => match write.section {
-            Some(Section::Resize) => {
+            Some(section) if section == RESIZE => {
                 limit_ranger::validate_pod(write, object)?;
                 node_capacity::validate(write, old, object)?;
             }
-            Some(Section::EphemeralContainers) => {
+            Some(section) if section == EPHEMERAL_CONTAINERS => {
                 service_account::validate(write, object).map_err(forbidden)?;
             }
-            None => {}
+            Some(_) | None => {}
         },
         (("", "persistentvolumeclaims"), _) => {
             limit_ranger::validate_claim(write, object)?;

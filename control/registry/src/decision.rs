@@ -132,7 +132,7 @@ impl<'a> Context<'a> {
         } = self.subject;
         if is_replaced || matches!(self.author, Author::Client { .. }) {
             let found = match old {
-                Some((old, Part::Section(section))) => section.validate(new, old),
+                Some((old, Part::Section(section))) => (section.validate)(new, old),
                 _ => (resource.validate)(new, old.map(|(old, _)| old)),
             };
             errors.extend(resource.new_errors(found, old.map(|(old, _)| old)));

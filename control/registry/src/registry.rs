@@ -2,6 +2,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_api::{
     catalog::{Catalog, CatalogError},
+    kinds,
     resource::Resource,
 };
 use fairlead_store::{Store, WatchError};
@@ -10,10 +11,19 @@ use tokio::sync::watch;
 use crate::definitions::{self, Definitions};
 
 /// The kinds that a member serves. It starts with the built-in kinds, and clones share all changes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Registry {
     catalog: watch::Sender<Arc<Catalog>>,
     definitions: Arc<Mutex<Definitions>>,
+}
+
+impl Default for Registry {
+    fn default() -> Self {
+        Self {
+            catalog: watch::Sender::new(Arc::new(kinds::catalog())),
+            definitions: Arc::default(),
+        }
+    }
 }
 
 impl Registry {
@@ -95,10 +105,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::{
-        kinds,
-        resource::{Definition, Schema},
-    };
+    use fairlead_api::resource::{Definition, Schema};
     use serde_json::{Value, json};
 
     use super::*;

@@ -39,7 +39,7 @@ impl Part {
             Self::Status => "status",
             Self::Approval => "approval",
             Self::Finalize => "finalize",
-            Self::Section(section) => section.name(),
+            Self::Section(section) => section.name,
             Self::Main | Self::Any | Self::AnyUncounted => "",
         }
     }
@@ -191,7 +191,7 @@ fn merge(resource: &Resource, part: Part, current: &Value, mut proposed: Value) 
             next["spec"]["finalizers"] = finalizers.unwrap_or_else(|| json!([]));
             next
         }
-        Part::Section(section) => section.merge(current, &proposed),
+        Part::Section(section) => (section.merge)(current, &proposed),
         Part::Any | Part::AnyUncounted => proposed,
     }
 }

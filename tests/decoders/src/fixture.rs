@@ -16,7 +16,8 @@ use serde_json::Value;
 /// The built-in kinds, then `widgets`.
 pub(crate) static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
     let definition = parse(include_bytes!("fixture/widgets.yaml"));
-    Catalog::default().replacing(&[], &custom_resource_definition::resources(&definition))
+    fairlead_api::kinds::catalog()
+        .replacing(&[], &custom_resource_definition::resources(&definition))
 });
 
 static STORED: LazyLock<Vec<Stored>> = LazyLock::new(|| {

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::versions;
 use crate::json::{list, number, text};
-use crate::json_path::JsonPath;
 use crate::kinds::columns::{AGE, NAME, typed};
 use crate::resource::{Cell, Column};
 use crate::status::FieldError;
 use crate::table::age;
+use fairlead_machinery::json_path::JsonPath;
 
 const TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const FORMATS: [&str; 8] = [

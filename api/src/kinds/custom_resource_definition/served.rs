@@ -8,12 +8,13 @@ use serde_json::Value;
 
 use super::{columns, deletion_key, is_established, versions};
 use crate::catalog::version_priority;
-use crate::conversion::{Converter, CustomKind, Storage, Version};
 use crate::json::{list, text};
+use crate::kinds::definition::{ALL_METADATA, plain};
 use crate::kinds::validation::{generic_metadata, is_qualified_finalizer};
-use crate::kinds::{self, ALL_METADATA, plain};
+use crate::kinds::{self};
 use crate::resource::{
-    Admission, Definition, Resource, ScalePaths, Schema, Scope, SelectableField, Subresource,
+    Admission, Converter, CustomKind, Definition, Resource, ScalePaths, Schema, Scope,
+    SelectableField, Storage, Subresource, Version,
 };
 use crate::state::Record;
 use crate::status::{FieldError, Status};

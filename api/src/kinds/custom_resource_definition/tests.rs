@@ -39,7 +39,7 @@ fn settled(mut definition: Value, catalog: &Catalog) -> Value {
 fn served(spec: Value) -> Vec<Resource> {
     resources(&settled(
         sample("widgets", spec).object,
-        &Catalog::default(),
+        &crate::kinds::catalog(),
     ))
 }
 
@@ -127,7 +127,7 @@ fn established_definition_keeps_its_scope_and_stored_versions() {
     let mut widgets = sample("widgets", json!({}));
     let cluster = json!({"spec": {"scope": "Cluster"}});
     assert_eq!(widgets.refused_changes(cluster.clone()), [""; 0]);
-    widgets.object = settled(widgets.object, &Catalog::default());
+    widgets.object = settled(widgets.object, &crate::kinds::catalog());
     assert_eq!(widgets.refused_changes(cluster), ["spec.scope"]);
     let replaced = json!({"spec": {"versions": [version("v2", json!({"storage": true}))]}});
     assert_eq!(
@@ -139,7 +139,7 @@ fn established_definition_keeps_its_scope_and_stored_versions() {
 #[test]
 fn definition_waits_while_another_kind_has_its_name() {
     let widgets = served(json!({}));
-    let catalog = Catalog::default().replacing(&[], &widgets);
+    let catalog = crate::kinds::catalog().replacing(&[], &widgets);
     let names = json!({"names": {"singular": "gadget", "listKind": "Gadgets"}});
     let mut gadgets = settled(sample("gadgets", names).object, &catalog);
     let condition = &gadgets["status"]["conditions"][0];
@@ -171,7 +171,7 @@ fn unserved_storage_version_is_hidden_from_clients() {
         version("v1beta1", json!({"deprecated": true})),
         version("v2", json!({})),
     ]}));
-    let catalog = Catalog::default().replacing(&[], &versions);
+    let catalog = crate::kinds::catalog().replacing(&[], &versions);
     assert_eq!(catalog.versions("example.com"), ["v2", "v1beta1"]);
     assert_eq!(catalog.by_path("example.com", "v1", "widgets"), None);
     assert_eq!(
@@ -348,7 +348,7 @@ fn stored_pattern_beyond_the_limits_stays_in_force() {
     );
     let mut stored = widgets.object;
     stored["spec"]["versions"] = versions;
-    let served = resources(&settled(stored, &Catalog::default()));
+    let served = resources(&settled(stored, &crate::kinds::catalog()));
     let errors = (served[0].validate)(&json!({"metadata": {"name": "x"}, "a": "b"}), None);
     assert!(
         errors

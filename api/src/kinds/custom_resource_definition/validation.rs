@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{REVIEW_VERSIONS, is_established, storage_version, version, versions};
+use super::{is_established, storage_version, version, versions};
+use crate::conversion::REVIEW_VERSIONS;
 use crate::json::{list, text};
 use crate::kinds::client_config;
 use crate::kinds::validation::{

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{environment, ephemeral, probes, security, volumes};
+use crate::footprint::amounts;
 use crate::kinds::located::Located;
-use crate::kinds::resource_names::{allows_overcommit, amounts, container_name, resource_list};
+use crate::kinds::resource_names::{allows_overcommit, container_name, resource_list};
 use crate::kinds::validation::{PROTOCOLS, port};
 use crate::names;
 use crate::quantity::Quantity;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::section::copy_member;
 use crate::footprint::Side;
+use crate::json::copy_member;
 use crate::json::{items, list, text};
 use crate::qos::QosClass;
 use crate::status::FieldError;

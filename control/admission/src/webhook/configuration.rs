@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_api::{kinds::match_declarations, metadata};
+use fairlead_api::{metadata, policy::match_declarations};
 use fairlead_cel::{Declarations, Patterns};
 use fairlead_outbound::Target;
 use fairlead_store::Entry;

@@ -1,6 +1,6 @@
 //! Kinds that a CustomResourceDefinition defines. No controller runs here, so the tests establish definitions.
 
-use fairlead_api::{catalog::Catalog, kinds::custom_resource_definition::next_status};
+use fairlead_api::kinds::{self, custom_resource_definition::next_status};
 use http::header::WARNING;
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ pub(crate) async fn define(client: &Client, mut spec: Value) {
     spec["names"] = json!({"plural": "widgets", "kind": "Widget", "listKind": "Widgets"});
     let definition = json!({"metadata": {"name": "widgets.example.com"}, "spec": spec});
     let mut definition = client.post(DEFINITIONS, &definition).await.expect(201);
-    definition["status"] = next_status(&definition, &Catalog::default(), jiff::Timestamp::now());
+    definition["status"] = next_status(&definition, &kinds::catalog(), jiff::Timestamp::now());
     client
         .put(&format!("{DEFINITION}/status"), &definition)
         .await

@@ -1,0 +1,50 @@
+//! Reduces a parsed object to the fields that its kind knows.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::{Value, json};
+
+use crate::path::Path;
+use crate::resource::{Resource, Schema};
+use crate::schema;
+
+/// Returns the normalised object and the paths of its unknown fields. `Err` describes a field of a wrong type.
+pub(super) fn object(resource: &Resource, given: &Value) -> Result<(Value, Vec<String>), String> {
+    let normalize = || (resource.normalize)(given).map_err(|error| error.to_string());
+    match resource.schema {
+        Schema::Builtin(kind) => {
+            let findings = schema::check(kind, given);
+            if let Some(error) = findings.wrong_type {
+                return Err(error.to_string());
+            }
+            let mut value = normalize()?;
+            if let Value::Object(members) = &mut value {
+                schema::canonicalize(kind, members);
+            }
+            Ok((value, findings.unknown))
+        }
+        Schema::OpenApi(_) => {
+            // Generic code reads the metadata, so no schema can change their type.
+            let metadata: Option<ObjectMeta> = serde_path_to_error::deserialize(&given["metadata"])
+                .map_err(|error| format!("metadata: {error}"))?;
+            let mut value = normalize()?;
+            value["metadata"] = json!(metadata.unwrap_or_default());
+            let mut unknown = Vec::new();
+            find_dropped(given, &value, &Path::Root(""), &mut unknown);
+            Ok((value, unknown))
+        }
+    }
+}
+
+fn find_dropped(given: &Value, kept: &Value, path: &Path<'_>, dropped: &mut Vec<String>) {
+    for (index, item) in given.as_array().into_iter().flatten().enumerate() {
+        find_dropped(item, &kept[index], &Path::Index(path, index), dropped);
+    }
+    for (key, member) in given.as_object().into_iter().flatten() {
+        let path = Path::Field(path, key);
+        match kept.get(key) {
+            Some(kept) => find_dropped(member, kept, &path, dropped),
+            None if member.is_null() => {}
+            None => path.report(dropped),
+        }
+    }
+}
