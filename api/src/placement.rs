@@ -1,8 +1,69 @@
-//! Node selectors: the requirements of a term must all hold.
+//! Which nodes a pod or a volume may use: node selectors, node affinity and tolerations.
 
-use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm};
+use std::collections::BTreeMap;
 
-/// Whether a node meets a term. An empty one is met by none.
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelectorRequirement, NodeSelectorTerm, Pod, Taint, Toleration,
+};
+
+/// Whether a pod's nodeSelector and required node affinity allow a node.
+pub fn allows(pod: &Pod, node: &Node) -> bool {
+    let Some(spec) = &pod.spec else { return true };
+    let nothing = BTreeMap::new();
+    let labels = node.metadata.labels.as_ref().unwrap_or(&nothing);
+    let is_selected = spec
+        .node_selector
+        .iter()
+        .flatten()
+        .all(|(key, value)| labels.get(key) == Some(value));
+    let required = spec
+        .affinity
+        .as_ref()
+        .and_then(|affinity| affinity.node_affinity.as_ref())
+        .and_then(|affinity| {
+            affinity
+                .required_during_scheduling_ignored_during_execution
+                .as_ref()
+        });
+    is_selected
+        && required.is_none_or(|required| {
+            required
+                .node_selector_terms
+                .iter()
+                .any(|term| is_met(term, node))
+        })
+}
+
+/// Whether [`allows`] can be false for a pod.
+pub fn picks_nodes(pod: &Pod) -> bool {
+    pod.spec.as_ref().is_some_and(|spec| {
+        let affinity = spec
+            .affinity
+            .as_ref()
+            .and_then(|affinity| affinity.node_affinity.as_ref());
+        spec.node_selector.is_some() || affinity.is_some()
+    })
+}
+
+/// Whether a toleration covers a taint.
+pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let is_named =
+        |own: Option<&String>, of: &str| own.is_none_or(|own| own.is_empty() || own == of);
+    let has_key = toleration.key.as_ref().is_some_and(|key| !key.is_empty());
+    let value = taint.value.as_deref().unwrap_or_default();
+    let is_value = match toleration.operator.as_deref() {
+        None | Some("" | "Equal") => {
+            has_key && toleration.value.as_deref().unwrap_or_default() == value
+        }
+        Some("Exists") => true,
+        Some(_) => false,
+    };
+    is_named(toleration.effect.as_ref(), &taint.effect)
+        && is_named(toleration.key.as_ref(), &taint.key)
+        && is_value
+}
+
+/// Whether a node meets all requirements of a term. No node meets an empty term.
 pub fn is_met(term: &NodeSelectorTerm, node: &Node) -> bool {
     let expressions = term.match_expressions.as_deref().unwrap_or_default();
     let fields = term.match_fields.as_deref().unwrap_or_default();

@@ -1,5 +1,5 @@
 //! A member of the control plane. It reads its configuration, starts the store, the API server, the
-//! controllers and the publisher, and runs until it is stopped.
+//! controllers, the scheduler and the publisher, and runs until it is stopped.
 
 #![forbid(unsafe_code)]
 

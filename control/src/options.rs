@@ -9,8 +9,8 @@ use fairlead_access::{
     oidc::{ALGORITHMS, Provider},
 };
 use fairlead_config::read;
-use fairlead_controllers::Profiles;
 use fairlead_outbound::{Target, Trust};
+use fairlead_scheduler::Profiles;
 use fairlead_store::Keys;
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,9 @@
-//! `fairlead-control run`: the rooms, wired.
+//! `fairlead-control run`: starts the parts of a member and connects them.
 
 use std::{
     net::{SocketAddr, TcpListener},
     path::Path,
+    pin::Pin,
     sync::Arc,
     time::Duration,
 };
@@ -15,6 +16,7 @@ use fairlead_outbound::{FrontProxy, Outbound};
 use fairlead_pki::Clients;
 use fairlead_proto::node::{ClusterDns, Parameters};
 use fairlead_registry::Registry;
+use fairlead_scheduler::SchedulerMetrics;
 use fairlead_store::{Limits, MemberId, Store, Timing};
 use fairlead_stream::tunnel;
 use tokio::{
@@ -122,17 +124,22 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
             aggregator: Some(authorities.aggregator()?),
         },
     );
-    let controllers_config = fairlead_controllers::Config {
-        scheduler: profiles,
-        ..controllers_config(&config, &authorities)
-    };
-    let scheduler_metrics = Arc::clone(&controllers_config.scheduler_metrics);
+    let scheduler_metrics = Arc::new(SchedulerMetrics::default());
+    let mut scheduler = tokio::spawn(fairlead_scheduler::run(
+        store.clone(),
+        informer.clone(),
+        fairlead_scheduler::Config {
+            profiles,
+            metrics: Arc::clone(&scheduler_metrics),
+        },
+        stopped(stop.clone()),
+    ));
     let mut controllers = tokio::spawn(fairlead_controllers::run(
         store.clone(),
         registry.clone(),
         informer,
         outbound.clone(),
-        controllers_config,
+        controllers_config(&config, &authorities),
         stopped(stop.clone()),
     ));
     let clients = Arc::new(Clients::of_authority(
@@ -170,6 +177,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         ended = &mut informer_task => ended.context("the informer ended")?,
         ended = &mut publisher_task => ended.context("the publisher ended")?,
         ended = &mut controllers => ended.context("the controllers ended")?,
+        ended = &mut scheduler => ended.context("the scheduler ended")?,
     }
     store.shutdown().await;
     tracing::info!(member = config.member.name, "stopped");
@@ -318,7 +326,9 @@ fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
     Ok(receiver)
 }
 
-async fn stopped(mut stop: watch::Receiver<bool>) {
-    // An error means that the sender is gone, and it goes only after the signal.
-    let _sender_gone = stop.wait_for(|stopped| *stopped).await;
+fn stopped(mut stop: watch::Receiver<bool>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(async move {
+        // An error means that the sender is gone, and it goes only after the signal.
+        let _sender_gone = stop.wait_for(|stopped| *stopped).await;
+    })
 }

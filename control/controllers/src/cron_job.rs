@@ -10,7 +10,7 @@ use self::plan::{Plan, plan};
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,
-    workload::{Deed, Pass},
+    workload::{Operation, Pass},
 };
 
 /// The controller of CronJobs.
@@ -62,9 +62,9 @@ async fn apply(pass: &mut Pass<'_>, cron_job: &CronJob, plan: &Plan) -> Result<(
     }
 }
 
-fn wording(deed: &Deed<'_>) -> String {
-    match (deed.failure, deed.verb) {
-        (None, verb) => format!("{verb}d job {}", deed.name),
+fn wording(operation: &Operation<'_>) -> String {
+    match (operation.failure, operation.verb) {
+        (None, verb) => format!("{verb}d job {}", operation.name),
         (Some(cause), "Create") => format!("Error creating job: {cause}"),
         (Some(cause), _) => format!("Error deleting job: {cause}"),
     }

@@ -14,7 +14,7 @@ pub(crate) mod template;
 
 use fairlead_api::kinds;
 use fairlead_objects::{
-    About, Cache, Change, Changed, EventType, Grace, Object, ObjectName, WriteError,
+    About, Cache, Change, Changed, EventType, Grace, Object, ObjectName, WriteError, any_controller,
 };
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -101,7 +101,7 @@ fn observe(cache: &Cache, deployment: &Deployment) -> Observed {
         .replica_sets
         .in_namespace(&namespace)
         .filter(|set| {
-            let owner = claim::any_controller(set.as_ref());
+            let owner = any_controller(set.as_ref());
             owner.is_some_and(|owner| owner.uid == deployment.uid())
                 || (owner.is_none()
                     && !set.is_terminating()
@@ -113,7 +113,7 @@ fn observe(cache: &Cache, deployment: &Deployment) -> Observed {
         cache
             .pods
             .controlled_by(set.uid())
-            .any(|pod| !crate::pod_state::has_ended(pod))
+            .any(|pod| !fairlead_objects::pod_state::has_ended(pod))
     };
     let with_pods = sets
         .iter()

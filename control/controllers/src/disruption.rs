@@ -15,7 +15,7 @@ use k8s_openapi::{
 };
 
 use self::plan::{Scale, covers, plan};
-pub(crate) use self::target::{StaleTargets, TARGET, mark};
+pub(crate) use self::target::StaleTargets;
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,

@@ -1,4 +1,4 @@
-//! Events are news: they go an hour after they were told last, as upstream's do.
+//! Deletes an event one hour after its last occurrence, as upstream does.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Controllers and scheduler: what brings the cluster closer to what its objects ask for.
+//! The controllers: what brings the cluster closer to what its objects ask for.
 //!
 //! Each is a pure plan over a snapshot of the cluster and a thin part that carries the plan out
 //! through the store. They run where the store's leader is, from one in-process cache, and stop
@@ -28,7 +28,6 @@ mod network;
 mod node_lifecycle;
 mod pod_cidr;
 mod pod_garbage;
-mod pod_state;
 mod policy_status;
 mod queue;
 mod replica_set;
@@ -37,7 +36,6 @@ mod resource_quota;
 mod role_aggregation;
 mod root_ca;
 mod scale;
-mod scheduler;
 mod signer;
 mod stateful_set;
 mod storage;
@@ -48,18 +46,13 @@ mod workload;
 use std::{sync::Arc, time::Duration};
 
 use fairlead_api::FamilyRanges;
-use fairlead_objects::Informer;
+use fairlead_objects::{Informer, while_leading};
 use fairlead_outbound::Outbound;
 use fairlead_pki::Authority;
 use fairlead_registry::Registry;
 use fairlead_store::Store;
+use futures::future::BoxFuture;
 use ipnetwork::IpNetwork;
-use tracing::{info, warn};
-
-pub use self::scheduler::{Profiles, SchedulerMetrics};
-
-/// How long controllers stay down when one of them ended that never should.
-const RESTART_WAIT: Duration = Duration::from_secs(1);
 
 /// What the operator decided about the cluster.
 #[derive(Clone, Debug)]
@@ -88,10 +81,6 @@ pub struct Config {
     pub ended_pods_max: usize,
     /// How often each autoscaler reads its metrics.
     pub autoscaler_period: Duration,
-    /// How the scheduler places the pods of each `schedulerName`.
-    pub scheduler: Profiles,
-    /// Where it counts its decisions.
-    pub scheduler_metrics: Arc<SchedulerMetrics>,
 }
 
 /// How fast pods leave nodes that are not ready, zone by zone. The defaults are those of upstream's
@@ -142,8 +131,6 @@ impl Config {
             event_lifetime: Duration::from_secs(3600),
             ended_pods_max: 12_500,
             autoscaler_period: Duration::from_secs(15),
-            scheduler: Profiles::default(),
-            scheduler_metrics: Arc::default(),
         }
     }
 }
@@ -154,34 +141,24 @@ pub fn node_prefix(range: IpNetwork) -> u8 {
     if range.is_ipv4() { 24 } else { 64 }
 }
 
-/// Runs all controllers and the scheduler whenever this member leads, until `shutdown`. Loss of
-/// the lead stops them at once, wherever they are: each of their writes stands alone.
-pub async fn run(
+/// Runs all controllers whenever this member leads, until `shutdown`.
+pub fn run(
     store: Store,
     registry: Registry,
     informer: Informer,
     outbound: Outbound,
     config: Config,
-    shutdown: impl Future<Output = ()>,
-) {
-    let mut leadership = store.leadership();
-    tokio::pin!(shutdown);
-    loop {
-        tokio::select! {
-            () = &mut shutdown => return,
-            led = leadership.wait_for(|now| now.is_leader) => if led.is_err() { return },
-        }
-        info!("leading: controllers start");
-        let lost = async {
-            // An error means the store is gone, which ends the lead as well.
-            let _ = leadership.wait_for(|now| !now.is_leader).await;
-        };
-        tokio::select! {
-            () = &mut shutdown => return,
-            () = lost => warn!("no longer leading: controllers stopped"),
-            () = term::run(store.clone(), registry.clone(), informer.clone(), outbound.clone(), config.clone()) => {
-                tokio::time::sleep(RESTART_WAIT).await;
-            }
-        }
-    }
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, ()> {
+    let following = informer.clone();
+    let term = move || -> BoxFuture<'static, ()> {
+        Box::pin(term::run(
+            store.clone(),
+            registry.clone(),
+            informer.clone(),
+            outbound.clone(),
+            config.clone(),
+        ))
+    };
+    while_leading(following, "controllers", Box::new(term), shutdown)
 }

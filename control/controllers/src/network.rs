@@ -10,11 +10,10 @@ mod peering;
 mod removal;
 mod route;
 mod subnet;
-mod supply;
 mod vpc;
 
 pub(crate) use self::{
     floating_ip::FloatingIpController, gateway::GatewayController, peering::PeeringController,
-    removal::RemovalController, route::RouteController, subnet::SubnetController, supply::Supply,
+    removal::RemovalController, route::RouteController, subnet::SubnetController,
     vpc::VpcController,
 };

@@ -12,7 +12,7 @@ use std::{
 
 use fairlead_api::kinds;
 use fairlead_objects::{
-    About, Cache, Change, Changed, EventType, Grace, Object, ObjectName, WriteError,
+    About, Cache, Change, Changed, EventType, Grace, Object, ObjectName, WriteError, pod_state,
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
@@ -26,10 +26,7 @@ use self::{
     eviction::Eviction,
     health::{Health, Leaving},
 };
-use crate::{
-    controller::{Context, Controller, Outcome},
-    pod_state,
-};
+use crate::controller::{Context, Controller, Outcome};
 
 /// How often a node is looked at when nothing changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
@@ -251,7 +248,7 @@ async fn evict_pod(
         )
         .await;
     let why = "Taint manager: deleting due to NoExecute taint";
-    let mark = |pod: &mut Pod| crate::disruption::mark(pod, "DeletionByTaintManager", why, now);
+    let mark = |pod: &mut Pod| pod_state::mark_disrupted(pod, "DeletionByTaintManager", why, now);
     context.writer.update_uncounted(&name, uid, mark).await?;
     context
         .writer

@@ -4,15 +4,12 @@
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use fairlead_api::{Revision, kinds};
-use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
+use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use tracing::info;
 
-use crate::{
-    controller::{Context, Controller, Outcome, everything},
-    disruption, pod_state,
-};
+use crate::controller::{Context, Controller, Outcome, everything};
 
 const LOOK_AGAIN: Duration = Duration::from_secs(20);
 /// How long a node must be missing before its pods count as orphans: it may be registering anew.
@@ -97,7 +94,7 @@ fn fail(pod: &mut Pod, cache: &Cache, now: Timestamp) {
     }
     pod.status.get_or_insert_default().phase = Some("Failed".to_owned());
     if pod_state::node(pod).is_some_and(|node| is_missing(cache, node)) {
-        disruption::mark(pod, "DeletionByPodGC", "PodGC: node no longer exists", now);
+        pod_state::mark_disrupted(pod, "DeletionByPodGC", "PodGC: node no longer exists", now);
     }
 }
 
@@ -184,7 +181,7 @@ mod tests {
         ] {
             let mut pod = pod("a", node, phase);
             fail(&mut pod, &Cache::default(), Timestamp::UNIX_EPOCH);
-            let target = pod_state::condition(&pod, disruption::TARGET);
+            let target = pod_state::condition(&pod, pod_state::DISRUPTION_TARGET);
             let reason = target.and_then(|target| target.reason.as_deref());
             assert_eq!((pod_state::phase(&pod), reason), expected);
         }

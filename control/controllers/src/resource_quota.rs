@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_api::footprint::{self, Side};
-use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
+use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError, pod_state};
 use fairlead_plugins::quota;
 use fairlead_registry::SnapshotState;
 use jiff::Timestamp;
@@ -11,10 +11,7 @@ use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::{
-    controller::{Context, Controller, Outcome},
-    pod_state,
-};
+use crate::controller::{Context, Controller, Outcome};
 
 /// A deleted pod that its node does not stop is released by time alone.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);

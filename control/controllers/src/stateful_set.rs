@@ -14,7 +14,7 @@ use self::plan::{Plan, plan};
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,
-    workload::{Deed, Pass},
+    workload::{Operation, Pass},
 };
 
 /// The controller of StatefulSets.
@@ -78,14 +78,14 @@ async fn apply(pass: &mut Pass<'_>, set: &StatefulSet, plan: &Plan) -> Result<()
     plan.history.delete_pruned(pass).await.and(deleted)
 }
 
-fn wording(deed: &Deed<'_>) -> String {
-    let kind = deed.kind.trim_start_matches("PersistentVolume");
-    let end = deed.failure.map_or_else(
+fn wording(operation: &Operation<'_>) -> String {
+    let kind = operation.kind.trim_start_matches("PersistentVolume");
+    let end = operation.failure.map_or_else(
         || "successful".to_owned(),
         |cause| format!("failed error: {cause}"),
     );
     format!(
         "{} {kind} {} in StatefulSet {} {end}",
-        deed.verb, deed.name, deed.owner
+        operation.verb, operation.name, operation.owner
     )
 }

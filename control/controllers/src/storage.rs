@@ -6,10 +6,7 @@ mod attachment;
 mod binder;
 mod claim;
 mod ephemeral;
-#[cfg(test)]
-pub(crate) mod fixture;
 mod local;
-pub(crate) mod matching;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -20,17 +17,8 @@ pub(crate) use self::{
     attachment::AttachmentController, binder::Binder, ephemeral::EphemeralController,
 };
 
-/// Marks a claim whose binding is complete.
-pub(crate) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// Marks an object whose reference to the other one was not written by its author.
-const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// Names the provisioner that made a volume, and will delete it.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-
-pub(crate) fn annotate(object: &mut impl Object, key: &str, value: &str) {
-    let annotations = object.metadata_mut().annotations.get_or_insert_default();
-    annotations.insert(key.to_owned(), value.to_owned());
-}
 
 fn remove_annotation(object: &mut impl Object, key: &str) {
     if let Some(annotations) = &mut object.metadata_mut().annotations {

@@ -1,6 +1,6 @@
 //! One term of leadership: everything that runs between gaining the lead and losing it.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use fairlead_access::{Authorizer, token::Tokens};
 use fairlead_admission::Chain;
@@ -9,7 +9,7 @@ use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 use fairlead_store::Store;
 use tokio::task::JoinSet;
-use tracing::{error, warn};
+use tracing::error;
 
 use crate::{
     Config, aggregation,
@@ -41,16 +41,11 @@ use crate::{
     resource_quota::QuotaController,
     role_aggregation::RoleAggregation,
     root_ca::RootCaController,
-    scheduler::Scheduler,
     signer::Signer,
     stateful_set::StatefulSetController,
     storage::{AttachmentController, Binder, EphemeralController},
     tokens::{self, TokenSecrets},
 };
-
-/// The controllers begin by looking at every object. The nodes get their sessions before that.
-const HEAD_START_PER_NODE: Duration = Duration::from_micros(1_500);
-const HEAD_START_MAX: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped; its tasks end with it.
 pub(crate) async fn run(
@@ -60,22 +55,6 @@ pub(crate) async fn run(
     outbound: Outbound,
     config: Config,
 ) {
-    // What the last leader had acknowledged must be in the cache that the controllers start from.
-    let confirmed = loop {
-        let cause = match store.linearizable().await {
-            Ok(snapshot) => break snapshot.revision(),
-            Err(cause) => cause,
-        };
-        warn!(
-            error = &cause as &dyn std::error::Error,
-            "the lead is not confirmed yet"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
-    registry.catch_up(&store);
-    informer.reached(confirmed).await;
-    let nodes = u32::try_from(informer.cache().nodes.count()).unwrap_or(u32::MAX);
-    tokio::time::sleep((HEAD_START_PER_NODE * nodes).min(HEAD_START_MAX)).await;
     let writer = Writer::new(store.clone());
     let context = Context {
         config: Arc::new(config),
@@ -88,7 +67,7 @@ pub(crate) async fn run(
     };
     let mut tasks = JoinSet::new();
     let token_secrets = TokenSecrets(Tokens::new(context.writer.store().clone()));
-    let mut routes: Vec<Route> = vec![
+    let routes: Vec<Route> = vec![
         start(DeploymentController, &context, &mut tasks),
         start(ReplicaSetController, &context, &mut tasks),
         start(Replication, &context, &mut tasks),
@@ -129,7 +108,6 @@ pub(crate) async fn run(
         start(GarbageCollector::default(), &context, &mut tasks),
         start(PodGarbageCollector::default(), &context, &mut tasks),
     ];
-    routes.push(Scheduler::start(&context, &mut tasks));
     let observer: Arc<Observer> = Arc::new(move |change: &Change, cache: &Cache| {
         for route in &routes {
             route(change, cache);

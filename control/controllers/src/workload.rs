@@ -1,13 +1,11 @@
 //! What the controllers that make pods from a template share.
 
 pub(crate) mod amount;
-#[cfg(test)]
-pub(crate) mod fixture;
 pub(crate) mod history;
 mod memory;
 mod pass;
 
-use fairlead_objects::{EventType, Object, ObjectName};
+use fairlead_objects::{EventType, Object, ObjectName, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{Pod, PodTemplateSpec},
@@ -16,9 +14,9 @@ use k8s_openapi::{
 
 pub(crate) use self::{
     memory::Memory,
-    pass::{Deed, Pass},
+    pass::{Operation, Pass},
 };
-use crate::{pod_state, replica_set::claim};
+use crate::replica_set::claim;
 
 /// How many pods one pass creates or deletes at most.
 pub(crate) const BURST: usize = 500;
@@ -27,7 +25,7 @@ pub(crate) const BURST: usize = 500;
 pub(crate) type Identity = (ObjectName, String);
 
 /// An event that a plan wants to record: its type, reason and message.
-pub(crate) type News = (EventType, String, String);
+pub(crate) type PlannedEvent = (EventType, String, String);
 
 /// The earliest time at which a plan would change although no object does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +56,11 @@ pub(crate) fn identity(object: &impl Object) -> Identity {
     (object.object_name(), object.uid().to_owned())
 }
 
-pub(crate) fn news(kind: EventType, reason: &str, message: impl Into<String>) -> News {
+pub(crate) fn planned_event(
+    kind: EventType,
+    reason: &str,
+    message: impl Into<String>,
+) -> PlannedEvent {
     (kind, reason.to_owned(), message.into())
 }
 
@@ -77,15 +79,6 @@ pub(crate) fn label<'a>(object: &'a impl Object, key: &str) -> Option<&'a str> {
     object
         .metadata()
         .labels
-        .as_ref()?
-        .get(key)
-        .map(String::as_str)
-}
-
-pub(crate) fn annotation<'a>(object: &'a impl Object, key: &str) -> Option<&'a str> {
-    object
-        .metadata()
-        .annotations
         .as_ref()?
         .get(key)
         .map(String::as_str)

@@ -15,7 +15,7 @@ use crate::{Object, ObjectName, WriteError, Writer};
 /// How many recent events are remembered for counting.
 const RECENT_MAX: usize = 4096;
 
-/// What kind of news an event is.
+/// Whether an event reports a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventType {
     /// Things go as they should.
@@ -67,7 +67,7 @@ struct Key {
     component: String,
 }
 
-/// Writes events. The same news about the same object is one event whose count grows.
+/// Writes events. A repeated event about the same object only increments its count.
 #[derive(Clone)]
 pub struct Recorder {
     writer: Writer,
@@ -96,7 +96,7 @@ impl Recorder {
         }
     }
 
-    /// Records an event. An event that cannot be written is dropped: it is news, not state.
+    /// Records an event. An event that cannot be written is dropped: no state depends on it.
     pub fn record(
         &self,
         about: &About,

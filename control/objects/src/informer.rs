@@ -57,6 +57,14 @@ impl Informer {
         }
     }
 
+    pub(crate) fn store(&self) -> &Store {
+        &self.shared.store
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.shared.registry
+    }
+
     /// The cache as it is now, in constant time.
     pub fn cache(&self) -> Cache {
         self.shared

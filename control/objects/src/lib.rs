@@ -1,6 +1,6 @@
 //! Typed objects over the store, for the parts of the control plane that live beside it: a cache
 //! kept current by one watch, writes that read, change and write again on a conflict, and events
-//! that count instead of piling up.
+//! that count instead of piling up. It also has what the controllers and the scheduler must judge alike.
 //!
 //! Refuses to know: HTTP, and what any controller wants an object to be.
 
@@ -10,15 +10,21 @@ mod cache;
 mod derived;
 mod event;
 mod informer;
+mod leader;
+mod metadata;
 mod name;
 mod network;
 mod others;
+pub mod pod_state;
+pub mod volume_matching;
 mod write;
 
 pub use cache::{Cache, Change, Changed, Delta, Table};
 pub use derived::Derived;
 pub use event::{About, EventType, Recorder};
 pub use informer::{Informer, Observer};
+pub use leader::while_leading;
+pub use metadata::{annotate, annotation, any_controller};
 pub use name::{Object, ObjectName};
 pub use network::{Floating, has_own_address, pod_addresses};
 pub use others::{Others, Serialized};

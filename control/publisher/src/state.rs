@@ -81,7 +81,7 @@ pub(crate) type PodAddress = (u32, Bytes);
 pub(crate) type ObjectKey = (String, String, String);
 
 /// A pod as its node gets it. Two are equal if the node should do the same about them: what a node
-/// itself reported must not come back to it as news, but a new session of its agent is told.
+/// itself reported must not come back to it as a change, but a new session of its agent is told.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PublishedPod {
     /// The pod as JSON. Of its status it has only the readiness gates that are open.

@@ -51,12 +51,12 @@ impl Term<'_> {
         self.shared.liveness.begin();
         self.shared.departures.begin();
         let (informer, config) = (&self.shared.informer, &self.shared.config);
-        let news = Arc::new(News::default());
-        let noting = Arc::clone(&news);
+        let pending = Arc::new(PendingChanges::default());
+        let observed = Arc::clone(&pending);
         let observer: Arc<Observer> =
-            Arc::new(move |change: &Change, _: &Cache| noting.note(change));
+            Arc::new(move |change: &Change, _: &Cache| observed.record(change));
         informer.follow(&observer).await;
-        news.demand_compilation();
+        pending.demand_compilation();
         let compiling = async {
             // An empty cache would empty every node.
             informer.reached(base.revision()).await;
@@ -64,10 +64,10 @@ impl Term<'_> {
             let mut memory = Memory::default();
             let mut earliest = Instant::now();
             loop {
-                news.changed.notified().await;
+                pending.changed.notified().await;
                 sleep_until(earliest.max(Instant::now() + config.gather)).await;
                 let nodes = u32::try_from(informer.cache().nodes.count()).unwrap_or(u32::MAX);
-                if !news.must_compile.swap(false, Ordering::Relaxed)
+                if !pending.must_compile.swap(false, Ordering::Relaxed)
                     && memory.absorb_unused_objects(&informer.cache())
                 {
                     continue;
@@ -82,7 +82,7 @@ impl Term<'_> {
                     identities = Identities::load(&self.shared.store.snapshot());
                     // Numbers may be others now.
                     memory = Memory::default();
-                    news.demand_compilation();
+                    pending.demand_compilation();
                 }
             }
         };
@@ -207,14 +207,14 @@ impl Term<'_> {
 
 /// What has happened since the last compilation.
 #[derive(Default)]
-struct News {
+struct PendingChanges {
     changed: Notify,
     /// A change of a ConfigMap or Secret leaves this unset, because most of them concern no node.
     must_compile: AtomicBool,
 }
 
-impl News {
-    fn note(&self, change: &Change) {
+impl PendingChanges {
+    fn record(&self, change: &Change) {
         match change.changed {
             _ if !concerns_nodes(change) => {}
             Changed::Other(_) => self.changed.notify_one(),

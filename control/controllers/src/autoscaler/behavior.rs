@@ -185,11 +185,11 @@ fn is_within(time: Timestamp, seconds: i32, now: Timestamp) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::now;
     use fairlead_api::kinds::HORIZONTAL_POD_AUTOSCALER;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::workload::fixture::now;
 
     /// The replicas after each proposal, one every 15 s. The bounds are 2 and 40.
     fn course(behavior: &Value, mut current: i32, proposals: &[i32]) -> Vec<i32> {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     scale::Scale,
-    workload::{News, news},
+    workload::{PlannedEvent, planned_event},
 };
 
 const ABLE: &str = "AbleToScale";
@@ -40,7 +40,7 @@ pub(super) struct Observed<'a> {
 
 pub(super) struct Plan {
     pub(super) status: Status,
-    pub(super) events: Vec<News>,
+    pub(super) events: Vec<PlannedEvent>,
     /// The new replicas, and the reason for them.
     resize: Option<(i32, String)>,
     now: Timestamp,
@@ -172,7 +172,7 @@ impl Plan {
             let message =
                 format!("the HPA controller was unable to update the target scale: {why}");
             self.set(ABLE, false, "FailedUpdateScale", &message);
-            return self.events.push(news(
+            return self.events.push(planned_event(
                 EventType::Warning,
                 "FailedRescale",
                 format!("{told}; error: {why}"),
@@ -185,7 +185,7 @@ impl Plan {
             self.leave_zero();
         }
         self.events
-            .push(news(EventType::Normal, "SuccessfulRescale", told));
+            .push(planned_event(EventType::Normal, "SuccessfulRescale", told));
         history.note_change(
             replicas - self.status.current_replicas.unwrap_or(0),
             self.now,
@@ -244,7 +244,8 @@ impl Plan {
                     // `kubectl` pairs specs and statuses by their positions.
                     statuses.push(Default::default());
                     let reason = format!("FailedGet{}Metric", metric.type_);
-                    self.events.push(news(EventType::Warning, &reason, &why));
+                    self.events
+                        .push(planned_event(EventType::Warning, &reason, &why));
                     failure.get_or_insert((reason, why));
                 }
             }
@@ -298,7 +299,8 @@ impl Plan {
 
     fn fail(&mut self, kind: &str, reason: &str, what: &str, why: &str) {
         self.set(kind, false, reason, &format!("{what}: {why}"));
-        self.events.push(news(EventType::Warning, reason, why));
+        self.events
+            .push(planned_event(EventType::Warning, reason, why));
     }
 
     fn set(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
@@ -325,10 +327,10 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::{now, patched};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::workload::fixture::{now, patched};
 
     /// A pass over metrics that ask for so many replicas; `None` fails. Returns the desired replicas, and the
     /// reasons of all conditions.

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use fairlead_api::quantity::Quantity;
-use fairlead_objects::Object;
+use fairlead_objects::{Object, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -20,7 +20,6 @@ use k8s_openapi::{
 use serde_json::json;
 
 use crate::{
-    pod_state,
     scale::Scale,
     workload::{after, count},
 };
@@ -412,10 +411,10 @@ pub(super) fn rounded_up(replicas: f64) -> i32 {
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::{ago, in_phase, now, pod, terminating};
     use serde_json::Value;
 
     use super::*;
-    use crate::workload::fixture::{ago, in_phase, now, pod, terminating};
 
     /// Each pod requests 1 CPU, and is given as its usage in thousandths and a patch.
     fn propose(

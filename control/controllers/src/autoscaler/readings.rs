@@ -13,7 +13,7 @@ use fairlead_api::{
     quantity::Quantity,
     selector::{self, LabelSelector},
 };
-use fairlead_objects::{Cache, Object};
+use fairlead_objects::{Cache, Object, pod_state};
 use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, ask_nodes};
 use fairlead_views::usage::{Rates, TRAFFIC, Traffic, USAGE, Usage};
 use http::{HeaderMap, HeaderValue};
@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     controller::{Context, Controller},
-    pod_state, scale,
+    scale,
 };
 
 const CUSTOM: (&str, &[&str]) = ("custom.metrics.k8s.io", &["v1beta2", "v1beta1"]);

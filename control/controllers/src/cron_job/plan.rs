@@ -1,7 +1,7 @@
 //! What to do about one CronJob.
 
 use fairlead_api::cron::{self, Schedule};
-use fairlead_objects::{EventType, Object};
+use fairlead_objects::{EventType, Object, annotation};
 use jiff::{Timestamp, tz::TimeZone};
 use k8s_openapi::{
     Resource as _,
@@ -15,7 +15,7 @@ use k8s_openapi::{
 use crate::{
     job::finished,
     replica_set::claim,
-    workload::{Alarm, Identity, News, after, annotation, created, identity, news},
+    workload::{Alarm, Identity, PlannedEvent, after, created, identity, planned_event},
 };
 
 /// Jobs without it were made by hand, as `kubectl create job --from` does, and take no part in the schedule.
@@ -25,7 +25,7 @@ const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) status: CronJobStatus,
-    pub(super) events: Vec<News>,
+    pub(super) events: Vec<PlannedEvent>,
     /// Finished Jobs beyond the history limits.
     pub(super) delete: Vec<Identity>,
     /// Running Jobs that must be deleted before the next one is created.
@@ -52,7 +52,7 @@ pub(super) fn plan(cron_job: &CronJob, jobs: &[&Job], now: Timestamp) -> Plan {
             .find(|job| job.metadata.uid == was_active.uid)
             .map(|job| finished(job))
         {
-            None => plan.events.push(news(
+            None => plan.events.push(planned_event(
                 EventType::Normal,
                 "MissingJob",
                 format!("Active job went missing: {name}"),
@@ -60,7 +60,7 @@ pub(super) fn plan(cron_job: &CronJob, jobs: &[&Job], now: Timestamp) -> Plan {
             Some(Some(end)) => {
                 let message = format!("Saw completed job: {name}, condition: {}", end.type_);
                 plan.events
-                    .push(news(EventType::Normal, "SawCompletedJob", message));
+                    .push(planned_event(EventType::Normal, "SawCompletedJob", message));
             }
             Some(None) => {}
         }
@@ -97,11 +97,14 @@ pub(super) fn plan(cron_job: &CronJob, jobs: &[&Job], now: Timestamp) -> Plan {
                 time.strftime("%a, %d %b %Y %T %z")
             );
             plan.events
-                .push(news(EventType::Warning, "MissSchedule", message));
+                .push(planned_event(EventType::Warning, "MissSchedule", message));
         } else if policy == Some("Forbid") && !active.is_empty() {
             let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            plan.events
-                .push(news(EventType::Normal, "JobAlreadyActive", message));
+            plan.events.push(planned_event(
+                EventType::Normal,
+                "JobAlreadyActive",
+                message,
+            ));
         } else {
             if policy == Some("Replace") {
                 plan.replace.extend(active.drain(..).map(identity));
@@ -128,8 +131,11 @@ fn due(cron_job: &CronJob, now: Timestamp, plan: &mut Plan) -> Option<(Timestamp
             "invalid timeZone: {:?}",
             spec.time_zone.as_deref().unwrap_or_default()
         );
-        plan.events
-            .push(news(EventType::Warning, "UnknownTimeZone", message));
+        plan.events.push(planned_event(
+            EventType::Warning,
+            "UnknownTimeZone",
+            message,
+        ));
         return None;
     };
     let since = plan
@@ -148,7 +154,7 @@ fn due(cron_job: &CronJob, now: Timestamp, plan: &mut Plan) -> Option<(Timestamp
             Some((latest?, zone))
         }
         Err(why) => {
-            plan.events.push(news(
+            plan.events.push(planned_event(
                 EventType::Warning,
                 "InvalidSchedule",
                 format!("invalid schedule: {} : {why}", spec.schedule),
@@ -205,10 +211,10 @@ fn reference(job: &Job) -> ObjectReference {
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::{ago, names, now, patched, workload};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::workload::fixture::{ago, names, now, patched, workload};
 
     /// It was created at 00:00, and was due last at 00:08.
     fn check(patch: Value, jobs: &[Job]) -> Plan {

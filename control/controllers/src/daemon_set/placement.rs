@@ -1,15 +1,13 @@
 //! Which nodes a DaemonSet's pods belong on, and how a pod is tied to one.
 
+use fairlead_api::placement::{allows, tolerates};
+use fairlead_objects::pod_state;
 use k8s_openapi::api::{
     apps::v1::DaemonSet,
     core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, Toleration},
 };
 
-use crate::{
-    pod_state,
-    scheduler::{allows_node, tolerates},
-    workload::{history::REVISION_LABEL, pod_of},
-};
+use crate::workload::{history::REVISION_LABEL, pod_of};
 
 const NODE_NAME: &str = "metadata.name";
 /// Daemons serve their node, so they stay in states that make other pods leave or keep away.
@@ -76,7 +74,7 @@ pub(super) fn fit(prototype: &Pod, node: &Node) -> Fit {
     };
     let names_another =
         pod_state::node(prototype).is_some_and(|name| node.metadata.name.as_deref() != Some(name));
-    if names_another || !allows_node(prototype, node) || repels("NoExecute") {
+    if names_another || !allows(prototype, node) || repels("NoExecute") {
         Fit::Unwanted
     } else if repels("NoSchedule") {
         Fit::Tolerated

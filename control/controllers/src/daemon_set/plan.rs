@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_objects::{Cache, EventType, Object};
+use fairlead_objects::{Cache, EventType, Object, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -17,14 +17,13 @@ use super::{
     placement::{self, Fit},
 };
 use crate::{
-    pod_state,
     replica_set::claim::{self, Claims},
     workload::{
-        Alarm, BURST, Identity, News,
+        Alarm, BURST, Identity, PlannedEvent,
         amount::{Round, scaled},
         count, created,
         history::{History, REVISION_LABEL},
-        identity, label, news, unless_zero,
+        identity, label, planned_event, unless_zero,
     },
 };
 
@@ -33,7 +32,7 @@ use crate::{
 pub(super) struct Plan {
     pub(super) history: History,
     pub(super) status: DaemonSetStatus,
-    pub(super) events: Vec<News>,
+    pub(super) events: Vec<PlannedEvent>,
     pub(super) claims: Claims,
     pub(super) delete: Vec<Identity>,
     pub(super) create: Vec<Pod>,
@@ -245,7 +244,7 @@ impl Planner<'_> {
                 );
                 self.plan
                     .events
-                    .push(news(kind, &format!("{phase}DaemonPod"), message));
+                    .push(planned_event(kind, &format!("{phase}DaemonPod"), message));
                 self.delete([pod]);
             }
         }

@@ -3,7 +3,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_objects::Object;
+use fairlead_objects::{Object, any_controller};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::apps::v1::{Deployment, DeploymentStatus, ReplicaSet, ReplicaSetSpec},
@@ -119,7 +119,7 @@ fn owned(deployment: &Deployment, observed: &Observed, actions: &mut Vec<Action>
     for set in &observed.sets {
         let (name, uid) = (set.object_name().name, set.uid().to_owned());
         let is_selected = claim::selects(deployment, set);
-        match claim::any_controller(set) {
+        match any_controller(set) {
             Some(owner) if owner.uid != deployment.uid() => {}
             Some(_) if is_selected || deployment.is_terminating() => {
                 all.push(Set::new(set.clone(), false))

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::selector::LabelSelector;
-use fairlead_objects::{EventType, Object};
+use fairlead_objects::{EventType, Object, any_controller, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -15,12 +15,10 @@ use k8s_openapi::{
 
 use crate::{
     network::conditions::{self, Finding},
-    pod_state,
-    replica_set::claim,
     workload::{
-        Alarm, News, after,
+        Alarm, PlannedEvent, after,
         amount::{Round, scaled},
-        count, news,
+        count, planned_event,
     },
 };
 
@@ -37,7 +35,7 @@ pub(super) type Scale = (String, i32);
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) status: PodDisruptionBudgetStatus,
-    pub(super) events: Vec<News>,
+    pub(super) events: Vec<PlannedEvent>,
     pub(super) alarm: Alarm,
 }
 
@@ -68,8 +66,11 @@ pub(super) fn plan(
         ..Plan::default()
     };
     if pods.is_empty() {
-        plan.events
-            .push(news(EventType::Normal, "NoPods", "No matching pods found"));
+        plan.events.push(planned_event(
+            EventType::Normal,
+            "NoPods",
+            "No matching pods found",
+        ));
     }
     let spec = budget.spec.clone().unwrap_or_default();
     let counts = match (&spec.max_unavailable, &spec.min_available) {
@@ -102,7 +103,7 @@ pub(super) fn plan(
         Err(why) => {
             plan.status.disruptions_allowed = Some(0);
             let message = format!("Failed to calculate the number of expected pods: {why}");
-            plan.events.push(news(
+            plan.events.push(planned_event(
                 EventType::Warning,
                 "CalculateExpectedPodCountFailed",
                 message,
@@ -128,15 +129,16 @@ fn replicas(
     plan: &mut Plan,
 ) -> Result<i32, String> {
     plan.alarm = Alarm(Some(after(now, RESCAN_S)));
-    if pods.iter().any(|pod| claim::any_controller(*pod).is_none()) {
-        plan.events
-            .push(news(EventType::Warning, "UnmanagedPods", UNMANAGED));
+    if pods.iter().any(|pod| any_controller(*pod).is_none()) {
+        plan.events.push(planned_event(
+            EventType::Warning,
+            "UnmanagedPods",
+            UNMANAGED,
+        ));
     }
     let (mut asked, mut scales) = (BTreeSet::new(), BTreeMap::new());
     for &pod in pods {
-        if let Some(owner) =
-            claim::any_controller(pod).filter(|owner| asked.insert(owner.uid.clone()))
-        {
+        if let Some(owner) = any_controller(pod).filter(|owner| asked.insert(owner.uid.clone())) {
             let missing = || format!("found no controllers for pod {:?}", pod.object_name().name);
             scales.extend([scale_of(owner).ok_or_else(missing)?]);
         }
@@ -164,10 +166,10 @@ fn count_healthy(pods: &[&Pod], now: Timestamp, plan: &mut Plan) -> i32 {
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::{ago, in_phase, now, pod, terminating, workload};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::workload::fixture::{ago, in_phase, now, pod, terminating, workload};
 
     /// Of five pods that a workload of five replicas has, three are healthy.
     fn check(patch: Value, scale: Option<i32>) -> Plan {

@@ -1,31 +1,16 @@
 //! The condition `DisruptionTarget`, by which a Job's failure policy tells a disruption from a crash.
 
-use fairlead_objects::{Cache, Change, Changed, ObjectName, WriteError};
+use fairlead_objects::{Cache, Change, Changed, ObjectName, WriteError, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 
 use crate::{
     controller::{Context, Controller, Outcome},
-    pod_state,
     workload::{Alarm, Pass, after, identity},
 };
 
-/// The type of the condition.
-pub(crate) const TARGET: &str = "DisruptionTarget";
 /// How long the deletion may take to follow the condition.
 const STALE_AFTER_S: i64 = 120;
-
-/// Says why a pod is about to be deleted.
-pub(crate) fn mark(pod: &mut Pod, reason: &str, message: &str, now: Timestamp) {
-    let condition = PodCondition {
-        type_: TARGET.to_owned(),
-        status: "True".to_owned(),
-        reason: Some(reason.to_owned()),
-        message: Some(message.to_owned()),
-        ..PodCondition::default()
-    };
-    pod_state::set_condition(pod, condition, now);
-}
 
 /// Resets the condition of a pod whose deletion never came. A later crash would otherwise pass for a disruption.
 pub(crate) struct StaleTargets;
@@ -58,7 +43,7 @@ impl Controller for StaleTargets {
 
 /// Source: `nonTerminatingPodHasStaleDisruptionCondition` in `k8s.io/kubernetes/pkg/controller/disruption`.
 fn stale_at(pod: &Pod) -> Option<Timestamp> {
-    let target = pod_state::condition(pod, TARGET)?;
+    let target = pod_state::condition(pod, pod_state::DISRUPTION_TARGET)?;
     // A node stops a pod without deleting it.
     let is_pending = target.status == "True"
         && target.reason.as_deref() != Some("TerminationByKubelet")
@@ -75,7 +60,7 @@ fn stale_at(pod: &Pod) -> Option<Timestamp> {
 fn reset_if_stale(pod: &mut Pod, alarm: &mut Alarm, now: Timestamp) {
     if stale_at(pod).is_some_and(|time| alarm.is_due(time, now)) {
         let condition = PodCondition {
-            type_: TARGET.to_owned(),
+            type_: pod_state::DISRUPTION_TARGET.to_owned(),
             status: "False".to_owned(),
             ..PodCondition::default()
         };
@@ -85,10 +70,10 @@ fn reset_if_stale(pod: &mut Pod, alarm: &mut Alarm, now: Timestamp) {
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::{ago, in_phase, now, pod, terminating};
     use serde_json::json;
 
     use super::*;
-    use crate::workload::fixture::{ago, in_phase, now, pod, terminating};
 
     #[test]
     fn condition_of_a_pod_that_stays_ends_after_two_minutes() {
@@ -105,9 +90,11 @@ mod tests {
             (in_phase("Failed"), "DeletionByPodGC", 500, ("True", None)),
         ] {
             let (mut pod, mut alarm) = (pod("a", &[patch]), Alarm::default());
-            mark(&mut pod, reason, "", ago(age_s));
+            pod_state::mark_disrupted(&mut pod, reason, "", ago(age_s));
             reset_if_stale(&mut pod, &mut alarm, now());
-            let status = &pod_state::condition(&pod, TARGET).unwrap().status;
+            let status = &pod_state::condition(&pod, pod_state::DISRUPTION_TARGET)
+                .unwrap()
+                .status;
             assert_eq!((status.as_str(), alarm.0), expected, "{reason}");
         }
     }

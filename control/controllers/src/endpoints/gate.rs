@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fairlead_api::{Generation, balancing::IN_LOAD_BALANCER};
-use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
+use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::api::{
     core::v1::{Pod, PodCondition, Service},
@@ -12,10 +12,7 @@ use k8s_openapi::api::{
 };
 
 use super::{slices, slices_of, target};
-use crate::{
-    controller::{Context, Controller, Outcome},
-    pod_state,
-};
+use crate::controller::{Context, Controller, Outcome};
 
 /// After this long, the pod's condition names the nodes that are behind.
 const WAIT: Duration = Duration::from_secs(2);
@@ -186,10 +183,10 @@ fn revision(slice: &EndpointSlice) -> u64 {
 mod tests {
     use std::sync::Arc;
 
+    use control_fixtures::{patched, pod, terminating};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::workload::fixture::{patched, pod, terminating};
 
     /// A pod with the gate and these conditions: Ready's reason, and then those that hold.
     fn gated(reason: &str, holding: &[&str]) -> Value {

@@ -4,7 +4,7 @@ use std::{
 };
 
 use fairlead_api::balancing::{WEIGHTS, Weights, weight_of_pod, weights_text};
-use fairlead_objects::{Object, ObjectName};
+use fairlead_objects::{Object, ObjectName, pod_state};
 use k8s_openapi::{
     api::{
         core::v1::{Pod, Service},
@@ -17,7 +17,7 @@ use k8s_openapi::{
 };
 
 use super::target;
-use crate::{pod_state, replica_set::claim};
+use crate::replica_set::claim;
 
 /// The label that names a slice's Service.
 pub(crate) const SERVICE_LABEL: &str = "kubernetes.io/service-name";

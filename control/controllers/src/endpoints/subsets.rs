@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_objects::Object;
+use fairlead_objects::{Object, pod_state};
 use k8s_openapi::{
     api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Pod, Service},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
 use super::target;
-use crate::{pod_state, replica_set::claim};
+use crate::replica_set::claim;
 
 /// How many addresses one object holds at most, as upstream.
 const ADDRESSES_MAX: usize = 1000;

@@ -2,13 +2,11 @@
 
 use std::net::IpAddr;
 
-use fairlead_objects::Object;
+use fairlead_objects::{Object, pod_state};
 use k8s_openapi::{
     api::core::v1::{ObjectReference, Pod, Service, ServicePort},
     apimachinery::pkg::util::intstr::IntOrString,
 };
-
-use crate::pod_state;
 
 pub(super) fn has_selector(service: &Service) -> bool {
     let spec = service.spec.as_ref();

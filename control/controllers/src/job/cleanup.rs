@@ -1,16 +1,13 @@
 //! Frees the pods that no Job will count any more.
 
-use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
+use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError, any_controller};
 use k8s_openapi::{
     Resource as _,
     api::{batch::v1::Job, core::v1::Pod},
 };
 
 use super::{finished, is_foreign, pods};
-use crate::{
-    controller::{Context, Controller, Outcome},
-    replica_set::claim,
-};
+use crate::controller::{Context, Controller, Outcome};
 
 /// Removes the tracking finalizer from pods whose Job is gone, has finished or has let go of them, and from those
 /// of a namespace that is being deleted: its Jobs are deleted only after its pods.
@@ -82,7 +79,7 @@ fn is_left_behind(pod: &Pod, cache: &Cache) -> bool {
     if pod.is_terminating() && namespace.is_some_and(|namespace| namespace.is_terminating()) {
         return true;
     }
-    claim::any_controller(pod).is_none_or(|owner| {
+    any_controller(pod).is_none_or(|owner| {
         let job = cache
             .jobs
             .get(&ObjectName::new(pod.object_name().namespace, &owner.name));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::indexes::Indexes;
-use fairlead_objects::Object;
+use fairlead_objects::{Object, pod_state};
 use k8s_openapi::api::{
     batch::v1::{JobSpec, JobStatus, UncountedTerminatedPods},
     core::v1::Pod,
@@ -13,10 +13,7 @@ use super::{
     pods::{self, Failures},
     policy::{self, Action},
 };
-use crate::{
-    pod_state,
-    workload::{count, unless_zero},
-};
+use crate::workload::{count, unless_zero};
 
 /// Pods that have ended: a counter, and the uids that it does not include yet.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_objects::{EventType, Object};
+use fairlead_objects::{EventType, Object, any_controller, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -20,12 +20,13 @@ use super::{
     streak::Streak,
 };
 use crate::{
-    pod_state,
     replica_set::{
         claim::{self, Claims},
         rank,
     },
-    workload::{Alarm, BURST, Identity, News, after, count, identity, news, unless_zero},
+    workload::{
+        Alarm, BURST, Identity, PlannedEvent, after, count, identity, planned_event, unless_zero,
+    },
 };
 
 const SUCCEEDING: &str = "SuccessCriteriaMet";
@@ -38,7 +39,7 @@ pub(super) struct Plan {
     pub(super) has_expired: bool,
     /// `None` if the Job has finished, or is another controller's.
     pub(super) status: Option<JobStatus>,
-    pub(super) events: Vec<News>,
+    pub(super) events: Vec<PlannedEvent>,
     pub(super) claims: Claims,
     /// Pods that lost their finalizer as surplus, were not deleted, and are needed again.
     pub(super) track: Vec<Identity>,
@@ -274,13 +275,15 @@ impl Planner<'_> {
         ));
         if succeeds {
             self.status.completion_time = Some(Time(self.now));
-            self.plan
-                .events
-                .push(news(EventType::Normal, "Completed", "Job completed"));
+            self.plan.events.push(planned_event(
+                EventType::Normal,
+                "Completed",
+                "Job completed",
+            ));
         } else {
             self.plan
                 .events
-                .push(news(EventType::Warning, &reason, message));
+                .push(planned_event(EventType::Warning, &reason, message));
         }
     }
 
@@ -304,7 +307,7 @@ impl Planner<'_> {
         self.status.start_time = (!is_suspended).then_some(Time(self.now));
         self.plan
             .events
-            .push(news(EventType::Normal, event, message));
+            .push(planned_event(EventType::Normal, event, message));
     }
 
     fn scale(&mut self) {
@@ -318,8 +321,7 @@ impl Planner<'_> {
         };
         let wanted = usize::try_from(wanted).unwrap_or(0);
         self.remove_surplus(wanted);
-        let is_untracked =
-            |pod: &&Pod| !pods::is_tracked(pod) && claim::any_controller(*pod).is_some();
+        let is_untracked = |pod: &&Pod| !pods::is_tracked(pod) && any_controller(*pod).is_some();
         self.plan.track = self
             .active
             .iter()

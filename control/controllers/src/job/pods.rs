@@ -1,16 +1,13 @@
 //! The pods of a Job: how they are made, and what they say.
 
-use fairlead_objects::Object;
+use fairlead_objects::{Object, annotation, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::api::{
     batch::v1::{Job, JobSpec},
     core::v1::{ContainerStatus, EnvVar, EnvVarSource, ObjectFieldSelector, Pod},
 };
 
-use crate::{
-    pod_state,
-    workload::{after, annotation, created, pod_of},
-};
+use crate::workload::{after, created, pod_of};
 
 const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";

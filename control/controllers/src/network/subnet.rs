@@ -8,7 +8,7 @@ use fairlead_api::network::{
 };
 use fairlead_objects::{
     About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError, has_own_address,
-    pod_addresses as addresses_of,
+    pod_addresses as addresses_of, pod_state,
 };
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Pod;
@@ -18,10 +18,7 @@ use super::{
     conditions::{Finding, set},
     pace::Pace,
 };
-use crate::{
-    controller::{Context, Controller, Outcome},
-    pod_state,
-};
+use crate::controller::{Context, Controller, Outcome};
 
 /// The controller of subnets: which node has which of their blocks.
 #[derive(Default)]

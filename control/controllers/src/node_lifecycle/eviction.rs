@@ -1,10 +1,9 @@
 use std::time::Duration;
 
+use fairlead_api::placement::tolerates;
 use fairlead_plugins::default_tolerations;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
-
-use crate::scheduler::tolerates;
 
 /// Whether a pod may stay on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

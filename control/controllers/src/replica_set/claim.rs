@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use fairlead_api::selector::LabelSelector;
-use fairlead_objects::{Delta, Object, ObjectName, Table};
+use fairlead_objects::{Delta, Object, ObjectName, Table, any_controller};
 use k8s_openapi::{
     api::{
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
@@ -165,16 +165,6 @@ fn matches(selector: &LabelSelector, object: &impl Object) -> bool {
     )
 }
 
-/// The owner that controls an object, whatever it is.
-pub(crate) fn any_controller(object: &impl Object) -> Option<&OwnerReference> {
-    let owners = object
-        .metadata()
-        .owner_references
-        .as_deref()
-        .unwrap_or_default();
-    owners.iter().find(|owner| owner.controller == Some(true))
-}
-
 /// The owner that controls an object, if it is of this kind.
 pub(crate) fn controller<'a>(object: &'a impl Object, kind: &str) -> Option<&'a OwnerReference> {
     any_controller(object).filter(|owner| owner.kind == kind)
@@ -214,11 +204,11 @@ pub(crate) fn release(metadata: &mut ObjectMeta, uid: &str) {
 mod tests {
     use std::sync::Arc;
 
+    use control_fixtures::{pod, workload};
     use fairlead_objects::Cache;
     use serde_json::json;
 
     use super::*;
-    use crate::workload::fixture::{pod, workload};
 
     #[test]
     fn candidates_are_own_pods_and_orphans_of_the_namespace() {

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use fairlead_objects::Object;
+use fairlead_objects::{Object, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::{
@@ -14,10 +14,7 @@ use super::{
     claim::{self, Claims},
     rank,
 };
-use crate::{
-    pod_state,
-    workload::{BURST, Identity, identity},
-};
+use crate::workload::{BURST, Identity, identity};
 
 /// What to do about the pods of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq)]

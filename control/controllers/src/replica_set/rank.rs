@@ -5,10 +5,9 @@ use std::{
     collections::HashMap,
 };
 
+use fairlead_objects::pod_state;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-
-use crate::pod_state;
 
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use fairlead_objects::{Cache, Object};
+use fairlead_objects::{Cache, Object, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
     Resource as _,
@@ -15,7 +15,6 @@ use k8s_openapi::{
 
 use super::replica;
 use crate::{
-    pod_state,
     replica_set::claim::{self, Claims},
     workload::{
         Alarm, BURST, Identity,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use fairlead_api::storage;
 use fairlead_objects::{
-    About, Cache, Change, Changed, EventType, Grace, Object, ObjectName, WriteError,
+    About, Cache, Change, Changed, EventType, Grace, Object, ObjectName, WriteError, pod_state,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::{
@@ -14,7 +14,6 @@ use k8s_openapi::api::{
 
 use crate::{
     controller::{Context, Controller, Outcome},
-    pod_state,
     workload::{Alarm, Identity, after, identity},
 };
 

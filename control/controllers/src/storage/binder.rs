@@ -1,14 +1,16 @@
 //! Carries out the plans for claims and volumes.
 
 use fairlead_api::storage::{self, SELECTED_NODE, local};
-use fairlead_objects::{About, Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
+use fairlead_objects::{
+    About, Cache, Change, Changed, Grace, Object, ObjectName, WriteError, annotation,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 
 use super::{claim, volume};
 use crate::{
     controller::{Context, Controller, Outcome},
-    workload::{News, annotation},
+    workload::PlannedEvent,
 };
 
 /// Leaves the cache time to get the write that came in between.
@@ -171,7 +173,7 @@ async fn replace<K: Object + PartialEq>(
 async fn record(
     context: &Context,
     object: &impl Object,
-    events: impl IntoIterator<Item = News, IntoIter: Send>,
+    events: impl IntoIterator<Item = PlannedEvent, IntoIter: Send>,
 ) {
     let recorder = context
         .recorder

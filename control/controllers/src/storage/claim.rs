@@ -7,19 +7,14 @@ use fairlead_api::{
 use fairlead_objects::{
     Cache,
     EventType::{self, Normal, Warning},
-    Object, ObjectName,
+    Object, ObjectName, annotate, annotation, pod_state,
+    volume_matching::{self, BIND_COMPLETED, BOUND_BY_CONTROLLER},
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 
-use super::{
-    BIND_COMPLETED, BOUND_BY_CONTROLLER, annotate, local, matching, set_finalizer,
-    volume::set_phase,
-};
-use crate::{
-    pod_state,
-    workload::{Identity, News, annotation, created, news},
-};
+use super::{local, set_finalizer, volume::set_phase};
+use crate::workload::{Identity, PlannedEvent, created, planned_event};
 
 /// The annotations that tell a provisioner that a claim is for it.
 const PROVISIONER: [&str; 2] = [
@@ -35,7 +30,7 @@ pub(super) struct Plan {
     pub(super) volume: Option<PersistentVolume>,
     /// A local volume that its node never created.
     pub(super) abandon: Option<Identity>,
-    pub(super) events: Vec<News>,
+    pub(super) events: Vec<PlannedEvent>,
 }
 
 pub(super) fn plan(claim: &PersistentVolumeClaim, cache: &Cache, now: Timestamp) -> Plan {
@@ -60,7 +55,8 @@ pub(super) fn plan(claim: &PersistentVolumeClaim, cache: &Cache, now: Timestamp)
             "Bound claim has lost its PersistentVolume. Data on the volume is lost!",
         ),
         (Some(Some(volume)), true)
-            if storage::claim_of(volume).is_none() || matching::is_reserved(volume, claim) =>
+            if storage::claim_of(volume).is_none()
+                || volume_matching::is_reserved(volume, claim) =>
         {
             plan.bind(volume, now)
         }
@@ -95,25 +91,25 @@ fn is_in_use(claim: &PersistentVolumeClaim, cache: &Cache) -> bool {
 
 impl Plan {
     pub(super) fn tell(&mut self, kind: EventType, reason: &str, message: impl Into<String>) {
-        self.events.push(news(kind, reason, message));
+        self.events.push(planned_event(kind, reason, message));
     }
 
     /// For a claim that names no volume.
     fn seek(&mut self, claim: &PersistentVolumeClaim, cache: &Cache, now: Timestamp) {
-        let class = matching::class(claim, cache);
-        let is_delayed = class.is_some_and(|class| matching::is_delayed(class));
+        let class = volume_matching::class(claim, cache);
+        let is_delayed = class.is_some_and(|class| volume_matching::is_delayed(class));
         let free = || {
-            matching::available(claim, cache)
+            volume_matching::available(claim, cache)
                 .first()
                 .copied()
                 .filter(|_| !is_delayed)
         };
-        let found = matching::reserved(claim, cache).or_else(free);
+        let found = volume_matching::reserved(claim, cache).or_else(free);
         if let Some(volume) = found.filter(|volume| !storage::local::is_pending(volume)) {
             return self.bind(volume, now);
         }
         let Some(class) = class else {
-            return match (matching::class_name(claim), default_class(cache)) {
+            return match (volume_matching::class_name(claim), default_class(cache)) {
                 (None, Some(name)) => {
                     self.claim.spec.get_or_insert_default().storage_class_name = Some(name)
                 }
@@ -168,7 +164,7 @@ impl Plan {
         now: Timestamp,
     ) {
         let name = volume.object_name().name;
-        if matching::is_reserved(volume, claim) {
+        if volume_matching::is_reserved(volume, claim) {
             self.bind(volume, now);
         } else if storage::claim_of(volume).is_some() {
             self.tell(
@@ -176,7 +172,7 @@ impl Plan {
                 "FailedBinding",
                 format!("volume {name:?} already bound to a different claim."),
             );
-        } else if let Some(why) = matching::mismatch(volume, claim) {
+        } else if let Some(why) = volume_matching::mismatch(volume, claim) {
             self.tell(
                 Warning,
                 "VolumeMismatch",
@@ -189,7 +185,7 @@ impl Plan {
 
     fn bind(&mut self, volume: &PersistentVolume, now: Timestamp) {
         let (claim, mut volume) = (&mut self.claim, volume.clone());
-        matching::reserve(&mut volume, claim);
+        volume_matching::reserve(&mut volume, claim);
         set_phase(&mut volume, "Bound", None, now);
         if storage::volume_name(claim).is_none() {
             claim

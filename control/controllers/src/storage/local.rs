@@ -4,7 +4,7 @@ use fairlead_api::storage::{
     self, RESIZE_PENDING, SELECTED_NODE,
     local::{self, CONFIRMED_BYTES, DRIVER},
 };
-use fairlead_objects::{Cache, EventType, Object, ObjectName};
+use fairlead_objects::{Cache, EventType, Object, ObjectName, annotation, volume_matching};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -18,8 +18,8 @@ use k8s_openapi::{
 };
 use serde_json::json;
 
-use super::{PROVISIONED_BY, claim::Plan, matching, remove_annotation};
-use crate::workload::{annotation, identity};
+use super::{PROVISIONED_BY, claim::Plan, remove_annotation};
+use crate::workload::identity;
 
 /// Plans the volume of an unbound claim. `pending` is the one that waits for its node.
 pub(super) fn provision(
@@ -62,7 +62,7 @@ pub(super) fn provision(
         "spec": {
             "accessModes": spec.access_modes,
             "capacity": {"storage": spec.resources.and_then(|resources| resources.requests?.remove("storage"))},
-            "claimRef": matching::reference(&plan.claim),
+            "claimRef": volume_matching::reference(&plan.claim),
             "csi": {"driver": DRIVER, "volumeHandle": name, "volumeAttributes": {local::NODE: node}},
             "mountOptions": class.mount_options,
             "nodeAffinity": {"required": {"nodeSelectorTerms": [on_node]}},

@@ -1,9 +1,9 @@
+use control_fixtures::{ago, now, patched, storage::*, terminating};
 use fairlead_api::storage::{self, SELECTED_NODE, local};
 use fairlead_objects::{Cache, Object};
 use serde_json::{Value, json};
 
-use super::{attachment, claim, fixture::*, volume};
-use crate::workload::fixture::{ago, now, patched, terminating};
+use super::{attachment, claim, volume};
 
 fn with(volumes: &[(&str, Value)]) -> Cache {
     let mut cache = world();
@@ -174,7 +174,7 @@ fn local_claim_is_bound_only_after_its_node_confirms() {
         "pvc-c1"
     );
 
-    super::annotate(&mut made, local::CONFIRMED_BYTES, "1073741824");
+    fairlead_objects::annotate(&mut made, local::CONFIRMED_BYTES, "1073741824");
     put(&mut cache.persistent_volumes, made);
     let bound = claim::plan(&own, &cache, now());
     assert_eq!(storage::granted_bytes(&bound.claim), 1 << 30);
@@ -184,7 +184,7 @@ fn local_claim_is_bound_only_after_its_node_confirms() {
     assert!(storage::is_resize_pending(&growing.claim));
     assert_eq!(storage::granted_bytes(&growing.claim), 1 << 30);
     let mut grown = growing.volume.unwrap();
-    super::annotate(&mut grown, local::CONFIRMED_BYTES, "2147483648");
+    fairlead_objects::annotate(&mut grown, local::CONFIRMED_BYTES, "2147483648");
     put(&mut cache.persistent_volumes, grown);
     let done = claim::plan(&growing.claim, &cache, now()).claim;
     assert!(!storage::is_resize_pending(&done));
@@ -207,7 +207,7 @@ fn local_claim_that_cannot_be_met_gets_no_volume() {
     );
     assert!(plan.volume.is_none());
     assert_eq!(
-        crate::workload::annotation(&plan.claim, SELECTED_NODE),
+        fairlead_objects::annotation(&plan.claim, SELECTED_NODE),
         None
     );
 }

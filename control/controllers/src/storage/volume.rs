@@ -1,19 +1,21 @@
 //! What to do about one persistent volume.
 
 use fairlead_api::storage::{self, VOLUME_PROTECTION, local};
-use fairlead_objects::{Cache, EventType, Object, ObjectName};
+use fairlead_objects::{
+    Cache, EventType, Object, ObjectName, annotation, volume_matching::BOUND_BY_CONTROLLER,
+};
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::PersistentVolume, apimachinery::pkg::apis::meta::v1::Time};
 
-use super::{BOUND_BY_CONTROLLER, PROVISIONED_BY, remove_annotation, set_finalizer};
-use crate::workload::{News, annotation, news};
+use super::{PROVISIONED_BY, remove_annotation, set_finalizer};
+use crate::workload::{PlannedEvent, planned_event};
 
 /// Returns the volume as it should be. Its provisioner, or its node, deletes a released volume.
 pub(super) fn plan(
     seen: &PersistentVolume,
     cache: &Cache,
     now: Timestamp,
-) -> (PersistentVolume, Option<News>) {
+) -> (PersistentVolume, Option<PlannedEvent>) {
     let mut volume = seen.clone();
     let claim = storage::claim_of(seen).and_then(|(namespace, name)| {
         cache
@@ -61,7 +63,7 @@ pub(super) fn plan(
     (volume, event)
 }
 
-fn release(volume: &mut PersistentVolume, now: Timestamp) -> Option<News> {
+fn release(volume: &mut PersistentVolume, now: Timestamp) -> Option<PlannedEvent> {
     let has_deleter = annotation(volume, PROVISIONED_BY).is_some()
         || volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some());
     let failure = match storage::reclaim_policy(volume) {
@@ -88,7 +90,7 @@ fn release(volume: &mut PersistentVolume, now: Timestamp) -> Option<News> {
         return None;
     };
     set_phase(volume, "Failed", Some(message.clone()), now);
-    Some(news(EventType::Warning, reason, message))
+    Some(planned_event(EventType::Warning, reason, message))
 }
 
 /// Leaves the status alone if the phase is the same.

@@ -219,10 +219,10 @@ fn metadata(
 
 #[cfg(test)]
 mod tests {
+    use control_fixtures::{names, workload};
     use k8s_openapi::api::apps::v1::DaemonSet;
 
     use super::*;
-    use crate::workload::fixture::{names, workload};
 
     fn plan(image: &str, revisions: &[&ControllerRevision]) -> History {
         let set: DaemonSet = workload(&[

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use fairlead_objects::{About, EventType, Grace, Object, Recorder, WriteError};
+use fairlead_objects::{About, EventType, Grace, Object, Recorder, WriteError, any_controller};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
-use super::{Alarm, Identity, News};
+use super::{Alarm, Identity, PlannedEvent};
 use crate::{
     controller::{Context, Outcome},
     replica_set::claim::{self, Claims},
@@ -16,8 +16,8 @@ use crate::{
 /// Timers do not follow the wall clock when it is set, so a long wait is taken in steps.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
-/// A creation or deletion, as an event tells of it.
-pub(crate) struct Deed<'a> {
+/// A creation or deletion that an event reports.
+pub(crate) struct Operation<'a> {
     /// `Create` or `Delete`.
     pub(crate) verb: &'static str,
     pub(crate) kind: &'static str,
@@ -30,8 +30,8 @@ pub(crate) struct Deed<'a> {
 pub(crate) struct Pass<'a> {
     pub(crate) context: &'a Context,
     pub(crate) outcome: Outcome,
-    /// The message of the event about a deed. Each of upstream's controllers has its own words.
-    pub(crate) wording: fn(&Deed<'_>) -> String,
+    /// The message of the event about an operation. Each of upstream's controllers has its own words.
+    pub(crate) wording: fn(&Operation<'_>) -> String,
     about: About,
     owner: OwnerReference,
     recorder: Recorder,
@@ -43,8 +43,12 @@ impl<'a> Pass<'a> {
         Self {
             context,
             outcome: Outcome::default(),
-            wording: |deed| match (deed.failure, deed.verb) {
-                (None, verb) => format!("{verb}d {}: {}", deed.kind.to_lowercase(), deed.name),
+            wording: |operation| match (operation.failure, operation.verb) {
+                (None, verb) => format!(
+                    "{verb}d {}: {}",
+                    operation.kind.to_lowercase(),
+                    operation.name
+                ),
                 (Some(cause), "Create") => format!("Error creating: {cause}"),
                 (Some(cause), _) => format!("Error deleting: {cause}"),
             },
@@ -108,7 +112,7 @@ impl<'a> Pass<'a> {
         let owner = self.owner.clone();
         for orphan in &claims.adopt {
             self.update(orphan, |object: &mut K| {
-                if claim::any_controller(&*object).is_none() {
+                if any_controller(&*object).is_none() {
                     claim::adopt(object.metadata_mut(), &owner);
                     on_adoption(object);
                 }
@@ -183,7 +187,7 @@ impl<'a> Pass<'a> {
         result
     }
 
-    pub(crate) async fn record(&self, events: &[News]) {
+    pub(crate) async fn record(&self, events: &[PlannedEvent]) {
         for (kind, reason, message) in events {
             self.recorder
                 .record(&self.about, *kind, reason, message)
@@ -216,7 +220,7 @@ impl<'a> Pass<'a> {
         name: &str,
         failure: Option<&WriteError>,
     ) {
-        let message = (self.wording)(&Deed {
+        let message = (self.wording)(&Operation {
             verb,
             kind,
             name,

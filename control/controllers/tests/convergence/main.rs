@@ -56,7 +56,7 @@ fn controllers(store: &Store, registry: &Registry) -> tokio::task::JoinHandle<()
     config.autoscaler_period = Duration::from_millis(200);
     config.node_grace = Duration::from_secs(3600);
     config.client_authority = Some(fairlead_pki::Authority::generate("test").unwrap().into());
-    let forever = std::future::pending();
+    let forever = || Box::pin(std::future::pending());
     let informer = Informer::new(store.clone(), registry.clone());
     let controllers = fairlead_controllers::run(
         store.clone(),
@@ -64,10 +64,16 @@ fn controllers(store: &Store, registry: &Registry) -> tokio::task::JoinHandle<()
         informer.clone(),
         fairlead_outbound::Outbound::new(store.clone(), fairlead_outbound::Config::default()),
         config,
-        forever,
+        forever(),
+    );
+    let scheduler = fairlead_scheduler::run(
+        store.clone(),
+        informer.clone(),
+        fairlead_scheduler::Config::default(),
+        forever(),
     );
     tokio::spawn(async move {
-        tokio::join!(informer.run(), controllers);
+        tokio::join!(informer.run(), controllers, scheduler);
     })
 }
 

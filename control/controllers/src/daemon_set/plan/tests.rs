@@ -1,8 +1,8 @@
+use control_fixtures::{ago, in_phase, names, now, patched, terminating, workload};
 use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::workload::fixture::{self, ago, in_phase, names, now, patched, terminating, workload};
 
 fn node(name: &str, patch: Value) -> Node {
     patched(json!({"metadata": {"name": name}}), &[patch])
@@ -37,7 +37,7 @@ fn pod(name: &str, patches: &[Value]) -> Pod {
     };
     let placed =
         json!({"metadata": {"labels": {REVISION_LABEL: hash}}, "spec": {"nodeName": node}});
-    fixture::pod(name, &[&[placed][..], patches].concat())
+    control_fixtures::pod(name, &[&[placed][..], patches].concat())
 }
 
 fn created_on(plan: &Plan) -> Vec<&str> {

@@ -1,10 +1,8 @@
+use control_fixtures::{ago, names, now, terminating, workload};
+use fairlead_objects::annotation;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::workload::{
-    annotation,
-    fixture::{self, ago, names, now, terminating, workload},
-};
 
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
@@ -21,7 +19,7 @@ fn check_after(streak: &mut Streak, spec: Value, status: Value, pods: &[Pod]) ->
 
 /// A pod that has not been counted.
 fn pod(name: &str, patches: &[Value]) -> Pod {
-    let mut pod = fixture::pod(name, patches);
+    let mut pod = control_fixtures::pod(name, patches);
     pod.metadata.finalizers = Some(vec!["batch.kubernetes.io/job-tracking".to_owned()]);
     pod
 }
@@ -166,7 +164,7 @@ fn ended_pod_is_counted_once_in_three_steps() {
     let counted = status(&check(
         json!({}),
         listed,
-        &[fixture::pod("a", &[exited(0, 50)])],
+        &[control_fixtures::pod("a", &[exited(0, 50)])],
     ));
     assert_eq!(
         [
@@ -288,7 +286,7 @@ fn job_finishes_only_when_its_pods_have_stopped() {
     let second = check(
         late.clone(),
         status(&first),
-        &[fixture::pod("a", &[terminating()])],
+        &[control_fixtures::pod("a", &[terminating()])],
     );
     assert_eq!(conditions(&second), ["FailureTarget:DeadlineExceeded"]);
     let third = check(late, status(&second), &[]);
@@ -326,7 +324,10 @@ fn deleted_pods_delay_the_next_even_when_they_are_gone() {
     };
     let mut streak = Streak::default();
     for (pods, expected) in [
-        (vec![fixture::pod("surplus", &[deleted(1)])], (2, None)),
+        (
+            vec![control_fixtures::pod("surplus", &[deleted(1)])],
+            (2, None),
+        ),
         (vec![pod("a", &[deleted(4)])], (0, Some(ago(-6)))),
         (vec![], (0, Some(ago(-6)))),
         (vec![pod("b", &[deleted(2)])], (0, Some(ago(-18)))),
@@ -339,7 +340,7 @@ fn deleted_pods_delay_the_next_even_when_they_are_gone() {
 
 #[test]
 fn surplus_pod_that_is_needed_again_is_tracked_again() {
-    let survivor = [fixture::pod("a", &[])];
+    let survivor = [control_fixtures::pod("a", &[])];
     assert_eq!(names(&check(json!({}), json!({}), &survivor).track), ["a"]);
     for spec in [
         json!({"suspend": true}),
@@ -372,7 +373,7 @@ fn lowest_open_indexes_start_and_duplicates_go() {
     );
     let twins = [
         pod("a", &[at(0, 0)]),
-        pod("b", &[at(0, 0), fixture::in_phase("Pending")]),
+        pod("b", &[at(0, 0), control_fixtures::in_phase("Pending")]),
     ];
     assert_eq!(names(&check(spec, json!({}), &twins).delete), ["b"]);
 }

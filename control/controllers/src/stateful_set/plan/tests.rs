@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
+use control_fixtures::{in_phase, names, now, patched, terminating, workload};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::workload::fixture::{self, in_phase, names, now, patched, terminating, workload};
 
 fn set(spec: Value) -> StatefulSet {
     workload(&[
@@ -43,7 +43,7 @@ fn check(spec: Value, states: &str) -> Plan {
             'T' => terminating(),
             _ => json!({}),
         };
-        Some(fixture::pod(
+        Some(control_fixtures::pod(
             &format!("web-{ordinal}"),
             &[revision, condition],
         ))
@@ -180,7 +180,10 @@ fn retention_policy_chooses_the_owner_of_a_claim() {
             first.volume_claims[0].metadata.name.as_deref(),
             Some("data-web-0")
         );
-        let mut cache = cache(vec![fixture::pod("web-0", &[]), fixture::pod("web-1", &[])]);
+        let mut cache = cache(vec![
+            control_fixtures::pod("web-0", &[]),
+            control_fixtures::pod("web-1", &[]),
+        ]);
         for name in ["data-web-0", "data-web-1"] {
             let stored: PersistentVolumeClaim = patched(
                 json!({"metadata": {"name": name, "namespace": "shop"}}),

@@ -1,0 +1,275 @@
+//! The scheduler's picture of the cluster, and where a pod fits in it.
+
+use std::collections::{BTreeMap, HashMap, btree_map::Entry};
+
+use fairlead_objects::{Object, Table};
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+
+use crate::{
+    filter::{self, Refusal},
+    node_info::{NodeInfo, Resident},
+    nodes::{NodeId, Nodes},
+    peers::Peers,
+    pod_affinity::PodAffinity,
+    pod_queue::Causes,
+    profile::Profile,
+    score,
+    spread::Spread,
+    supply::Supply,
+    topology::Counts,
+    volumes::{IN_USE, Needs},
+};
+
+/// The nodes and what is, or is about to be, on each of them.
+#[derive(Default)]
+pub(crate) struct Cluster {
+    pub(crate) nodes: Nodes,
+    pub(crate) peers: Peers,
+    /// Where the pods of each controller are, by its uid.
+    pub(crate) owned: HashMap<String, Counts>,
+    /// Where each pod counts.
+    places: HashMap<String, NodeId>,
+    /// How many pods have each priority.
+    priorities: BTreeMap<i32, usize>,
+    /// The pods that wait for their victims to leave a node, by uid.
+    nominees: HashMap<String, (String, Resident)>,
+    /// Where in [`Nodes::order`] the next search begins, so that all nodes get their turn.
+    cursor: usize,
+}
+
+/// A pod that needs a node, and what decides where it fits.
+pub(crate) struct Applicant<'a> {
+    pub(crate) pod: &'a Pod,
+    pub(crate) resident: Resident,
+    pub(crate) profile: &'a Profile,
+    pub(crate) namespaces: &'a Table<Namespace>,
+    /// Where it would get an address, if not everywhere.
+    supply: Option<&'a Supply>,
+    needs: &'a Needs,
+}
+
+/// Why a pod fits nowhere.
+#[derive(Debug)]
+pub(crate) struct Unfit {
+    /// In upstream's words.
+    pub(crate) message: String,
+    /// The changes that could help.
+    pub(crate) causes: Causes,
+}
+
+impl<'a> Applicant<'a> {
+    pub(crate) fn new(
+        pod: &'a Pod,
+        supply: Option<&'a Supply>,
+        namespaces: &'a Table<Namespace>,
+        needs: &'a Needs,
+        profile: &'a Profile,
+    ) -> Self {
+        Self {
+            pod,
+            resident: Resident::new(pod),
+            profile,
+            supply,
+            namespaces,
+            needs,
+        }
+    }
+}
+
+impl Cluster {
+    /// Returns the test that says why a pod cannot run on a node.
+    pub(crate) fn filter<'a>(
+        &'a self,
+        applicant: &'a Applicant<'a>,
+    ) -> impl Fn(&'a NodeInfo) -> Option<Refusal<'a>> {
+        let Applicant {
+            pod,
+            resident,
+            supply,
+            namespaces,
+            needs,
+            ..
+        } = applicant;
+        let spread = Spread::new(pod, &resident.peer, &self.peers, &self.nodes);
+        let affinity = PodAffinity::new(&resident.peer, &self.peers, &self.nodes, namespaces);
+        let has_address = supply.map(|supply| supply.reach(self.lodgers(supply)));
+        let is_in_use = needs.exclusive.iter().any(|claim| {
+            let mut others = self.nodes.iter().flat_map(NodeInfo::residents);
+            others.any(|other| {
+                other.claims.contains(claim) && other.standing.uid != resident.standing.uid
+            })
+        });
+        let obstacle = needs.obstacle.as_deref().or(is_in_use.then_some(IN_USE));
+        move |info: &'a NodeInfo| {
+            if let Some(refusal) = filter::refusal(pod, resident, info) {
+                Some(refusal)
+            } else if let Some(message) = obstacle.or_else(|| needs.refusal(info)) {
+                Some(Refusal::Plain(Causes::STORAGE, message))
+            } else if let Some(message) = spread.refusal(info).or_else(|| affinity.refusal(info)) {
+                Some(Refusal::Plain(Causes::PEERS, message))
+            } else {
+                let lacks_address = has_address.as_ref().is_some_and(|has| !has(&info.name));
+                let message = "node(s) had no free address of the pod's subnet";
+                lacks_address.then_some(Refusal::Plain(Causes::ADDRESSES, message))
+            }
+        }
+    }
+
+    /// Whether any pod has a lower priority than this.
+    pub(crate) fn has_lower(&self, priority: i32) -> bool {
+        self.priorities.range(..priority).next().is_some()
+    }
+
+    pub(crate) fn is_placed(&self, uid: &str) -> bool {
+        self.places.contains_key(uid)
+    }
+
+    /// The node that a pod has made room on.
+    pub(crate) fn nominated(&self, uid: &str) -> Option<&NodeInfo> {
+        self.nodes.get(&self.nominees.get(uid)?.0)
+    }
+
+    /// The best of a sample of the nodes that a pod fits.
+    pub(crate) fn best(&mut self, applicant: &Applicant<'_>) -> Result<String, Unfit> {
+        let (fitting, examined) = self.sample(applicant);
+        let best = score::best(self, applicant, &fitting).map(|info| info.name.clone());
+        self.cursor += examined;
+        best.ok_or_else(|| self.explain(applicant))
+    }
+
+    /// Some fitting nodes, and how many were examined to find them.
+    fn sample<'a>(&'a self, applicant: &'a Applicant<'a>) -> (Vec<&'a NodeInfo>, usize) {
+        let (order, refusal) = (self.nodes.order(), self.filter(applicant));
+        let nominated = self.nominated(applicant.pod.uid());
+        if let Some(info) = nominated.filter(|info| refusal(info).is_none()) {
+            return (vec![info], 0);
+        }
+        let (passed, next) = order.split_at(self.cursor % order.len().max(1));
+        let mut examined = 0;
+        let infos = next.iter().chain(passed).map(|id| &self.nodes[*id]);
+        let fitting = infos
+            .inspect(|_| examined += 1)
+            .filter(|info| refusal(info).is_none());
+        let mut fitting = Vec::from_iter(fitting.take(applicant.profile.sample_size(order.len())));
+        let is_promising = |info: &&NodeInfo| !applicant.needs.avoided.contains(&info.name);
+        if fitting.iter().any(is_promising) {
+            fitting.retain(is_promising);
+        }
+        (fitting, examined)
+    }
+
+    fn explain(&self, applicant: &Applicant<'_>) -> Unfit {
+        let (order, refusal) = (self.nodes.order(), self.filter(applicant));
+        let unavailable = format!("0/{} nodes are available", order.len());
+        if let Some(obstacle) = &applicant.needs.obstacle {
+            let message = format!("{unavailable}: {obstacle}.");
+            return Unfit {
+                message,
+                causes: Causes::STORAGE,
+            };
+        }
+        // A further node may always help.
+        let mut causes = Causes::NODES;
+        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+        for info in order.iter().map(|id| &self.nodes[*id]) {
+            let Some(refusal) = refusal(info) else {
+                continue;
+            };
+            causes = causes | refusal.cause();
+            for message in refusal.messages(&applicant.resident, info) {
+                *counts.entry(message).or_default() += 1;
+            }
+        }
+        let mut parts = Vec::from_iter(
+            counts
+                .iter()
+                .map(|(message, count)| format!("{count} {message}")),
+        );
+        parts.sort();
+        let message = if order.is_empty() {
+            "no nodes available to schedule pods".to_owned()
+        } else {
+            format!("{unavailable}: {}.", parts.join(", "))
+        };
+        Unfit { message, causes }
+    }
+
+    pub(crate) fn nominate(&mut self, pod: &Pod, node: Option<&str>) -> bool {
+        let Some(node) = node else {
+            return self.nominees.remove(pod.uid()).is_some();
+        };
+        self.nominees
+            .insert(pod.uid().to_owned(), (node.to_owned(), Resident::new(pod)));
+        false
+    }
+
+    /// Decides as if the nominees of at least the applicant's priority were on their nodes already.
+    pub(crate) fn with_nominees<T>(
+        &mut self,
+        applicant: &Applicant<'_>,
+        decide: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let own = &applicant.resident.standing;
+        let ahead = self.nominees.values().filter(|(_, nominee)| {
+            nominee.standing.priority >= own.priority && nominee.standing.uid != own.uid
+        });
+        let ahead: Vec<_> = ahead.cloned().collect();
+        for (node, nominee) in &ahead {
+            self.set(&nominee.standing.uid, node, nominee.clone());
+        }
+        let decided = decide(self);
+        for (_, nominee) in &ahead {
+            self.remove(&nominee.standing.uid);
+        }
+        decided
+    }
+
+    /// How many pods of a subnet the nodes have that have any.
+    fn lodgers(&self, supply: &Supply) -> BTreeMap<&str, u64> {
+        let nodes = self.nodes.iter().map(|info| {
+            let counts = supply.namespaces.iter().map(|one| info.lodgers(one));
+            (info.name.as_str(), counts.sum())
+        });
+        nodes.filter(|(_, count)| *count > 0).collect()
+    }
+
+    pub(crate) fn set(&mut self, uid: &str, node: &str, resident: Resident) {
+        self.remove(uid);
+        let id = self.nodes.number(node);
+        self.places.insert(uid.to_owned(), id);
+        self.peers.insert(&resident.peer, id);
+        if let Some(owner) = &resident.owner {
+            self.owned.entry(owner.clone()).or_default().add(id, 1);
+        }
+        *self
+            .priorities
+            .entry(resident.standing.priority)
+            .or_default() += 1;
+        self.nodes[id].insert(uid, resident);
+    }
+
+    pub(crate) fn remove(&mut self, uid: &str) {
+        let Some(id) = self.places.remove(uid) else {
+            return;
+        };
+        let resident = self.nodes[id]
+            .remove(uid)
+            .expect("a placed pod is on its node");
+        self.peers.remove(&resident.peer, id);
+        if let Some(owner) = &resident.owner
+            && let Some(siblings) = self.owned.get_mut(owner)
+        {
+            siblings.add(id, -1);
+            if siblings.is_empty() {
+                self.owned.remove(owner);
+            }
+        }
+        if let Entry::Occupied(mut count) = self.priorities.entry(resident.standing.priority) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        self.nodes.release(id);
+    }
+}

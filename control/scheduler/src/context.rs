@@ -1,0 +1,32 @@
+//! What the scheduler reads and writes through.
+
+use std::sync::Arc;
+
+use fairlead_objects::{Cache, Informer, Recorder, Writer};
+
+use crate::{metrics::SchedulerMetrics, profile::Profiles};
+
+/// The scheduler's settings.
+#[derive(Clone, Debug, Default)]
+pub struct Config {
+    /// How it places the pods of each `schedulerName`.
+    pub profiles: Profiles,
+    /// Where it counts its decisions.
+    pub metrics: Arc<SchedulerMetrics>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) config: Config,
+    pub(crate) informer: Informer,
+    /// Its writes bypass webhooks and policies.
+    pub(crate) writer: Writer,
+    pub(crate) recorder: Recorder,
+}
+
+impl Context {
+    /// The cluster as it is known now.
+    pub(crate) fn cache(&self) -> Cache {
+        self.informer.cache()
+    }
+}

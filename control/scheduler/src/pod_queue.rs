@@ -1,0 +1,303 @@
+//! The pods that wait for a node: those to try now, by priority and then by age; those that were just refused and
+//! back off; those that wait for the cluster to change.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+    ops::BitOr,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use fairlead_objects::ObjectName;
+use tokio::{sync::Notify, time::Instant};
+
+/// A set of reasons for which pods fit nowhere. A change wakes only the pods whose reasons it may remove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Causes(u8);
+
+impl Causes {
+    /// The nodes' labels and taints, or a lack of nodes.
+    pub(crate) const NODES: Self = Self(1);
+    /// Resources and host ports.
+    pub(crate) const ROOM: Self = Self(2);
+    /// Affinity between pods, and topology spread.
+    pub(crate) const PEERS: Self = Self(4);
+    pub(crate) const STORAGE: Self = Self(8);
+    /// A full subnet.
+    pub(crate) const ADDRESSES: Self = Self(16);
+    /// All that another pod can be to blame for.
+    pub(crate) const OTHER_PODS: Self = Self(2 | 4 | 8 | 16);
+    pub(crate) const ALL: Self = Self(u8::MAX);
+
+    fn overlaps(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+impl BitOr for Causes {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// See the [module](self).
+pub(crate) struct PodQueue {
+    /// The first wait after a refusal, and the longest.
+    back_off: (Duration, Duration),
+    state: Mutex<Waiting>,
+    wake: Notify,
+}
+
+/// A pod that has left the queue for an attempt.
+pub(crate) struct Turn {
+    pub(crate) name: ObjectName,
+    pub(crate) priority: i32,
+    /// [`Waiting::serial`] when it left.
+    began: u64,
+}
+
+#[derive(Default)]
+struct Waiting {
+    active: BTreeMap<(Reverse<i32>, u64), ObjectName>,
+    backing_off: BTreeMap<(Instant, u64), (ObjectName, i32)>,
+    /// With the end of each pod's back-off, and its priority.
+    parked: HashMap<Causes, HashMap<ObjectName, (Instant, i32)>>,
+    places: HashMap<ObjectName, Place>,
+    attempts: HashMap<ObjectName, u32>,
+    /// The serial of the latest change of each kind.
+    changes: HashMap<Causes, u64>,
+    serial: u64,
+}
+
+/// A pod's key in one of the three lists.
+enum Place {
+    Active((Reverse<i32>, u64)),
+    BackingOff((Instant, u64)),
+    Parked(Causes),
+}
+
+impl PodQueue {
+    pub(crate) fn new(back_off: (Duration, Duration)) -> Self {
+        Self {
+            back_off,
+            state: Mutex::default(),
+            wake: Notify::new(),
+        }
+    }
+
+    /// A pod to try now.
+    pub(crate) fn add(&self, name: ObjectName, priority: i32) {
+        self.state().activate(name, priority);
+        self.wake.notify_one();
+    }
+
+    /// A pod that needs no node any more.
+    pub(crate) fn remove(&self, name: &ObjectName) {
+        let mut state = self.state();
+        state.take_out(name);
+        state.attempts.remove(name);
+    }
+
+    /// Whether a pod waits for its turn.
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.state().active.is_empty()
+    }
+
+    /// The next pod to try.
+    pub(crate) async fn next(&self) -> Turn {
+        loop {
+            let wake = self.wake.notified();
+            let due = {
+                let mut state = self.state();
+                state.promote(Instant::now());
+                if let Some(((Reverse(priority), _), name)) = state.active.pop_first() {
+                    state.places.remove(&name);
+                    return Turn {
+                        name,
+                        priority,
+                        began: state.serial,
+                    };
+                }
+                state.backing_off.keys().next().map(|(at, _)| *at)
+            };
+            match due {
+                Some(at) => {
+                    // Either is a reason to look again.
+                    let _ = tokio::time::timeout_at(at, wake).await;
+                }
+                None => wake.await,
+            }
+        }
+    }
+
+    /// A pod that no node could take. If one of its causes may have gone during its turn, it is tried again after its
+    /// back-off; otherwise it waits for such a change.
+    pub(crate) fn park(&self, turn: Turn, causes: Causes) {
+        let Turn {
+            name,
+            priority,
+            began,
+        } = turn;
+        let mut state = self.state();
+        // The pod itself has changed meanwhile, and has another turn.
+        if state.places.contains_key(&name) {
+            return;
+        }
+        let attempts = state.attempts.entry(name.clone()).or_default();
+        let (first, longest) = self.back_off;
+        let until = Instant::now() + first.saturating_mul(1 << (*attempts).min(16)).min(longest);
+        *attempts += 1;
+        if state
+            .changes
+            .iter()
+            .any(|(changed, at)| changed.overlaps(causes) && *at > began)
+        {
+            state.back_off(name, priority, until);
+            self.wake.notify_one();
+        } else {
+            state.places.insert(name.clone(), Place::Parked(causes));
+            state
+                .parked
+                .entry(causes)
+                .or_default()
+                .insert(name, (until, priority));
+        }
+    }
+
+    /// The cluster has changed so that these causes may be gone.
+    pub(crate) fn wake(&self, changed: Causes) {
+        let mut state = self.state();
+        let serial = state.next_serial();
+        state.changes.insert(changed, serial);
+        let woken = Vec::from_iter(
+            state
+                .parked
+                .extract_if(|causes, _| causes.overlaps(changed)),
+        );
+        for (name, (until, priority)) in woken.into_iter().flat_map(|(_, pods)| pods) {
+            state.back_off(name, priority, until);
+            self.wake.notify_one();
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, Waiting> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Waiting {
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    fn take_out(&mut self, name: &ObjectName) {
+        match self.places.remove(name) {
+            Some(Place::Active(key)) => drop(self.active.remove(&key)),
+            Some(Place::BackingOff(key)) => drop(self.backing_off.remove(&key)),
+            Some(Place::Parked(causes)) => {
+                self.parked.entry(causes).or_default().remove(name);
+            }
+            None => {}
+        }
+    }
+
+    fn activate(&mut self, name: ObjectName, priority: i32) {
+        if matches!(self.places.get(&name), Some(Place::Active(_))) {
+            return;
+        }
+        self.take_out(&name);
+        let key = (Reverse(priority), self.next_serial());
+        self.places.insert(name.clone(), Place::Active(key));
+        self.active.insert(key, name);
+    }
+
+    fn back_off(&mut self, name: ObjectName, priority: i32, until: Instant) {
+        let key = (until, self.next_serial());
+        self.places.insert(name.clone(), Place::BackingOff(key));
+        self.backing_off.insert(key, (name, priority));
+    }
+
+    fn promote(&mut self, now: Instant) {
+        while let Some(entry) = self
+            .backing_off
+            .first_entry()
+            .filter(|entry| entry.key().0 <= now)
+        {
+            let (name, priority) = entry.remove();
+            self.activate(name, priority);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn queue(pods: &[(&str, i32)]) -> PodQueue {
+        let queue = PodQueue::new((Duration::from_secs(1), Duration::from_secs(10)));
+        for (name, priority) in pods {
+            queue.add(ObjectName::new("shop", *name), *priority);
+        }
+        queue
+    }
+
+    /// After how many seconds the next pod comes, if any does.
+    async fn wait(queue: &PodQueue) -> Option<(u64, Turn)> {
+        let began = Instant::now();
+        let turn = tokio::time::timeout(Duration::from_secs(600), queue.next())
+            .await
+            .ok()?;
+        Some((began.elapsed().as_secs(), turn))
+    }
+
+    #[tokio::test]
+    async fn higher_priority_comes_first_then_the_older() {
+        let queue = queue(&[("a", 0), ("b", 0), ("c", 10)]);
+        for expected in ["c", "a", "b"] {
+            assert_eq!(queue.next().await.name.name, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_change_that_could_help_wakes_a_pod() {
+        for (changed, is_early, is_woken) in [
+            (Causes::ROOM, false, true),
+            (Causes::ROOM, true, true),
+            (Causes::OTHER_PODS, false, true),
+            (Causes::PEERS, false, false),
+            (Causes::STORAGE, true, false),
+        ] {
+            let queue = queue(&[("a", 0)]);
+            let turn = queue.next().await;
+            if is_early {
+                queue.wake(changed);
+            }
+            queue.park(turn, Causes::NODES | Causes::ROOM);
+            if !is_early {
+                queue.wake(changed);
+            }
+            assert_eq!(
+                wait(&queue).await.is_some(),
+                is_woken,
+                "{changed:?} {is_early}"
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn back_off_doubles_until_the_pod_is_removed() {
+        let queue = queue(&[("a", 0)]);
+        for expected_s in [0, 1, 2, 4, 8, 10, 10] {
+            let (waited_s, turn) = wait(&queue).await.unwrap();
+            assert_eq!(waited_s, expected_s);
+            queue.park(turn, Causes::ROOM);
+            queue.wake(Causes::ALL);
+        }
+        queue.remove(&ObjectName::new("shop", "a"));
+        assert!(wait(&queue).await.is_none());
+    }
+}

@@ -1,0 +1,195 @@
+//! The search for victims on one node.
+//!
+//! It holds the lock that the informer needs. The filters about other nodes build tables of the whole cluster, so
+//! they run only where the node's own filters pass, and for most pods only twice there.
+
+use super::{Budget, Preemption, lower};
+use crate::{
+    cluster::{Applicant, Cluster},
+    filter,
+    node_info::{NodeInfo, Resident},
+};
+
+/// A pod that may leave, and whether a budget protects it.
+type Candidate<'a> = (&'a Resident, bool);
+
+/// What stays the same from node to node.
+pub(super) struct Search<'a> {
+    pub(super) applicant: &'a Applicant<'a>,
+    pub(super) budgets: &'a [Budget],
+    /// Runs all filters.
+    pub(super) passes_all: &'a dyn Fn(&Cluster, &NodeInfo) -> bool,
+}
+
+impl Search<'_> {
+    /// Takes all pods of lower priority off the node, then puts back each one that leaves enough room.
+    pub(super) fn on_node(&self, cluster: &mut Cluster, node: String) -> Option<Preemption> {
+        let info = cluster.nodes.get(&node)?;
+        let mut emptied = NodeInfo::default();
+        emptied.set_node(info.node.clone());
+        if !self.passes_own(&emptied) {
+            return None;
+        }
+        let mut removed: Vec<Resident> = lower(info, self.applicant).cloned().collect();
+        removed.sort_by(|one, other| one.standing.rank().cmp(&other.standing.rank()));
+        let victims = self.victims(
+            cluster,
+            &node,
+            &in_order_of_reprieve(&removed, self.budgets),
+        );
+        let found = victims.map(|victims| {
+            let violations = victims
+                .iter()
+                .filter(|(_, is_protected)| *is_protected)
+                .count();
+            let mut victims =
+                Vec::from_iter(victims.iter().map(|(victim, _)| victim.standing.clone()));
+            victims.sort_by(|one, other| one.rank().cmp(&other.rank()));
+            Preemption {
+                node: node.clone(),
+                victims,
+                violations,
+            }
+        });
+        for resident in removed {
+            cluster.set(&resident.standing.uid.clone(), &node, resident);
+        }
+        found
+    }
+
+    /// Whether the filters pass that look only at the node and its pods.
+    fn passes_own(&self, info: &NodeInfo) -> bool {
+        filter::refusal(self.applicant.pod, &self.applicant.resident, info).is_none()
+    }
+
+    fn victims<'r>(
+        &self,
+        cluster: &mut Cluster,
+        node: &str,
+        candidates: &[Candidate<'r>],
+    ) -> Option<Vec<Candidate<'r>>> {
+        let has_room = |cluster: &Cluster| {
+            cluster
+                .nodes
+                .get(node)
+                .is_some_and(|info| self.passes_own(info))
+        };
+        let fits = |cluster: &Cluster| {
+            let info = cluster.nodes.get(node);
+            has_room(cluster) && info.is_some_and(|info| (self.passes_all)(cluster, info))
+        };
+        take_off(cluster, candidates);
+        if !fits(cluster) {
+            return None;
+        }
+        let victims = reprieve(cluster, node, candidates, has_room);
+        if fits(cluster) {
+            return Some(victims);
+        }
+        // A pod that was put back is in the way by a rule, not by its size.
+        take_off(cluster, candidates);
+        Some(reprieve(cluster, node, candidates, fits))
+    }
+}
+
+fn take_off(cluster: &mut Cluster, candidates: &[Candidate<'_>]) {
+    for (resident, _) in candidates {
+        cluster.remove(&resident.standing.uid);
+    }
+}
+
+/// Puts back each candidate with which the applicant still `fits`, and returns the others.
+fn reprieve<'r>(
+    cluster: &mut Cluster,
+    node: &str,
+    candidates: &[Candidate<'r>],
+    fits: impl Fn(&Cluster) -> bool,
+) -> Vec<Candidate<'r>> {
+    let mut victims = Vec::new();
+    for &(resident, is_protected) in candidates {
+        cluster.set(&resident.standing.uid, node, resident.clone());
+        if !fits(cluster) {
+            cluster.remove(&resident.standing.uid);
+            victims.push((resident, is_protected));
+        }
+    }
+    victims
+}
+
+/// The pods that a budget protects come first, and those that are leaving anyway come last.
+fn in_order_of_reprieve<'a>(residents: &'a [Resident], budgets: &[Budget]) -> Vec<Candidate<'a>> {
+    let mut left: Vec<i64> = budgets.iter().map(|budget| budget.allowed).collect();
+    let mut ordered = Vec::new();
+    for resident in residents {
+        let peer = &resident.peer;
+        let mut is_protected = false;
+        for (budget, left) in budgets.iter().zip(&mut left) {
+            if !peer.is_terminating
+                && budget.namespace == peer.namespace
+                && budget.selector.matches(&peer.labels)
+            {
+                *left -= 1;
+                is_protected |= *left < 0;
+            }
+        }
+        ordered.push((resident, is_protected));
+    }
+    ordered.sort_by_key(|(resident, is_protected)| (!is_protected, resident.peer.is_terminating));
+    ordered
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, sync::Arc};
+
+    use control_fixtures::{patched, pod};
+    use fairlead_objects::Table;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn tables_of_the_cluster_are_not_built_for_each_victim() {
+        let sized = |priority: i32, cpu: i32| {
+            let container =
+                json!({"name": "c", "resources": {"requests": {"cpu": cpu.to_string()}}});
+            json!({"spec": {"priority": priority, "containers": [container]}})
+        };
+        let elsewhere = json!({"spec": {"nodeSelector": {"a": "b"}}});
+        for (patches, expected) in [
+            (vec![sized(5, 3)], (Some(3), 2)),
+            (vec![sized(5, 20)], (None, 0)),
+            (vec![sized(5, 3), elsewhere], (None, 0)),
+        ] {
+            let mut cluster = Cluster::default();
+            let node = json!({"metadata": {"name": "n1"}, "status": {"allocatable": {"cpu": "20", "pods": "99"}}});
+            cluster.nodes.set("n1", Some(Arc::new(patched(node, &[]))));
+            for number in 0..20 {
+                let (name, priority) = (format!("p{number}"), if number == 0 { 9 } else { 1 });
+                cluster.set(
+                    &name,
+                    "n1",
+                    Resident::new(&pod(&name, &[sized(priority, 1)])),
+                );
+            }
+            let (urgent, namespaces, builds) =
+                (pod("urgent", &patches), Table::default(), Cell::new(0));
+            let (needs, profile) = Default::default();
+            let applicant = Applicant::new(&urgent, None, &namespaces, &needs, &profile);
+            let search = Search {
+                applicant: &applicant,
+                budgets: &[],
+                passes_all: &|cluster, info| {
+                    builds.set(builds.get() + 1);
+                    cluster.filter(&applicant)(info).is_none()
+                },
+            };
+            let found = search.on_node(&mut cluster, "n1".to_owned());
+            assert_eq!(
+                (found.map(|found| found.victims.len()), builds.get()),
+                expected
+            );
+            assert_eq!(cluster.nodes.get("n1").unwrap().count(), 20);
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The loop that takes pods from the queue, decides on their nodes, and starts the writes.
+
+mod binding;
+mod changes;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use fairlead_objects::{Cache, Change, Object, ObjectName, Observer};
+use k8s_openapi::api::core::v1::Pod;
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot, watch},
+    task::JoinSet,
+};
+use tracing::{debug, error};
+
+use crate::{
+    assignments::{self, Assignment},
+    cluster::{Applicant, Unfit},
+    context::Context,
+    pending::{nominated_node, unplaced, wants_node},
+    pod_queue::{Causes, PodQueue, Turn},
+    preemption::Preemption,
+    profile::Profiles,
+    state::State,
+    supply::Supply,
+    victims, volume_binding,
+    volumes::Needs,
+};
+
+/// How far decisions may be ahead of the store. Without a limit, an urgent pod would queue behind all earlier writes.
+const WRITES_MAX: usize = 256;
+/// How often pods that found no node are tried again even if nothing that matters seems to have
+/// changed.
+const RETRY_ALL: Duration = Duration::from_secs(30);
+
+/// The scheduler.
+pub(crate) struct Scheduler {
+    context: Context,
+    queue: PodQueue,
+    state: State,
+    /// Held from the look at whether a pod needs a node until it has one.
+    deciding: Mutex<()>,
+    /// Pods whose claims wait take turns, so that each sees which volumes the one before has reserved.
+    volume_turn: tokio::sync::Mutex<()>,
+    /// Fires when a claim or a volume changes.
+    storage: watch::Sender<()>,
+    assignments: mpsc::Sender<Assignment>,
+}
+
+/// What is to become of a pod.
+struct Decision {
+    pod: Arc<Pod>,
+    needs: Needs,
+    node: Result<String, (Unfit, Option<Preemption>)>,
+}
+
+impl Scheduler {
+    /// Schedules for one term of leadership. Its tasks end when the future is dropped.
+    pub(crate) async fn lead(context: Context) {
+        let mut tasks = JoinSet::new();
+        let (assignments, waiting) = mpsc::channel(assignments::WAITING_MAX);
+        let scheduler = Arc::new(Self {
+            context: context.clone(),
+            queue: PodQueue::new(context.config.profiles.back_off),
+            state: State::default(),
+            deciding: Mutex::default(),
+            volume_turn: tokio::sync::Mutex::default(),
+            storage: watch::Sender::new(()),
+            assignments,
+        });
+        let recording = scheduler.clone();
+        tasks.spawn(async move { assignments::record_all(waiting, &recording.queue).await });
+        tasks.spawn(scheduler.clone().run());
+        let retried = scheduler.clone();
+        tasks.spawn(async move {
+            loop {
+                tokio::time::sleep(RETRY_ALL).await;
+                retried.queue.wake(Causes::ALL);
+            }
+        });
+        let observer: Arc<Observer> =
+            Arc::new(move |change: &Change, _: &Cache| scheduler.observe(change));
+        context.informer.observe(&observer).await;
+        let ended = tasks.join_next().await;
+        error!(?ended, "a task of the scheduler ended; it starts again");
+    }
+
+    fn profiles(&self) -> &Profiles {
+        &self.context.config.profiles
+    }
+
+    async fn run(self: Arc<Self>) {
+        let permits = Arc::new(Semaphore::new(WRITES_MAX));
+        let mut writes = JoinSet::new();
+        // The last pod that waits for `volume_turn`, at each priority. Its sender is dropped with its decision.
+        let mut undecided: BTreeMap<i32, oneshot::Receiver<()>> = BTreeMap::new();
+        loop {
+            let permit = Arc::clone(&permits).acquire_owned().await;
+            let turn = self.queue.next().await;
+            self.context.informer.listed().await;
+            // This pod must not take the room of a more urgent one.
+            while let Some(urgent) = undecided
+                .last_entry()
+                .filter(|entry| *entry.key() > turn.priority)
+            {
+                let _decided = urgent.remove().await;
+            }
+            let scheduler = Arc::clone(&self);
+            let Some((pod, cache, needs)) = self.look_up(&turn.name) else {
+                continue;
+            };
+            if needs.waits() {
+                // Without a permit: slow storage must not hold up other pods.
+                let (deciding, decided) = oneshot::channel();
+                undecided.insert(turn.priority, decided);
+                writes.spawn(async move { scheduler.schedule_with_volumes(turn, deciding).await });
+            } else if let Some(decision) = self.decide(pod, &cache, needs) {
+                writes.spawn(async move {
+                    scheduler.carry_out(decision, turn).await;
+                    drop(permit);
+                });
+            }
+            while writes.try_join_next().is_some() {}
+        }
+    }
+
+    fn look_up(&self, name: &ObjectName) -> Option<(Arc<Pod>, Cache, Needs)> {
+        let cache = self.context.cache();
+        let pod = unplaced(&self.state, &cache, name)?;
+        let needs = Needs::of(&pod, &cache);
+        Some((pod, cache, needs))
+    }
+
+    /// `None` if the pod has been placed meanwhile.
+    fn decide(&self, pod: Arc<Pod>, cache: &Cache, needs: Needs) -> Option<Decision> {
+        let _deciding = self.deciding.lock().unwrap_or_else(PoisonError::into_inner);
+        let profile = self
+            .profiles()
+            .of(&pod)
+            .filter(|_| !self.state.is_placed(pod.uid()))?;
+        let (began, supply) = (Instant::now(), Supply::of(cache, &pod));
+        let applicant = Applicant::new(&pod, supply.as_ref(), &cache.namespaces, &needs, profile);
+        let node = self
+            .state
+            .place(&applicant)
+            .map_err(|unfit| (unfit, self.preempt(&applicant, cache)));
+        self.context
+            .config
+            .metrics
+            .note(began.elapsed(), node.is_ok());
+        Some(Decision { pod, needs, node })
+    }
+
+    fn preempt(&self, applicant: &Applicant<'_>, cache: &Cache) -> Option<Preemption> {
+        let (pod, plan) = (
+            applicant.pod,
+            self.state.preempt(applicant, &victims::budgets(cache)),
+        );
+        // If the pod went during the search, no later change would end its reservation.
+        let now = self.context.cache().pods.get(&pod.object_name()).cloned();
+        if !now.is_some_and(|now| now.uid() == pod.uid() && wants_node(&now)) {
+            self.state.nominate(pod, None);
+            return None;
+        }
+        if plan.is_none() && nominated_node(pod).is_some() {
+            // Other pods may fit into the room that was reserved.
+            self.queue.wake(Causes::OTHER_PODS);
+        }
+        plan
+    }
+
+    async fn carry_out(&self, Decision { pod, node, .. }: Decision, turn: Turn) {
+        let (unfit, plan) = match node {
+            Ok(node) => return self.bind(&pod, &node, turn).await,
+            Err(refusal) => refusal,
+        };
+        debug!(pod = %turn.name, message = unfit.message, "no node fits");
+        // A pod that has made room must notice when its victims are gone, whatever they were in the way of.
+        let causes = plan.as_ref().map_or(unfit.causes, |_| Causes::ALL);
+        self.queue.park(turn, causes);
+        self.refuse(
+            &pod,
+            unfit.message,
+            plan.as_ref().map(|plan| plan.node.as_str()),
+        )
+        .await;
+        if let Some(plan) = plan {
+            victims::evict(&self.context, &pod, &plan).await;
+        }
+    }
+
+    async fn schedule_with_volumes(&self, turn: Turn, deciding: oneshot::Sender<()>) {
+        let volume_turn = self.volume_turn.lock().await;
+        let found = self.look_up(&turn.name);
+        let Some(decision) = found.and_then(|(pod, cache, needs)| self.decide(pod, &cache, needs))
+        else {
+            return;
+        };
+        drop(deciding);
+        let Ok(node) = &decision.node else {
+            drop(volume_turn);
+            return self.carry_out(decision, turn).await;
+        };
+        let begun = volume_binding::begin(&self.context, &decision.needs, node).await;
+        drop(volume_turn);
+        self.bind_with_volumes(&decision.pod, node, begun, turn)
+            .await;
+    }
+}
