@@ -7,6 +7,7 @@ use fairlead_api::{catalog::Catalog, metadata, status::Status};
 use fairlead_outbound::Outbound;
 use fairlead_registry::{Context, Decision, Deletion, Draft, Registry, Subject};
 use fairlead_store::{Snapshot, Store};
+use futures::future::BoxFuture;
 use serde_json::Value;
 
 use crate::{
@@ -199,23 +200,31 @@ impl Chain {
     }
 
     /// One round of the configured mutators. Each records its call in `reinvocation`.
-    async fn mutate(
-        &self,
-        attributes: &Attributes<'_>,
-        object: &mut Value,
-        reinvocation: &mut Reinvocation,
-    ) -> Result<(), Status> {
-        let Steps {
-            policies, webhooks, ..
-        } = &*self.0;
-        policies.mutate(attributes, object, reinvocation).await?;
-        webhooks.mutate(attributes, object, reinvocation).await
+    fn mutate<'a>(
+        &'a self,
+        attributes: &'a Attributes<'_>,
+        object: &'a mut Value,
+        reinvocation: &'a mut Reinvocation,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(async move {
+            let Steps {
+                policies, webhooks, ..
+            } = &*self.0;
+            policies.mutate(attributes, object, reinvocation).await?;
+            webhooks.mutate(attributes, object, reinvocation).await
+        })
     }
 
     /// The configured validators.
-    async fn validate(&self, attributes: &Attributes<'_>, object: &Value) -> Result<(), Status> {
-        self.0.policies.validate(attributes, object).await?;
-        self.0.webhooks.validate(attributes, object).await
+    fn validate<'a>(
+        &'a self,
+        attributes: &'a Attributes<'_>,
+        object: &'a Value,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(async move {
+            self.0.policies.validate(attributes, object).await?;
+            self.0.webhooks.validate(attributes, object).await
+        })
     }
 
     fn catalog(&self) -> Arc<Catalog> {

@@ -10,6 +10,7 @@ use fairlead_api::kinds::API_SERVICE;
 use fairlead_objects::{Derived, ObjectName, Writer};
 use fairlead_outbound::{Outbound, Target};
 use fairlead_store::{Key, Store, WatchError};
+use futures::future::BoxFuture;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
     kube_aggregator::pkg::apis::apiregistration::v1::{APIService, APIServiceCondition},
@@ -74,7 +75,11 @@ impl Aggregator {
     }
 
     /// Checks the servers until the store closes or the future is dropped.
-    pub async fn run(self: Arc<Self>) {
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(self.check_all())
+    }
+
+    async fn check_all(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         let mut checked: HashMap<String, (Target, AbortHandle)> = HashMap::new();
         loop {

@@ -96,7 +96,7 @@ async fn main() -> anyhow::Result<()> {
             eprintln!("cannot wait for an interrupt: {error}");
         }
     };
-    serve(config, store.clone(), Arc::new(NoNodes), shutdown).await?;
+    serve(config, store.clone(), Arc::new(NoNodes), Box::pin(shutdown)).await?;
     store.shutdown().await;
     Ok(())
 }

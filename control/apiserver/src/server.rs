@@ -7,6 +7,7 @@ use fairlead_admission::Chain;
 use fairlead_aggregator::Aggregator;
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
+use futures::future::BoxFuture;
 use hyper::service::service_fn;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -55,11 +56,20 @@ pub enum Error {
 ///
 /// # Errors
 /// When a listener cannot be used; later failures concern one connection and are logged.
-pub async fn serve(
+pub fn serve(
     config: Config,
     store: Store,
     nodes: Arc<dyn Nodes>,
-    shutdown: impl Future<Output = ()>,
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run(config, store, nodes, shutdown))
+}
+
+async fn run(
+    config: Config,
+    store: Store,
+    nodes: Arc<dyn Nodes>,
+    shutdown: BoxFuture<'static, ()>,
 ) -> Result<(), Error> {
     let stopping = CancellationToken::new();
     let aggregator = Arc::new(Aggregator::new(store.clone(), config.outbound.clone()));

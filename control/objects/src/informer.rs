@@ -8,6 +8,7 @@ use bytes::Bytes;
 use fairlead_api::{Revision, catalog::Catalog};
 use fairlead_registry::{Registry, key_prefix};
 use fairlead_store::{Event, Key, Snapshot, Store, WatchError};
+use futures::future::BoxFuture;
 use tokio::{
     sync::{Mutex, watch},
     task::coop::consume_budget,
@@ -112,7 +113,11 @@ impl Informer {
 
     /// Lists, then watches until the store closes. When the watch falls off the store's window, it lists again:
     /// what changed meanwhile is seen as one change an object. When a kind comes or goes, so do its objects.
-    pub async fn run(&self) {
+    pub fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.list_and_watch())
+    }
+
+    async fn list_and_watch(&self) {
         let mut kinds = self.shared.registry.subscribe();
         let mut catalog = self.shared.registry.catalog();
         loop {

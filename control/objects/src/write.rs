@@ -11,6 +11,7 @@ use fairlead_registry::{
     Author, Context, Decision, Deletion, Draft, Effect, Part, Propagation, Subject,
 };
 use fairlead_store::{CommitError, Entry, Key, Op, Snapshot, Store};
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -393,67 +394,83 @@ impl Writer {
         Err(WriteError::Contended(key))
     }
 
-    async fn decide(&self, context: &Context<'_>, intent: Intent<'_>) -> Result<Decision, Status> {
-        match (intent, &self.admission) {
-            (
-                Intent::Update {
-                    part,
-                    before,
-                    after,
-                },
-                _,
-            ) => {
-                if part == Part::Any && generation::content(&before, &after) {
-                    self.admit(context, Draft::update(context, part, &before, after)?)
+    fn decide<'a>(
+        &'a self,
+        context: &'a Context<'_>,
+        intent: Intent<'a>,
+    ) -> BoxFuture<'a, Result<Decision, Status>> {
+        Box::pin(async move {
+            match (intent, &self.admission) {
+                (
+                    Intent::Update {
+                        part,
+                        before,
+                        after,
+                    },
+                    _,
+                ) => {
+                    if part == Part::Any && generation::content(&before, &after) {
+                        self.admit(context, Draft::update(context, part, &before, after)?)
+                            .await
+                    } else {
+                        fairlead_registry::update(context, part, &before, after)
+                    }
+                }
+                (Intent::Delete(current, deletion), Some((chain, user))) => {
+                    let notes = Notes::default();
+                    let request = Request::plain(user, &notes);
+                    chain
+                        .delete(context, Some(request), current, deletion)
                         .await
-                } else {
-                    fairlead_registry::update(context, part, &before, after)
+                }
+                (Intent::Delete(current, deletion), None) => {
+                    fairlead_registry::delete(context, current, deletion)
                 }
             }
-            (Intent::Delete(current, deletion), Some((chain, user))) => {
-                let notes = Notes::default();
-                let request = Request::plain(user, &notes);
-                chain
-                    .delete(context, Some(request), current, deletion)
-                    .await
-            }
-            (Intent::Delete(current, deletion), None) => {
-                fairlead_registry::delete(context, current, deletion)
-            }
-        }
+        })
     }
 
-    async fn admit(&self, context: &Context<'_>, draft: Draft<'_>) -> Result<Decision, Status> {
-        let Some((chain, user)) = &self.admission else {
-            return draft.decide(context);
-        };
-        let notes = Notes::default();
-        chain
-            .write(context, Some(Request::plain(user, &notes)), draft)
-            .await
+    fn admit<'a>(
+        &'a self,
+        context: &'a Context<'_>,
+        draft: Draft<'a>,
+    ) -> BoxFuture<'a, Result<Decision, Status>> {
+        Box::pin(async move {
+            let Some((chain, user)) = &self.admission else {
+                return draft.decide(context);
+            };
+            let notes = Notes::default();
+            chain
+                .write(context, Some(Request::plain(user, &notes)), draft)
+                .await
+        })
     }
 
     /// Carries out a decision. Returns `None` if the state that it was based on has changed. A conflict in `with`
     /// is an error, because another attempt would repeat it.
-    async fn commit(
-        &self,
-        context: &Context<'_>,
-        decision: &Decision,
-        with: &[Op],
-    ) -> Result<Option<Revision>, WriteError> {
-        let mut transaction = decision.transaction(context);
-        transaction.ops.extend_from_slice(with);
-        match fairlead_admission::commit(&self.store, context, decision, transaction).await? {
-            Ok(committed) => Ok(Some(committed.revision)),
-            Err(CommitError::Conflict { key, .. }) if with.iter().all(|op| *op_key(op) != key) => {
-                tokio::task::yield_now().await;
-                Ok(None)
+    fn commit<'a>(
+        &'a self,
+        context: &'a Context<'_>,
+        decision: &'a Decision,
+        with: &'a [Op],
+    ) -> BoxFuture<'a, Result<Option<Revision>, WriteError>> {
+        Box::pin(async move {
+            let mut transaction = decision.transaction(context);
+            transaction.ops.extend_from_slice(with);
+            match fairlead_admission::commit(&self.store, context, decision, transaction).await? {
+                Ok(committed) => Ok(Some(committed.revision)),
+                Err(CommitError::Conflict { key, .. })
+                    if with.iter().all(|op| *op_key(op) != key) =>
+                {
+                    tokio::task::yield_now().await;
+                    Ok(None)
+                }
+                Err(source) => Err(WriteError::Store {
+                    key: context.subject.key(),
+                    source,
+                }),
             }
-            Err(source) => Err(WriteError::Store {
-                key: context.subject.key(),
-                source,
-            }),
-        }
+        })
     }
 
     fn context<'a>(&self, subject: Subject<'a>, snapshot: &'a Snapshot) -> Context<'a> {

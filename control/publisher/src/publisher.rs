@@ -6,6 +6,7 @@ use fairlead_proto::node::node_server::NodeServer;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
 use fairlead_views::status::NodeProgress;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -101,9 +102,12 @@ impl Publisher {
     }
 
     /// Compiles and publishes whenever this member leads, until `shutdown`.
-    pub async fn run(&self, shutdown: impl Future<Output = ()>) {
+    pub fn run(&self, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'_, ()> {
+        Box::pin(self.publish_while_leading(shutdown))
+    }
+
+    async fn publish_while_leading(&self, mut shutdown: BoxFuture<'static, ()>) {
         let mut leadership = self.shared.store.leadership();
-        tokio::pin!(shutdown);
         loop {
             tokio::select! {
                 () = &mut shutdown => break,

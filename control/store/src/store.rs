@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use fairlead_proto::raft::raft_server::RaftServer;
 use fairlead_types::Revision;
+use futures::future::BoxFuture;
 use openraft::{
     RaftState, ServerState, SnapshotPolicy, async_runtime::WatchReceiver, errors::Fatal,
 };
@@ -66,7 +67,11 @@ impl Store {
     ///
     /// # Errors
     /// Also when a file needs a key that is missing.
-    pub async fn open_with(config: Config, keys: Keys) -> Result<Self, OpenError> {
+    pub fn open_with(config: Config, keys: Keys) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(Self::start(config, keys))
+    }
+
+    async fn start(config: Config, keys: Keys) -> Result<Self, OpenError> {
         let consensus_config = Arc::new(consensus_config(&config)?);
         let Config {
             member,
@@ -132,22 +137,22 @@ impl Store {
 
     /// Makes this member the first of a new cluster and waits until it leads; does nothing if it
     /// is already in one.
-    pub async fn initialize(&self) -> Result<(), CommitError> {
-        self.shared.consensus.initialize().await
+    pub fn initialize(&self) -> BoxFuture<'_, Result<(), CommitError>> {
+        Box::pin(self.shared.consensus.initialize())
     }
 
     /// Has the cluster add this member, first as a learner that copies the state, then as a voter.
     /// `peer_endpoint` is any member's. Asking again is safe.
     ///
     /// This member's [`Store::raft_service`] must be served at its endpoint by now.
-    pub async fn join(&self, peer_endpoint: &str) -> Result<(), JoinError> {
-        self.shared.consensus.join(peer_endpoint).await
+    pub fn join<'a>(&'a self, peer_endpoint: &'a str) -> BoxFuture<'a, Result<(), JoinError>> {
+        Box::pin(self.shared.consensus.join(peer_endpoint))
     }
 
     /// Has the cluster take a member out for good, also one that is dead. Its id must never be used
     /// again: a replacement joins under a new one.
-    pub async fn remove_member(&self, id: MemberId) -> Result<(), CommitError> {
-        self.shared.consensus.remove_member(id).await
+    pub fn remove_member(&self, id: MemberId) -> BoxFuture<'_, Result<(), CommitError>> {
+        Box::pin(self.shared.consensus.remove_member(id))
     }
 
     /// What peers call; to be served at this member's endpoint, over sockets with `TCP_NODELAY`
@@ -185,19 +190,24 @@ impl Store {
     /// # Errors
     /// [`CommitError::Conflict`] when a condition did not hold and nothing was done,
     /// [`CommitError::Unavailable`] when the answer did not come in time: it may yet be applied.
-    pub async fn commit(&self, transaction: Transaction) -> Result<Committed, CommitError> {
-        let proposal = self.shared.proposals.begin(transaction).await;
-        match self.shared.consensus.propose(proposal.command()).await? {
-            Outcome::Applied(committed) => Ok(committed),
-            Outcome::Refused(refusal) => Err(CommitError::Conflict {
-                key: refusal.key,
-                expected: refusal.expected,
-                actual: refusal.actual,
-            }),
-            Outcome::Forgotten | Outcome::NoCommand => Err(CommitError::Unavailable(
-                "the outcome of the write is no longer known".to_owned(),
-            )),
-        }
+    pub fn commit(
+        &self,
+        transaction: Transaction,
+    ) -> BoxFuture<'_, Result<Committed, CommitError>> {
+        Box::pin(async move {
+            let proposal = self.shared.proposals.begin(transaction).await;
+            match self.shared.consensus.propose(proposal.command()).await? {
+                Outcome::Applied(committed) => Ok(committed),
+                Outcome::Refused(refusal) => Err(CommitError::Conflict {
+                    key: refusal.key,
+                    expected: refusal.expected,
+                    actual: refusal.actual,
+                }),
+                Outcome::Forgotten | Outcome::NoCommand => Err(CommitError::Unavailable(
+                    "the outcome of the write is no longer known".to_owned(),
+                )),
+            }
+        })
     }
 
     /// Follows the mutations behind a revision of all keys that begin with `prefix`.
@@ -224,7 +234,11 @@ impl Store {
 
     /// Stops taking part and ends all watches; what was acknowledged is on the disk. The data can
     /// be opened again once every clone of the store and its service is gone.
-    pub async fn shutdown(&self) {
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.stop())
+    }
+
+    async fn stop(&self) {
         self.shared.chores.abort();
         self.shared.consensus.shutdown().await;
         self.shared.published.close();

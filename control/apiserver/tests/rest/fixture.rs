@@ -249,7 +249,9 @@ impl Server {
                 let shutdown = async {
                     let _ = stopped.await;
                 };
-                serve(config, store, nodes, shutdown).await.unwrap();
+                serve(config, store, nodes, Box::pin(shutdown))
+                    .await
+                    .unwrap();
             }
         });
         Self {

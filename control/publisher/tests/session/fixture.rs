@@ -141,7 +141,7 @@ impl Control {
                 .unwrap();
         });
         let running = publisher.clone();
-        tasks.spawn(async move { running.run(std::future::pending()).await });
+        tasks.spawn(async move { running.run(Box::pin(std::future::pending())).await });
         let writer = Writer::new(store);
         let control = Self {
             publisher,
