@@ -29,11 +29,17 @@ impl Output {
 /// Writes JSON or YAML.
 pub(crate) fn document(output: Output, document: &impl Serialize) -> anyhow::Result<()> {
     let text = if output == Output::Yaml {
-        serde_yaml_ng::to_string(document).context("cannot write YAML")?
+        yaml(document)?
     } else {
         format!("{}\n", serde_json::to_string_pretty(document)?)
     };
     write(&text)
+}
+
+fn yaml(document: &impl Serialize) -> anyhow::Result<String> {
+    // Each value stays on its line, for `grep`.
+    let options = serde_saphyr::ser_options! { yaml_12: true, no_lang_directive: true, prefer_block_scalars: false };
+    serde_saphyr::to_string_with_options(document, options).context("cannot write YAML")
 }
 
 /// Writes text.
@@ -42,5 +48,27 @@ pub(crate) fn write(text: &str) -> anyhow::Result<()> {
         // A reader such as `head` may close the pipe early.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         outcome => outcome.context("cannot write the answer"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn yaml_reads_back_as_the_same_values() {
+        let texts = [
+            "", "null", "true", "12", "0080", "1e3", "0x1f", "a: b", "::", "fd00::", "[::1]:80",
+            "*", "- a", "# a", " a ", "a\nb\n",
+        ];
+        let document = json!([{"texts": texts, "long": "word ".repeat(40), "empty": [[], {}], "numbers": [0.0, u64::MAX]}]);
+        let text = yaml(&document).unwrap();
+        assert_eq!(
+            serde_saphyr::from_str::<Value>(&text).unwrap(),
+            document,
+            "{text}"
+        );
     }
 }

@@ -5,7 +5,8 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fairlead_pki::Leaf;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
+use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 
 /// The current context of a kubeconfig, resolved: where the API server is, whom to trust, and who
 /// one is.
@@ -38,7 +39,7 @@ pub enum KubeconfigError {
         path: PathBuf,
         /// Why.
         #[source]
-        source: serde_yaml_ng::Error,
+        source: Box<serde_saphyr::Error>,
     },
     /// None of the files in the list exists.
     #[error("none of the kubeconfigs {list} exists")]
@@ -60,7 +61,7 @@ pub enum KubeconfigError {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct File {
-    #[serde(rename = "current-context")]
+    #[serde(rename = "current-context", deserialize_with = "text")]
     current_context: String,
     clusters: Vec<NamedCluster>,
     contexts: Vec<NamedContext>,
@@ -69,6 +70,7 @@ struct File {
 
 #[derive(Deserialize)]
 struct NamedCluster {
+    #[serde(deserialize_with = "text")]
     name: String,
     cluster: Cluster,
     /// The file it stands in, which paths in it are relative to.
@@ -78,6 +80,7 @@ struct NamedCluster {
 
 #[derive(Deserialize)]
 struct Cluster {
+    #[serde(deserialize_with = "text")]
     server: String,
     #[serde(rename = "certificate-authority-data")]
     authority_data: Option<String>,
@@ -87,18 +90,22 @@ struct Cluster {
 
 #[derive(Deserialize)]
 struct NamedContext {
+    #[serde(deserialize_with = "text")]
     name: String,
     context: Context,
 }
 
 #[derive(Deserialize)]
 struct Context {
+    #[serde(deserialize_with = "text")]
     cluster: String,
+    #[serde(deserialize_with = "text")]
     user: String,
 }
 
 #[derive(Deserialize)]
 struct NamedUser {
+    #[serde(deserialize_with = "text")]
     name: String,
     user: User,
     /// As of a cluster.
@@ -116,6 +123,11 @@ struct User {
     key_data: Option<String>,
     #[serde(rename = "client-key")]
     key_file: Option<PathBuf>,
+}
+
+/// Reads a string. As in kubectl, a key without a value is the empty string.
+fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 impl Kubeconfig {
@@ -199,11 +211,19 @@ impl File {
             path: path.to_owned(),
             source,
         })?;
-        let mut file: Self =
-            serde_yaml_ng::from_str(&text).map_err(|source| KubeconfigError::Parse {
-                path: path.to_owned(),
-                source,
-            })?;
+        // Other tools keep their own fields in the file. A snippet in an error could show a private key.
+        let options = serde_saphyr::options! {
+            budget: None,
+            duplicate_keys: DuplicateKeyPolicy::LastWins,
+            non_finite_float_policy: NonFiniteFloatPolicy::AsString,
+            with_snippet: false,
+        };
+        let parsed = serde_saphyr::from_str_with_options::<Option<Self>>(&text, options);
+        let parsed = parsed.map_err(|source| KubeconfigError::Parse {
+            path: path.to_owned(),
+            source: Box::new(source),
+        })?;
+        let mut file = parsed.unwrap_or_default();
         for cluster in &mut file.clusters {
             cluster.origin = path.to_owned();
         }
@@ -362,6 +382,40 @@ mod tests {
         );
         let error = server(&["context"]).unwrap_err().to_string();
         assert!(error.contains("current-context \"fairlead\""), "{error}");
+    }
+
+    #[test]
+    fn unusual_files_in_a_list_are_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = ["unusual", "good"].map(|name| directory.path().join(name));
+        std::fs::write(&paths[1], example().render("123", "no")).unwrap();
+        for text in [
+            "",
+            "# only a comment\n",
+            "---\n",
+            "current-context:\nclusters:\ncontexts: []\nusers: null\n",
+            "users:\n- name: a\n  user:\n- name:\n  user: {token: t, client-key: null}\n",
+            "contexts:\n- name: a\n  context:\n    cluster:\n    user:\n",
+            "clusters:\n- name: a\n  cluster:\n    server:\n",
+            "preferences: {a: 1, a: .inf, b: 1e999, c: !mine x}\nkind: Config\nkind: Config\n",
+            "a: &user {token: t}\nusers: [{name: a, user: *user}]\n",
+            "\u{feff}kind: Config\r\n",
+            "{\n\t\"kind\": \"Config\",\n\t\"users\": []\n}\n",
+        ] {
+            std::fs::write(&paths[0], text).unwrap();
+            let read =
+                Kubeconfig::load_list(&paths).unwrap_or_else(|error| panic!("{text:?}: {error:?}"));
+            assert_eq!(read.user.key_pem, "key", "{text:?}");
+        }
+    }
+
+    #[test]
+    fn syntax_error_names_the_line_and_shows_no_key() {
+        let good = example().render("fairlead", "admin");
+        let error = load(&format!("{good}  ]\n")).unwrap_err();
+        let cause = std::error::Error::source(&error).unwrap().to_string();
+        assert!(cause.contains("line 19"), "{cause}");
+        assert!(!cause.contains(&STANDARD.encode("key")), "{cause}");
     }
 
     #[test]
