@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use fairlead_api::metadata;
+use fairlead_machinery::metadata;
 use fairlead_store::{Entry, Key, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

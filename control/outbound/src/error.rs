@@ -3,7 +3,7 @@
 
 use std::io;
 
-use fairlead_api::error_chain;
+use fairlead_types::error_chain;
 
 /// Why a request got no usable answer.
 #[derive(Debug, thiserror::Error)]

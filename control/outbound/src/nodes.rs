@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
-use fairlead_api::{Generation, NodeName, status::Status};
+use fairlead_machinery::status::Status;
 use fairlead_stream::Stream;
+use fairlead_types::{Generation, NodeName};
 use fairlead_views::status::NodeProgress;
 use futures::{StreamExt, stream};
 use serde::de::DeserializeOwned;

@@ -3,13 +3,13 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use fairlead_api::{NodeName, error_chain};
 use fairlead_pki::Leaf;
 use fairlead_store::Store;
 use fairlead_stream::{
     Stream,
     pod::{PORT_FORWARD, PortRequest},
 };
+use fairlead_types::{NodeName, error_chain};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
 use hyper::{
