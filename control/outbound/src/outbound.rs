@@ -10,6 +10,7 @@ use fairlead_stream::{
     pod::{PORT_FORWARD, PortRequest},
 };
 use fairlead_types::{NodeName, error_chain};
+use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
 use hyper::{
@@ -83,36 +84,38 @@ impl Outbound {
     ///
     /// # Errors
     /// If there is no complete answer within `timeout`, or it has another status or is too large.
-    pub async fn post_json(
-        &self,
-        target: &Target,
+    pub fn post_json<'a>(
+        &'a self,
+        target: &'a Target,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<Bytes, Error> {
-        holding::release();
-        let separator = if target.path.contains('?') { '&' } else { '?' };
-        let seconds = timeout.as_millis().div_ceil(1000);
-        let target = Target {
-            path: format!("{}{separator}timeout={seconds}s", target.path),
-            ..target.clone()
-        };
-        let json = HeaderValue::from_static("application/json");
-        let headers = [(header::CONTENT_TYPE, json.clone()), (header::ACCEPT, json)];
-        let headers = HeaderMap::from_iter(headers);
-        self.call(&target, &headers, Some(body), timeout).await
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            holding::release();
+            let separator = if target.path.contains('?') { '&' } else { '?' };
+            let seconds = timeout.as_millis().div_ceil(1000);
+            let target = Target {
+                path: format!("{}{separator}timeout={seconds}s", target.path),
+                ..target.clone()
+            };
+            let json = HeaderValue::from_static("application/json");
+            let headers = [(header::CONTENT_TYPE, json.clone()), (header::ACCEPT, json)];
+            let headers = HeaderMap::from_iter(headers);
+            self.call(&target, &headers, Some(body), timeout).await
+        })
     }
 
     /// Gets a document, and returns the body of the 2xx answer.
     ///
     /// # Errors
     /// As [`post_json`](Self::post_json).
-    pub async fn fetch(
-        &self,
-        target: &Target,
-        headers: &HeaderMap,
+    pub fn fetch<'a>(
+        &'a self,
+        target: &'a Target,
+        headers: &'a HeaderMap,
         timeout: Duration,
-    ) -> Result<Bytes, Error> {
-        self.call(target, headers, None, timeout).await
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(self.call(target, headers, None, timeout))
     }
 
     /// Sends a request to `target`'s path, and returns the answer as soon as its head has arrived. Both
@@ -120,12 +123,12 @@ impl Outbound {
     ///
     /// # Errors
     /// If no endpoint can be reached, or the connection breaks before the answer begins.
-    pub async fn send(
-        &self,
-        target: &Target,
+    pub fn send<'a>(
+        &'a self,
+        target: &'a Target,
         request: Request<Body>,
-    ) -> Result<Response<Incoming>, Cause> {
-        self.exchange(target, request, None).await
+    ) -> BoxFuture<'a, Result<Response<Incoming>, Cause>> {
+        Box::pin(self.exchange(target, request, None))
     }
 
     /// Opens a stream to a pod whose node is connected to this member.

@@ -16,6 +16,7 @@ use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::local::{FlowLimits, Local};
 use fairlead_plan::sweep::Swept;
 use fairlead_types::{BackendId, Generation, NodeName};
+use futures::future::BoxFuture;
 use ipnetwork::IpNetwork;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -159,9 +160,9 @@ impl Dataplane {
     ///
     /// If programs of another schema version are attached, they keep serving until a full state has
     /// been applied.
-    pub async fn open(config: Config) -> Result<Self, Error> {
+    pub fn open(config: Config) -> BoxFuture<'static, Result<Self, Error>> {
         let place = config.place();
-        Self::open_at(config, place).await
+        Box::pin(Self::open_at(config, place))
     }
 
     async fn open_at(config: Config, place: Place) -> Result<Self, Error> {

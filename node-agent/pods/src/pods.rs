@@ -16,6 +16,7 @@ use bytes::Bytes;
 use fairlead_api::footprint;
 use fairlead_images::Images;
 use fairlead_usage::Recorder;
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -146,7 +147,16 @@ impl Pods {
     ///
     /// # Errors
     /// When a directory cannot be made or the pods already here cannot be listed.
-    pub async fn start(
+    pub fn start(
+        config: Config,
+        network: Arc<dyn PodNetwork>,
+        issuer: Arc<dyn TokenIssuer>,
+        reports: mpsc::Sender<Report>,
+    ) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::set_up(config, network, issuer, reports))
+    }
+
+    async fn set_up(
         config: Config,
         network: Arc<dyn PodNetwork>,
         issuer: Arc<dyn TokenIssuer>,
@@ -226,7 +236,11 @@ impl Pods {
     }
 
     /// Runs these pods before the first [`Pods::assign`], and leaves those of an earlier agent as they are.
-    pub async fn begin(&self, pods: Vec<Pod>) {
+    pub fn begin(&self, pods: Vec<Pod>) -> BoxFuture<'_, ()> {
+        Box::pin(self.begin_workers(pods))
+    }
+
+    async fn begin_workers(&self, pods: Vec<Pod>) {
         let mut roster = self.roster.lock().await;
         roster.keep(
             &pods
@@ -249,7 +263,11 @@ impl Pods {
 
     /// Says which pods the node has: all of them, each time, with all objects they refer to. Pods
     /// that are here and not named are stopped and removed.
-    pub async fn assign(&self, pods: Vec<Pod>, objects: Objects) {
+    pub fn assign(&self, pods: Vec<Pod>, objects: Objects) -> BoxFuture<'_, ()> {
+        Box::pin(self.assign_workers(pods, objects))
+    }
+
+    async fn assign_workers(&self, pods: Vec<Pod>, objects: Objects) {
         let mut roster = self.roster.lock().await;
         // Most states differ in Services only: pods whose part is the same are not woken.
         if *roster.objects != objects {
