@@ -86,9 +86,12 @@ fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
     )
 }
 
-/// Copies a file, or the files of a folder.
+/// Copies a file, or the files of a folder. It skips crates, which build only inside the work tree.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let context = || format!("copy {} to {}", from.display(), to.display());
+    if from.join("Cargo.toml").exists() {
+        return Ok(());
+    }
     if from.is_dir() {
         for entry in fs::read_dir(from).with_context(context)? {
             let entry = entry.with_context(context)?;
