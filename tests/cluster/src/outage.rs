@@ -35,7 +35,6 @@ pub fn take_away(cluster: &Cluster, node: Host) -> Result<Revive> {
     }))
 }
 
-/// Waits until no node is silent any more.
 /// Waits until no node is marked as silent.
 ///
 /// # Errors

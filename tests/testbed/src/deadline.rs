@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, anyhow};
 
-/// The pause between two looks at a condition: short against anything worth waiting for, long
-/// against the cost of a look.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The shortest and the longest pause between two looks at a condition.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// The moment by which a condition must hold.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +45,7 @@ impl Deadline {
         mut look: impl FnMut() -> Result<Option<T>>,
     ) -> Result<T> {
         loop {
+            let started = Instant::now();
             let last = match look() {
                 Ok(Some(value)) => return Ok(value),
                 Ok(None) => None,
@@ -53,7 +54,8 @@ impl Deadline {
             if self.has_passed() {
                 return Err(self.missed(what, last));
             }
-            thread::sleep(LOOK_INTERVAL);
+            // Many looks start a kubectl. Without a longer pause, they would take a whole CPU from the cluster.
+            thread::sleep((started.elapsed() * 3).clamp(PAUSE_MIN, PAUSE_MAX));
         }
     }
 
@@ -65,7 +67,7 @@ impl Deadline {
         self.wait_for(what, || Ok(holds().then_some(())))
     }
 
-    /// The same for who works in a runtime that has to go on meanwhile.
+    /// Like [`Self::until`], but lets the runtime's other tasks run meanwhile.
     ///
     /// # Errors
     /// As [`Self::until`].
@@ -78,12 +80,12 @@ impl Deadline {
             if self.has_passed() {
                 return Err(self.missed(what, None));
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(PAUSE_MIN).await;
         }
         Ok(())
     }
 
-    /// That `what` has not happened in time, and the last error met on the way.
+    /// The error for a missed deadline, with the last error of a look as its cause.
     fn missed(&self, what: &str, last: Option<Error>) -> Error {
         let seconds = self.allowed.as_secs_f32();
         let missed = format!("{what}: not within {seconds:.0} s");
