@@ -48,6 +48,24 @@ fn every_file_beside_a_test_program_is_its_module() {
     }
 }
 
+/// Cargo would skip its tests without a word.
+#[test]
+fn library_without_a_test_program_has_no_tests() {
+    for folder in crates() {
+        let manifest = manifest(&folder);
+        let is_tested = manifest
+            .get("lib")
+            .and_then(|lib| lib.get("test")?.as_bool());
+        if is_tested != Some(false) {
+            continue;
+        }
+        for file in sources(&folder.join("src")) {
+            let has_tests = read(&file).contains("#[cfg(test)]");
+            assert!(!has_tests, "{file:?} has tests: remove `test = false`");
+        }
+    }
+}
+
 #[test]
 fn every_dependency_is_named_by_its_crate() {
     let mut unused = Vec::new();
