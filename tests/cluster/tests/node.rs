@@ -10,7 +10,6 @@ use testbed::cluster::{Cluster, Host, Spec};
 
 const NODE: Host = Host::Node(1);
 const HELLO: &str = "fairlead/hello:0.1";
-const KILLS: usize = 50;
 
 #[test]
 fn node_runs_and_shows_its_pods() {
@@ -168,6 +167,7 @@ fn containerd(cluster: &mut Cluster) -> Result<()> {
 
 /// Each kill falls into the start of one pod and the end of another.
 fn kills(cluster: &mut Cluster) -> Result<()> {
+    let kills = testbed::by_suite(8, 50);
     let (kubectl, (volumes, mounts)) = (cluster.kubectl()?, cluster_tests::programs_of_the_node());
     create(
         cluster,
@@ -177,7 +177,7 @@ fn kills(cluster: &mut Cluster) -> Result<()> {
         ),
     )?;
     shows(cluster, "get pod steady", "1/1")?;
-    for round in 1..=KILLS {
+    for round in 1..=kills {
         let container = json!({"name": "a", "image": HELLO, "command": ["sh", "-c", format!("echo ran; exit {round}")], "volumeMounts": mounts});
         create(
             cluster,
@@ -215,7 +215,7 @@ fn kills(cluster: &mut Cluster) -> Result<()> {
         cluster.kill(NODE)?;
         cluster.restart(NODE)?;
     }
-    for round in 1..=KILLS {
+    for round in 1..=kills {
         let exit = format!(
             "get pod job-{round} -o jsonpath={{.status.phase}}:{{.status.containerStatuses[0].state.terminated.exitCode}}"
         );

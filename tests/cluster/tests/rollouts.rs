@@ -10,10 +10,9 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use testbed::cluster::{Baseline, Cluster, Host, Spec};
 use testbed::traffic::MixedReport;
-use testbed::{Deadline, ProcessId, Progress};
+use testbed::{Deadline, ProcessId, Progress, by_suite};
 
 const PODS: u16 = 10;
-const REQUESTS: u64 = 100_000;
 /// How long hello goes on with its connections after SIGTERM. It is less than the pods' grace period.
 const DRAIN_S: u16 = 25;
 /// An upgraded connection outlives the readiness of its pod, which ends 3 s after SIGTERM.
@@ -27,7 +26,7 @@ fn rollouts_and_drains_lose_no_request() {
 
 const STEPS: &[Step] = &[
     Step {
-        name: "update_drain_and_scaling_fail_none_of_100_000_requests",
+        name: "update_drain_and_scaling_fail_no_request",
         check: lossless,
     },
     Step {
@@ -70,9 +69,10 @@ fn lossless(cluster: &mut Cluster) -> Result<()> {
         .ok("-n hello create poddisruptionbudget hello --selector app=hello --max-unavailable 2")?;
     settle(cluster)?;
 
+    let requests = by_suite(10_000, 100_000);
     let load = Running::<MixedReport>::start(
         cluster,
-        &format!("mixed {vip}:80 --requests {REQUESTS} {LOAD}"),
+        &format!("mixed {vip}:80 --requests {requests} {LOAD}"),
     )?;
     roll(2)?;
     kubectl.ok("drain node-2 --timeout=120s")?;
@@ -88,25 +88,29 @@ fn lossless(cluster: &mut Cluster) -> Result<()> {
                 .then_some(()),
         )
     })?;
-    let (ours, theirs) = (load.finish()?, with_nftables(cluster)?);
-    for (name, report) in [("Fairlead", &ours), ("nftables", &theirs)] {
-        println!(
-            "{name}: {} of {} requests failed {:?}",
-            report.failed(),
-            report.requests,
-            report.failures
-        );
+    let ours = load.finish()?;
+    print_losses("Fairlead", &ours);
+    if by_suite(false, true) {
+        print_losses("nftables", &with_nftables(cluster, requests)?);
     }
     ensure!(
-        ours.requests >= REQUESTS,
+        ours.requests >= requests,
         "only {} requests were sent",
         ours.requests
     );
     check_lossless(&ours)
 }
 
+fn print_losses(name: &str, report: &MixedReport) {
+    let (failed, requests) = (report.failed(), report.requests);
+    println!(
+        "{name}: {failed} of {requests} requests failed {:?}",
+        report.failures
+    );
+}
+
 /// The same changes as kubelet and kube-proxy make them: a server gets SIGTERM while the nodes rewrite their rules.
-fn with_nftables(cluster: &Cluster) -> Result<MixedReport> {
+fn with_nftables(cluster: &Cluster, requests: u64) -> Result<MixedReport> {
     let baseline = Baseline::up("rollouts-nft", cluster.workspace(), 9)?;
     let (mut servers, mut ports) = (Vec::new(), 9000..);
     let switch = |servers: &[(Host, u16, ProcessId)]| {
@@ -129,7 +133,7 @@ fn with_nftables(cluster: &Cluster) -> Result<MixedReport> {
     let traffic = baseline.launch(Host::Client, cluster.workspace().binary("traffic")?)?;
     let load = Running::launch(
         traffic,
-        &format!("mixed {}:80 --requests {REQUESTS} {LOAD}", baseline.vip()),
+        &format!("mixed {}:80 --requests {requests} {LOAD}", baseline.vip()),
     )?;
     for _ in 0..PODS {
         add(&mut servers, &[1, 2, 3])?;

@@ -28,8 +28,9 @@ use self::generate::Generator;
 use self::judge::{Fate, Place, judge};
 use self::services::Services;
 
-/// Packets that go through the programs of each of the two tests: together more than ten million.
-const PACKETS: u64 = 5_500_000;
+/// The packets of each of the two tests, in the short suite and in the long one.
+const PACKETS: u64 = 250_000;
+const PACKETS_LONG: u64 = 5_500_000;
 /// The default seed. It is fixed, so that a commit which passes once passes always.
 const SEED: u64 = 1;
 
@@ -81,7 +82,8 @@ fn run(hook: &Hook) {
     assert!(status.expect("run ip").success(), "set the loopback's MTU");
 
     let seed = number("FAIRLEAD_RANDOM_SEED").unwrap_or(SEED);
-    let packets = number("FAIRLEAD_RANDOM_PACKETS").unwrap_or(PACKETS);
+    let packets =
+        number("FAIRLEAD_RANDOM_PACKETS").unwrap_or(testbed::by_suite(PACKETS, PACKETS_LONG));
     println!("FAIRLEAD_RANDOM_SEED={seed} FAIRLEAD_RANDOM_PACKETS={packets}");
     let mut world = World::open().expect("run as root");
     let services = Services::fill(&mut world);
