@@ -6,9 +6,10 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use testbed::{Progress, Workspace};
 
+use crate::cache::crates;
 use crate::{cargo, image};
 
-/// What runs in a cluster, or is run beside it.
+/// The programs that a cluster and its user run.
 const CLUSTER: &str =
     "--bin fairlead-control --bin fairlead-agent --bin netctl --bin traffic --bin xtask";
 
@@ -29,12 +30,14 @@ pub(crate) fn cluster(workspace: &Workspace, progress: &Progress) -> Result<()> 
     programs(workspace, progress, CLUSTER)
 }
 
-/// Whatever is chosen, it is of the whole workspace: packages by themselves would have dependencies with
-/// other features, and these would be compiled once more.
+/// Always selects from the whole workspace. A single package's dependencies have other features, so cargo would
+/// compile them again.
 fn programs(workspace: &Workspace, progress: &Progress, chosen: &str) -> Result<()> {
+    crates::restore(workspace, progress)?;
     progress
         .step("build: compile the programs (minutes the first time, then only what has changed)");
     cargo::run(workspace, &format!("build --workspace {chosen}"))?;
+    crates::save(workspace, progress)?;
     image::build(workspace, progress)
 }
 
@@ -43,6 +46,7 @@ fn programs(workspace: &Workspace, progress: &Progress, chosen: &str) -> Result<
 /// # Errors
 /// One does not build.
 pub(crate) fn ebpf(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    crates::restore(workspace, progress)?;
     progress.step("build: compile the eBPF objects");
     let objects = fairlead_ebpf_build::ALL;
     let built = fairlead_ebpf_build::build(workspace.root(), workspace.target(), &objects)?;

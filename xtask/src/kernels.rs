@@ -13,6 +13,8 @@ mod node;
 mod pods;
 mod wiring;
 
+use std::thread;
+
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use testbed::{Progress, Workspace};
@@ -29,11 +31,10 @@ const VERDICT: &str = "kernel-check:";
 /// Memory for that program: the maps take most of it.
 const MEMORY_MIB: u32 = 2048;
 
-/// The nodes that are booted: a series, and the largest packet that their wires take. The test run boots the first
-/// ones, one a series.
+/// The nodes that are booted: each has a kernel series and an MTU.
 const NODES: [(&str, u32); 3] = [("6.1", 1500), ("6.12", 1500), ("6.12", 9000)];
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Options {
     /// Only boot nodes with the kernel of this series, such as 6.12.
     #[arg(long)]
@@ -72,15 +73,6 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     check_nodes(workspace, progress, &nodes.collect::<Vec<_>>())
 }
 
-/// Checks all kernels, and a node with each, with the programs that are built.
-///
-/// # Errors
-/// As [`run`].
-pub(crate) fn check(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    check_programs(workspace, progress)?;
-    check_nodes(workspace, progress, &NODES[..SERIES.len()])
-}
-
 fn check_nodes(workspace: &Workspace, progress: &Progress, nodes: &[(&str, u32)]) -> Result<()> {
     for (series, mtu) in nodes {
         let what = format!("a node with kernel {series} and an MTU of {mtu}");
@@ -90,15 +82,15 @@ fn check_nodes(workspace: &Workspace, progress: &Progress, nodes: &[(&str, u32)]
     Ok(())
 }
 
-/// Checks all kernels with the program that is built.
+/// Has each kernel verify and run the eBPF programs. `kernel-check` must be built.
 ///
 /// # Errors
 /// A kernel does not boot, or does not run the programs.
-fn check_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
+pub(crate) fn check_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
     let program = workspace.binary("kernel-check")?;
     let folder = tempfile::tempdir().context("make a folder for the machines")?;
     let memory = Cpio::of(&program)?.save(folder.path())?;
-    for series in SERIES {
+    let check = |series| {
         progress.step(format!("check: kernel {series}"));
         let mut machine = Machine::start(Hardware {
             kernel: &image(workspace, series),
@@ -116,6 +108,11 @@ fn check_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
             bail!("kernel {series}:\n{}", machine.printed.join("\n"));
         }
         progress.step(format!("check: {verdict}"));
-    }
-    Ok(())
+        Ok(())
+    };
+    thread::scope(|scope| {
+        let checks = SERIES.map(|series| scope.spawn(move || check(series)));
+        let mut checks = checks.into_iter();
+        checks.try_for_each(|check| check.join().expect("no panic"))
+    })
 }

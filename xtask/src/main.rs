@@ -5,6 +5,7 @@
 mod api_types;
 mod bench;
 mod build;
+mod cache;
 mod cards;
 mod cargo;
 mod dist;
@@ -52,8 +53,8 @@ enum Command {
     Status,
     /// Run a command on a host of a cluster: client, router, control-1, node-1…
     Exec(exec::Options),
-    /// Run every check and every test, as CI does.
-    Test,
+    /// Run the checks and the short suite, as CI does, or the long suite.
+    Test(test::Options),
     /// Feed the decoders generated input, under libFuzzer.
     Fuzz(fuzz::Options),
     /// Check that a node serves in the kernels that Debian ships, by emulated cards, in virtual machines.
@@ -97,7 +98,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Down(options) => down::run(&options, &workspace, &progress)?,
         Command::Status => status::run(&workspace)?,
         Command::Exec(options) => return exec::run(&options, &workspace),
-        Command::Test => test::run(&workspace, &progress)?,
+        Command::Test(options) => test::run(&options, &workspace, &progress)?,
         Command::Fuzz(options) => fuzz::run(&options, &workspace, &progress)?,
         Command::Kernels(options) => kernels::run(&options, &workspace, &progress)?,
         Command::Skew(options) => skew::run(&options, &workspace, &progress)?,

@@ -1,10 +1,11 @@
 //! `cargo xtask setup`: finds or installs what building and testing needs.
 //!
-//! Each need is looked for first, so that a second run changes nothing. What cannot be installed
-//! is reported with what to do about it, after everything else has been tried.
+//! Setup looks for each tool first, so a second run changes nothing. If a tool cannot be installed, setup tries the
+//! others, and then says what to do. `target/tools` is a link into the [cache](crate::cache).
 
 mod client_go;
 mod clients;
+mod conda;
 mod containerd;
 mod debian;
 pub(crate) mod guest;
@@ -13,6 +14,7 @@ mod kubectl;
 mod packages;
 mod registry;
 mod tools;
+mod trixie;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,19 +22,21 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use testbed::{Progress, Workspace};
 
+use crate::cache::Cache;
+
 /// Something that must be there.
 struct Need {
     /// What it is called in reports.
     name: &'static str,
     /// What it is for.
     purpose: &'static str,
-    /// Answers what was found, or nothing.
+    /// Describes the installed version, if there is one.
     find: fn(&Workspace) -> Option<String>,
     /// Installs it.
     install: fn(&Workspace) -> Result<()>,
 }
 
-/// What makes hosts of network namespaces, and asks them.
+/// The packages that make hosts out of network namespaces, and send requests to them.
 const NETWORK_TOOLS: &[&str] = &[
     "iproute2",
     "ethtool",
@@ -43,7 +47,7 @@ const NETWORK_TOOLS: &[&str] = &[
 ];
 
 /// In the order of installing: later ones are installed with the help of earlier ones.
-const NEEDS: [Need; 8] = [
+const NEEDS: [Need; 6] = [
     Need {
         name: "BPF compiler",
         purpose: "a rustc with the sources of core, to compile the packet path",
@@ -64,7 +68,7 @@ const NEEDS: [Need; 8] = [
     },
     Need {
         name: "network tools",
-        purpose: "ip, ethtool, nft, curl, dig, openssl: hosts made of network namespaces, and what asks them",
+        purpose: "ip, ethtool, nft, curl, dig, openssl: make hosts out of network namespaces, and send requests",
         find: |_| packages::find(NETWORK_TOOLS),
         install: |_| packages::install(NETWORK_TOOLS),
     },
@@ -75,26 +79,14 @@ const NEEDS: [Need; 8] = [
         install: |_| packages::install(&["e2fsprogs", "mount"]),
     },
     Need {
-        name: "cargo-nextest",
-        purpose: "runs the tests",
-        find: |_| tools::version_of("cargo-nextest", &["nextest", "--version"]),
-        install: tools::install_nextest,
-    },
-    Need {
-        name: "kubectl 1.37",
+        name: "kubectl",
         purpose: "the current client, in target/tools/bin/kubectl",
         find: kubectl::find_current,
         install: kubectl::install_current,
     },
-    Need {
-        name: "kubectl 1.20",
-        purpose: "the oldest client that must work, in target/tools/bin/kubectl-1.20",
-        find: kubectl::find_old,
-        install: kubectl::install_old,
-    },
 ];
 
-/// What only the check of other kernels needs.
+/// The tools that only the checks under qemu need.
 const NEEDS_OF_KERNELS: [Need; 3] = [
     Need {
         name: "qemu",
@@ -116,8 +108,26 @@ const NEEDS_OF_KERNELS: [Need; 3] = [
     },
 ];
 
-/// The tools that only the tests of clients, images and packages need.
-const NEEDS_OF_TESTS: [Need; 8] = [
+/// The tools that only the tests need.
+const NEEDS_OF_TESTS: [Need; 11] = [
+    Need {
+        name: "cargo-nextest",
+        purpose: "runs the tests",
+        find: |_| tools::version_of("cargo-nextest", &["nextest", "--version"]),
+        install: tools::install_nextest,
+    },
+    Need {
+        name: "cargo-deny",
+        purpose: "checks the dependencies' licences, in target/tools/bin/cargo-deny",
+        find: tools::find_deny,
+        install: tools::install_deny,
+    },
+    Need {
+        name: "kubectl 1.20",
+        purpose: "the oldest client that must work, in target/tools/bin/kubectl-1.20",
+        find: kubectl::find_old,
+        install: kubectl::install_old,
+    },
     Need {
         name: "containerd",
         purpose: "a runtime of the CRI, with runc and CNI plugins, in target/tools/containerd",
@@ -194,7 +204,7 @@ pub(crate) fn ensure_kernels(workspace: &Workspace, progress: &Progress) -> Resu
     provide(&NEEDS_OF_KERNELS, workspace, progress, false)
 }
 
-/// Finds or installs what the tests of clients, images and packages need, and reports only what changed.
+/// Finds or installs what the tests need, and reports only what changed.
 ///
 /// # Errors
 /// Something could not be installed; the error says what to do.
@@ -208,6 +218,7 @@ fn provide(
     progress: &Progress,
     report_found: bool,
 ) -> Result<()> {
+    let _tools = Cache::tools(workspace)?;
     let mut failures = Vec::new();
     for need in needs {
         let name = need.name;

@@ -1,7 +1,6 @@
 //! `cargo xtask skew`: builds an earlier release beside this one, and runs `skew-check` of `tests/cluster` on both.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
@@ -11,13 +10,22 @@ use testbed::{Progress, Workspace};
 
 use crate::{build, cargo, setup};
 
-const LAST_RELEASE: &str = "8ec000bd8936";
+const LAST_RELEASE: &str = "d3d7cce5fa93";
+const PROGRAMS: &str =
+    "build --workspace --bin fairlead-control --bin fairlead-agent --bin netctl --bin traffic";
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// The commit or tag of the earlier release.
     #[arg(default_value = LAST_RELEASE)]
     commit: String,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let commit = LAST_RELEASE.to_owned();
+        Self { commit }
+    }
 }
 
 /// # Errors
@@ -32,10 +40,10 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     if !tree.exists() {
         unpack(workspace, commit, &tree)?;
     }
-    for step in [
-        "xtask build-ebpf",
-        "build --workspace --bin fairlead-control --bin fairlead-agent --bin netctl --bin traffic",
-    ] {
+    // Since it has this crate, the agent's build compiles the eBPF programs itself.
+    let has_ebpf_build = tree.join("ebpf-build").exists() || tree.join("lib/ebpf-build").exists();
+    let ebpf = (!has_ebpf_build).then_some("xtask build-ebpf");
+    for step in ebpf.into_iter().chain([PROGRAMS]) {
         let mut build = cargo::command(workspace, step);
         build.current_dir(&tree).env_remove("CARGO_TARGET_DIR");
         build.env("CARGO_INCREMENTAL", "0");
@@ -60,12 +68,6 @@ fn unpack(workspace: &Workspace, commit: &str, tree: &Path) -> Result<()> {
     tar.current_dir(partial.path()).arg("-xf").arg(&archive);
     cargo::run_to_end(&mut tar, "tar")?;
 
-    // Its setup then finds the tools that ours has installed.
-    fs::create_dir(partial.path().join("target"))?;
-    symlink(
-        workspace.target().join("tools"),
-        partial.path().join("target/tools"),
-    )?;
     fs::create_dir_all(tree)?;
     fs::rename(partial.keep(), tree).with_context(|| format!("write {}", tree.display()))
 }

@@ -1,54 +1,104 @@
-//! `cargo xtask test`: every check and every test, as CI runs them.
+//! `cargo xtask test`: the checks and the short suite, as CI runs them, or the [`long`] suite.
+
+mod lints;
+mod long;
+mod times;
+
+use std::fs::{self, File};
+use std::thread;
 
 use anyhow::{Context, Result};
+use clap::{Args, ValueEnum};
 use testbed::{Progress, Workspace};
 
+use self::long::Part;
+use self::times::Times;
+use crate::cache::crates;
 use crate::{build, cargo, image, kernels, setup};
 
-/// The crate that is compiled for another target, outside of the workspace.
-const EBPF: &str = "--manifest-path dataplane-ebpf/Cargo.toml";
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Run these parts of the long suite instead, or all of them.
+    #[arg(long, value_name = "PART", value_delimiter = ',', num_args = 0..)]
+    long: Option<Vec<Part>>,
+}
 
-/// Runs everything; the first failure ends it, except among tests, which all run.
+/// Runs a suite, and prints where its time went.
 ///
 /// # Errors
 /// A check or a test failed.
-pub(crate) fn run(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    setup::ensure(workspace, progress)?;
-    setup::ensure_kernels(workspace, progress)?;
-    setup::ensure_tests(workspace, progress)?;
-    progress.step("check: formatting");
-    cargo::run(workspace, "fmt --all --check")
-        .and_then(|()| cargo::run(workspace, &format!("fmt {EBPF} --check")))
-        .and_then(|()| {
-            cargo::run(
-                workspace,
-                "fmt --manifest-path tests/fuzz/Cargo.toml --check",
-            )
-        })
-        .context("run `cargo fmt --all`")?;
-    // Before the lints, so that the crate that embeds the object is compiled once.
-    build::ebpf(workspace, progress)?;
-    progress.step("check: lints");
-    cargo::run(workspace, "clippy --workspace --all-targets -- -D warnings")?;
-    lint_ebpf(workspace)?;
-    progress.step("build: programs and tests");
-    cargo::run(workspace, "build --workspace --all-targets")?;
-    image::build(workspace, progress)?;
-    kernels::check(workspace, progress)?;
-    progress.step("test: everything");
-    // CI: a test that would skip itself for want of a privilege fails instead.
-    let mut nextest = cargo::command(workspace, "nextest run --workspace --profile ci");
-    cargo::run_to_end(nextest.env("CI", "true"), "the tests")?;
+pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let mut times = Times::new(progress);
+    let outcome = match options.long.as_deref() {
+        None => short(workspace, progress, &mut times),
+        Some([]) => long::run(Part::value_variants(), workspace, progress, &mut times),
+        Some(parts) => long::run(parts, workspace, progress, &mut times),
+    };
+    eprintln!("\n{}", times.report());
+    outcome?;
     progress.step("test: all passed");
     Ok(())
 }
 
-/// Lints the eBPF programs as if they were for this machine: clippy comes with the stable
-/// compiler, which has no `core` for BPF and takes unstable features only when told to.
-fn lint_ebpf(workspace: &Workspace) -> Result<()> {
-    let mut lint = cargo::command(workspace, &format!("clippy {EBPF} --release --target-dir"));
-    lint.arg(workspace.target().join("bpf-lint"))
-        .args(["--", "-D", "warnings"])
-        .env("RUSTC_BOOTSTRAP", "1");
-    cargo::run_to_end(&mut lint, "clippy of dataplane-ebpf")
+/// A failed phase ends the suite, but a failed test does not.
+fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Result<()> {
+    times.phase("set-up", || setup::ensure(workspace, progress))?;
+    times.phase("formatting", || lints::format(workspace))?;
+    times.phase("build", || build(workspace, progress))?;
+    times.phase("licences", || lints::dependencies(workspace))?;
+    times.phase("other kernels' verifiers", || {
+        kernels::check_programs(workspace, progress)
+    })?;
+    // Cluster tests wait much of the time, and clippy uses what they leave.
+    let (tests, lints) = thread::scope(|scope| {
+        let lints = scope.spawn(|| lints::clippy(workspace));
+        let tests = nextest(workspace, times, "tests", &[], &[]);
+        let lints = times.phase("rest of clippy", || lints.join().expect("no panic"));
+        (tests, lints)
+    });
+    tests.and(lints)?;
+    crates::save(workspace, progress)
+}
+
+/// Builds all programs and tests. The tests' tools are downloaded meanwhile.
+fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    thread::scope(|scope| {
+        let tools = scope.spawn(|| {
+            setup::ensure_tests(workspace, progress)?;
+            setup::ensure_kernels(workspace, progress)
+        });
+        crates::restore(workspace, progress)?;
+        cargo::run(workspace, "build --workspace --all-targets")?;
+        build::ebpf(workspace, progress)?;
+        crates::save(workspace, progress)?;
+        image::build(workspace, progress)?;
+        tools.join().expect("no panic")
+    })?;
+    // With this list, nextest needs no lock on the target folder, which clippy holds.
+    let list = "nextest list --workspace --list-type binaries-only --message-format json";
+    let file = File::create(workspace.target().join(TEST_PROGRAMS)).context(TEST_PROGRAMS)?;
+    cargo::run_to_end(cargo::command(workspace, list).stdout(file), list)
+}
+
+/// The file in the target folder that lists the built test programs.
+const TEST_PROGRAMS: &str = "test-programs.json";
+
+/// Runs built tests as one phase.
+fn nextest(
+    workspace: &Workspace,
+    times: &mut Times,
+    phase: &str,
+    arguments: &[&str],
+    variables: &[(&str, &str)],
+) -> Result<()> {
+    let report = workspace.root().join("target/nextest/ci/junit.xml");
+    let _ = fs::remove_file(&report);
+    let mut nextest = cargo::command(workspace, "nextest run --profile ci --binaries-metadata");
+    nextest.arg(workspace.target().join(TEST_PROGRAMS));
+    nextest.args(arguments).envs(variables.iter().copied());
+    // A test that would skip itself fails instead.
+    nextest.env("CI", "true");
+    let outcome = times.phase(phase, || cargo::run_to_end(&mut nextest, "the tests"));
+    times.add_tests(&fs::read_to_string(report).unwrap_or_default());
+    outcome
 }

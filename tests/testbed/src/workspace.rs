@@ -51,12 +51,12 @@ impl Workspace {
         &self.target
     }
 
-    /// The folder of the programs that `cargo xtask setup` installs for this project alone.
+    /// The folder of the programs that `cargo xtask setup` installs.
     pub fn tools(&self) -> PathBuf {
         self.target.join("tools/bin")
     }
 
-    /// The folder of the Python packages that `cargo xtask setup` installs for this project alone.
+    /// The folder of the Python packages that `cargo xtask setup` installs.
     pub fn python_packages(&self) -> PathBuf {
         self.target.join("tools/python")
     }
@@ -93,9 +93,11 @@ impl Workspace {
         self
     }
 
-    /// Whether the binaries are those of an earlier release, which may lack today's flags and settings.
-    pub(crate) fn is_earlier(&self) -> bool {
-        self.binaries.starts_with(self.target.join("releases"))
+    /// Whether the binaries are those of the first release, which lacks some of today's flags and settings.
+    pub(crate) fn is_first_release(&self) -> bool {
+        let first = self.release("8ec000b");
+        let (binaries, first) = (self.binaries.to_string_lossy(), first.to_string_lossy());
+        binaries.starts_with(&*first)
     }
 
     /// The folder of the project's binaries.

@@ -1,86 +1,68 @@
 //! The clients that only the tests use: helm, and Kubernetes' library for Python.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use testbed::Workspace;
 
+use super::conda::Program;
+use super::packages;
 use crate::cargo::{probe, run_to_end};
 
-/// The release of the Python package `kubernetes` that matches the served API.
-const PYTHON_CLIENT: &str = "37.*";
+const HELM: Program = Program {
+    name: "helm",
+    package: "kubernetes-helm=4.2.0=h519d9b9_0",
+    sha256: "8101057a541c4e16ef20c83f0f4422ee36b4675219a3284125c28af66bec03ba",
+    version: |helm| probe(helm, &["version", "--short"]).filter(|it| it.starts_with("v4.")),
+};
+
+/// The Python packages, each with its version and checksums.
+const REQUIREMENTS: &str = "tests/cluster/tests/clients/requirements.txt";
 
 pub(super) fn find_helm(workspace: &Workspace) -> Option<String> {
-    helm_4(&workspace.tools().join("helm"))
+    HELM.find(workspace)
 }
 
-/// Takes the machine's helm, or else conda-forge's. Debian has none.
-///
 /// # Errors
-/// The machine has neither helm 4 nor micromamba.
+/// The machine has neither helm 4 nor micromamba. Debian has no helm.
 pub(super) fn install_helm(workspace: &Workspace) -> Result<()> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut own = std::env::split_paths(&path).map(|folder| folder.join("helm"));
-    let folder = super::fresh_folder(workspace, "helm")?;
-    let program = if let Some(program) = own.find(|program| helm_4(program).is_some()) {
-        program
-    } else {
-        ensure!(
-            probe("micromamba", &["--version"]).is_some(),
-            "put helm 4 on the PATH, or micromamba, which can install it"
-        );
-        let prefix = folder.join("prefix");
-        let mut create = Command::new("micromamba");
-        create.args([
-            "create",
-            "--yes",
-            "--quiet",
-            "--channel",
-            "conda-forge",
-            "--prefix",
-        ]);
-        run_to_end(
-            create.arg(&prefix).arg("kubernetes-helm=4"),
-            "micromamba create",
-        )?;
-        prefix.join("bin/helm")
-    };
-    fs::copy(&program, workspace.tools().join("helm"))
-        .and_then(|_| fs::remove_dir_all(&folder))
-        .with_context(|| format!("copy {}", program.display()))
+    ensure!(
+        HELM.install(workspace)?,
+        "put helm 4 on the PATH, or micromamba, which can install it"
+    );
+    Ok(())
 }
 
-fn helm_4(program: &Path) -> Option<String> {
-    probe(program, &["version", "--short"]).filter(|version| version.starts_with("v4."))
-}
-
+/// The library's version, if it is the required one and this Python can load it.
 pub(super) fn find_python_client(workspace: &Workspace) -> Option<String> {
     let folder = workspace.python_packages();
     let script = "import sys; sys.path.insert(0, sys.argv[1]); import kubernetes; print(kubernetes.__version__)";
     let version = probe("python3", &["-c", script, folder.to_str()?])?;
-    version
-        .starts_with(PYTHON_CLIENT.trim_end_matches('*'))
+    let required = fs::read_to_string(workspace.root().join(REQUIREMENTS)).ok()?;
+    required
+        .contains(&format!("\nkubernetes=={version} "))
         .then_some(version)
 }
 
 /// # Errors
-/// The Python package index is out of reach.
+/// The Python package index is out of reach, or a file has another checksum.
 pub(super) fn install_python_client(workspace: &Workspace) -> Result<()> {
-    let package = format!("kubernetes=={PYTHON_CLIENT}");
+    if probe("python3", &["-m", "pip", "--version"]).is_none() {
+        packages::install(&["python3-pip"])?;
+    }
+    let folder = super::fresh_folder(workspace, "python")?;
     let mut pip = Command::new("python3");
-    pip.args([
-        "-m",
-        "pip",
-        "--quiet",
-        "install",
-        "--upgrade",
-        &package,
-        "--target",
-    ]);
+    pip.args(["-m", "pip", "--quiet", "install", "--no-compile"])
+        .args(["--require-hashes", "--only-binary=:all:", "--requirement"])
+        .arg(workspace.root().join(REQUIREMENTS))
+        .arg("--target")
+        .arg(&folder);
     run_to_end(
-        pip.arg(workspace.python_packages()),
-        &format!("pip install {package}"),
-    )
+        &mut pip,
+        &format!("pip install --requirement {REQUIREMENTS}"),
+    )?;
+    let place = workspace.python_packages();
+    let _ = fs::remove_dir_all(&place);
+    fs::rename(&folder, &place).with_context(|| format!("place {}", place.display()))
 }

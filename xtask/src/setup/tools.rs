@@ -1,11 +1,21 @@
-//! Tools of Rust: the compiler of the packet path, its linker, the test runner.
+//! Rust's tools: the eBPF compiler and linker, the test runner, cargo-deny. Cargo checks the sources' checksums.
 
 use std::ffi::OsStr;
 
 use anyhow::{Context, Result};
 use testbed::Workspace;
 
+use super::conda::Program;
 use crate::cargo::{self, probe};
+
+const NEXTEST: &str = "cargo-nextest --version 0.9.143";
+
+const DENY: Program = Program {
+    name: "cargo-deny",
+    package: "cargo-deny=0.19.0=hb17b654_0",
+    sha256: "cea45fd2366afc2b5ebdfcb6cff0a3b47f15f8969c369d49726e94fc63f03ddf",
+    version: |program| version_of(program, &["--version"]),
+};
 
 /// The first line of what a tool says of its version.
 pub(super) fn version_of(program: impl AsRef<OsStr>, arguments: &[&str]) -> Option<String> {
@@ -34,13 +44,28 @@ pub(super) fn install_bpf_linker(workspace: &Workspace) -> Result<()> {
 /// # Errors
 /// It does not build.
 pub(super) fn install_nextest(workspace: &Workspace) -> Result<()> {
-    install(workspace, "cargo-nextest")
+    install(workspace, NEXTEST)
+}
+
+pub(super) fn find_deny(workspace: &Workspace) -> Option<String> {
+    DENY.find(workspace)
+}
+
+/// # Errors
+/// It can be neither downloaded nor built.
+pub(super) fn install_deny(workspace: &Workspace) -> Result<()> {
+    if !DENY.install(workspace)? {
+        let mut command = cargo::command(workspace, "install --locked cargo-deny@0.19.0 --root");
+        command.arg(workspace.target().join("tools"));
+        cargo::run_to_end(&mut command, "cargo install cargo-deny")?;
+    }
+    Ok(())
 }
 
 fn install(workspace: &Workspace, what: &str) -> Result<()> {
     let mut command = cargo::command(workspace, &format!("install --locked {what}"));
-    // Its artifacts stay out of the workspace's.
-    command.env("CARGO_TARGET_DIR", workspace.target().join("tools/build"));
+    // Cargo then builds in a temporary folder.
+    command.env_remove("CARGO_TARGET_DIR");
     cargo::run_to_end(&mut command, &format!("cargo install {what}"))
         .context("install it by hand, then try again")
 }

@@ -82,7 +82,7 @@ impl Cluster {
             cluster.spec().controls,
             cluster.spec().nodes
         ));
-        if workspace.is_earlier() {
+        if workspace.is_first_release() {
             // Its pods' replies pass through the host's stack, which a hardened host forbids.
             network::build_forwarding(cluster.spec(), &cluster.layout)?;
         } else {
@@ -165,7 +165,7 @@ impl Cluster {
             arguments.extend([*name, value.as_str()]);
         }
         let agent = self.workspace.binary("fairlead-agent")?;
-        if self.workspace.is_earlier() {
+        if self.workspace.is_first_release() {
             return self.exec(node, agent, &arguments).map(drop);
         }
         // A missing image must not lead to a registry outside the host's namespace.

@@ -1,0 +1,60 @@
+//! The long suite: tests that are slow by nature. Each part builds what it needs, so it can run alone.
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use testbed::{LONG_SUITE, Progress, Workspace};
+
+use super::times::Times;
+use crate::{kernels, setup, skew};
+
+/// A part of the long suite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Part {
+    /// Millions of random packets.
+    Packets,
+    /// Many kills of an agent while pods start and end.
+    Kills,
+    /// Rollouts under 100,000 requests, beside nftables.
+    Rollouts,
+    /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
+    Kernels,
+    /// An upgrade from the last release, under load.
+    Skew,
+}
+
+/// Runs every part, even after one has failed.
+///
+/// # Errors
+/// The build or a part failed.
+pub(super) fn run(
+    parts: &[Part],
+    workspace: &Workspace,
+    progress: &Progress,
+    times: &mut Times,
+) -> Result<()> {
+    times.phase("set-up", || setup::ensure(workspace, progress))?;
+    times.phase("build", || super::build(workspace, progress))?;
+    let mut failures = Vec::new();
+    for part in parts {
+        let name = part.to_possible_value().expect("no part is hidden");
+        let name = name.get_name();
+        let mut at_full_size = |filter| {
+            let arguments = ["--filterset", filter, "--success-output", "immediate"];
+            super::nextest(workspace, times, name, &arguments, &[(LONG_SUITE, "1")])
+        };
+        let outcome = match part {
+            Part::Packets => at_full_size("package(packet-tests) & test(/^random::/)"),
+            Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
+            Part::Rollouts => at_full_size("package(cluster-tests) & test(/^rollouts::/)"),
+            Part::Kernels => times.phase(name, || {
+                kernels::run(&kernels::Options::default(), workspace, progress)
+            }),
+            Part::Skew => times.phase(name, || {
+                skew::run(&skew::Options::default(), workspace, progress)
+            }),
+        };
+        failures.extend(outcome.err().map(|error| format!("{name}: {error:#}")));
+    }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
