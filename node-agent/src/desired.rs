@@ -38,6 +38,8 @@ pub(crate) struct Desired {
     pub(crate) changes: Arc<Changes>,
     /// What the DNS has not taken yet.
     pub(crate) names: NameChanges,
+    /// The names that the DNS cannot serve, by VPC, namespace and name.
+    pub(crate) unusable_names: BTreeMap<(u32, String, String), fairlead_dns::Invalid>,
     /// Another one after each change.
     pub(crate) workload: Arc<Workload>,
 }
@@ -56,6 +58,15 @@ impl Desired {
             Update::Snapshot(snapshot) => self.replace(snapshot),
             Update::Delta(delta) => self.advance(delta),
         }
+        // A cluster has many authors, and one's mistake must not stop the others' objects.
+        Arc::make_mut(&mut self.changes).may_set_aside = true;
+    }
+
+    fn take_names(&mut self, mut names: NameChanges) {
+        self.unusable_names
+            .retain(|key, _| !names.names.contains_key(key));
+        self.unusable_names.extend(names.set_aside_unusable());
+        self.names.merge(names);
     }
 
     fn replace(&mut self, snapshot: Snapshot) {
@@ -63,19 +74,21 @@ impl Desired {
         workload.upsert_pods(snapshot.pods);
         workload.upsert_objects(snapshot.objects);
         let mut dataplane = snapshot.dataplane.unwrap_or_default();
+        let names = NameChanges::whole(&mut dataplane);
         *self = Self {
             generation: Generation(snapshot.generation),
             pod_cidrs: snapshot.pod_cidrs,
             pod_blocks: snapshot.pod_blocks.into_iter().map(blocks).collect(),
-            names: NameChanges::whole(&mut dataplane),
             changes: Arc::new(Changes::whole(dataplane).with_policies(snapshot.policies)),
             workload: Arc::new(workload),
+            ..Self::default()
         };
+        self.take_names(names);
     }
 
     fn advance(&mut self, mut delta: Delta) {
         Arc::make_mut(&mut self.changes).merge(Changes::take_from(&mut delta));
-        self.names.merge(NameChanges::take_from(&mut delta));
+        self.take_names(NameChanges::take_from(&mut delta));
         let concerns_workload = !(delta.pods.is_empty()
             && delta.removed_pods.is_empty()
             && delta.objects.is_empty()
@@ -191,7 +204,8 @@ impl Workload {
 #[cfg(test)]
 mod tests {
     use fairlead_proto::node::{
-        DataplaneState, NodeAddress, ObjectKey, Parameters, PodKey, Route, RouteKey, Service,
+        DataplaneState, DnsName, NodeAddress, ObjectKey, Parameters, PodKey, Route, RouteKey,
+        Service,
     };
     use serde_json::json;
 
@@ -289,6 +303,32 @@ mod tests {
             ..snapshot()
         };
         assert_eq!(advanced, desired(expected));
+    }
+
+    #[test]
+    fn unusable_name_is_set_aside_until_it_is_mended() {
+        let alias = |name: &str, target: &str| DnsName {
+            namespace: "shop".into(),
+            name: name.into(),
+            external_name: target.into(),
+            ..DnsName::default()
+        };
+        let change = |dns_names| {
+            Update::Delta(Delta {
+                dns_names,
+                ..Delta::default()
+            })
+        };
+        let mut desired = desired(snapshot());
+        let long = "x".repeat(64);
+        desired.take(change(vec![alias("a", &long), alias("b", "example.com")]));
+        assert!(desired.changes.may_set_aside);
+        assert_eq!(desired.names.check(), Ok(()));
+        assert_eq!(desired.names.names.values().flatten().count(), 1);
+        let fields = desired.unusable_names.values().map(|one| &one.field);
+        assert!(fields.eq(["dns_names[shop/a].external_name"]));
+        desired.take(change(vec![alias("a", "example.org")]));
+        assert!(desired.unusable_names.is_empty());
     }
 
     #[test]

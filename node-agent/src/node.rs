@@ -1,5 +1,6 @@
 //! The `Node` object that the agent registers, and the status and conditions that it reports.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use fairlead_api::Generation;
@@ -86,6 +87,22 @@ fn capabilities_condition(missing: &[&str], now: jiff::Timestamp) -> Value {
         ),
     };
     condition("CapabilitiesLimited", status, reason, &message, now)
+}
+
+/// Reports that the node runs without some objects of its desired state. `None` if it has them all.
+pub(crate) fn set_aside_condition(reasons: &BTreeSet<String>) -> Option<Value> {
+    let message = match (reasons.first()?, reasons.len() - 1) {
+        (first, 0) => first.clone(),
+        (first, more) => format!("{first} (and {more} more: see the node's events)"),
+    };
+    let now = jiff::Timestamp::now();
+    Some(condition(
+        "ObjectsSetAside",
+        "True",
+        "Unusable",
+        &message,
+        now,
+    ))
 }
 
 /// Reports memory, disk and PID pressure with kubelet's reasons and messages.
@@ -278,6 +295,17 @@ mod tests {
             assert_eq!(condition["message"], why);
         }
         assert_eq!(Readiness::Ready.network_condition(now)["status"], "False");
+    }
+
+    #[test]
+    fn objects_that_are_set_aside_are_a_condition_while_there_are_any() {
+        assert_eq!(set_aside_condition(&BTreeSet::new()), None);
+        let condition = set_aside_condition(&["a".to_owned(), "b".to_owned()].into()).unwrap();
+        assert_eq!(condition["type"], "ObjectsSetAside");
+        assert_eq!(
+            condition["message"],
+            "a (and 1 more: see the node's events)"
+        );
     }
 
     #[test]

@@ -70,6 +70,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         told: Notify::new(),
         readiness: Mutex::new(Readiness::of_adopted(dataplane.generation())),
         trouble: Mutex::default(),
+        set_aside: Mutex::default(),
         is_shutting_down: false.into(),
         mirrors: watch::Sender::default(),
         config,

@@ -4,10 +4,10 @@
 //! tried again together with what comes next.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -52,6 +52,8 @@ pub(crate) struct Node {
     pub(crate) readiness: Mutex<Readiness>,
     /// What cuts off the node's pods, see [`Node::watch_network`].
     pub(crate) trouble: Mutex<Option<String>>,
+    /// Why objects of the desired state are left out, one message for each.
+    pub(crate) set_aside: Mutex<BTreeSet<String>>,
     pub(crate) is_shutting_down: AtomicBool,
     /// The uids of static pods, by those of their mirrors.
     pub(crate) mirrors: watch::Sender<BTreeMap<String, String>>,
@@ -218,7 +220,32 @@ impl Node {
         };
         self.tell(|outbox| outbox.put_acknowledgement(acknowledgement));
         self.set_readiness(readiness);
+        let names = desired.unusable_names.values().map(ToString::to_string);
+        self.report_set_aside(names.chain(self.dataplane.set_aside()).collect());
         is_applied
+    }
+
+    /// Reports each new reason by an event, and any change by the node's status.
+    fn report_set_aside(&self, reasons: BTreeSet<String>) {
+        let before = std::mem::replace(&mut *self.set_aside(), reasons.clone());
+        for reason in reasons.difference(&before) {
+            tracing::warn!(reason, "an object is set aside");
+            let event = Event {
+                r#type: "Warning".to_owned(),
+                reason: "ObjectSetAside".to_owned(),
+                message: reason.clone(),
+                ..node::event(&self.config)
+            };
+            self.tell(|outbox| outbox.put_event(event));
+        }
+        if reasons != before {
+            self.report();
+        }
+    }
+
+    fn set_aside(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        let reasons = self.set_aside.lock();
+        reasons.expect("nothing panics while it is held")
     }
 
     async fn set_host_ports(&self, workload: &Workload) {
@@ -391,6 +418,10 @@ impl Node {
         let offer = self.pods.offer().borrow().clone();
         let mut status = node::status(&self.config, &self.data_dir, &self.readiness(), &offer);
         status["images"] = serde_json::json!(*self.images.borrow());
+        if let Some(conditions) = status["conditions"].as_array_mut() {
+            // Some tools take the last condition for `Ready`.
+            conditions.splice(..0, node::set_aside_condition(&self.set_aside()));
+        }
         status
     }
 

@@ -34,7 +34,7 @@ use tracing::{info, warn};
 
 use self::plan::plan;
 pub(crate) use self::plan::{Move, Vip};
-use crate::liveness::Standing;
+use crate::{addresses::is_usable, liveness::Standing};
 
 const NAMESPACE: &str = "kube-system";
 /// Marks the Leases that are about VIPs.
@@ -54,6 +54,7 @@ pub(crate) fn vips<'a>(
 ) -> Vec<(IpAddr, Vip)> {
     addresses(service)
         .into_iter()
+        .filter(is_usable)
         .map(|address| {
             // A node without a backend of its own would drop what it attracts.
             let of_family = ports.clone().filter(|port| is_at(port, address));
@@ -84,7 +85,8 @@ pub(crate) fn together<'a>(all: impl Iterator<Item = &'a (IpAddr, Vip)>) -> BTre
     vips
 }
 
-fn is_at(port: &node::Service, address: IpAddr) -> bool {
+/// Whether a port has a frontend at `address`.
+pub(crate) fn is_at(port: &node::Service, address: IpAddr) -> bool {
     let octets = fairlead_proto::octets(address);
     port.frontends
         .iter()

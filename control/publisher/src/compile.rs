@@ -1,5 +1,7 @@
 //! Compiles the cluster's objects into the desired state of all nodes, reusing unchanged parts.
 
+mod capacity;
+mod claims;
 mod endpoints;
 mod input;
 mod ports;
@@ -16,13 +18,14 @@ use std::{
 
 use fairlead_api::{Generation, Revision};
 use fairlead_objects::{Cache, Object, ObjectName};
+use k8s_openapi::api::core::v1::Node;
 
 pub(crate) use self::input::Input;
 use self::{
     endpoints::{endpoints, slices_of},
     ports::{is_forwarded, port_keys},
     referrers::Referrers,
-    services::{CompiledService, ServiceChanges, changed_services, compile_services},
+    services::{ServiceChanges, Services, changed_services},
     workload::{KnownNode, compile_node, nodes_with_changes},
 };
 use crate::{
@@ -32,6 +35,7 @@ use crate::{
     networks::Networks,
     nodes::{self, internal_addresses, pod_cidrs},
     policies,
+    set_aside::SetAside,
     state::{Compiled, Dataplane, carried, replaced},
 };
 
@@ -43,7 +47,8 @@ pub(crate) struct Memory {
     cache: Cache,
     networks: Networks,
     identities: Identities,
-    services: BTreeMap<ObjectName, CompiledService>,
+    services: Services,
+    set_aside: SetAside,
     vips: BTreeMap<IpAddr, Vip>,
     /// By name.
     nodes: HashMap<String, KnownNode>,
@@ -69,14 +74,15 @@ impl Memory {
     }
 }
 
-/// Compiles the cluster. Nodes, ports and backends are left out until they have an id.
+/// Compiles the cluster. Nodes, ports and backends are left out until they have an id. What an agent
+/// would refuse is [set aside](crate::set_aside).
 pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     let mut before = std::mem::take(memory);
     let mut networks = std::mem::take(&mut before.networks);
     let networks_changed = networks.update(&before.cache, input.cache);
     let changed: BTreeSet<ObjectName> = if networks_changed {
         let now = input.cache.services.iter();
-        let known = before.services.keys().cloned();
+        let known = before.services.names().cloned();
         known.chain(now.map(|one| one.object_name())).collect()
     } else {
         let renumbered = input.identities.since(&before.identities).cloned();
@@ -84,22 +90,23 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         changed.into_iter().chain(renumbered).collect()
     };
     memory.services = std::mem::take(&mut before.services);
+    let mut set_aside = before.set_aside;
+    set_aside.check_addresses(&before.cache, input.cache);
     let ServiceChanges {
         then,
         services,
         dns_names_then,
         dns_names,
         has_vips,
-    } = compile_services(input, &networks, &changed, &mut memory.services);
+    } = memory
+        .services
+        .update(input, &networks, &changed, &mut set_aside);
     let vips: BTreeMap<IpAddr, Vip> = if has_vips {
-        let services = memory.services.values();
-        announcements::together(services.flat_map(|one| &one.vips))
+        memory.services.vips()
     } else {
         before.vips
     };
-    let nodes = input.cache.nodes.iter();
-    let nodes = nodes.filter_map(|node| nodes::address(node, input.identities));
-    let nodes = nodes.map(|address| (address.name.clone(), address));
+    let nodes = nodes::addresses(input.cache, input.identities, &mut set_aside);
     let policies_input = policies::Input {
         cache: input.cache,
         seed: &input.parameters.hash_seed,
@@ -113,7 +120,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         endpoints: policies.endpoints.clone(),
         parameters: input.parameters.clone(),
         services: replaced(&told.services, &then, services),
-        nodes: carried(&told.nodes, nodes.collect()),
+        nodes: carried(&told.nodes, nodes),
         routes: networks.routes.clone(),
         announcements: carried(&told.announcements, announcements),
         dns_namespaces: networks.dns_namespaces(),
@@ -165,19 +172,23 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     memory.identities = input.identities.clone();
     memory.vips = vips.clone();
     memory.dataplane = Arc::clone(&dataplane);
+    memory.set_aside = set_aside.clone();
+    let stateless = set_aside.of_kind::<Node>();
+    let announcers = input.cache.nodes.iter();
+    let announcers = announcers
+        .filter(|node| announcements::may_announce(node))
+        .map(|node| node.object_name())
+        .filter(|name| !stateless.contains_key(name))
+        .map(|name| name.name)
+        .collect();
     Compiled {
         generation: Generation(input.cache.revision().0),
         dataplane,
         workloads,
         vips,
         departures,
-        announcers: input
-            .cache
-            .nodes
-            .iter()
-            .filter(|node| announcements::may_announce(node))
-            .map(|node| node.object_name().name)
-            .collect(),
+        announcers,
+        set_aside,
     }
 }
 

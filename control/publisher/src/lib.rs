@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod abilities;
+mod addresses;
 mod announcements;
 mod balancing;
 mod compile;
@@ -33,6 +34,7 @@ mod references;
 mod reports;
 mod service;
 mod session;
+mod set_aside;
 mod shared;
 mod silence;
 mod state;

@@ -10,6 +10,11 @@ use k8s_openapi::api::{
     discovery::v1::{EndpointPort, EndpointSlice},
 };
 
+use crate::set_aside::Problem;
+
+/// RFC 1035 §2.3.4.
+const LABEL_BYTES_MAX: usize = 63;
+
 /// Asks for endpoints that are not ready too, as `publishNotReadyAddresses` does; from before there was
 /// that field, and still part of what the DNS specification calls ready (§2.1).
 const TOLERATES_UNREADY: &str = "service.alpha.kubernetes.io/tolerate-unready-endpoints";
@@ -48,6 +53,19 @@ pub(crate) fn of_service(
     let ports = spec.ports.as_deref().unwrap_or_default();
     name.ports = ports.iter().filter_map(of_service_port).collect();
     (!name.addresses.is_empty()).then_some(name)
+}
+
+/// The API admits an `externalName` with longer labels than the DNS can carry.
+pub(crate) fn unusable(service: &Service) -> Option<Problem> {
+    let spec = service.spec.as_ref()?;
+    let is_alias = spec.type_.as_deref() == Some("ExternalName");
+    let mut labels = spec.external_name.as_ref()?.split('.');
+    (is_alias && labels.any(|label| label.len() > LABEL_BYTES_MAX)).then(|| Problem {
+        reason: "UnusableName",
+        message: format!(
+            "spec.externalName is no DNS name: give at most {LABEL_BYTES_MAX} characters between two dots"
+        ),
+    })
 }
 
 /// Those that are ready, or all where the Service asks for that.

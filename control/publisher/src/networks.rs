@@ -17,7 +17,7 @@ use fairlead_proto::{node, octets};
 use imbl::OrdMap;
 use k8s_openapi::api::core::v1::Node;
 
-use crate::{nodes::pod_cidrs, state::carried};
+use crate::{addresses::is_usable, nodes::pod_cidrs, state::carried};
 
 /// The VPC that nodes are in, and whoever names no other.
 const DEFAULT_VPC: u32 = 0;
@@ -340,6 +340,7 @@ impl Networks {
                 vpc: vpc.0,
                 node: gateway.status.node.clone(),
                 addresses: network::addresses(&gateway.spec.addresses)
+                    .filter(is_usable)
                     .map(octets)
                     .collect(),
             };
@@ -356,6 +357,9 @@ impl Networks {
             let Some(pod) = cache.floating(floating) else {
                 continue;
             };
+            if !is_usable(&address) || !is_usable(&pod.pod_address) {
+                continue;
+            }
             let Some(vpc) = cache.vpc_id(&pod.vpc) else {
                 continue;
             };
@@ -469,7 +473,8 @@ fn via(cache: &Cache, route: &VpcRoute) -> Option<node::Route> {
             ..node::Route::default()
         });
     }
-    let next_hops: Vec<Bytes> = cache.next_hops(route).into_iter().map(octets).collect();
+    let next_hops = cache.next_hops(route).into_iter().filter(is_usable);
+    let next_hops: Vec<Bytes> = next_hops.map(octets).collect();
     (!next_hops.is_empty()).then(|| node::Route {
         next_hops,
         ..node::Route::default()

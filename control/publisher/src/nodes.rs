@@ -1,16 +1,74 @@
 //! Reads the addresses and pod ranges of Node objects.
 
-use std::net::IpAddr;
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::IpAddr,
+};
 
 use fairlead_api::balancing::ZONE_LABEL;
-use fairlead_objects::Object;
+use fairlead_objects::{Cache, Object};
 use fairlead_proto::{node::NodeAddress, octets};
 use k8s_openapi::api::core::v1::Node;
 
-use crate::{identities::Identities, silence};
+use crate::{
+    addresses::first_unusable,
+    identities::Identities,
+    reports::is_declared_dead,
+    set_aside::{Problem, SetAside},
+    silence,
+};
+
+/// Describes the nodes to each other, by name. A node is set aside if its address is unusable or another node's.
+pub(crate) fn addresses(
+    cache: &Cache,
+    identities: &Identities,
+    set_aside: &mut SetAside,
+) -> BTreeMap<String, NodeAddress> {
+    // A machine that joins again under a new name takes over from its old, silent Node.
+    let rank = |node: &Node| {
+        let created = node.metadata.creation_timestamp.as_ref();
+        let is_lost = silence::is_silent(node) || is_declared_dead(node);
+        (is_lost, created.map(|time| time.0))
+    };
+    let mut owners: HashMap<IpAddr, &Node> = HashMap::new();
+    for node in cache.nodes.iter().map(|node| &**node) {
+        for address in claimed(node) {
+            let owner = owners.entry(address).or_insert(node);
+            if !std::ptr::eq(*owner, node) && rank(node) < rank(owner) {
+                *owner = node;
+            }
+        }
+    }
+    set_aside.clear::<Node>();
+    let mut described = BTreeMap::new();
+    for node in cache.nodes.iter().map(|node| &**node) {
+        let taken = || {
+            let address = claimed(node).find(|address| !std::ptr::eq(owners[address], node))?;
+            let owner = owners[&address].object_name();
+            Some(Problem {
+                reason: "AddressInUse",
+                message: format!(
+                    "the node gets no state, because {address} is the address of node {owner}: give one of them \
+                     another address, or delete it"
+                ),
+            })
+        };
+        match first_unusable("status.addresses", claimed(node)).or_else(taken) {
+            None => described.extend(address(node, identities).map(|at| (at.name.clone(), at))),
+            problem => set_aside.set(node, problem),
+        }
+    }
+    described
+}
+
+fn claimed(node: &Node) -> impl Iterator<Item = IpAddr> {
+    let addresses = internal_addresses(node).into_iter();
+    let addresses = addresses.flat_map(|(first, other)| [Some(first), other]);
+    addresses.flatten()
+}
 
 /// Describes a node to the other nodes. Returns `None` until it has an address and an id.
-pub(crate) fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
+fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
     let name = node.object_name().name;
     let (address, other) = internal_addresses(node)?;
     Some(NodeAddress {
@@ -29,7 +87,8 @@ pub(crate) fn internal_addresses(node: &Node) -> Option<(IpAddr, Option<IpAddr>)
     let mut internal = addresses
         .iter()
         .filter(|address| address.type_ == "InternalIP")
-        .filter_map(|address| address.address.parse::<IpAddr>().ok());
+        .filter_map(|address| address.address.parse::<IpAddr>().ok())
+        .map(|address| address.to_canonical());
     let first = internal.next()?;
     let other = internal.find(|address| address.is_ipv4() != first.is_ipv4());
     Some((first, other))

@@ -29,6 +29,8 @@ use group::Group;
 use matched::Matched;
 use policy::{Direction, Policy, Source};
 
+use crate::addresses::is_usable;
+
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
 
@@ -283,13 +285,14 @@ fn know(
         return known;
     }
     let group = Group::of(name, pod, namespace.map(|namespace| &**namespace));
+    let addresses = pod_addresses(pod).into_iter().filter(is_usable);
     let endpoint = node::Endpoint {
         key: Some(node::EndpointKey {
             namespace: name.namespace.clone(),
             name: name.name.clone(),
         }),
         vpc,
-        addresses: pod_addresses(pod).into_iter().map(octets).collect(),
+        addresses: addresses.map(octets).collect(),
         node: node_of(pod).unwrap_or_default().to_owned(),
         identity: group.identity(input.seed, vpc),
     };

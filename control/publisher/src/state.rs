@@ -9,7 +9,7 @@ use fairlead_api::Generation;
 use fairlead_proto::node;
 use imbl::OrdMap;
 
-use crate::announcements::Vip;
+use crate::{announcements::Vip, set_aside::SetAside};
 
 /// What all nodes forward by. Every node gets the same, so that every node picks the same.
 ///
@@ -136,11 +136,13 @@ pub(crate) struct Compiled {
     pub(crate) announcers: BTreeSet<String>,
     /// Pods that were asked to go since the state before, and their addresses.
     pub(crate) departures: BTreeMap<PodKey, BTreeSet<PodAddress>>,
+    /// The objects that this state lacks, in whole or in part.
+    pub(crate) set_aside: SetAside,
 }
 
 impl Compiled {
     /// The part of one node; `None` while no other node could reach it, because it is not
-    /// registered, has no address yet, or was removed.
+    /// registered, has no address yet, is set aside, or was removed.
     pub(crate) fn of_node(&self, name: &str) -> Option<NodeState> {
         self.dataplane.nodes.contains_key(name).then(|| NodeState {
             generation: self.generation,

@@ -24,6 +24,7 @@ use crate::{
     identities::Identities,
     liveness::LOOK_PERIOD,
     reports::is_declared_dead,
+    set_aside::Reporter,
     shared::Shared,
     silence::Marker,
 };
@@ -91,6 +92,7 @@ impl Term<'_> {
             () = self.announce(informer) => {}
             () = self.mark_silence(informer, base.revision()) => {}
             () = self.let_pods_go() => {}
+            () = self.report_set_aside(informer, base.revision()) => {}
         }
     }
 
@@ -144,6 +146,34 @@ impl Term<'_> {
                 informer.reached(revision).await;
             }
             sleep_until(look).await;
+        }
+    }
+
+    /// Tells users what each new state sets aside.
+    async fn report_set_aside(&self, informer: &Informer, base: Revision) {
+        informer.reached(base).await;
+        let (writer, recorder) = (self.shared.writer.clone(), &self.shared.recorder);
+        let mut reporter = Reporter::new(writer, recorder, &informer.cache());
+        let mut states = self.shared.states.subscribe();
+        loop {
+            let state = states.borrow_and_update().clone();
+            if let Some(set_aside) = state.map(|state| state.set_aside.clone()) {
+                match reporter.reconcile(&informer.cache(), &set_aside).await {
+                    // The next round must see these conditions.
+                    Ok(Some(revision)) => informer.reached(revision).await,
+                    Ok(None) => {}
+                    Err(cause) => {
+                        warn!(
+                            error = &cause as &dyn std::error::Error,
+                            "a Service's condition is not written; trying again"
+                        );
+                        tokio::time::sleep(Duration::from_secs(1)).await;
+                        continue;
+                    }
+                }
+            }
+            // The sender lives as long as `self`.
+            let _ = states.changed().await;
         }
     }
 

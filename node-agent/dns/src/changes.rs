@@ -87,6 +87,19 @@ impl Changes {
         Ok(())
     }
 
+    /// Turns each name that [`check`](Self::check) would refuse into a removal, so that the rest can be applied.
+    /// Returns the faults, by the key in [`names`](Self::names).
+    pub fn set_aside_unusable(&mut self) -> BTreeMap<(u32, String, String), Invalid> {
+        let mut faults = BTreeMap::new();
+        for (key, name) in &mut self.names {
+            if let Some(Err(invalid)) = name.as_ref().map(check::service) {
+                faults.insert(key.clone(), invalid);
+                *name = None;
+            }
+        }
+        faults
+    }
+
     /// Forgets what is gone: of a whole state, nothing but what there is counts.
     pub(crate) fn forget_removed(&mut self) {
         self.namespaces.retain(|_, is_there| *is_there);

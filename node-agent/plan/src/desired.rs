@@ -1,6 +1,6 @@
 //! The desired state of a node's maps: the control plane's messages, validated and converted to
-//! types that hold only valid values. One bad field rejects the whole message, and the error names
-//! the field.
+//! types that hold only valid values. A bad field sets its object aside or rejects the whole message,
+//! as the sender chooses. The error names the field.
 
 mod advance;
 mod changes;
@@ -11,6 +11,7 @@ mod network;
 mod own;
 mod policy;
 mod service;
+mod set_aside;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -88,6 +89,7 @@ pub struct Desired {
     /// The services that this node creates for itself. The id range cannot identify them, because a
     /// standalone balancer may use any id.
     own_services: Arc<BTreeSet<ServiceId>>,
+    set_aside: set_aside::SetAside,
 }
 
 /// The default VPC. It holds the nodes and everything that is not in a tenant's VPC.

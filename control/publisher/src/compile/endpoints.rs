@@ -10,7 +10,7 @@ use fairlead_objects::{Cache, Object, ObjectName};
 use fairlead_proto::node;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
-use crate::identities::PortKey;
+use crate::{addresses::is_usable, identities::PortKey};
 
 pub(super) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
@@ -63,6 +63,7 @@ pub(super) fn endpoints<'a>(
                 .addresses
                 .iter()
                 .filter_map(|address| address.parse::<IpAddr>().ok())
+                .filter(is_usable)
             {
                 let known = found.entry((address, number)).or_insert(endpoint);
                 if state == node::BackendState::Active {

@@ -1,19 +1,24 @@
 //! Compiles each port of a Service into frontends and backends.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use fairlead_objects::Object;
 use fairlead_proto::{node, octets};
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort},
-    discovery::v1::{Endpoint, EndpointHints},
+    discovery::v1::{Endpoint, EndpointHints, EndpointSlice},
 };
 
-use super::endpoints::{Slices, backend_state, endpoints, is_serving};
+use super::{
+    capacity::Table,
+    endpoints::{Slices, backend_state, endpoints, is_serving},
+};
 use crate::{
+    addresses::{first_unusable, is_usable},
     balancing,
     identities::{Identities, PortKey},
     protocol::protocol,
+    set_aside::Problem,
 };
 
 /// The VPC that a Service is in, and those whose pods find it inside the cluster.
@@ -35,82 +40,105 @@ impl Place {
     }
 }
 
+/// Fails if the Service alone overflows a table. Its ports might not even fit the memory of this process.
 pub(super) fn compile_ports(
     service: &Service,
     slices: &Slices<'_>,
     identities: &Identities,
     place: &Place,
-) -> Vec<node::Service> {
+) -> Result<Vec<node::Service>, Problem> {
     let name = service.object_name();
     let addresses = frontend_addresses(service);
     if addresses.is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let settings = balancing::settings(service);
+    for (table, per_port) in [
+        (Table::Frontends, addresses.len()),
+        (Table::SourceRanges, settings.source_ranges.len()),
+    ] {
+        let count = per_port * ports_of(service).len();
+        if count > table.capacity() {
+            return Err(table.problem(count));
+        }
+    }
     let own = slices.get(&name).map_or(&[][..], Vec::as_slice);
     let weights = balancing::weights(service, own);
-    port_keys(service)
-        .into_iter()
-        .filter_map(|(key, port)| {
-            let protocol = protocol(Some(&key.protocol))?;
-            let number = u32::try_from(port.port).ok()?;
-            let backends =
-                endpoints(slices, &name, &key).filter_map(|(address, number, endpoint)| {
-                    let target = endpoint
-                        .target_ref
-                        .as_ref()
-                        .and_then(|target| target.name.clone());
-                    Some(node::Backend {
-                        id: identities.backend(&name, &key, address, number)?,
-                        address: octets(address),
-                        port: u32::from(number),
-                        node: endpoint.node_name.clone().unwrap_or_default(),
-                        weight: if is_serving(endpoint) {
-                            weights.get(&address).copied().unwrap_or(1)
-                        } else {
-                            0
-                        },
-                        state: backend_state(endpoint)?.into(),
-                        name: target.unwrap_or_else(|| address.to_string()),
-                        for_zones: hinted(endpoint, |hints| {
-                            names_of(&hints.for_zones, |one| &one.name)
-                        }),
-                        for_nodes: hinted(endpoint, |hints| {
-                            names_of(&hints.for_nodes, |one| &one.name)
-                        }),
-                    })
-                });
-            let mut backends: Vec<_> = backends.collect();
-            balancing::settle_states(&mut backends);
-            // Every node builds its tables from this order.
-            backends.sort_by_key(|backend| backend.id);
-            Some(node::Service {
-                id: identities.service(&name, &key)?,
-                namespace: name.namespace.clone(),
-                name: name.name.clone(),
-                port_name: key.name.clone(),
-                protocol: protocol.into(),
-                vpc: place.home,
-                frontends: addresses
-                    .iter()
-                    .filter(|(address, _)| address.is_ipv6() == key.is_ipv6)
-                    .flat_map(|(address, scope)| {
-                        let frontend = move |vpc| node::Frontend {
-                            address: octets(*address),
-                            port: number,
-                            scope: (*scope).into(),
-                            vpc,
-                            ..node::Frontend::default()
-                        };
-                        place.of(*scope).into_iter().map(frontend)
-                    })
-                    .collect(),
-                backends,
-                node_port: balancing::node_port(service, port),
-                ..settings.clone()
+    let ports = port_keys(service).into_iter().filter_map(|(key, port)| {
+        let protocol = protocol(Some(&key.protocol))?;
+        let number = u32::try_from(port.port).ok()?;
+        let backends = endpoints(slices, &name, &key).filter_map(|(address, number, endpoint)| {
+            let target = endpoint
+                .target_ref
+                .as_ref()
+                .and_then(|target| target.name.clone());
+            Some(node::Backend {
+                id: identities.backend(&name, &key, address, number)?,
+                address: octets(address),
+                port: u32::from(number),
+                node: endpoint.node_name.clone().unwrap_or_default(),
+                weight: if is_serving(endpoint) {
+                    weights.get(&address).copied().unwrap_or(1)
+                } else {
+                    0
+                },
+                state: backend_state(endpoint)?.into(),
+                name: target.unwrap_or_else(|| address.to_string()),
+                for_zones: hinted(endpoint, |hints| {
+                    names_of(&hints.for_zones, |one| &one.name)
+                }),
+                for_nodes: hinted(endpoint, |hints| {
+                    names_of(&hints.for_nodes, |one| &one.name)
+                }),
             })
+        });
+        let mut backends: Vec<_> = backends.collect();
+        balancing::settle_states(&mut backends);
+        // Every node builds its tables from this order.
+        backends.sort_by_key(|backend| backend.id);
+        Some(node::Service {
+            id: identities.service(&name, &key)?,
+            namespace: name.namespace.clone(),
+            name: name.name.clone(),
+            port_name: key.name.clone(),
+            protocol: protocol.into(),
+            vpc: place.home,
+            frontends: addresses
+                .iter()
+                .filter(|(address, _)| address.is_ipv6() == key.is_ipv6)
+                .flat_map(|(address, scope)| {
+                    let frontend = move |vpc| node::Frontend {
+                        address: octets(*address),
+                        port: number,
+                        scope: (*scope).into(),
+                        vpc,
+                        ..node::Frontend::default()
+                    };
+                    place.of(*scope).into_iter().map(frontend)
+                })
+                .collect(),
+            backends,
+            node_port: balancing::node_port(service, port),
+            ..settings.clone()
         })
-        .collect()
+    });
+    Ok(ports.collect())
+}
+
+/// Describes the first address of a Service or its endpoints that the ports leave out as unusable.
+pub(super) fn unusable_address(
+    service: &Service,
+    slices: &[&Arc<EndpointSlice>],
+) -> Option<Problem> {
+    let of_slice = |slice: &&Arc<EndpointSlice>| {
+        let endpoints = slice.endpoints.iter().flatten();
+        let texts = endpoints.flat_map(|endpoint| &endpoint.addresses);
+        let field = format!("EndpointSlice {}", slice.object_name().name);
+        first_unusable(&field, texts.filter_map(|text| text.parse().ok()))
+    };
+    first_unusable("spec.externalIPs", external_ips(service))
+        .or_else(|| first_unusable("status.loadBalancer.ingress", allocated_vips(service)))
+        .or_else(|| slices.iter().find_map(of_slice))
 }
 
 /// Whether packets for the Service are the dataplane's business: a headless one is only names.
@@ -154,29 +182,8 @@ fn frontend_addresses(service: &Service) -> Vec<(IpAddr, node::FrontendScope)> {
         .chain(&spec.cluster_ip)
         .filter_map(parsed)
         .collect();
-    let mut external: BTreeSet<IpAddr> = spec
-        .external_ips
-        .iter()
-        .flatten()
-        .filter_map(parsed)
-        .collect();
-    if spec.type_.as_deref() == Some("LoadBalancer") {
-        let status = service
-            .status
-            .as_ref()
-            .and_then(|status| status.load_balancer.as_ref());
-        let ingress = status
-            .and_then(|status| status.ingress.as_deref())
-            .unwrap_or_default();
-        external.extend(
-            ingress
-                .iter()
-                // Packets for others of the load balancer's are to pass through it.
-                .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
-                .filter_map(|ingress| ingress.ip.as_ref())
-                .filter_map(parsed),
-        );
-    }
+    let external = external_ips(service).chain(allocated_vips(service));
+    let external: BTreeSet<IpAddr> = external.filter(is_usable).collect();
     let cluster = cluster
         .into_iter()
         .map(|address| (address, node::FrontendScope::Cluster));
@@ -187,6 +194,26 @@ fn frontend_addresses(service: &Service) -> Vec<(IpAddr, node::FrontendScope)> {
                 .map(|address| (address, node::FrontendScope::External)),
         )
         .collect()
+}
+
+fn external_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let specs = service.spec.iter();
+    let texts = specs.flat_map(|spec| spec.external_ips.iter().flatten());
+    texts.filter_map(|text| text.parse().ok())
+}
+
+/// The addresses that a load balancer has given to a Service.
+pub(super) fn allocated_vips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let kind = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
+    let status = service.status.as_ref();
+    let status = status.filter(|_| kind == Some("LoadBalancer"));
+    let ingress = status.and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref());
+    ingress
+        .unwrap_or_default()
+        .iter()
+        // Packets for such an address must pass through the load balancer that holds it.
+        .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
+        .filter_map(|ingress| ingress.ip.as_ref()?.parse().ok())
 }
 
 fn ports_of(service: &Service) -> &[ServicePort] {

@@ -11,38 +11,59 @@ use fairlead_proto::node;
 use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 
 use super::{
+    capacity::{self, Demand},
+    claims::Claims,
     endpoints::{Slices, service_of, slices_of},
     input::Input,
-    ports::{Place, compile_ports},
+    ports::{Place, compile_ports, unusable_address},
 };
 use crate::{
     announcements::{self, Vip},
     names,
     networks::Networks,
+    set_aside::{Problem, SetAside},
 };
 
-pub(super) struct CompiledService {
+/// The compiled Services.
+#[derive(Default)]
+pub(super) struct Services {
+    compiled: BTreeMap<ObjectName, CompiledService>,
+    claims: Claims,
+    oversized: BTreeMap<ObjectName, Problem>,
+    published: BTreeMap<ObjectName, Published>,
+}
+
+/// What a Service asks for, regardless of the others.
+struct CompiledService {
     service: Arc<Service>,
     slices: Vec<Arc<EndpointSlice>>,
-    /// How many numbers it had: what found none free may have one now.
+    /// How many ids it had. A port or backend that found no free id may have one now.
     numbers: usize,
     place: Place,
     ports: Vec<Arc<node::Service>>,
-    pub(super) vips: Vec<(IpAddr, Vip)>,
+    demand: Demand,
     /// One for each VPC that knows it.
     dns_names: Vec<Arc<node::DnsName>>,
+    problem: Option<Problem>,
+}
+
+/// What nodes were sent of a Service.
+struct Published {
+    port_ids: Vec<u32>,
+    dns_keys: Vec<DnsKey>,
+    vips: Vec<(IpAddr, Vip)>,
 }
 
 /// The old and new ports and names of the Services that changed.
 #[derive(Default)]
 pub(super) struct ServiceChanges {
-    /// The numbers of the ports that they had.
+    /// The ids of the ports that they had.
     pub(super) then: Vec<u32>,
     /// The ports that they have.
     pub(super) services: BTreeMap<u32, Arc<node::Service>>,
     pub(super) dns_names_then: Vec<DnsKey>,
     pub(super) dns_names: BTreeMap<DnsKey, Arc<node::DnsName>>,
-    /// Whether any has an address that one node answers for, or had one.
+    /// Whether any of them has or had an address that a node announces.
     pub(super) has_vips: bool,
 }
 
@@ -60,49 +81,108 @@ pub(super) fn changed_services(before: &Cache, now: &Cache) -> BTreeSet<ObjectNa
         .collect()
 }
 
-/// Compiles the `changed` Services and replaces their entries in `known`.
-pub(super) fn compile_services(
-    input: &Input<'_>,
-    networks: &Networks,
-    changed: &BTreeSet<ObjectName>,
-    known: &mut BTreeMap<ObjectName, CompiledService>,
-) -> ServiceChanges {
-    let slices = slices_of(input.cache, changed);
-    let mut changes = ServiceChanges::default();
-    for name in changed {
-        let dns_key =
-            |one: &Arc<node::DnsName>| (one.vpc, name.namespace.clone(), name.name.clone());
-        let before = known.remove(name);
-        if let Some(before) = &before {
-            let ports = before.ports.iter().map(|port| port.id);
-            changes.then.extend(ports);
-            let dns_names = before.dns_names.iter().map(dns_key);
-            changes.dns_names_then.extend(dns_names);
+impl Services {
+    pub(super) fn names(&self) -> impl Iterator<Item = &ObjectName> {
+        self.compiled.keys()
+    }
+
+    /// The addresses that nodes announce.
+    pub(super) fn vips(&self) -> BTreeMap<IpAddr, Vip> {
+        announcements::together(self.published.values().flat_map(|one| &one.vips))
+    }
+
+    /// Compiles the `changed` Services. The result also covers the others that gain or lose by the change.
+    pub(super) fn update(
+        &mut self,
+        input: &Input<'_>,
+        networks: &Networks,
+        changed: &BTreeSet<ObjectName>,
+        set_aside: &mut SetAside,
+    ) -> ServiceChanges {
+        let slices = slices_of(input.cache, changed);
+        let mut places = BTreeSet::new();
+        // All old claims go first, because an id may have passed from one Service to another.
+        for before in changed.iter().filter_map(|name| self.compiled.get(name)) {
+            self.claims
+                .remove(&before.service, &before.ports, &mut places);
+        }
+        for name in changed {
+            let before = self.compiled.remove(name);
+            let Some(service) = input.cache.services.get(name) else {
+                continue;
+            };
+            let Some(home) = networks.home(input.cache, &name.namespace) else {
+                continue;
+            };
+            let place = Place {
+                home: home.vpc,
+                known_in: networks.places(name, home.vpc),
+            };
+            let compiled = compile_service(input, service, &slices, place, before);
+            self.claims.insert(service, &compiled.ports, &mut places);
+            self.compiled.insert(name.clone(), compiled);
+        }
+        let mut affected = changed.clone();
+        for place in places {
+            affected.extend(self.claims.claimants(place).cloned());
+        }
+        if !changed.is_empty() {
+            let demands = self.compiled.iter().map(|(name, one)| (name, &one.demand));
+            let oversized = capacity::oversized(demands, input.cache.nodes.count());
+            let before = std::mem::replace(&mut self.oversized, oversized);
+            affected.extend(before.into_keys().chain(self.oversized.keys().cloned()));
+        }
+        let mut changes = ServiceChanges::default();
+        for name in affected {
+            self.publish(name, &mut changes, set_aside);
+        }
+        changes
+    }
+
+    /// Adds to `changes` what nodes had of a Service, and what they get now.
+    fn publish(
+        &mut self,
+        name: ObjectName,
+        changes: &mut ServiceChanges,
+        set_aside: &mut SetAside,
+    ) {
+        if let Some(before) = self.published.remove(&name) {
+            changes.then.extend(before.port_ids);
+            changes.dns_names_then.extend(before.dns_keys);
             changes.has_vips |= !before.vips.is_empty();
         }
-        let Some(service) = input.cache.services.get(name) else {
-            continue;
+        let Some(compiled) = self.compiled.get(&name) else {
+            return set_aside.remove::<Service>(&name);
         };
-        let Some(home) = networks.home(input.cache, &name.namespace) else {
-            continue;
+        let service = &*compiled.service;
+        let (ports, problem) = match self.oversized.get(&name) {
+            Some(problem) => (Vec::new(), Some(problem.clone())),
+            None => self.claims.grant(service, &compiled.ports),
         };
-        let place = Place {
-            home: home.vpc,
-            known_in: networks.places(name, home.vpc),
+        let problem = problem.or_else(|| compiled.problem.clone());
+        let mut vips = announcements::vips(service, ports.iter().map(|port| &**port));
+        if problem.is_some() {
+            // A Service has no say in the announcement of an address that it is not served at.
+            vips.retain(|(vip, _)| ports.iter().any(|port| announcements::is_at(port, *vip)));
+        }
+        set_aside.set(service, problem);
+
+        let dns_key = |one: &Arc<node::DnsName>| (one.vpc, one.namespace.clone(), one.name.clone());
+        let published = Published {
+            port_ids: ports.iter().map(|port| port.id).collect(),
+            dns_keys: compiled.dns_names.iter().map(dns_key).collect(),
+            vips,
         };
-        let compiled = compile_service(input, service, &slices, place, before);
-        let ports = compiled.ports.iter();
         changes
             .services
-            .extend(ports.map(|port| (port.id, Arc::clone(port))));
+            .extend(ports.into_iter().map(|port| (port.id, port)));
         let dns_names = compiled.dns_names.iter();
         changes
             .dns_names
             .extend(dns_names.map(|one| (dns_key(one), Arc::clone(one))));
-        changes.has_vips |= !compiled.vips.is_empty();
-        known.insert(name.clone(), compiled);
+        changes.has_vips |= !published.vips.is_empty();
+        self.published.insert(name, published);
     }
-    changes
 }
 
 /// Compiles a Service, or returns `before` if none of its inputs changed.
@@ -126,14 +206,24 @@ fn compile_service(
             && known.slices.iter().zip(own).all(is_same)
     });
     before.unwrap_or_else(|| {
-        let ports = compile_ports(service, slices, input.identities, &place);
+        let (ports, too_large) = match compile_ports(service, slices, input.identities, &place) {
+            Ok(ports) => (ports.into_iter().map(Arc::new).collect(), None),
+            Err(problem) => (Vec::new(), Some(problem)),
+        };
+        let bad_name = names::unusable(service);
         CompiledService {
             service: Arc::clone(service),
             slices: own.iter().copied().cloned().collect(),
             numbers,
-            vips: announcements::vips(service, ports.iter()),
-            ports: ports.into_iter().map(Arc::new).collect(),
-            dns_names: dns_names_of(service, own, &place),
+            demand: Demand::of(&ports),
+            ports,
+            dns_names: match bad_name {
+                None => dns_names_of(service, own, &place),
+                Some(_) => Vec::new(),
+            },
+            problem: too_large
+                .or(bad_name)
+                .or_else(|| unusable_address(service, own)),
             place,
         }
     })

@@ -1,3 +1,5 @@
+mod set_aside;
+
 use fairlead_objects::Serialized;
 use fairlead_proto::{node, octets};
 use k8s_openapi::api::{

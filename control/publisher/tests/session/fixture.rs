@@ -250,12 +250,14 @@ impl Agent {
     ) -> Result<Self, Status> {
         let mut client = NodeClient::new(channel.clone());
         let (outgoing, sent) = mpsc::channel(16);
+        // `n1` is at 198.18.0.101. A node with another's address would get no state.
+        let address = format!("198.18.0.10{}", name.trim_start_matches('n'));
         let node = json!({
             "metadata": {"name": name, "labels": {
                 "kubernetes.io/hostname": name, "node-restriction.kubernetes.io/trusted": "true",
             }},
             "status": {
-                "addresses": [{"type": "InternalIP", "address": "198.18.0.101"}],
+                "addresses": [{"type": "InternalIP", "address": address}],
                 "conditions": [{"type": "Ready", "status": "True"}],
             },
         });

@@ -1,6 +1,7 @@
 //! Checks a set of changes and applies it to the desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -19,12 +20,17 @@ use super::{
 impl Desired {
     /// Returns the state after `changes`, and the scope of the difference. `own` is this node's
     /// name.
+    ///
+    /// # Errors
+    /// The parameters are invalid, or this node is not in the state. Without
+    /// [`Changes::may_set_aside`], any invalid or conflicting object is an error too.
     pub fn advance(&self, changes: &Changes, own: &NodeName) -> Result<(Self, Scope), Invalid> {
         let mut next = if changes.is_whole {
             Self::default()
         } else {
             self.clone()
         };
+        next.set_aside.is_allowed = changes.may_set_aside;
         match &changes.parameters {
             Some(parameters) => next.set_parameters(parameters)?,
             None if changes.is_whole => return Err(invalid("parameters", "is missing")),
@@ -35,7 +41,7 @@ impl Desired {
         }
         let mut routes = BTreeSet::new();
         for ((vpc, prefix), route) in &changes.routes {
-            routes.insert(next.change_route(*vpc, prefix, route.as_ref())?);
+            routes.extend(next.change_route(*vpc, prefix, route.as_ref())?);
         }
         next.change_networks(changes)?;
         next.change_policies(changes)?;
@@ -102,35 +108,39 @@ impl Desired {
         changes: &BTreeMap<String, Option<proto::NodeAddress>>,
         own: &NodeName,
     ) -> Result<(), Invalid> {
-        for (name, node) in changes {
-            match node {
-                Some(node) => {
-                    let at = format!("nodes[{name}]");
-                    let node = Node {
-                        id: nonzero(&at, "id", node.id)?,
-                        address: address(&at, &node.address)?,
-                        other_address: other_address(&at, node)?,
-                        silent: node.silent,
-                        zone: node.zone.clone(),
-                    };
-                    self.nodes.insert(NodeName::new(name), node);
-                }
+        // The conflicts that kept them out may have ended.
+        self.nodes.extend(take(&mut self.set_aside.nodes));
+        for (name, sent) in changes {
+            let at = format!("nodes[{name}]");
+            let checked = sent.as_ref().map(|sent| check_node(&at, sent));
+            match self.set_aside.screen(&at, checked)? {
+                Some(node) => drop(self.nodes.insert(NodeName::new(name), node)),
                 None => drop(self.nodes.remove(&NodeName::new(name))),
             }
         }
         self.node_names.clear();
         let mut addresses = BTreeSet::new();
-        for (name, node) in &self.nodes {
-            let Node { id, .. } = node;
-            if self.node_names.insert(*id, name.clone()).is_some() {
-                let field = format!("nodes[{name}].id");
-                return Err(invalid(&field, format!("{id} is given twice")));
-            }
-            for address in node.addresses() {
-                if !addresses.insert(address) {
-                    let field = format!("nodes[{name}].address");
-                    return Err(invalid(&field, format!("{address} is given twice")));
+        let all = self.nodes.clone();
+        // This node goes first, so that it is never set aside.
+        let others = all.iter().filter(|(name, _)| *name != own);
+        for (name, node) in all.get_key_value(own).into_iter().chain(others) {
+            let at = format!("nodes[{name}]");
+            let twice = |field: &str, value: String| {
+                invalid(&format!("{at}.{field}"), format!("{value} is given twice"))
+            };
+            let checked = match node.addresses().find(|one| addresses.contains(one)) {
+                _ if self.node_names.contains_key(&node.id) => {
+                    Err(twice("id", node.id.to_string()))
                 }
+                Some(address) => Err(twice("address", address.to_string())),
+                None => Ok(()),
+            };
+            if self.set_aside.screen(&at, Some(checked))?.is_some() {
+                self.node_names.insert(node.id, name.clone());
+                addresses.extend(node.addresses());
+            } else {
+                self.nodes.remove(name);
+                self.set_aside.nodes.insert(name.clone(), node.clone());
             }
         }
         let node = self
@@ -141,20 +151,30 @@ impl Desired {
         Ok(())
     }
 
+    /// Returns the route's key, unless that is invalid.
     fn change_route(
         &mut self,
         vpc_number: u32,
         prefix: &str,
         route: Option<&proto::Route>,
-    ) -> Result<(VpcId, IpNetwork), Invalid> {
+    ) -> Result<Option<(VpcId, IpNetwork)>, Invalid> {
         let at = format!("routes[{prefix}]");
-        let key = (
-            vpc(&at, vpc_number)?,
-            network(&format!("{at}.prefix"), prefix)?,
-        );
+        // VPCs may have routes with the same prefix.
+        let path = format!("vpcs[{vpc_number}].{at}");
+        let key = vpc(&at, vpc_number)
+            .and_then(|vpc| Ok((vpc, network(&format!("{at}.prefix"), prefix)?)));
+        let checked = route.map(|route| key.clone().and_then(|_| Route::check(&at, route)));
+        let checked = self.set_aside.screen(&path, checked)?;
+        let Ok(key) = key else {
+            return Ok(None);
+        };
         let previous = match route {
-            Some(route) => {
-                let route = Route::check(&at, route)?;
+            Some(sent) => {
+                // Without any route, a shorter prefix could lead packets past a firewall.
+                let route = checked.unwrap_or_else(|| Route {
+                    way: RouteWay::Blackhole,
+                    origin: sent.origin.clone(),
+                });
                 self.count_way(key.0, &route.way, true);
                 self.routes.insert(key, route)
             }
@@ -168,7 +188,7 @@ impl Desired {
             (Some(_), None) => count_down(&mut self.networks, key.0),
             (Some(_), Some(_)) | (None, None) => {}
         }
-        Ok(key)
+        Ok(Some(key))
     }
 
     /// Updates the counts of next hops and peerings for an added (`is_new`) or removed route.
@@ -188,13 +208,9 @@ impl Desired {
 
     fn change_policies(&mut self, changes: &Changes) -> Result<(), Invalid> {
         for (key, sent) in &changes.endpoints {
-            let endpoint = match sent {
-                Some(sent) => {
-                    let at = format!("endpoints[{}/{}]", key.0, key.1);
-                    Some(Arc::new(Endpoint::check(&at, sent)?))
-                }
-                None => None,
-            };
+            let at = format!("endpoints[{}/{}]", key.0, key.1);
+            let checked = sent.as_ref().map(|sent| Endpoint::check(&at, sent));
+            let endpoint = self.set_aside.screen(&at, checked)?.map(Arc::new);
             if let Some(before) = self.endpoints.remove(key) {
                 for at in before.places() {
                     self.pods_at.remove(&(at.0, at.1, key.clone()));
@@ -209,9 +225,17 @@ impl Desired {
             }
         }
         for (identity, sent) in &changes.policies {
+            let at = format!("policies[{identity:x}]");
+            let checked = sent.as_ref().map(|sent| Subject::check(&at, sent));
+            let checked = self.set_aside.screen(&at, checked)?;
             match sent {
                 Some(sent) => {
-                    let subject = Subject::check(&format!("policies[{identity:x}]"), sent)?;
+                    // Without its rules, the subject stays isolated.
+                    let subject = checked.unwrap_or(Subject {
+                        isolates_ingress: sent.isolates_ingress,
+                        isolates_egress: sent.isolates_egress,
+                        rules: Vec::new(),
+                    });
                     self.subjects.insert(*identity, Arc::new(subject));
                 }
                 None => drop(self.subjects.remove(identity)),
@@ -222,35 +246,33 @@ impl Desired {
 
     fn change_networks(&mut self, changes: &Changes) -> Result<(), Invalid> {
         for (&number, sent) in &changes.vpcs {
-            let at = format!("vpcs[{number}]");
-            let id = vpc(&at, number)?;
-            let before = match sent {
-                Some(sent) => self.vpcs.insert(id, Vpc::check(&at, sent)?),
-                None => self.vpcs.remove(&id),
-            };
-            match (before, sent) {
-                (None, Some(_)) => count_up(&mut self.networks, id),
-                (Some(_), None) => count_down(&mut self.networks, id),
-                (Some(_), Some(_)) | (None, None) => {}
+            let (at, id) = (format!("vpcs[{number}]"), VpcId(number));
+            let check = |sent| vpc(&at, number).and_then(|_| Vpc::check(&at, sent));
+            let checked = self.set_aside.screen(&at, sent.as_ref().map(check))?;
+            if self.vpcs.remove(&id).is_some() {
+                count_down(&mut self.networks, id);
+            }
+            if let Some(checked) = checked {
+                self.vpcs.insert(id, checked);
+                count_up(&mut self.networks, id);
             }
         }
         for (name, sent) in &changes.nat_gateways {
-            match sent {
-                Some(sent) => {
-                    let gateway = NatGateway::check(&format!("nat_gateways[{name}]"), sent)?;
-                    self.nat_gateways.insert(name.clone(), gateway);
-                }
+            let at = format!("nat_gateways[{name}]");
+            let checked = sent.as_ref().map(|sent| NatGateway::check(&at, sent));
+            match self.set_aside.screen(&at, checked)? {
+                Some(gateway) => drop(self.nat_gateways.insert(name.clone(), gateway)),
                 None => drop(self.nat_gateways.remove(name)),
             }
         }
         for (bytes, sent) in &changes.floating_ips {
-            let floating = address("floating_ips[]", bytes)?;
-            match sent {
-                Some(sent) => {
-                    let pod = FloatingIp::check(&format!("floating_ips[{floating}]"), sent)?;
-                    self.floating_ips.insert(floating, pod);
-                }
-                None => drop(self.floating_ips.remove(&floating)),
+            let key = address("floating_ips[]", bytes);
+            let check = |sent| FloatingIp::check(&format!("floating_ips[{}]", key.clone()?), sent);
+            let path = format!("floating_ips[{bytes:x}]");
+            match (self.set_aside.screen(&path, sent.as_ref().map(check))?, key) {
+                (Some(pod), Ok(floating)) => drop(self.floating_ips.insert(floating, pod)),
+                (None, Ok(floating)) => drop(self.floating_ips.remove(&floating)),
+                (_, Err(_)) => {}
             }
         }
         Ok(())
@@ -262,12 +284,19 @@ impl Desired {
         changes: &BTreeMap<Bytes, Option<proto::Announcement>>,
     ) -> Result<BTreeSet<(VpcId, IpNetwork)>, Invalid> {
         let mut touched = BTreeSet::new();
-        for (bytes, announcement) in changes {
-            let vip = address("announcements[]", bytes)?;
-            let holder = announcement.as_ref().map(|one| NodeName::new(&one.node));
-            if holder.as_ref().is_some_and(|node| node.as_str().is_empty()) {
-                return Err(invalid(&format!("announcements[{vip}].node"), "is missing"));
-            }
+        for (bytes, sent) in changes {
+            let key = address("announcements[]", bytes);
+            let checked = sent.as_ref().map(|sent| match key.clone()? {
+                vip if sent.node.is_empty() => {
+                    Err(invalid(&format!("announcements[{vip}].node"), "is missing"))
+                }
+                _ => Ok(NodeName::new(&sent.node)),
+            });
+            let path = format!("announcements[{bytes:x}]");
+            let holder = self.set_aside.screen(&path, checked)?;
+            let Ok(vip) = key else {
+                continue;
+            };
             if self.announcements.get(&vip) == holder.as_ref() {
                 continue;
             }
@@ -285,31 +314,75 @@ impl Desired {
         changes: &BTreeMap<u32, Option<proto::Service>>,
     ) -> Result<Touched, Invalid> {
         let mut touched = Touched::default();
-        let mut changed = Vec::new();
-        for (&number, service) in changes {
-            let at = format!("services[{number}]");
-            let id = ServiceId(nonzero(&at, "id", number)?);
-            let checked = match service {
-                Some(service) => Some(Service::check(&at, service)?),
-                None => None,
-            };
+        if changes.is_empty() {
+            return Ok(touched);
+        }
+        // The conflicts that kept these out may have ended.
+        let mut claimants = take(&mut self.set_aside.services);
+        for (&number, sent) in changes {
+            let (at, id) = (format!("services[{number}]"), ServiceId(number));
+            let check = |sent| nonzero(&at, "id", number).and_then(|_| Service::check(&at, sent));
+            let checked = self.set_aside.screen(&at, sent.as_ref().map(check))?;
+            if let Some(sent) = sent {
+                let name = || format!("{}/{}", sent.namespace, sent.name);
+                self.set_aside.name(&at, name);
+            }
+            claimants.remove(&id);
             if self.services.get(&id).map(|held| &**held) == checked.as_ref() {
                 continue;
             }
             // Release all old claims first, because a frontend may move to another service.
-            if let Some(before) = self.services.remove(&id) {
-                touched.add(id, &before);
-                self.release(id, &before);
-            }
-            changed.extend(checked.map(|checked| (at, id, checked)));
+            self.remove_service(id, &mut touched);
+            claimants.extend(checked.map(|checked| (id, Arc::new(checked))));
         }
-        for (at, id, service) in changed {
-            touched.add(id, &service);
-            self.claim(&at, id, &service)?;
-            self.services.insert(id, Arc::new(service));
+        for (id, service) in claimants {
+            self.add_service(id, service, &mut touched)?;
         }
         Ok(touched)
     }
+
+    /// Adds a service, or sets it aside if another has the better right to one of its claims.
+    fn add_service(
+        &mut self,
+        id: ServiceId,
+        service: Arc<Service>,
+        touched: &mut Touched,
+    ) -> Result<(), Invalid> {
+        let at = format!("services[{id}]");
+        let checked = self.check_claims(&at, &service, self.set_aside.is_allowed);
+        let Some(displaced) = self.set_aside.screen(&at, Some(checked))? else {
+            self.set_aside.name(&at, || service.name.clone());
+            self.set_aside.services.insert(id, service);
+            return Ok(());
+        };
+        let displaced: Vec<_> = displaced
+            .into_iter()
+            .filter_map(|other| Some((other, self.remove_service(other, touched)?)))
+            .collect();
+        touched.add(id, &service);
+        self.claim(id, service);
+        // They now conflict with this service, which sets them aside.
+        displaced
+            .into_iter()
+            .try_for_each(|(other, service)| self.add_service(other, service, touched))
+    }
+
+    fn remove_service(&mut self, id: ServiceId, touched: &mut Touched) -> Option<Arc<Service>> {
+        let service = self.services.remove(&id)?;
+        touched.add(id, &service);
+        self.release(id, &service);
+        Some(service)
+    }
+}
+
+fn check_node(at: &str, node: &proto::NodeAddress) -> Result<Node, Invalid> {
+    Ok(Node {
+        id: nonzero(at, "id", node.id)?,
+        address: address(at, &node.address)?,
+        other_address: other_address(at, node)?,
+        silent: node.silent,
+        zone: node.zone.clone(),
+    })
 }
 
 /// Validates a node's second address, which must differ in family from the first.

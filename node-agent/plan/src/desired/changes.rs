@@ -15,6 +15,9 @@ use fairlead_proto::node::{
 pub struct Changes {
     /// Whether this is a complete state, which removes every object that it does not list.
     pub is_whole: bool,
+    /// Whether an unusable object is [set aside](super::Desired::set_aside) while the rest applies.
+    /// If not, it fails all changes, as befits a file that one person edits.
+    pub may_set_aside: bool,
     /// The new parameters, if any were sent.
     pub parameters: Option<Parameters>,
     /// Service ports by id.
@@ -42,6 +45,7 @@ impl Changes {
     pub fn whole(state: DataplaneState) -> Self {
         Self {
             is_whole: true,
+            may_set_aside: false,
             parameters: state.parameters,
             services: named(state.services, service_key).collect(),
             nodes: named(state.nodes, node_key).collect(),
@@ -67,6 +71,7 @@ impl Changes {
         let endpoints = take(&mut delta.removed_endpoints).into_iter().map(name);
         Self {
             is_whole: false,
+            may_set_aside: false,
             parameters: None,
             services: gone(take(&mut delta.removed_services))
                 .chain(named(take(&mut delta.services), service_key))

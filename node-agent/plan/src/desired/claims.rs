@@ -1,5 +1,8 @@
 //! Records which service owns each frontend, node port and backend, and refuses conflicting claims.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use fairlead_types::ServiceId;
 
 use super::field::invalid;
@@ -9,23 +12,28 @@ use super::{
 };
 
 impl Desired {
-    /// Records a service's frontends, node ports and backends. Fails if one of them conflicts with
-    /// an existing claim.
-    pub(super) fn claim(
-        &mut self,
+    /// Fails if one of a service's frontends, node ports or backends conflicts with an existing claim.
+    /// With `may_displace`, a frontend inside the cluster prevails over external ones, and the result
+    /// lists the services that must go.
+    pub(super) fn check_claims(
+        &self,
         at: &str,
-        id: ServiceId,
         service: &Service,
-    ) -> Result<(), Invalid> {
-        for vpc in service.networks() {
-            count_up(&mut self.networks, vpc);
-        }
+        may_displace: bool,
+    ) -> Result<BTreeSet<ServiceId>, Invalid> {
+        let (mut own, mut displaced) = (BTreeSet::new(), BTreeSet::new());
         for (index, (place, frontend)) in service.places().zip(&service.frontends).enumerate() {
-            let answer = Answer {
-                service: id,
-                external: frontend.external,
+            let is_free = match self.frontends.get(&place) {
+                None => true,
+                Some(held) if held.external && frontend.external => true,
+                Some(held) if held.external && may_displace => {
+                    displaced.insert(held.service);
+                    displaced.extend(self.waiting_for(place).map(|other| other.service));
+                    true
+                }
+                Some(_) => false,
             };
-            if !self.claim_frontend(place, answer) {
+            if !is_free || !own.insert(place) {
                 let Frontend { address, port, .. } = frontend;
                 let address = range_text(*address);
                 return Err(invalid(
@@ -33,6 +41,37 @@ impl Desired {
                     format!("{address} port {port} is given twice"),
                 ));
             }
+        }
+        for place in service.node_port_places() {
+            if let Some(other) = self.node_ports.get(&place) {
+                return Err(invalid(
+                    &format!("{at}.node_port"),
+                    format!("{} is service {other}'s as well", place.2),
+                ));
+            }
+        }
+        for backend in service.backends.keys() {
+            if let Some(other) = self.backends.get(backend) {
+                return Err(invalid(
+                    &format!("{at}.backends"),
+                    format!("id {backend} is service {other}'s as well"),
+                ));
+            }
+        }
+        Ok(displaced)
+    }
+
+    /// Adds a service that has passed [`Self::check_claims`], and records its claims.
+    pub(super) fn claim(&mut self, id: ServiceId, service: Arc<Service>) {
+        for vpc in service.networks() {
+            count_up(&mut self.networks, vpc);
+        }
+        for (place, frontend) in service.places().zip(&service.frontends) {
+            let answer = Answer {
+                service: id,
+                external: frontend.external,
+            };
+            self.claim_frontend(place, answer);
             if frontend.external {
                 match single(frontend.address) {
                     Some(address) => count_up(&mut self.vips, (frontend.vpc, address)),
@@ -41,38 +80,23 @@ impl Desired {
             }
         }
         for place in service.node_port_places() {
-            if let Some(other) = self.node_ports.insert(place, id) {
-                return Err(invalid(
-                    &format!("{at}.node_port"),
-                    format!("{} is service {other}'s as well", place.2),
-                ));
-            }
+            self.node_ports.insert(place, id);
         }
         for backend in service.backends.keys() {
-            if let Some(other) = self.backends.insert(*backend, id) {
-                return Err(invalid(
-                    &format!("{at}.backends"),
-                    format!("id {backend} is service {other}'s as well"),
-                ));
-            }
+            self.backends.insert(*backend, id);
         }
         for server in service.servers() {
             count_up(&mut self.servers, server);
         }
-        Ok(())
+        self.services.insert(id, service);
     }
 
-    /// Records a claim on a frontend, and returns false on a conflict. Different services may share
-    /// an external address and port: the lowest id owns the frontend, and the next takes over when
-    /// the owner is removed.
-    fn claim_frontend(&mut self, place: FrontendAt, answer: Answer) -> bool {
-        let Some(held) = self.frontends.get(&place).copied() else {
-            self.frontends.insert(place, answer);
-            return true;
+    /// Different services may share an external address and port: the lowest id owns the frontend,
+    /// and the next takes over when the owner is removed.
+    fn claim_frontend(&mut self, place: FrontendAt, answer: Answer) {
+        let Some(held) = self.frontends.insert(place, answer) else {
+            return;
         };
-        if held.service == answer.service || !held.external || !answer.external {
-            return false;
-        }
         let (first, other) = if held.service < answer.service {
             (held, answer)
         } else {
@@ -80,7 +104,14 @@ impl Desired {
         };
         self.frontends.insert(place, first);
         self.contested.insert((place, other.service), other);
-        true
+    }
+
+    /// The services that wait for an external frontend, the next owner first.
+    fn waiting_for(&self, place: FrontendAt) -> impl Iterator<Item = Answer> {
+        let waiting = self.contested.range((place, ServiceId(0))..);
+        waiting
+            .take_while(move |((at, _), _)| *at == place)
+            .map(|(_, answer)| *answer)
     }
 
     fn release_frontend(&mut self, place: FrontendAt, id: ServiceId) {
@@ -88,11 +119,10 @@ impl Desired {
             return;
         }
         self.frontends.remove(&place);
-        let mut waiting = self.contested.range((place, ServiceId(0))..);
-        let heir = waiting.next().filter(|((at, _), _)| *at == place);
-        if let Some((key, answer)) = heir.map(|(key, answer)| (*key, *answer)) {
-            self.contested.remove(&key);
-            self.frontends.insert(place, answer);
+        let heir = self.waiting_for(place).next();
+        if let Some(heir) = heir {
+            self.contested.remove(&(place, heir.service));
+            self.frontends.insert(place, heir);
         }
     }
 

@@ -6,7 +6,7 @@ use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
 /// An invalid field of a message.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct Invalid {
     /// The field's path, such as `services[7].frontends[0].port`. Services are indexed by id, nodes

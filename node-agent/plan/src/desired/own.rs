@@ -53,11 +53,11 @@ impl Desired {
                 let node_port = (at.address.is_ipv4(), protocol, at.port);
                 !self.frontends.contains_key(&place) && !self.node_ports.contains_key(&node_port)
             });
-            if let Err(error) = self.claim(&service.name, id, &service) {
+            match self.check_claims(&service.name, &service, false) {
+                Ok(_) => self.claim(id, Arc::new(service)),
                 // Not expected: its frontends are free and its ids are unique.
-                tracing::error!(%error, "a service of this node's own met another");
+                Err(error) => tracing::error!(%error, "a host port conflicts with a service"),
             }
-            self.services.insert(id, Arc::new(service));
         }
     }
 

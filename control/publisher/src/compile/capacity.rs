@@ -1,0 +1,171 @@
+//! Chooses the Services to set aside if all together cannot fit a node's tables. An agent refuses such a state.
+//!
+//! The figures are lower bounds, so no Service is set aside from a state that agents would accept.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use fairlead_api::balancing::{Choice, Scheduler};
+use fairlead_objects::ObjectName;
+use fairlead_proto::node::{self, BackendState, FrontendScope};
+
+use crate::set_aside::Problem;
+
+/// A table of a node that one Service can fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Table {
+    Frontends,
+    SourceRanges,
+    Slots,
+    Servers,
+}
+
+impl Table {
+    const ALL: [Self; 4] = [
+        Self::Frontends,
+        Self::SourceRanges,
+        Self::Slots,
+        Self::Servers,
+    ];
+
+    pub(super) fn capacity(self) -> usize {
+        match self {
+            Self::Frontends => 100_000,
+            Self::SourceRanges => 1 << 16,
+            Self::Slots => 1 << 24,
+            Self::Servers => 1 << 14,
+        }
+    }
+
+    /// The problem of a Service that needs `count` entries.
+    pub(super) fn problem(self, count: usize) -> Problem {
+        let (entries, remedy) = match self {
+            Self::Frontends => ("frontends", "fewer ports or addresses"),
+            Self::SourceRanges => ("source ranges", "fewer ports or source ranges"),
+            Self::Slots => ("table slots", "fewer ports, or weights that differ less"),
+            Self::Servers => ("machines outside the cluster", "fewer endpoints"),
+        };
+        let capacity = self.capacity();
+        Problem {
+            reason: "TooLarge",
+            message: format!(
+                "the Service is not served, because it needs {count} {entries} and a node holds {capacity} for all \
+                 Services together: give {remedy}"
+            ),
+        }
+    }
+}
+
+/// What one Service takes of each table.
+#[derive(Debug, Default)]
+pub(super) struct Demand {
+    frontends: usize,
+    source_ranges: usize,
+    slots: usize,
+    /// Services may share them.
+    servers: BTreeSet<Bytes>,
+}
+
+impl Demand {
+    pub(super) fn of(ports: &[Arc<node::Service>]) -> Self {
+        let mut demand = Self::default();
+        // Each external address takes one more frontend, whatever its ports.
+        let mut external = BTreeSet::new();
+        for port in ports {
+            let frontends = port.frontends.iter();
+            let frontends = frontends.filter(|at| at.scope() == FrontendScope::External);
+            external.extend(frontends.map(|at| (at.vpc, &at.address)));
+            demand.frontends += port.frontends.len() + usize::from(port.node_port != 0);
+            demand.source_ranges += port.source_ranges.len();
+            demand.slots += slots(port);
+            let backends = port.backends.iter();
+            let servers = backends.filter(|backend| port.vpc == 0 && backend.node.is_empty());
+            demand
+                .servers
+                .extend(servers.map(|server| server.address.clone()));
+        }
+        demand.frontends += external.len();
+        demand
+    }
+
+    fn count(&self, table: Table) -> usize {
+        match table {
+            Table::Frontends => self.frontends,
+            Table::SourceRanges => self.source_ranges,
+            Table::Slots => self.slots,
+            Table::Servers => self.servers.len(),
+        }
+    }
+}
+
+/// The Services that must go so that the rest fits beside `nodes` nodes. The largest goes first.
+pub(super) fn oversized<'a>(
+    services: impl Iterator<Item = (&'a ObjectName, &'a Demand)>,
+    nodes: usize,
+) -> BTreeMap<ObjectName, Problem> {
+    let mut kept: Vec<_> = services.collect();
+    let mut oversized = BTreeMap::new();
+    for table in Table::ALL {
+        let is_shared = table == Table::Servers;
+        let room = table
+            .capacity()
+            .saturating_sub(if is_shared { nodes } else { 0 });
+        let mut total: usize = kept.iter().map(|(_, demand)| demand.count(table)).sum();
+        if total <= room {
+            continue;
+        }
+        let mut users: BTreeMap<&Bytes, usize> = BTreeMap::new();
+        if is_shared {
+            for server in kept.iter().flat_map(|&(_, demand)| &demand.servers) {
+                *users.entry(server).or_default() += 1;
+            }
+            total = users.len();
+        }
+        kept.sort_by_key(|&(name, demand)| (demand.count(table), name));
+        while total > room
+            && let Some((name, demand)) = kept.pop()
+        {
+            oversized.insert(name.clone(), table.problem(demand.count(table)));
+            total -= if is_shared {
+                let is_last_user = |server: &&Bytes| {
+                    users.get_mut(*server).is_some_and(|count| {
+                        *count -= 1;
+                        *count == 0
+                    })
+                };
+                demand.servers.iter().filter(is_last_user).count()
+            } else {
+                demand.count(table)
+            };
+        }
+    }
+    oversized
+}
+
+/// The length of a port's table.
+pub(super) fn slots(port: &node::Service) -> usize {
+    const HASHED: [usize; 5] = [251, 1_021, 4_093, 16_381, 65_537];
+    const SLOTS_PER_BACKEND: usize = 100;
+    const TURNS_MAX: usize = 4_096;
+    let backends = port.backends.iter();
+    let active = backends.filter(|backend| backend.state() == BackendState::Active);
+    let weights = active.map(|backend| backend.weight as usize);
+    let Some(lightest) = weights.clone().filter(|weight| *weight > 0).min() else {
+        return 0;
+    };
+    let scheduler = Scheduler::from_name(&port.scheduler).unwrap_or_default();
+    if scheduler.counts_connections() || !scheduler.uses_weights() {
+        return 1;
+    }
+    let sum: usize = weights.sum();
+    if scheduler.is_in_turn() {
+        return (sum / lightest).min(TURNS_MAX);
+    }
+    let wanted = sum * SLOTS_PER_BACKEND / lightest;
+    let [.., largest] = HASHED;
+    let mut sizes = HASHED.into_iter();
+    sizes.find(|size| *size >= wanted).unwrap_or(largest)
+}

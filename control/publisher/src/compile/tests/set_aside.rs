@@ -1,0 +1,398 @@
+//! What the compiler sets aside, judged by the agent's own checks.
+
+use fairlead_api::{NodeName, kinds};
+use fairlead_dataplane_common::maps;
+use fairlead_plan::{
+    desired::{Changes, Desired},
+    tables::maglev,
+};
+use fairlead_proto::node::control_message::Message;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+
+use super::*;
+use crate::{
+    compile::capacity::{Table, slots},
+    delta,
+    state::NodeState,
+    update::Encodings,
+};
+
+/// A cluster, its publisher, and the agent of `n1`, which refuses a state for any fault.
+struct Cluster {
+    cache: Cache,
+    identities: Identities,
+    memory: Memory,
+    agent: Option<(NodeState, Desired)>,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        Self {
+            cache: cluster(),
+            identities: Identities::default(),
+            memory: Memory::default(),
+            agent: None,
+        }
+    }
+
+    /// Sends the agent what changed. Panics if it refuses.
+    fn publish(&mut self) -> Compiled {
+        self.identities = self.identities.assign(&wanted(&self.cache, None));
+        let input = Input {
+            cache: &self.cache,
+            identities: &self.identities,
+            parameters: &node::Parameters {
+                hash_seed: vec![7; 16].into(),
+                vxlan_port: 4789,
+                ..Default::default()
+            },
+            node_port: 6444,
+        };
+        let compiled = compile(&input, &mut self.memory);
+        let fresh = compile(&input, &mut Memory::default());
+        assert!(compiled == fresh, "a new leader compiles another state");
+
+        let state = compiled.of_node("n1").unwrap();
+        let encodings = Encodings::default();
+        let (update, held) = match self.agent.take() {
+            None => (
+                Some(delta::snapshot(&state, &encodings)),
+                Desired::default(),
+            ),
+            Some((before, held)) => (delta::diff(&before, &state, &encodings), held),
+        };
+        let (changes, names) = match update.map(|update| update.whole()) {
+            Some(Message::Snapshot(snapshot)) => {
+                let mut whole = snapshot.dataplane.unwrap();
+                let names = fairlead_dns::Changes::whole(&mut whole);
+                (Changes::whole(whole), names)
+            }
+            Some(Message::Delta(mut delta)) => (
+                Changes::take_from(&mut delta),
+                fairlead_dns::Changes::take_from(&mut delta),
+            ),
+            _ => Default::default(),
+        };
+        names.check().unwrap();
+        let (held, _) = held.advance(&changes, &NodeName::new("n1")).unwrap();
+        self.agent = Some((state, held));
+        compiled
+    }
+
+    /// Stores a Service of `shop` that was created in `year`.
+    fn service(&mut self, name: &str, year: u32, spec: Value, vips: &[&str]) {
+        set::<Service>(&mut self.cache.services, service(name, year, spec, vips));
+    }
+
+    fn delete(&mut self, name: &str) {
+        let name = ObjectName::new("shop", name);
+        self.cache.services.set(name, None);
+    }
+}
+
+fn service(name: &str, year: u32, spec: Value, vips: &[&str]) -> Value {
+    let created = format!("{year}-01-01T00:00:00Z");
+    let ingress: Vec<Value> = vips.iter().map(|vip| json!({"ip": vip})).collect();
+    json!({
+        "metadata": {"name": name, "namespace": "shop", "creationTimestamp": created},
+        "spec": spec,
+        "status": {"loadBalancer": {"ingress": ingress}},
+    })
+}
+
+fn slice(service: &str, kind: &str, addresses: &[String]) -> Value {
+    let endpoints = addresses.iter().map(|one| json!({"addresses": [one]}));
+    json!({
+        "metadata": {"name": service, "namespace": "shop", "labels": {SERVICE_LABEL: service}},
+        "addressType": kind,
+        "ports": [{"name": "p80", "port": 8080}],
+        "endpoints": Vec::from_iter(endpoints),
+    })
+}
+
+fn external(cluster_ip: &str, external_ip: &str, port: u16) -> Value {
+    json!({"clusterIP": cluster_ip, "externalIPs": [external_ip], "ports": [{"port": port}]})
+}
+
+/// The Services that are served at an address.
+fn served_at(compiled: &Compiled, address: &str) -> BTreeSet<String> {
+    let address = address.parse().unwrap();
+    let ports = compiled.dataplane.services.values();
+    let ports = ports.filter(|port| announcements::is_at(port, address));
+    ports.map(|port| port.name.clone()).collect()
+}
+
+fn problems<K: Object>(compiled: &Compiled) -> Vec<String> {
+    let problems = compiled.set_aside.of_kind::<K>().into_iter();
+    let text = problems.map(|(name, problem)| format!("{} {}", name.name, problem.reason));
+    text.collect()
+}
+
+#[test]
+fn cluster_ip_goes_before_vip_and_vip_before_external_ip() {
+    // `web` has no creation time, so it is older than `mine`. It serves TCP 80 at its three addresses.
+    for (address, port, served, problem) in [
+        ("10.96.0.7", 80, &["web"][..], &["mine AddressInUse"][..]),
+        ("198.18.100.1", 80, &["web"], &["mine AddressInUse"]),
+        ("203.0.113.9", 80, &["web"], &["mine AddressInUse"]),
+        ("203.0.113.9", 81, &["mine", "web"], &[]),
+        ("203.0.113.9", 53, &["mine", "web"], &[]),
+        ("10.96.0.8", 80, &["mine"], &["mine AddressInUse"]),
+        ("239.1.1.1", 80, &[], &["mine UnusableAddress"]),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.publish();
+        cluster.service("mine", 2020, external("10.96.0.8", address, port), &[]);
+        let compiled = cluster.publish();
+        assert!(served_at(&compiled, address).iter().eq(served), "{address}");
+        assert_eq!(problems::<Service>(&compiled), problem, "{address}");
+        assert!(served_at(&compiled, "10.96.0.8").contains("mine"));
+    }
+}
+
+#[test]
+fn older_service_yields_to_the_owner_and_returns_after_it() {
+    let ports = json!([{"port": 80}]);
+    let balancer = json!({"type": "LoadBalancer", "clusterIP": "10.96.0.9", "ports": ports});
+    for address in ["10.96.0.9", "198.18.100.2"] {
+        let mut cluster = Cluster::new();
+        cluster.service("old", 2001, external("10.96.0.8", address, 80), &[]);
+        let before = cluster.publish();
+        cluster.service("owner", 2020, balancer.clone(), &["198.18.100.2"]);
+        let compiled = cluster.publish();
+        assert!(served_at(&compiled, address).iter().eq(["owner"]));
+        assert_eq!(problems::<Service>(&compiled), ["old AddressInUse"]);
+        cluster.delete("owner");
+        assert_eq!(cluster.publish(), before);
+    }
+}
+
+#[test]
+fn largest_service_goes_while_all_together_overflow_a_table() {
+    let ports = (1..=100).map(|port| json!({"name": format!("p{port}"), "port": port}));
+    let ports = Vec::from_iter(ports);
+    let wide = |cluster_ip: &str, field: &str, count: u16, suffix: &str| {
+        let items = (1..=count).map(|host| format!("2001:db8::{host:x}{suffix}"));
+        json!({"clusterIP": cluster_ip, field: Vec::from_iter(items), "ports": ports})
+    };
+    let guarded = |cluster_ip, count| wide(cluster_ip, "loadBalancerSourceRanges", count, "/128");
+    let mut cluster = Cluster::new();
+    let alone = wide("10.96.1.1", "externalIPs", 1_000, "");
+    cluster.service("alone", 2020, alone, &[]);
+    cluster.service("large", 2020, guarded("10.96.1.2", 650), &[]);
+    cluster.service("small", 2020, guarded("10.96.1.3", 10), &[]);
+    let compiled = cluster.publish();
+    let expected = ["alone TooLarge", "large TooLarge"];
+    assert_eq!(problems::<Service>(&compiled), expected);
+    assert!(served_at(&compiled, "10.96.1.2").is_empty());
+    assert!(served_at(&compiled, "10.96.1.3").contains("small"));
+    cluster.delete("small");
+    let compiled = cluster.publish();
+    assert_eq!(problems::<Service>(&compiled), ["alone TooLarge"]);
+    assert!(served_at(&compiled, "10.96.1.2").contains("large"));
+}
+
+#[test]
+fn machines_that_services_share_count_once() {
+    let machines = |count: u32| -> Vec<String> {
+        let addresses = (0..count).map(|host| std::net::Ipv4Addr::from_bits(0xc612_0000 + host));
+        addresses.map(|address| address.to_string()).collect()
+    };
+    let mut cluster = Cluster::new();
+    for (name, cluster_ip, count, expected) in [
+        ("a", "10.96.1.1", 8_200, &[][..]),
+        ("b", "10.96.1.2", 8_200, &[]),
+        ("c", "10.96.1.3", 16_384, &["c TooLarge"]),
+    ] {
+        let spec = json!({"clusterIP": cluster_ip, "ports": [{"name": "p80", "port": 80}]});
+        cluster.service(name, 2020, spec, &[]);
+        let slice = slice(name, "IPv4", &machines(count));
+        set::<EndpointSlice>(&mut cluster.cache.endpoint_slices, slice);
+        assert_eq!(problems::<Service>(&compiled(&cluster.cache)), expected);
+    }
+}
+
+#[test]
+fn capacities_and_table_sizes_are_the_agents() {
+    for (table, capacity) in [
+        (Table::Frontends, maps::FRONTENDS_MAX),
+        (Table::SourceRanges, maps::SOURCE_RANGES_MAX),
+        (Table::Slots, maps::LUT_SLOTS),
+        (Table::Servers, maps::NODES_MAX),
+    ] {
+        assert_eq!(table.capacity(), capacity as usize, "{table:?}");
+    }
+    for heavy in [1, 2, 9, 10, 39, 40, 162, 163, 65_535] {
+        let backends = [1, heavy].map(|weight| node::Backend {
+            weight,
+            state: node::BackendState::Active.into(),
+            ..Default::default()
+        });
+        let port = node::Service {
+            backends: backends.into(),
+            ..Default::default()
+        };
+        let id = fairlead_api::BackendId(1);
+        let candidates = [1, heavy].map(|weight| maglev::Candidate { id, weight });
+        assert_eq!(slots(&port), maglev::size(&candidates) as usize, "{heavy}");
+    }
+}
+
+#[test]
+fn address_of_two_nodes_stays_with_the_older_while_it_is_heard() {
+    let mut cluster = Cluster::new();
+    let mut twin = node("a-twin", "198.18.0.102", "10.244.2.0/24");
+    twin.metadata.creation_timestamp =
+        serde_json::from_value(json!("2020-01-01T00:00:00Z")).unwrap();
+    for node in [twin, node("nobody", "0.0.0.0", "10.244.3.0/24")] {
+        let nodes = &mut cluster.cache.nodes;
+        nodes.set(node.object_name(), Some(Arc::new(node)));
+    }
+    let compiled = cluster.publish();
+    let expected = ["a-twin AddressInUse", "nobody UnusableAddress"];
+    assert_eq!(problems::<Node>(&compiled), expected);
+    assert!(compiled.announcers.iter().eq(["n1", "n2"]));
+
+    let mut silent = node("n2", "198.18.0.102", "10.244.1.0/24");
+    let mark = fairlead_api::network::SILENT_SINCE.to_owned();
+    silent.metadata.annotations = Some([(mark, String::new())].into());
+    let nodes = &mut cluster.cache.nodes;
+    nodes.set(silent.object_name(), Some(Arc::new(silent)));
+    let compiled = cluster.publish();
+    assert!(compiled.dataplane.nodes.keys().eq(["a-twin", "n1"]));
+}
+
+#[test]
+fn unusable_addresses_of_pods_and_networks_are_left_out() {
+    use fairlead_api::network::{FloatingIp, NatGateway, VpcRoute};
+
+    let mut cluster = Cluster::new();
+    let cache = &mut cluster.cache;
+    let object = |spec: Value| json!({"metadata": {"name": "x"}, "spec": spec});
+    let vpc = json!({"metadata": {"name": "red"}, "status": {"vni": 7}});
+    set(&mut cache.vpcs, vpc);
+    let gateway = json!({"vpc": "red", "addresses": ["239.1.1.1"]});
+    set(&mut cache.nat_gateways, object(gateway));
+    let via = json!({"addresses": ["0.0.0.0"]});
+    let route = json!({"vpc": "red", "destination": "192.0.2.0/24", "via": via});
+    set(&mut cache.vpc_routes, object(route));
+    let floating = json!({"address": "239.1.1.2", "pod": {"namespace": "shop", "name": "a"}});
+    set(&mut cache.floating_ips, object(floating));
+    for (name, address) in [("a", "10.244.0.2"), ("x", "0.0.0.0")] {
+        let mut pod = json!(pod(name, "n1", json!({})));
+        pod["status"]["podIPs"] = json!([{"ip": address}]);
+        set::<Pod>(&mut cache.pods, pod);
+    }
+    let compiled = cluster.publish();
+    for found in [
+        problems::<NatGateway>(&compiled),
+        problems::<VpcRoute>(&compiled),
+        problems::<FloatingIp>(&compiled),
+        problems::<Pod>(&compiled),
+    ] {
+        assert_eq!(found, ["x UnusableAddress"]);
+    }
+}
+
+/// Few addresses, so that Services collide often. The first four are ClusterIPs.
+const ADDRESSES: [&str; 12] = [
+    "10.96.1.0",
+    "10.96.1.1",
+    "10.96.1.2",
+    "fd00::1",
+    "10.96.0.7",
+    "198.18.100.1",
+    "198.18.0.101",
+    "2001:db8::1",
+    "255.255.255.255",
+    "239.1.1.1",
+    "ff05::1",
+    "0.0.0.0",
+];
+
+fn some_addresses(random: &mut StdRng) -> Vec<&'static str> {
+    let count = random.random_range(0..3);
+    let pick = |_| ADDRESSES[random.random_range(0..ADDRESSES.len())];
+    (0..count).map(pick).collect()
+}
+
+/// Like the API's allocator, gives each `index` its own ClusterIPs and node ports.
+fn random_service(random: &mut StdRng, index: usize) -> Value {
+    let kinds = ["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"];
+    let kind = kinds[random.random_range(0..kinds.len())];
+    let mut ports = Vec::new();
+    for (port, protocol) in [(80, "TCP"), (53, "UDP")] {
+        let mut declared = json!({"name": format!("p{port}"), "port": port, "protocol": protocol});
+        if matches!(kind, "NodePort" | "LoadBalancer") {
+            declared["nodePort"] = json!(30_000 + index);
+        }
+        ports.extend(random.random_bool(0.8).then_some(declared));
+    }
+    let mut spec = json!({"type": kind, "ports": ports, "externalIPs": some_addresses(random)});
+    if kind == "ExternalName" {
+        let label = "x".repeat(random.random_range(62..66));
+        spec["externalName"] = json!(format!("{label}.example"));
+    } else if random.random_bool(0.1) {
+        spec["clusterIP"] = json!("None");
+    } else {
+        spec["clusterIP"] = json!(ADDRESSES[index]);
+    }
+    let vips = match kind {
+        "LoadBalancer" => some_addresses(random),
+        _ => Vec::new(),
+    };
+    let year = random.random_range(2020..2022);
+    service(&format!("s{index}"), year, spec, &vips)
+}
+
+/// Defaults an object as the API does. `None` if the API refuses it.
+fn admitted<K: Object>(mut object: Value) -> Option<Value> {
+    let resource = kinds::of::<K>();
+    (resource.default)(&mut object);
+    let errors = (resource.validate)(&object, None);
+    errors.is_empty().then_some(object)
+}
+
+#[test]
+fn node_accepts_its_state_for_any_admitted_services() {
+    let mut reasons = BTreeSet::new();
+    for seed in 0..8 {
+        println!("seed {seed}");
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut cluster = Cluster::new();
+        let cache = &mut cluster.cache;
+        if seed % 2 == 1 {
+            let vpc = json!({"metadata": {"name": "red"}, "status": {"vni": 7}});
+            set(&mut cache.vpcs, vpc);
+            let labels = json!({"net.fairlead.io/vpc": "red"});
+            let namespace = json!({"metadata": {"name": "shop", "labels": labels}});
+            set(&mut cache.namespaces, namespace);
+        }
+        for _ in 0..40 {
+            let index = random.random_range(0..4);
+            let name = format!("s{index}");
+            match random.random_range(0..6) {
+                0 => cluster.delete(&name),
+                1 => {
+                    let kind = ["IPv4", "IPv6", "FQDN"][random.random_range(0..3)];
+                    let addresses = some_addresses(&mut random).into_iter().map(str::to_owned);
+                    let slice = slice(&name, kind, &Vec::from_iter(addresses));
+                    if let Some(slice) = admitted::<EndpointSlice>(slice) {
+                        set::<EndpointSlice>(&mut cluster.cache.endpoint_slices, slice);
+                    }
+                }
+                _ => {
+                    if let Some(service) = admitted::<Service>(random_service(&mut random, index)) {
+                        set::<Service>(&mut cluster.cache.services, service);
+                    }
+                }
+            }
+            let compiled = cluster.publish();
+            assert!(served_at(&compiled, "10.96.0.7").contains("web"));
+            let problems = compiled.set_aside.of_kind::<Service>();
+            reasons.extend(problems.values().map(|problem| problem.reason));
+        }
+    }
+    let expected = ["AddressInUse", "UnusableAddress", "UnusableName"];
+    assert!(reasons.iter().eq(&expected), "only {reasons:?} came up");
+}

@@ -1,0 +1,91 @@
+//! The objects that nodes do not get, or get only in part, because agents could not use them.
+
+mod report;
+
+use std::collections::BTreeMap;
+
+use fairlead_api::network;
+use fairlead_objects::{About, Cache, Object, ObjectName, Table, pod_addresses};
+use imbl::OrdMap;
+
+pub(crate) use self::report::Reporter;
+use crate::addresses::first_unusable;
+
+/// Why an object, or a part of it, is set aside.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Problem {
+    /// The reason of the event and of the condition.
+    pub(crate) reason: &'static str,
+    /// What is wrong, and what to do about it.
+    pub(crate) message: String,
+}
+
+/// One problem per object. Cloning takes constant time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct SetAside(OrdMap<(&'static str, ObjectName), (About, Problem)>);
+
+impl SetAside {
+    /// Records an object's problem, or that it has none.
+    pub(crate) fn set<K: Object>(&mut self, object: &K, problem: Option<Problem>) {
+        let key = (K::KIND, object.object_name());
+        match problem {
+            Some(problem) => drop(self.0.insert(key, (About::object(object), problem))),
+            None => drop(self.0.remove(&key)),
+        }
+    }
+
+    /// Forgets the problem of an object that is gone.
+    pub(crate) fn remove<K: Object>(&mut self, name: &ObjectName) {
+        self.0.remove(&(K::KIND, name.clone()));
+    }
+
+    /// Forgets the problems of all objects of a kind.
+    pub(crate) fn clear<K: Object>(&mut self) {
+        for name in self.clone().of_kind::<K>().keys() {
+            self.remove::<K>(name);
+        }
+    }
+
+    /// The problems of one kind's objects.
+    pub(crate) fn of_kind<K: Object>(&self) -> BTreeMap<&ObjectName, &Problem> {
+        let all = self.0.range((K::KIND, ObjectName::cluster(""))..);
+        all.take_while(|((kind, _), _)| *kind == K::KIND)
+            .map(|((_, name), (_, problem))| (name, problem))
+            .collect()
+    }
+
+    /// Checks the addresses of the pods and network objects that changed since `before`. The compilers of these kinds
+    /// skip unusable addresses without a word.
+    pub(crate) fn check_addresses(&mut self, before: &Cache, now: &Cache) {
+        self.check(&before.pods, &now.pods, |pod| {
+            first_unusable("status.podIPs", pod_addresses(pod))
+        });
+        self.check(&before.vpc_routes, &now.vpc_routes, |route| {
+            let hops = network::addresses(&route.spec.via.addresses);
+            first_unusable("spec.via.addresses", hops)
+        });
+        self.check(&before.nat_gateways, &now.nat_gateways, |gateway| {
+            first_unusable(
+                "spec.addresses",
+                network::addresses(&gateway.spec.addresses),
+            )
+        });
+        self.check(&before.floating_ips, &now.floating_ips, |floating| {
+            first_unusable("spec.address", floating.spec.address.parse().ok())
+        });
+    }
+
+    fn check<K: Object>(
+        &mut self,
+        before: &Table<K>,
+        now: &Table<K>,
+        problem: impl Fn(&K) -> Option<Problem>,
+    ) {
+        for (name, _, object) in now.since(before) {
+            match object {
+                Some(object) => self.set(&**object, problem(object)),
+                None => self.remove::<K>(name),
+            }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Tells users what is set aside: by an event, and for a Service also by a condition.
+
+use std::collections::BTreeSet;
+
+use fairlead_api::Revision;
+use fairlead_objects::{Cache, EventType, Object, ObjectName, Recorder, WriteError, Writer};
+use jiff::Timestamp;
+use k8s_openapi::{
+    api::core::v1::Service,
+    apimachinery::pkg::apis::meta::v1::{Condition, Time},
+};
+use tracing::warn;
+
+use super::{Problem, SetAside};
+
+/// A Service has this condition, with the status `False`, while any part of it is set aside.
+const CONDITION: &str = "net.fairlead.io/Published";
+
+/// Writes the events and conditions during one term of a leader.
+pub(crate) struct Reporter {
+    writer: Writer,
+    recorder: Recorder,
+    /// The problems that have had their event.
+    reported: SetAside,
+    /// The Services that may have the condition.
+    marked: BTreeSet<ObjectName>,
+}
+
+impl Reporter {
+    /// Takes over the conditions that earlier leaders left in `cache`.
+    pub(crate) fn new(writer: Writer, recorder: &Recorder, cache: &Cache) -> Self {
+        let services = cache.services.iter();
+        let marked = services.filter(|service| condition(service).is_some());
+        Self {
+            writer,
+            recorder: recorder.speaking_as("publisher", None),
+            reported: SetAside::default(),
+            marked: marked.map(|service| service.object_name()).collect(),
+        }
+    }
+
+    /// Reports new problems, and removes the conditions of solved ones. Returns the newest write.
+    ///
+    /// # Errors
+    /// A condition was not written. The next call continues with it.
+    pub(crate) async fn reconcile(
+        &mut self,
+        cache: &Cache,
+        set_aside: &SetAside,
+    ) -> Result<Option<Revision>, WriteError> {
+        for (key, entry @ (about, problem)) in &set_aside.0 {
+            if self.reported.0.get(key) != Some(entry) {
+                let Problem { reason, message } = problem;
+                warn!(kind = about.kind, name = %about.name, problem = message, "set aside");
+                self.recorder
+                    .record(about, EventType::Warning, reason, message)
+                    .await;
+            }
+        }
+        self.reported = set_aside.clone();
+
+        let problems = set_aside.of_kind::<Service>();
+        let concerned = || problems.keys().copied().cloned();
+        self.marked.extend(concerned());
+        let mut newest = None;
+        for name in &self.marked {
+            let problem = problems.get(name).copied();
+            let service = cache.services.get(name);
+            let Some(service) = service.filter(|service| !shows(service, problem)) else {
+                continue;
+            };
+            let change = |service: &mut Service| show(service, problem);
+            let uid = Some(service.uid());
+            match self.writer.update_uncounted(name, uid, change).await {
+                Err(WriteError::Missing(_)) => {}
+                written => newest = newest.max(written?),
+            }
+        }
+        self.marked = concerned().collect();
+        Ok(newest)
+    }
+}
+
+fn condition(service: &Service) -> Option<&Condition> {
+    let mut conditions = service.status.as_ref()?.conditions.iter().flatten();
+    conditions.find(|condition| condition.type_ == CONDITION)
+}
+
+fn shows(service: &Service, problem: Option<&Problem>) -> bool {
+    let shown = condition(service).map(|shown| (&*shown.reason, &shown.message));
+    shown == problem.map(|problem| (problem.reason, &problem.message))
+}
+
+fn show(service: &mut Service, problem: Option<&Problem>) {
+    let since = condition(service).map(|shown| shown.last_transition_time.clone());
+    let status = service.status.get_or_insert_default();
+    let mut conditions = status.conditions.take().unwrap_or_default();
+    conditions.retain(|condition| condition.type_ != CONDITION);
+    conditions.extend(problem.map(|problem| Condition {
+        type_: CONDITION.to_owned(),
+        status: "False".to_owned(),
+        reason: problem.reason.to_owned(),
+        message: problem.message.clone(),
+        last_transition_time: since.unwrap_or_else(|| Time(Timestamp::now())),
+        observed_generation: None,
+    }));
+    status.conditions = Some(conditions).filter(|conditions| !conditions.is_empty());
+}
