@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use fairlead_client::Kubeconfig;
+use fairlead_http::Sender;
 use http::{Method, Request, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -29,7 +28,7 @@ pub struct Login {
 pub struct Connection {
     login: Login,
     authority: String,
-    sender: SendRequest<Full<Bytes>>,
+    sender: Sender<Full<Bytes>>,
 }
 
 /// One request.
@@ -57,8 +56,7 @@ impl Connection {
         let stream = TlsConnector::from(Arc::new(tls))
             .connect(host, socket)
             .await?;
-        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
+        let sender = fairlead_http::connect(stream).await?;
         Ok(Self {
             login: login.clone(),
             authority,

@@ -16,8 +16,7 @@ use fairlead_pki::CONTROL_SERVER_NAME;
 use fairlead_store::Member;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header};
 use http_body_util::BodyExt;
-use hyper::{body::Incoming, client::conn::http1};
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
 use tokio::{sync::Notify, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -148,16 +147,7 @@ async fn exchange(
             frame
         })
     });
-    let answered = async {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // It ends with the answer, or when its reader has gone.
-        tokio::spawn(async move {
-            if let Err(error) = connection.with_upgrades().await {
-                tracing::debug!(%error, "the connection to the leader ended early");
-            }
-        });
-        sender.send_request(request).await
-    };
+    let answered = fairlead_http::send(stream, request);
     let silence = async { while timeout(ANSWER_WAIT, progress.notified()).await.is_ok() {} };
     tokio::select! {
         answer = answered => answer.map_err(|source| PassError::Answer { address, source }),

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use fairlead_http::Sender;
 use fairlead_pki::Leaf;
 use fairlead_store::Store;
 use fairlead_stream::{
@@ -13,11 +14,7 @@ use fairlead_types::{NodeName, error_chain};
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
-use hyper::{
-    body::Incoming,
-    client::conn::http1::{self, SendRequest},
-};
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
 use serde_json::json;
 use tokio::{net::TcpStream, time::timeout};
 
@@ -237,7 +234,7 @@ impl Outbound {
         Ok((endpoints, Cause::NoEndpoints(name)))
     }
 
-    async fn connect(&self, (endpoint, tls): &Key) -> io::Result<SendRequest<Body>> {
+    async fn connect(&self, (endpoint, tls): &Key) -> io::Result<Sender<Body>> {
         let mut socket: Box<dyn Socket> = match endpoint {
             Endpoint::Direct { host, port } => {
                 let socket = TcpStream::connect((host.as_str(), *port)).await?;
@@ -249,11 +246,9 @@ impl Outbound {
         if let Some(tls) = tls {
             socket = tls.secure(socket, self.config.aggregator.as_ref()).await?;
         }
-        let handshake = http1::handshake(TokioIo::new(socket)).await;
-        let (sender, connection) = handshake.map_err(io::Error::other)?;
-        // Its failure reaches the request that it concerns.
-        tokio::spawn(connection.with_upgrades());
-        Ok(sender)
+        fairlead_http::connect(socket)
+            .await
+            .map_err(io::Error::other)
     }
 
     async fn open(&self, port: &PodPort) -> io::Result<Stream> {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use hyper::client::conn::http1::SendRequest;
+use fairlead_http::Sender;
 use tokio::time::Instant;
 
 use crate::{Body, Endpoint, Tls};
@@ -20,7 +20,7 @@ const IDLE_MAX: usize = 32;
 pub(crate) type Key = (Endpoint, Option<Tls>);
 
 struct Idle {
-    sender: SendRequest<Body>,
+    sender: Sender<Body>,
     since: Instant,
 }
 
@@ -33,16 +33,16 @@ pub(crate) struct Pool {
 
 impl Pool {
     /// The open connection that was used last.
-    pub(crate) fn take(&self, key: &Key) -> Option<SendRequest<Body>> {
+    pub(crate) fn take(&self, key: &Key) -> Option<Sender<Body>> {
         let mut idle = self.lock();
         let connections = idle.get_mut(key)?;
         std::iter::from_fn(|| connections.pop())
             .map(|connection| connection.sender)
-            .find(SendRequest::is_ready)
+            .find(Sender::is_ready)
     }
 
     /// Keeps a connection once its current answer has been read, unless it closes or is upgraded.
-    pub(crate) fn keep(&self, key: Key, mut sender: SendRequest<Body>) {
+    pub(crate) fn keep(&self, key: Key, mut sender: Sender<Body>) {
         let pool = self.clone();
         tokio::spawn(async move {
             if sender.ready().await.is_ok() && pool.insert(&key, sender) {
@@ -54,7 +54,7 @@ impl Pool {
     }
 
     /// Returns whether the key is new.
-    fn insert(&self, key: &Key, sender: SendRequest<Body>) -> bool {
+    fn insert(&self, key: &Key, sender: Sender<Body>) -> bool {
         let mut idle = self.lock();
         let is_new = !idle.contains_key(key);
         let connections = idle.entry(key.clone()).or_default();

@@ -12,8 +12,6 @@ use fairlead_store::Member;
 use fairlead_stream::{CHUNK_BYTES_MAX, Receiver, Sender, Stream};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -37,9 +35,7 @@ pub(crate) async fn open(
 ) -> io::Result<Stream> {
     let address = (front_proxy.api_address)(leader)
         .ok_or_else(|| io::Error::other("its endpoint does not tell where it serves the API"))?;
-    let socket = TokioIo::new(front_proxy.dial(address).await?);
-    let (mut sender, connection) = http1::handshake(socket).await.map_err(io::Error::other)?;
-    tokio::spawn(connection.with_upgrades());
+    let socket = front_proxy.dial(address).await?;
     let request = Request::post(PATH)
         .header(header::HOST, CONTROL_SERVER_NAME)
         .header(header::CONNECTION, "Upgrade")
@@ -48,7 +44,7 @@ pub(crate) async fn open(
         .header(REMOTE_GROUP, "system:masters")
         .body(Full::new(Bytes::from(json!(port).to_string())))
         .map_err(io::Error::other)?;
-    let answer = sender.send_request(request).await;
+    let answer = fairlead_http::send(socket, request).await;
     let answer = answer.map_err(io::Error::other)?;
     match answer.status() {
         StatusCode::SWITCHING_PROTOCOLS => {}
@@ -62,9 +58,11 @@ pub(crate) async fn open(
             return Err(io::Error::other(message.to_owned()));
         }
     }
-    let upgraded = hyper::upgrade::on(answer).await.map_err(io::Error::other)?;
+    let upgraded = fairlead_http::upgrade(answer)
+        .await
+        .map_err(io::Error::other)?;
     let (near, far) = Stream::pair();
-    tokio::spawn(carry(TokioIo::new(upgraded), far));
+    tokio::spawn(carry(upgraded, far));
     Ok(near)
 }
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use fairlead_http::tls::{AnyServer, system_roots};
 use fairlead_pki::{Leaf, Validity};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
@@ -22,19 +23,8 @@ use tokio_rustls::TlsConnector;
 
 use crate::socket::Socket;
 
-/// Where Debian and its relatives, Fedora and SUSE keep the machine's authorities.
-const SYSTEM_BUNDLES: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-];
-
-static SYSTEM: LazyLock<Arc<Authorities>> = LazyLock::new(|| {
-    let pem = SYSTEM_BUNDLES
-        .iter()
-        .find_map(|path| std::fs::read(path).ok());
-    Arc::new(Authorities::parse(&pem.unwrap_or_default()))
-});
+static SYSTEM: LazyLock<Arc<Authorities>> =
+    LazyLock::new(|| Arc::new(Authorities::new(system_roots().to_vec())));
 
 /// How a connection is secured.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -82,27 +72,27 @@ impl Tls {
     }
 
     fn config(&self, own: Option<&Leaf>) -> io::Result<ClientConfig> {
-        let authorities = match &self.trust {
-            Trust::System => Some(Arc::clone(&SYSTEM)),
+        let provider = crypto::ring::default_provider();
+        let of = |authorities| Verifier {
+            authorities,
+            algorithms: provider.signature_verification_algorithms,
+        };
+        let verifier: Arc<dyn ServerCertVerifier> = match &self.trust {
+            Trust::System => Arc::new(of(Arc::clone(&SYSTEM))),
             Trust::Bundle(pem) => {
-                let authorities = Authorities::parse(pem);
+                let authorities = Authorities::new(certificates(pem));
                 if authorities.roots.is_empty() {
                     return Err(io::Error::other("caBundle holds no PEM certificate"));
                 }
-                Some(Arc::new(authorities))
+                Arc::new(of(Arc::new(authorities)))
             }
-            Trust::Anyone => None,
-        };
-        let provider = crypto::ring::default_provider();
-        let verifier = Verifier {
-            authorities,
-            algorithms: provider.signature_verification_algorithms,
+            Trust::Anyone => Arc::new(AnyServer),
         };
         let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
+            .with_custom_certificate_verifier(verifier);
         let mut config = match own {
             None => builder.with_no_client_auth(),
             Some(leaf) => {
@@ -125,8 +115,7 @@ struct Authorities {
 }
 
 impl Authorities {
-    fn parse(pem: &[u8]) -> Self {
-        let certificates = certificates(pem);
+    fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
         Self {
@@ -146,8 +135,7 @@ fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
 /// the bundle itself, such as the self-signed authority that `openssl req -x509` makes.
 #[derive(Debug)]
 struct Verifier {
-    /// `None` accepts every server.
-    authorities: Option<Arc<Authorities>>,
+    authorities: Arc<Authorities>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -160,9 +148,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(authorities) = &self.authorities else {
-            return Ok(ServerCertVerified::assertion());
-        };
+        let authorities = &self.authorities;
         let parsed = ParsedCertificate::try_from(own)?;
         let is_current = |valid: Validity| (valid.begin..=valid.end).contains(&SystemTime::now());
         let mut listed = authorities.certificates.iter();
@@ -187,13 +173,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        match self.authorities {
-            Some(_) => {
-                crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
-            }
-            // The signature of an unverified key proves nothing, and old keys would fail the check.
-            None => Ok(HandshakeSignatureValid::assertion()),
-        }
+        crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -202,12 +182,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        match self.authorities {
-            Some(_) => {
-                crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
-            }
-            None => Ok(HandshakeSignatureValid::assertion()),
-        }
+        crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -19,7 +19,6 @@ use std::{
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio::{
@@ -244,11 +243,6 @@ where
         path: path.to_owned(),
         source,
     };
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| http(error.into()))?;
-    // The connection ends with `sender`, at the end of this function.
-    tokio::spawn(connection);
     let bytes = body
         .map(|body| Bytes::from(body.to_string()))
         .unwrap_or_default();
@@ -265,8 +259,7 @@ where
         .header(header::CONTENT_TYPE, content_type)
         .body(Full::new(bytes))
         .map_err(|error| http(error.into()))?;
-    let response = sender
-        .send_request(request)
+    let response = fairlead_http::send(stream, request)
         .await
         .map_err(|error| http(error.into()))?;
     let code = response.status();

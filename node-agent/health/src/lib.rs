@@ -7,7 +7,6 @@
 
 #![forbid(unsafe_code)]
 
-mod http;
 mod monitor;
 mod ping;
 mod probe;

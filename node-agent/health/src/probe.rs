@@ -6,7 +6,7 @@ use std::{
 
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{http, ping};
+use crate::ping;
 
 /// What a server is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -53,10 +53,7 @@ impl Probe {
         let asked = async {
             match self {
                 Self::Tcp { port } => drop(connect(address, *port).await?),
-                Self::Http { port, path } => {
-                    let stream = connect(address, *port).await?;
-                    http::get(stream, SocketAddr::new(address, *port), path).await?;
-                }
+                Self::Http { port, path } => get(address, *port, path).await?,
                 Self::Ping => ping::ask(address).await?,
             }
             Ok(())
@@ -64,6 +61,21 @@ impl Probe {
         timeout(limit, asked)
             .await
             .unwrap_or(Err(Failure::Silent(limit)))
+    }
+}
+
+async fn get(address: IpAddr, port: u16, path: &str) -> Result<(), Failure> {
+    let host = SocketAddr::new(address, port).to_string();
+    let headers = [
+        ("Host", &*host),
+        ("User-Agent", "fairlead-health"),
+        ("Accept", "*/*"),
+        ("Connection", "close"),
+    ];
+    match fairlead_http::status(connect(address, port).await?, path, &headers).await? {
+        Some(200..=399) => Ok(()),
+        Some(other) => Err(Failure::Status(other)),
+        None => Err(Failure::Malformed),
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{Error, RegistrySettings, cannot};
 
 static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots.add_parsable_certificates(fairlead_http::tls::system_roots().iter().cloned());
     roots
 });
 

@@ -13,7 +13,6 @@ use http::{HeaderName, Method, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -222,8 +221,8 @@ async fn tunnel(stream: Box<dyn Stream>, proxy: &Url, url: &Url) -> io::Result<B
         let status = response.status();
         return Err(io::Error::other(format!("the proxy answered {status}")));
     }
-    let upgraded = hyper::upgrade::on(response).await.map_err(with_cause)?;
-    Ok(Box::new(TokioIo::new(upgraded)))
+    let upgraded = fairlead_http::upgrade(response).await.map_err(with_cause)?;
+    Ok(Box::new(upgraded))
 }
 
 fn log_in(request: http::request::Builder, proxy: &Url) -> http::request::Builder {
@@ -237,11 +236,9 @@ fn log_in(request: http::request::Builder, proxy: &Url) -> http::request::Builde
 }
 
 async fn ask(stream: Box<dyn Stream>, request: Request<Body>) -> io::Result<Response<Incoming>> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(with_cause)?;
-    // It ends when the response is complete or dropped.
-    tokio::spawn(connection.with_upgrades());
-    sender.send_request(request).await.map_err(with_cause)
+    fairlead_http::send(stream, request)
+        .await
+        .map_err(with_cause)
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {

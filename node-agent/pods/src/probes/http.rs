@@ -4,25 +4,21 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
+use fairlead_http::tls::AnyServer;
 use k8s_openapi::api::core::v1::HTTPGetAction;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// Enough of an answer to see its status.
-const STATUS_LINE_BYTES_MAX: usize = 4096;
-
+/// A container's certificate is meant for its clients, so the node accepts any.
 static TLS: LazyLock<TlsConnector> = LazyLock::new(|| {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has what the default versions need")
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
+        .with_custom_certificate_verifier(Arc::new(AnyServer))
         .with_no_client_auth();
     TlsConnector::from(Arc::new(config))
 });
@@ -41,22 +37,21 @@ pub(super) async fn get(http: &HTTPGetAction, address: SocketAddr) -> Result<(),
         Some(host) if !host.contains(':') => format!("{host}:{}", address.port()),
         Some(_) | None => address.to_string(),
     };
-    let url = format!("{scheme}://{authority}{slash}{path}");
-    let request = request(http, &format!("{slash}{path}"), &authority);
+    let path = format!("{slash}{path}");
+    let url = format!("{scheme}://{authority}{path}");
+    let headers = headers(http, &authority);
     let fail = |error: io::Error| format!("Get {url:?}: {error}");
     let stream = TcpStream::connect(address).await.map_err(fail)?;
-    let line = if scheme == "https" {
+    let status = if scheme == "https" {
         let name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
         let name = name.unwrap_or_else(|| ServerName::from(address.ip()));
         let stream = TLS.connect(name, stream).await.map_err(fail)?;
-        ask(stream, &request).await
+        fairlead_http::status(stream, &path, &headers).await
     } else {
-        ask(stream, &request).await
+        fairlead_http::status(stream, &path, &headers).await
     };
-    let line = line.map_err(fail)?;
-    let status = line
-        .strip_prefix("HTTP/1.")
-        .and_then(|rest| rest.split(' ').nth(1)?.trim().parse::<u16>().ok())
+    let status = status
+        .map_err(fail)?
         .ok_or_else(|| format!("Get {url:?}: malformed HTTP response"))?;
     if (200..400).contains(&status) {
         Ok(())
@@ -65,76 +60,21 @@ pub(super) async fn get(http: &HTTPGetAction, address: SocketAddr) -> Result<(),
     }
 }
 
-fn request(http: &HTTPGetAction, path: &str, authority: &str) -> String {
-    let mut request = format!("GET {path} HTTP/1.1\r\nconnection: close\r\n");
+/// The probe's own headers, and the defaults that they do not replace.
+fn headers<'a>(http: &'a HTTPGetAction, authority: &'a str) -> Vec<(&'a str, &'a str)> {
     let own = || http.http_headers.iter().flatten();
-    for header in own() {
-        request.push_str(&format!("{}: {}\r\n", header.name, header.value));
-    }
+    let mut headers = vec![("connection", "close")];
+    headers.extend(own().map(|header| (&*header.name, &*header.value)));
     for (name, value) in [
         ("host", authority),
         ("user-agent", "kube-probe/fairlead"),
         ("accept", "*/*"),
     ] {
         if !own().any(|header| header.name.eq_ignore_ascii_case(name)) {
-            request.push_str(&format!("{name}: {value}\r\n"));
+            headers.push((name, value));
         }
     }
-    request.push_str("\r\n");
-    request
-}
-
-/// Sends the request and returns the answer's first line, and whatever came with it.
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> io::Result<String> {
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut answer = Vec::new();
-    while !answer.contains(&b'\n') && answer.len() < STATUS_LINE_BYTES_MAX {
-        if stream.read_buf(&mut answer).await? == 0 {
-            break;
-        }
-    }
-    Ok(String::from_utf8_lossy(&answer).into_owned())
-}
-
-/// Takes whoever answers for the container: its certificate is for its clients, not for the node.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        algorithms.supported_schemes()
-    }
+    headers
 }
 
 #[cfg(test)]
@@ -142,6 +82,7 @@ mod tests {
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
     use serde_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
