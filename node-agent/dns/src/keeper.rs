@@ -1,5 +1,4 @@
-//! The agent's hold on the process that answers: it starts it where there is none, adopts the one it
-//! finds, has one of another version replaced, and passes on what changes.
+//! The agent's side of the DNS process: keeps it running, and sends it the names as they change.
 
 use std::{
     collections::BTreeMap,
@@ -7,34 +6,27 @@ use std::{
     io,
     net::IpAddr,
     path::Path,
-    process::Stdio,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
 use fairlead_proto::node::DnsName;
-use futures::{SinkExt, StreamExt};
-use prost::Message;
+use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use serde_json::Value;
 use tokio::{
-    net::UnixStream,
     sync::{Notify, mpsc, oneshot},
-    time::{Instant, sleep, timeout},
+    time::timeout,
 };
-use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 use crate::{
     Changes, ClusterDns, Invalid, check,
     config::Config,
-    process::{PROCESS_ARGUMENT, program},
-    protocol::{self, Command, Hello, Response},
+    process::PROCESS_ARGUMENT,
+    protocol::{self, Command, Response},
 };
 
-/// How long a new process may take until it listens.
-const START_MAX: Duration = Duration::from_secs(10);
-const START_LOOK: Duration = Duration::from_millis(20);
-/// Between two processes that ended.
+/// Pods find no names while the process is away, so the pause before a restart does not grow.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// How long a look at it may take: others may have to be asked for a name.
 const VIEW_MAX: Duration = Duration::from_secs(6);
@@ -67,8 +59,6 @@ struct Asked {
     what: Bytes,
     answer: oneshot::Sender<Result<Value, String>>,
 }
-
-type Connection = Framed<UnixStream, LengthDelimitedCodec>;
 
 impl Keeper {
     /// Starts to keep it. `program` calls [`process::main`](crate::process::main) when its first
@@ -171,10 +161,7 @@ impl Keeper {
     /// # Errors
     /// It does not end.
     pub async fn stop(socket: &Path) -> io::Result<()> {
-        let Ok((mut connection, _)) = connect(socket).await else {
-            return Ok(());
-        };
-        end(&mut connection).await
+        fairlead_supervisor::stop(socket).await
     }
 }
 
@@ -186,85 +173,36 @@ impl Held {
 
 async fn keep(
     held: Arc<Held>,
-    command: OsString,
+    program: OsString,
     config: Config,
     mut asked: mpsc::Receiver<Asked>,
 ) {
-    loop {
-        let began = Instant::now();
-        let kept = match find(&command, &config).await {
-            Ok((mut connection, former)) => talk(&held, &mut connection, former, &mut asked).await,
-            Err(error) => Err(error),
-        };
-        let Err(error) = kept else {
-            return;
-        };
-        if asked.is_closed() {
-            // The agent has let go of it, and somebody else has ended it.
-            return;
-        }
-        tracing::warn!(%error, "the DNS of this node is away; starting it again");
-        if began.elapsed() < RESTART_PAUSE {
-            sleep(RESTART_PAUSE).await;
-        }
-    }
-}
-
-/// The process that runs, or a new one; of one that runs another program, the former too: it answers
-/// until the new one does.
-async fn find(command: &OsString, config: &Config) -> io::Result<(Connection, Option<Connection>)> {
-    let ours = program(Path::new(command))?;
-    let former = match connect(&config.socket).await {
-        Ok((connection, hello)) if hello.program == ours => {
-            tracing::info!("adopted the DNS of this node");
-            return Ok((connection, None));
-        }
-        Ok((former, _)) => Some(former),
-        Err(_nobody_there) => None,
+    let argument = match serde_json::to_string(&config) {
+        Ok(argument) => argument,
+        Err(error) => return tracing::error!(%error, "the DNS of this node cannot be started"),
     };
-    let mut child = tokio::process::Command::new(command)
-        .arg(PROCESS_ARGUMENT)
-        .arg(serde_json::to_string(config)?)
-        .stdin(Stdio::null())
-        .spawn()?;
-    tracing::info!(pid = child.id(), "started the DNS of this node");
-    let deadline = Instant::now() + START_MAX;
-    loop {
-        if let Ok((connection, hello)) = connect(&config.socket).await
-            && hello.program == ours
-        {
-            // Whatever its end is, the connection's end tells of it.
-            tokio::spawn(async move { child.wait().await });
-            return Ok((connection, former));
-        }
-        if let Some(status) = child.try_wait()? {
-            return Err(io::Error::other(format!("it ended: {status}")));
-        }
-        if Instant::now() > deadline {
-            child.start_kill()?;
-            return Err(io::Error::other("it did not listen in time"));
-        }
-        sleep(START_LOOK).await;
+    let mut supervisor = Supervisor::new(Daemon {
+        name: "the DNS of this node",
+        program: program.into(),
+        arguments: vec![PROCESS_ARGUMENT.into(), argument.into()],
+        socket: config.socket,
+        pause_max: RESTART_PAUSE,
+    });
+    // Once the `Keeper` is dropped, a process that ends has been stopped on purpose.
+    while let Err(error) = talk(&held, &mut supervisor, &mut asked).await
+        && !asked.is_closed()
+    {
+        supervisor.back_off(&error).await;
     }
 }
 
-async fn connect(socket: &Path) -> io::Result<(Connection, Hello)> {
-    let stream = UnixStream::connect(socket).await?;
-    let mut connection = Framed::new(stream, protocol::codec());
-    let frame = timeout(START_MAX, connection.next()).await?;
-    let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)??;
-    let hello = Hello::decode(frame).map_err(io::Error::other)?;
-    Ok((connection, hello))
-}
-
-/// Tells the process what changes and asks it what people ask, until it is gone. `Ok` once the agent
-/// has let go.
+/// Sends one process the names and the requests for views, until it is gone. `Ok` once the [`Keeper`] is dropped.
 async fn talk(
     held: &Held,
-    connection: &mut Connection,
-    former: Option<Connection>,
+    supervisor: &mut Supervisor,
     asked: &mut mpsc::Receiver<Asked>,
 ) -> io::Result<()> {
+    let connection = &mut supervisor.connect().await?;
     let known = {
         let mut names = held.names();
         names.untold = Changes::default();
@@ -276,10 +214,7 @@ async fn talk(
     if !known.is_empty() {
         tell(connection, known).await?;
     }
-    if let Some(mut former) = former {
-        end(&mut former).await?;
-        tracing::info!("the DNS of this node has been replaced");
-    }
+    supervisor.retire_predecessor().await?;
     loop {
         let untold = std::mem::take(&mut held.names().untold);
         if !untold.is_empty() {
@@ -292,14 +227,11 @@ async fn talk(
                     return Ok(());
                 };
                 let command = Command { view: Some(question.what), ..Command::default() };
-                let view = request(connection, command).await?;
+                let view = connection.request(&command).await?;
                 // Whoever asked may be gone.
                 let _nobody_waits = question.answer.send(read(&view));
             }
-            // It says nothing unasked.
-            end = connection.next() => {
-                return Err(end.and_then(Result::err).unwrap_or(io::ErrorKind::UnexpectedEof.into()));
-            }
+            error = connection.closed() => return Err(error),
         }
     }
 }
@@ -316,7 +248,7 @@ async fn tell(connection: &mut Connection, changes: Changes) -> io::Result<()> {
         update: Some(changes.into()),
         ..Command::default()
     };
-    let response = request(connection, command).await?;
+    let response: Response = connection.request(&command).await?;
     if !response.error.is_empty() {
         // What the agent has checked an older process may refuse.
         tracing::error!(
@@ -325,25 +257,4 @@ async fn tell(connection: &mut Connection, changes: Changes) -> io::Result<()> {
         );
     }
     Ok(())
-}
-
-async fn end(connection: &mut Connection) -> io::Result<()> {
-    let command = Command {
-        stop: true,
-        ..Command::default()
-    };
-    request(connection, command).await?;
-    // The end of the connection is that of the process.
-    while let Some(Ok(_)) = timeout(START_MAX, connection.next()).await? {}
-    Ok(())
-}
-
-async fn request(connection: &mut Connection, command: Command) -> io::Result<Response> {
-    let bytes = Bytes::from(command.encode_to_vec());
-    connection.send(bytes).await?;
-    let frame = connection
-        .next()
-        .await
-        .ok_or(io::ErrorKind::UnexpectedEof)??;
-    Response::decode(frame).map_err(io::Error::other)
 }

@@ -3,27 +3,21 @@
 
 use std::{
     ffi::OsString,
-    fs, io,
-    os::unix::fs::MetadataExt,
-    path::Path,
+    io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{SinkExt, StreamExt};
+use fairlead_supervisor::Listener;
 use prost::Message;
-use tokio::{
-    net::{UnixListener, UnixStream},
-    sync::Notify,
-};
-use tokio_util::codec::Framed;
+use tokio::sync::Notify;
 
 use crate::{
     Changes,
     config::{Config, Listen},
     counters::Counters,
-    protocol::{self, Command, Hello, Response, Update},
+    protocol::{self, Command, Response, Update},
     server::{Resolver, Sockets},
     upstream::{Servers, Upstream},
     view,
@@ -54,21 +48,12 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
         return Err(io::Error::other("the one argument is a configuration"));
     };
     let config: Config = serde_json::from_slice(config.as_encoded_bytes())?;
-    // Signals for the agent's process group are not meant for this one.
-    if let Err(error) = nix::unistd::setsid() {
-        tracing::debug!(%error, "leads a session already");
-    }
+    fairlead_supervisor::detach();
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
         .enable_all()
         .build()?
         .block_on(serve(config))
-}
-
-/// A program by its file, so that one that replaces it can be told from it.
-pub(crate) fn program(path: &Path) -> io::Result<String> {
-    let file = fs::metadata(path)?;
-    Ok(format!("{}:{}", file.dev(), file.ino()))
 }
 
 /// A process at work.
@@ -78,7 +63,6 @@ struct Process {
     /// All names, as they are kept.
     whole: Mutex<Changes>,
     changed: Notify,
-    stopped: Notify,
 }
 
 async fn serve(config: Config) -> io::Result<()> {
@@ -93,7 +77,6 @@ async fn serve(config: Config) -> io::Result<()> {
         resolver: Arc::new(Resolver::new(upstream, counters, config.node.clone())),
         whole: Mutex::default(),
         changed: Notify::new(),
-        stopped: Notify::new(),
         config,
     });
     match protocol::kept(&process.config.state) {
@@ -108,12 +91,12 @@ async fn serve(config: Config) -> io::Result<()> {
     for listen in process.config.listen.clone() {
         tokio::spawn(answer(listen, Arc::clone(&process.resolver)));
     }
-    let listener = bind(&process.config.socket)?;
+    let listener = Listener::bind(&process.config.socket)?;
     tracing::info!(listen = ?process.config.listen, "answering for names");
+    let obeying = Arc::clone(&process);
     tokio::select! {
         () = process.keep() => {}
-        () = accept(listener, &process) => {}
-        () = process.stopped.notified() => {}
+        () = listener.serve(move |request| Arc::clone(&obeying).obey(request)) => {}
     }
     tracing::info!("stopped");
     Ok(())
@@ -136,54 +119,6 @@ async fn answer(listen: Listen, resolver: Arc<Resolver>) {
     sockets.serve(resolver).await;
 }
 
-/// Binds the agent's way in, for its owner alone. One that another process left, or still has, makes
-/// place for this.
-fn bind(path: &Path) -> io::Result<UnixListener> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    UnixListener::from_std(fairlead_config::bind_private(path)?)
-}
-
-async fn accept(listener: UnixListener, process: &Arc<Process>) {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                tokio::spawn(converse(stream, Arc::clone(process)));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept the agent");
-                tokio::time::sleep(OPEN_PERIOD).await;
-            }
-        }
-    }
-}
-
-async fn converse(stream: UnixStream, process: Arc<Process>) {
-    let mut frames = Framed::new(stream, protocol::codec());
-    let program = program(Path::new("/proc/self/exe")).unwrap_or_default();
-    let hello = Hello { program }.encode_to_vec();
-    if frames.send(Bytes::from(hello)).await.is_err() {
-        return;
-    }
-    while let Some(Ok(frame)) = frames.next().await {
-        let (response, is_end) = match Command::decode(frame) {
-            Ok(command) => {
-                let is_end = command.stop;
-                (process.obey(command).await, is_end)
-            }
-            Err(error) => (failed(error.to_string()), false),
-        };
-        // An error means that the agent is gone: it comes again when it likes.
-        let _agent_gone = frames.send(Bytes::from(response.encode_to_vec())).await;
-        if is_end {
-            process.stopped.notify_one();
-            // The agent takes the connection's end for the process'.
-            return std::future::pending().await;
-        }
-    }
-}
-
 fn failed(error: String) -> Response {
     Response {
         error,
@@ -192,7 +127,11 @@ fn failed(error: String) -> Response {
 }
 
 impl Process {
-    async fn obey(&self, command: Command) -> Response {
+    async fn obey(self: Arc<Self>, request: Bytes) -> Response {
+        let command = match Command::decode(request) {
+            Ok(command) => command,
+            Err(error) => return failed(error.to_string()),
+        };
         if let Some(update) = command.update
             && let Err(error) = self.update(update)
         {

@@ -1,28 +1,15 @@
-//! What the agent and the process say to each other, over a socket in the file system: messages of
-//! protobuf, each after its length in four bytes. A field that is added later is no obstacle to
-//! either, as one of the two may be older.
+//! The agent's requests to the DNS process, and the file in which that keeps its names. Either side may be older,
+//! and ignores fields that it does not know.
 
 use std::{fs, io, net::IpAddr, path::Path};
 
 use bytes::Bytes;
 use fairlead_proto::node::{DnsKey, DnsName, DnsNamespace, Parameters};
 use prost::Message;
-use tokio_util::codec::LengthDelimitedCodec;
 
 use crate::Changes;
 
-/// The names of 100,000 Services are fewer bytes.
-const FRAME_MAX: usize = 256 << 20;
-
-/// The process' first word.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct Hello {
-    /// The file it runs, by device and inode: after an upgrade the agent runs another.
-    #[prost(string, tag = "1")]
-    pub(crate) program: String,
-}
-
-/// What the agent asks for. Each is answered by a [`Response`].
+/// What the agent asks for. Each gets a [`Response`]. Field 3 is the supervisor's.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Command {
     #[prost(message, optional, tag = "1")]
@@ -30,9 +17,6 @@ pub(crate) struct Command {
     /// What is to be looked at, as JSON.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub(crate) view: Option<Bytes>,
-    /// The end.
-    #[prost(bool, tag = "3")]
-    pub(crate) stop: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -79,12 +63,6 @@ pub(crate) struct Client {
     pub(crate) address: String,
     #[prost(uint32, tag = "2")]
     pub(crate) vpc: u32,
-}
-
-pub(crate) fn codec() -> LengthDelimitedCodec {
-    LengthDelimitedCodec::builder()
-        .max_frame_length(FRAME_MAX)
-        .new_codec()
 }
 
 impl From<Changes> for Update {

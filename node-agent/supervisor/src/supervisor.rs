@@ -1,0 +1,148 @@
+//! Adopts, starts, restarts and replaces a daemon.
+
+use std::{ffi::OsString, io, path::PathBuf, process::Stdio, time::Duration};
+
+use tokio::{
+    process::Command,
+    time::{Instant, sleep},
+};
+
+use crate::{Connection, protocol::program_id};
+
+/// How long a new daemon may take until it listens.
+const START_MAX: Duration = Duration::from_secs(10);
+const START_POLL: Duration = Duration::from_millis(20);
+/// A daemon that fails sooner than this is restarted after a pause.
+const STEADY_MIN: Duration = Duration::from_secs(1);
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+
+/// How to run a daemon, and where to find it.
+#[derive(Clone, Debug)]
+pub struct Daemon {
+    /// Its name in the log, such as "the proxy of this node".
+    pub name: &'static str,
+    /// The program file. A daemon that runs another file is replaced.
+    pub program: PathBuf,
+    /// The program's arguments.
+    pub arguments: Vec<OsString>,
+    /// Where it binds its [`Listener`](crate::Listener).
+    pub socket: PathBuf,
+    /// The pause before a restart doubles with each quick failure, from 1 s up to this.
+    pub pause_max: Duration,
+}
+
+/// Keeps one [`Daemon`] running. Its user repeats these steps:
+///
+/// 1. [`connect`](Self::connect);
+/// 2. send the daemon all that it needs to serve;
+/// 3. [`retire_predecessor`](Self::retire_predecessor);
+/// 4. send requests until the connection fails;
+/// 5. [`back_off`](Self::back_off).
+#[derive(Debug)]
+pub struct Supervisor {
+    daemon: Daemon,
+    /// A daemon of another program file. It serves until its successor is ready.
+    predecessor: Option<Connection>,
+    /// When `connect` was last called.
+    began: Instant,
+    /// The last pause before a restart.
+    pause: Duration,
+}
+
+impl Supervisor {
+    /// Starts nothing yet.
+    pub fn new(daemon: Daemon) -> Self {
+        Self {
+            daemon,
+            predecessor: None,
+            began: Instant::now(),
+            pause: Duration::ZERO,
+        }
+    }
+
+    /// Adopts the running daemon if it runs our program file, and starts one otherwise.
+    ///
+    /// # Errors
+    /// The daemon cannot be started, ends at once, or does not listen within 10 s.
+    pub async fn connect(&mut self) -> io::Result<Connection> {
+        self.began = Instant::now();
+        let ours = program_id(&self.daemon.program)?;
+        match Connection::open(&self.daemon.socket).await {
+            Ok(connection) if connection.program == ours => {
+                tracing::info!("adopted {}", self.daemon.name);
+                return Ok(connection);
+            }
+            Ok(other) => self.predecessor = Some(other),
+            Err(_nobody_there) => {}
+        }
+        self.start(&ours).await
+    }
+
+    /// Ends the daemon that [`connect`](Self::connect) has replaced, if any.
+    ///
+    /// # Errors
+    /// It does not end.
+    pub async fn retire_predecessor(&mut self) -> io::Result<()> {
+        if let Some(predecessor) = self.predecessor.take() {
+            predecessor.stop().await?;
+            tracing::info!("{} has been replaced", self.daemon.name);
+        }
+        Ok(())
+    }
+
+    /// Logs a failure, and waits until the next [`connect`](Self::connect) is due.
+    pub async fn back_off(&mut self, error: &io::Error) {
+        tracing::warn!(%error, "{} is away; starting it again", self.daemon.name);
+        self.pause = next_pause(self.pause, self.began.elapsed(), self.daemon.pause_max);
+        sleep(self.pause).await;
+    }
+
+    async fn start(&self, ours: &str) -> io::Result<Connection> {
+        let mut child = Command::new(&self.daemon.program)
+            .args(&self.daemon.arguments)
+            .stdin(Stdio::null())
+            .spawn()?;
+        tracing::info!(pid = child.id(), "started {}", self.daemon.name);
+        let deadline = Instant::now() + START_MAX;
+        loop {
+            // The predecessor has the socket until the new daemon binds it.
+            if let Ok(connection) = Connection::open(&self.daemon.socket).await
+                && connection.program == ours
+            {
+                // Only reaps it: the connection reports its end.
+                tokio::spawn(async move { child.wait().await });
+                return Ok(connection);
+            }
+            if let Some(status) = child.try_wait()? {
+                return Err(io::Error::other(format!("it ended: {status}")));
+            }
+            if Instant::now() > deadline {
+                child.start_kill()?;
+                return Err(io::Error::other("it did not listen in time"));
+            }
+            sleep(START_POLL).await;
+        }
+    }
+}
+
+fn next_pause(last: Duration, lived: Duration, max: Duration) -> Duration {
+    if lived >= STEADY_MIN {
+        return Duration::ZERO;
+    }
+    (last * 2).max(FIRST_PAUSE).min(max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_doubles_until_a_daemon_runs_steadily() {
+        let mut pause = Duration::ZERO;
+        let pauses = [0, 0, 0, 0, 0, 60, 0].map(|lived| {
+            pause = next_pause(pause, Duration::from_secs(lived), Duration::from_secs(5));
+            pause.as_secs()
+        });
+        assert_eq!(pauses, [1, 2, 4, 5, 5, 0, 1]);
+    }
+}
