@@ -1,5 +1,5 @@
 //! Messages and services between the parts: `node` (control plane ↔ agent), `raft` (member ↔
-//! member) and `device_plugin` (agent ↔ plugin).
+//! member), `device_plugin` (agent ↔ plugin), and `csi` and `plugin_registration` (agent → storage driver).
 //!
 //! The Rust code under `generated/` is made from `proto/*.proto` and kept in the repository, so
 //! that a plain build needs no `protoc`; a test regenerates it and fails on a difference
@@ -21,6 +21,18 @@ pub mod node {
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in device_plugin.proto
 pub mod device_plugin {
     include!("generated/v1beta1.rs");
+}
+
+/// Agent → CSI driver.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in csi.proto
+pub mod csi {
+    include!("generated/csi.v1.rs");
+}
+
+/// Agent → a CSI driver's registrar.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in plugin_registration.proto
+pub mod plugin_registration {
+    include!("generated/pluginregistration.rs");
 }
 
 /// Member ↔ member of the control plane.

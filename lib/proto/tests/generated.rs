@@ -6,16 +6,30 @@ use std::{fs, path::Path};
 fn generated_code_is_current() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let out = tempfile::tempdir().expect("a temporary directory");
-    tonic_prost_build::configure()
-        .out_dir(out.path())
-        .emit_rerun_if_changed(false)
-        .bytes(".")
-        .compile_protos(
-            &["node", "raft", "device_plugin"].map(|name| root.join(format!("proto/{name}.proto"))),
-            &[root.join("proto")],
-        )
-        .expect("protoc accepts the files (Debian: protobuf-compiler)");
-    for name in ["fairlead.node.v1.rs", "fairlead.raft.v1.rs", "v1beta1.rs"] {
+    let generate = |builder: tonic_prost_build::Builder, names: &[&str]| {
+        let files = Vec::from_iter(
+            names
+                .iter()
+                .map(|name| root.join(format!("proto/{name}.proto"))),
+        );
+        builder
+            .out_dir(out.path())
+            .emit_rerun_if_changed(false)
+            .bytes(".")
+            .compile_protos(&files, &[root.join("proto")])
+            .expect("protoc accepts the files (Debian: protobuf-compiler)");
+    };
+    generate(
+        tonic_prost_build::configure(),
+        &["node", "raft", "device_plugin"],
+    );
+    let clients = tonic_prost_build::configure()
+        .build_server(false)
+        .btree_map(".");
+    generate(clients, &["csi", "plugin_registration"]);
+    for file in fs::read_dir(out.path()).expect("the directory exists") {
+        let name = file.expect("the directory is readable").file_name();
+        let name = name.to_str().expect("packages have ASCII names");
         let made = fs::read_to_string(out.path().join(name)).expect("protoc wrote the file");
         let kept_at = root.join("src/generated").join(name);
         if std::env::var_os("FAIRLEAD_BLESS").is_some() {

@@ -1,6 +1,5 @@
 //! The node service of a CSI driver. The paths are kubelet's, because drivers rely on them.
 
-mod messages;
 mod registry;
 
 use std::collections::BTreeMap;
@@ -9,15 +8,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_api::{error_chain, storage};
-use http::uri::PathAndQuery;
-use prost::Message;
-use tonic::client::Grpc;
-use tonic::transport::Endpoint;
-use tonic_prost::ProstCodec;
-
-use self::messages::{
-    CapacityRange, Choice, Empty, Expand, MountVolume, Publish, Stage, Undo, VolumeCapability,
+use fairlead_proto::csi::node_client::NodeClient;
+use fairlead_proto::csi::node_service_capability::rpc::Type as Capability;
+use fairlead_proto::csi::volume_capability::access_mode::Mode;
+use fairlead_proto::csi::volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume};
+use fairlead_proto::csi::{
+    CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest,
+    NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest, VolumeCapability,
 };
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Response, Status};
+
 pub(super) use self::registry::Drivers;
 use super::Record;
 use super::resolve::{CsiVolume, Texts, Wanted};
@@ -25,12 +26,6 @@ use super::resolve::{CsiVolume, Texts, Wanted};
 /// How long a driver may take for a volume, as with kubelet.
 const CALL_MAX: Duration = Duration::from_secs(120);
 const STATE_DIR: &str = "plugins/kubernetes.io/csi";
-
-/// Values of `NodeServiceCapability.RPC.Type`.
-const STAGE_UNSTAGE_VOLUME: i32 = 1;
-const EXPAND_VOLUME: i32 = 3;
-const SINGLE_NODE_MULTI_WRITER: i32 = 5;
-const VOLUME_MOUNT_GROUP: i32 = 6;
 
 /// What a CSI driver says about this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +45,7 @@ pub struct DriverInfo {
 pub(super) struct Driver {
     info: DriverInfo,
     socket: PathBuf,
-    capabilities: Vec<i32>,
+    capabilities: Vec<Capability>,
 }
 
 /// Where a driver mounts a volume once for all pods.
@@ -76,7 +71,7 @@ pub(super) fn target(root: &Path, record: &Record) -> PathBuf {
 impl Driver {
     /// Whether it applies a pod's `fsGroup` itself.
     pub(super) fn sets_group(&self) -> bool {
-        self.capabilities.contains(&VOLUME_MOUNT_GROUP)
+        self.capabilities.contains(&Capability::VolumeMountGroup)
     }
 
     /// Stages a volume if the driver does that, and publishes it. Both calls are idempotent.
@@ -97,7 +92,7 @@ impl Driver {
             }
         }
         if let Some(staging) = &staging {
-            let request = Stage {
+            let request = NodeStageVolumeRequest {
                 volume_id: volume.handle.clone(),
                 publish_context: volume.attachment.clone(),
                 staging_target_path: text(staging),
@@ -105,9 +100,12 @@ impl Driver {
                 secrets: volume.stage_secrets.clone(),
                 volume_context: volume.attributes.clone(),
             };
-            self.ask("/csi.v1.Node/NodeStageVolume", request).await?;
+            self.call("NodeStageVolume", request, |mut node, request| async move {
+                node.node_stage_volume(request).await
+            })
+            .await?;
         }
-        let request = Publish {
+        let request = NodePublishVolumeRequest {
             volume_id: volume.handle.clone(),
             publish_context: volume.attachment.clone(),
             staging_target_path: staging.as_deref().map(text).unwrap_or_default(),
@@ -122,7 +120,12 @@ impl Driver {
                 .chain(volume.pod_info.clone())
                 .collect(),
         };
-        self.ask("/csi.v1.Node/NodePublishVolume", request).await
+        self.call(
+            "NodePublishVolume",
+            request,
+            |mut node, request| async move { node.node_publish_volume(request).await },
+        )
+        .await
     }
 
     /// `staging` is given for the volume's last pod.
@@ -132,19 +135,31 @@ impl Driver {
         target: &Path,
         staging: Option<&Path>,
     ) -> Result<(), String> {
-        let request = |path: &Path| Undo {
+        let request = NodeUnpublishVolumeRequest {
             volume_id: handle.to_owned(),
-            path: text(path),
+            target_path: text(target),
         };
-        self.ask("/csi.v1.Node/NodeUnpublishVolume", request(target))
-            .await?;
-        match staging.filter(|_| self.capabilities.contains(&STAGE_UNSTAGE_VOLUME)) {
-            Some(staging) => {
-                self.ask("/csi.v1.Node/NodeUnstageVolume", request(staging))
-                    .await
-            }
-            None => Ok(()),
-        }
+        self.call(
+            "NodeUnpublishVolume",
+            request,
+            |mut node, request| async move { node.node_unpublish_volume(request).await },
+        )
+        .await?;
+        let Some(staging) =
+            staging.filter(|_| self.capabilities.contains(&Capability::StageUnstageVolume))
+        else {
+            return Ok(());
+        };
+        let request = NodeUnstageVolumeRequest {
+            volume_id: handle.to_owned(),
+            staging_target_path: text(staging),
+        };
+        self.call(
+            "NodeUnstageVolume",
+            request,
+            |mut node, request| async move { node.node_unstage_volume(request).await },
+        )
+        .await
     }
 
     pub(super) async fn expand(
@@ -155,13 +170,13 @@ impl Driver {
         required_bytes: i64,
         secrets: Texts,
     ) -> Result<(), String> {
-        if !self.capabilities.contains(&EXPAND_VOLUME) {
+        if !self.capabilities.contains(&Capability::ExpandVolume) {
             return Err(format!(
                 "driver {} does not expand volumes on nodes",
                 self.info.name
             ));
         }
-        let request = Expand {
+        let request = NodeExpandVolumeRequest {
             volume_id: volume.handle.clone(),
             volume_path: text(target),
             capacity_range: Some(CapacityRange { required_bytes }),
@@ -173,74 +188,79 @@ impl Driver {
             volume_capability: Some(self.capability(wanted, volume)),
             secrets,
         };
-        self.ask("/csi.v1.Node/NodeExpandVolume", request).await
+        self.call(
+            "NodeExpandVolume",
+            request,
+            |mut node, request| async move { node.node_expand_volume(request).await },
+        )
+        .await
     }
 
     fn staging(&self, root: &Path, volume: &CsiVolume) -> Option<PathBuf> {
-        let is_staged = self.capabilities.contains(&STAGE_UNSTAGE_VOLUME) && !volume.is_inline;
+        let is_staged =
+            self.capabilities.contains(&Capability::StageUnstageVolume) && !volume.is_inline;
         is_staged.then(|| staging(root, &volume.driver, &volume.handle))
     }
 
     fn capability(&self, wanted: &Wanted, volume: &CsiVolume) -> VolumeCapability {
-        // Values of `VolumeCapability.AccessMode.Mode`.
-        let value = match (
-            volume.mode.as_str(),
-            self.capabilities.contains(&SINGLE_NODE_MULTI_WRITER),
-        ) {
-            ("ReadOnlyMany", _) => 3,
-            ("ReadWriteMany", _) => 5,
-            ("ReadWriteOncePod", true) => 6,
-            (_, true) => 7,
-            (_, false) => 1,
+        let counts_writers = self
+            .capabilities
+            .contains(&Capability::SingleNodeMultiWriter);
+        let mode = match (volume.mode.as_str(), counts_writers) {
+            ("ReadOnlyMany", _) => Mode::MultiNodeReaderOnly,
+            ("ReadWriteMany", _) => Mode::MultiNodeMultiWriter,
+            ("ReadWriteOncePod", true) => Mode::SingleNodeSingleWriter,
+            (_, true) => Mode::SingleNodeMultiWriter,
+            (_, false) => Mode::SingleNodeWriter,
         };
         let group = volume.group_id.filter(|_| self.sets_group());
-        VolumeCapability {
-            block: wanted.is_block.then_some(Empty {}),
-            mount: (!wanted.is_block).then(|| MountVolume {
+        let access_type = if wanted.is_block {
+            AccessType::Block(BlockVolume {})
+        } else {
+            AccessType::Mount(MountVolume {
                 fs_type: volume.filesystem.clone(),
                 mount_flags: wanted.options.clone(),
                 volume_mount_group: group.map(|id| id.to_string()).unwrap_or_default(),
-            }),
-            access_mode: Some(Choice { value }),
+            })
+        };
+        VolumeCapability {
+            access_type: Some(access_type),
+            access_mode: Some(AccessMode { mode: mode.into() }),
         }
     }
 
-    async fn ask(
+    async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
-        method: &'static str,
-        request: impl Message + 'static,
+        method: &str,
+        request: Q,
+        send: impl FnOnce(NodeClient<Channel>, Request<Q>) -> F,
     ) -> Result<(), String> {
-        call::<_, Empty>(&self.socket, method, request, CALL_MAX)
+        let send = |channel, request| send(NodeClient::new(channel), request);
+        call(&self.socket, method, request, CALL_MAX, send)
             .await
             .map(drop)
     }
 }
 
 /// One call on a connection of its own: a driver may have been restarted since the last one.
-async fn call<Q: Message + 'static, A: Message + Default + 'static>(
+async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     socket: &Path,
-    method: &'static str,
+    method: &str,
     request: Q,
     wait_max: Duration,
-) -> Result<A, String> {
-    let asked = async {
+    send: impl FnOnce(Channel, Request<Q>) -> F,
+) -> Result<R, String> {
+    let called = async {
         let unreachable = |error: tonic::transport::Error| {
             format!("cannot reach {}: {}", socket.display(), error_chain(&error))
         };
         let endpoint =
             Endpoint::from_shared(format!("unix://{}", socket.display())).map_err(unreachable)?;
-        let mut client = Grpc::new(endpoint.connect().await.map_err(unreachable)?);
-        client.ready().await.map_err(unreachable)?;
-        let mut request = tonic::Request::new(request);
+        let channel = endpoint.connect().await.map_err(unreachable)?;
+        let mut request = Request::new(request);
         request.set_timeout(wait_max);
-        let answer = client
-            .unary(
-                request,
-                PathAndQuery::from_static(method),
-                ProstCodec::<Q, A>::default(),
-            )
-            .await;
-        answer.map(tonic::Response::into_inner).map_err(|status| {
+        let response = send(channel, request).await;
+        response.map(Response::into_inner).map_err(|status| {
             format!(
                 "rpc error: code = {:?} desc = {}",
                 status.code(),
@@ -248,10 +268,10 @@ async fn call<Q: Message + 'static, A: Message + Default + 'static>(
             )
         })
     };
-    let answer = tokio::time::timeout(wait_max, asked).await;
-    let answer =
-        answer.unwrap_or_else(|_| Err(format!("no answer within {} s", wait_max.as_secs())));
-    answer.map_err(|why| format!("{}: {why}", method.rsplit('/').next().unwrap_or(method)))
+    let response = tokio::time::timeout(wait_max, called).await;
+    let response =
+        response.unwrap_or_else(|_| Err(format!("no answer within {} s", wait_max.as_secs())));
+    response.map_err(|why| format!("{method}: {why}"))
 }
 
 fn text(path: &Path) -> String {

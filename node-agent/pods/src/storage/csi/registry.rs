@@ -10,8 +10,12 @@ use std::time::Duration;
 
 use fairlead_api::names;
 use fairlead_api::storage::local;
+use fairlead_proto::csi::node_client::NodeClient;
+use fairlead_proto::csi::node_service_capability::Type;
+use fairlead_proto::csi::{NodeGetCapabilitiesRequest, NodeGetInfoRequest};
+use fairlead_proto::plugin_registration::registration_client::RegistrationClient;
+use fairlead_proto::plugin_registration::{InfoRequest, PluginInfo, RegistrationStatus};
 
-use super::messages::{Capabilities, Empty, NodeInfo, PluginInfo, RegistrationStatus};
 use super::{Driver, DriverInfo, call};
 use crate::storage::locked;
 
@@ -99,26 +103,26 @@ impl Drivers {
 }
 
 async fn register(socket: &Path) -> Result<Driver, String> {
-    let plugin = call(
-        socket,
-        "/pluginregistration.Registration/GetInfo",
-        Empty {},
-        CALL_MAX,
-    )
-    .await?;
+    let send =
+        |channel, request| async move { RegistrationClient::new(channel).get_info(request).await };
+    let plugin = call(socket, "GetInfo", InfoRequest {}, CALL_MAX, send).await?;
     let driver = inspect(plugin, socket).await;
     let status = RegistrationStatus {
         plugin_registered: driver.is_ok(),
         error: driver.as_ref().err().cloned().unwrap_or_default(),
     };
-    let method = "/pluginregistration.Registration/NotifyRegistrationStatus";
-    let told = call::<_, Empty>(socket, method, status, CALL_MAX).await;
-    driver.and_then(|driver| told.map(|_| driver))
+    let send = |channel, request| async move {
+        RegistrationClient::new(channel)
+            .notify_registration_status(request)
+            .await
+    };
+    let notified = call(socket, "NotifyRegistrationStatus", status, CALL_MAX, send).await;
+    driver.and_then(|driver| notified.map(|_| driver))
 }
 
 async fn inspect(plugin: PluginInfo, own: &Path) -> Result<Driver, String> {
     let PluginInfo {
-        kind,
+        r#type: kind,
         name,
         endpoint,
         supported_versions,
@@ -146,15 +150,30 @@ async fn inspect(plugin: PluginInfo, own: &Path) -> Result<Driver, String> {
         "" => own.to_owned(),
         path => path.into(),
     };
-    let node: NodeInfo = call(&socket, "/csi.v1.Node/NodeGetInfo", Empty {}, CALL_MAX).await?;
+    let send =
+        |channel, request| async move { NodeClient::new(channel).node_get_info(request).await };
+    let node = call(
+        &socket,
+        "NodeGetInfo",
+        NodeGetInfoRequest {},
+        CALL_MAX,
+        send,
+    )
+    .await?;
     if node.node_id.is_empty() {
         return Err("NodeGetInfo returned no node_id".to_owned());
     }
-    let offered: Capabilities = call(
+    let send = |channel, request| async move {
+        NodeClient::new(channel)
+            .node_get_capabilities(request)
+            .await
+    };
+    let offered = call(
         &socket,
-        "/csi.v1.Node/NodeGetCapabilities",
-        Empty {},
+        "NodeGetCapabilities",
+        NodeGetCapabilitiesRequest {},
         CALL_MAX,
+        send,
     )
     .await?;
     Ok(Driver {
@@ -168,7 +187,7 @@ async fn inspect(plugin: PluginInfo, own: &Path) -> Result<Driver, String> {
         capabilities: offered
             .capabilities
             .into_iter()
-            .filter_map(|one| Some(one.rpc?.value))
+            .filter_map(|one| one.r#type.map(|Type::Rpc(rpc)| rpc.r#type()))
             .collect(),
     })
 }
