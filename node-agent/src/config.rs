@@ -357,7 +357,7 @@ mod tests {
             sources: &[
                 "node-agent/src/config.rs",
                 "node-agent/images/src/settings.rs",
-                "node-agent/pods/src/settings.rs",
+                "node-agent/runtime/src/settings.rs",
             ],
             defaults: serde_json::json!({
                 "resolv_conf": resolv_conf(),

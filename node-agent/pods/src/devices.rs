@@ -13,17 +13,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fairlead_api::footprint::Side;
+use fairlead_files::{remove_file_if_any, write_atomically};
+use fairlead_podspec::{Role, roles};
 use fairlead_proto::device_plugin::{
     AllocateRequest, Allocation, DeviceChoice, DeviceIds, PreferredAllocationRequest,
 };
+use fairlead_runtime::Config;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use tokio::sync::{Mutex, watch};
 
 use self::choice::Wish;
 use self::registry::{Plugin, Registry};
-use crate::files::{remove_file_if_any, write_atomically};
-use crate::pod::{Role, roles};
-use crate::{Config, Offer};
+use crate::Offer;
 
 /// In a pod's data directory: a [`Share`] by container.
 const SHARES_FILE: &str = "devices.json";

@@ -3,25 +3,10 @@
 use std::cmp::Reverse;
 
 use fairlead_api::footprint::{self, Side};
-use fairlead_api::kinds::pod::mirror::SOURCE_ANNOTATION;
+use fairlead_podspec::{is_critical, priority};
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::pressure::Scarce;
-
-/// The priority of `system-cluster-critical`.
-const CRITICAL_PRIORITY: i32 = 2_000_000_000;
-
-/// Whether the node needs the pod: it has one of the system's priorities, or is a static pod.
-pub(crate) fn is_critical(pod: &Pod) -> bool {
-    priority(pod) >= CRITICAL_PRIORITY || is_static(pod)
-}
-
-/// Whether the pod comes from one of the node's files. Only such a pod has no `creationTimestamp`.
-pub(crate) fn is_static(pod: &Pod) -> bool {
-    let annotations = pod.metadata.annotations.as_ref();
-    pod.metadata.creation_timestamp.is_none()
-        && annotations.is_some_and(|all| all.contains_key(SOURCE_ANNOTATION))
-}
 
 /// Chooses among pods with what they use of the resource: first those beyond their requests, then by priority,
 /// then the one that is furthest beyond. So BestEffort pods go before Guaranteed ones.
@@ -48,15 +33,9 @@ pub(crate) fn victim<'a>(
     Some(pod)
 }
 
-fn priority(pod: &Pod) -> i32 {
-    pod.spec
-        .as_ref()
-        .and_then(|spec| spec.priority)
-        .unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
+    use fairlead_podspec::CRITICAL_PRIORITY;
     use serde_json::json;
 
     use super::*;

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use fairlead_config::ResolvConf;
+use fairlead_podspec::Surroundings;
+use fairlead_runtime::ClusterDns;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::names::Names;
-use crate::report::ClusterDns;
-use crate::spec::Surroundings;
 
 /// Resolvers ask no more than these (resolv.conf(5), `MAXNS`).
 const NAMESERVERS_MAX: usize = 3;

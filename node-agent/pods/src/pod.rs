@@ -1,7 +1,6 @@
 //! What should happen to a pod next, and what is to be said about it: decisions without I/O.
 
 mod completion;
-pub(crate) mod ephemeral;
 mod failure;
 mod plan;
 mod probe;
@@ -9,13 +8,12 @@ mod recall;
 mod sizes;
 mod status;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use fairlead_podspec::{Role, roles};
+use fairlead_shim::protocol::{ContainerState, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
-
-use crate::shim::protocol::{ContainerState, Phase};
 
 pub(crate) use failure::{Failure, failure};
 pub(crate) use plan::{Action, StopReason, plan};
@@ -28,19 +26,6 @@ pub(crate) use status::{StatusContext, status};
 pub(crate) const BACKOFF_S_MAX: u32 = 300;
 /// The first wait.
 pub(crate) const BACKOFF_S_MIN: u32 = 10;
-
-/// What is asked of a container's place in its pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    /// Runs to its end before the next begins.
-    Init,
-    /// An init container with `restartPolicy: Always`: starts among them and stays.
-    Sidecar,
-    /// The pod's own work.
-    Main,
-    /// Added to a running pod for debugging. [`roles`] does not list it.
-    Ephemeral,
-}
 
 /// Why a container could not be started, and when that is tried again.
 #[derive(Clone, Debug, PartialEq)]
@@ -157,31 +142,6 @@ impl View<'_> {
             matches!(state.phase, Phase::Running { .. }) && self.verdict(state).started
         })
     }
-}
-
-/// A pod's containers with their roles, in the order they start.
-pub(crate) fn roles(pod: &Pod) -> impl Iterator<Item = (Role, &Container)> {
-    let spec = pod.spec.iter();
-    let init = spec
-        .clone()
-        .flat_map(|spec| spec.init_containers.iter().flatten());
-    let init = init.map(|container| match container.restart_policy.as_deref() {
-        Some("Always") => (Role::Sidecar, container),
-        _ => (Role::Init, container),
-    });
-    let main = spec
-        .flat_map(|spec| &spec.containers)
-        .map(|container| (Role::Main, container));
-    init.chain(main)
-}
-
-/// A container of any role, by its name.
-pub(crate) fn container<'a>(pod: &'a Pod, name: &str) -> Option<Cow<'a, Container>> {
-    let lasting = roles(pod).find(|(_, one)| one.name == name);
-    lasting.map(|(_, one)| Cow::Borrowed(one)).or_else(|| {
-        let one = ephemeral::all(pod).find(|one| one.name == name)?;
-        Some(Cow::Owned(ephemeral::as_container(one)))
-    })
 }
 
 /// The latest run of a container.

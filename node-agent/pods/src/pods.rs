@@ -15,28 +15,27 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_api::footprint;
 use fairlead_images::Images;
+use fairlead_podspec::{Objects, is_static};
+use fairlead_runtime::{
+    Config, Machine, PodNetwork, PodState, Runtime, RuntimeError, Runtimes, allocatable, cni,
+    layers_in_use, node_resources,
+};
+use fairlead_shim::Mounts;
+use fairlead_shim::protocol::Phase;
 use fairlead_usage::Recorder;
 use futures::future::BoxFuture;
+use fairlead_volumes::{Storage, TokenIssuer, Turns};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::cgroup::Mounts;
+use crate::Pressure;
 use crate::devices::Devices;
-use crate::eviction::is_static;
 use crate::ledger::Ledger;
 use crate::logs::{self, LogRequest};
-use crate::machine::{Machine, allocatable, node_resources};
-use crate::objects::Objects;
 use crate::pod::Failure;
-use crate::report::{PodNetwork, Report};
-use crate::runtime::{PodState, Runtime, RuntimeError, Runtimes, layers_in_use};
-use crate::shim::protocol::Phase;
-use crate::storage::Storage;
-use crate::tokens::TokenIssuer;
-use crate::turns::Turns;
+use crate::report::Report;
 use crate::worker::{Desired, Ending, Shared, Worker};
-use crate::{Config, Pressure, cni};
 
 /// Why the node's pods could not be taken up or removed.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +80,7 @@ pub enum Error {
         /// The pod.
         uid: String,
         /// Why.
-        source: crate::NetworkError,
+        source: fairlead_runtime::NetworkError,
     },
 }
 
@@ -374,11 +373,11 @@ impl Pods {
             .get(&request.uid)
             .ok_or_else(|| format!("pod {:?} is not on this node", request.pod))?;
         let pod = Arc::clone(&entry.desired.borrow().pod);
-        let names: Vec<String> = crate::pod::roles(&pod)
+        let names: Vec<String> = fairlead_podspec::roles(&pod)
             .map(|(_, container)| container.name.clone())
             .collect();
         let container = match &request.container {
-            Some(name) if crate::pod::container(&pod, name).is_some() => name.clone(),
+            Some(name) if fairlead_podspec::container(&pod, name).is_some() => name.clone(),
             Some(name) => {
                 return Err(format!(
                     "container {name} is not valid for pod {}",

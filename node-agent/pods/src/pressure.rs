@@ -3,10 +3,8 @@
 use std::time::{Duration, Instant};
 
 use fairlead_api::quantity::Quantity;
+use fairlead_runtime::{Eviction, binary};
 use fairlead_usage::{Filesystem, MachineSample};
-
-use crate::Eviction;
-use crate::machine::binary;
 
 /// What a node is short of, or was a short time ago.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

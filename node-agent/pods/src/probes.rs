@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fairlead_runtime::Runtime;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -16,7 +17,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, Verdict};
-use crate::runtime::Runtime;
 
 /// Called with the kind of a probe and why it failed, each time it does.
 pub(crate) type OnFailure = Arc<dyn Fn(ProbeKind, &str) + Send + Sync>;

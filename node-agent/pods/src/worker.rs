@@ -16,22 +16,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_podspec::Surroundings;
+use fairlead_runtime::{Config, Machine, PodNetwork, PodState, Runtime, Runtimes};
+use fairlead_shim::PodCgroups;
+use fairlead_shim::protocol::{ContainerState, Phase};
+use fairlead_volumes::{Renewal, TokenIssuer};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
-use crate::cgroup::PodCgroups;
+use crate::Offer;
 use crate::ledger::Ledger;
-use crate::machine::Machine;
 use crate::pod::{Action, Failure, StatusContext, View, Wait, failure, plan, status};
 use crate::probes::Probes;
-use crate::report::{PodNetwork, Report};
-use crate::runtime::{PodState, Runtime, Runtimes};
-use crate::shim::protocol::{ContainerState, Phase};
-use crate::spec::Surroundings;
-use crate::tokens::{Renewal, TokenIssuer};
-use crate::{Config, Offer};
+use crate::report::Report;
 pub(crate) use desired::{Desired, Ending};
 use events::Events;
 use resize::Resizing;
@@ -52,14 +51,14 @@ pub(crate) struct Shared {
     pub(crate) images: Arc<fairlead_images::Images>,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
-    pub(crate) storage: Arc<crate::storage::Storage>,
+    pub(crate) storage: Arc<fairlead_volumes::Storage>,
     /// Looks into volumes, which may hang. The key is the volume's path on the node.
-    pub(crate) lookups: crate::turns::Turns<PathBuf>,
+    pub(crate) lookups: fairlead_volumes::Turns<PathBuf>,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,
     pub(crate) layers_dir: PathBuf,
-    pub(crate) cgroups: crate::cgroup::Mounts,
+    pub(crate) cgroups: fairlead_shim::Mounts,
 }
 
 impl Shared {
@@ -376,7 +375,7 @@ impl Worker {
                 continue;
             };
             let id = container.record.id.as_str();
-            let spec = crate::pod::roles(&desired.pod)
+            let spec = fairlead_podspec::roles(&desired.pod)
                 .find(|(_, spec)| spec.name == container.record.name);
             if let (Some((_, spec)), Some(address)) = (spec, self.reached_at()) {
                 running.push(id);

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_proto::device_plugin::{Device, DeviceChoice};
-
-use crate::Topology;
+use fairlead_runtime::Topology;
 
 pub(super) const HEALTHY: &str = "Healthy";
 

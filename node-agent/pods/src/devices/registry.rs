@@ -9,9 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::kinds::is_extended;
+use fairlead_files::write_atomically;
 use fairlead_proto::device_plugin::device_plugin_client::DevicePluginClient;
 use fairlead_proto::device_plugin::registration_server::{Registration, RegistrationServer};
 use fairlead_proto::device_plugin::{Device, DevicePluginOptions, Empty, RegisterRequest};
+use fairlead_runtime::Config;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -20,8 +22,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status};
 
 use super::choice::HEALTHY;
-use crate::files::write_atomically;
-use crate::{Config, Offer};
+use crate::Offer;
 
 const VERSION: &str = "v1beta1";
 const SOCKET: &str = "kubelet.sock";

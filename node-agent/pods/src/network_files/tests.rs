@@ -15,6 +15,14 @@ fn pod(spec: Value) -> Pod {
     serde_json::from_value(pod).unwrap()
 }
 
+fn surroundings() -> Surroundings {
+    Surroundings {
+        node_ips: vec![[198, 18, 0, 101].into()],
+        pod_ips: vec![[10, 244, 1, 2].into()],
+        ..Surroundings::default()
+    }
+}
+
 fn dns() -> ClusterDns {
     ClusterDns {
         domain: "cluster.local".to_owned(),
@@ -26,19 +34,19 @@ fn forms(spec: Value, dns: Option<&ClusterDns>) -> (String, Vec<(&'static str, S
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("resolv.conf");
     fs::write(&file, NODE).unwrap();
-    resolv_conf(&pod(spec), &Surroundings::for_tests(), dns, &file)
+    resolv_conf(&pod(spec), &surroundings(), dns, &file)
 }
 
 #[test]
 fn hosts_name_the_pod_and_its_aliases() {
     let pod = pod(json!({"subdomain": "web",
         "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["db", "db.local"]}]}));
-    let surroundings = Surroundings {
+    let own = Surroundings {
         pod_ips: vec![[10, 244, 0, 7].into()],
-        ..Surroundings::for_tests()
+        ..surroundings()
     };
     let names = Names::of(&pod, "node-1", "example").unwrap();
-    let text = hosts_file(&pod, &names, &surroundings).unwrap();
+    let text = hosts_file(&pod, &names, &own).unwrap();
     let line = "\n10.244.0.7\tp.web.n.svc.example\tp\n";
     assert!(text.contains(line), "{text}");
     assert!(text.ends_with("\n192.0.2.1\tdb\tdb.local\n"), "{text}");
@@ -49,7 +57,7 @@ fn hosts_of_a_pod_in_the_nodes_network_are_the_nodes() {
     let pod = pod(json!({"hostNetwork": true,
         "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["db"]}]}));
     let names = Names::of(&pod, "node-1", "example").unwrap();
-    let text = hosts_file(&pod, &names, &Surroundings::for_tests()).unwrap();
+    let text = hosts_file(&pod, &names, &surroundings()).unwrap();
     let nodes = fs::read_to_string("/etc/hosts").unwrap();
     assert!(text.contains(&nodes), "{text}");
     assert!(!text.contains("node-1"), "{text}");

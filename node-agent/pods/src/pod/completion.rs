@@ -1,9 +1,10 @@
 //! Applies the restart policy: decides whether a container runs again and whether the pod is done.
 
+use fairlead_podspec::Role;
+use fairlead_shim::protocol::{Exit, Phase};
 use k8s_openapi::api::core::v1::Container;
 
-use super::{Role, View};
-use crate::shim::protocol::{Exit, Phase};
+use super::View;
 
 /// How a pod that will do nothing more has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,12 @@
 //! What ends a pod other than its containers' own end.
 
+use fairlead_podspec::Role;
+use fairlead_shim::protocol::Phase;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
+use super::View;
 use super::completion::ended;
-use super::{Role, View};
-use crate::shim::protocol::Phase;
 
 /// Why a pod has failed, for its status and its events.
 #[derive(Clone, Debug, PartialEq, Eq)]

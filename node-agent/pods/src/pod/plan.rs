@@ -1,11 +1,12 @@
 //! The decision: from a pod as it should be and as it is to what is done next.
 
+use fairlead_podspec::{Role, ephemeral};
+use fairlead_shim::protocol::{ContainerState, Exit, Phase};
 use jiff::{SignedDuration, Timestamp};
 
 use super::completion::{Outcome, ended, restarts};
 use super::failure::{deadline, failure};
-use super::{Role, View, ephemeral, next_backoff_s};
-use crate::shim::protocol::{ContainerState, Exit, Phase};
+use super::{View, next_backoff_s};
 
 /// A run this long ends a crash loop.
 const HEALTHY_RUN: SignedDuration = SignedDuration::from_mins(10);
@@ -211,7 +212,7 @@ fn stop_all(view: &View<'_>, plan: &mut Plan, reason: StopReason, grace_s: i64) 
     }
     // A container the pod's present spec does not name can only be stopped.
     for state in view.containers {
-        let named = super::container(view.pod, &state.record.name).is_some();
+        let named = fairlead_podspec::container(view.pod, &state.record.name).is_some();
         if !named && !matches!(state.phase, Phase::Exited(_)) {
             stop(state);
         }

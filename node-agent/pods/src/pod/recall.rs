@@ -1,10 +1,10 @@
 //! The runs that only the API still knows, because the node has rebooted.
 
+use fairlead_shim::protocol::{ContainerRecord, ContainerState, Exit, Foreign, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 
 use super::latest;
-use crate::shim::protocol::{ContainerRecord, ContainerState, Exit, Foreign, Phase};
 
 /// The exit code of a container that ended with its machine, as containerd reports it.
 const LOST_CODE: i32 = 255;

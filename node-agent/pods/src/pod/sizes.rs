@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fairlead_api::footprint::{self, Amounts, Side};
+use fairlead_podspec::roles;
+use fairlead_runtime::{Limit, Limits};
+use fairlead_shim::protocol::{ContainerState, Phase};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 use serde::{Deserialize, Serialize};
 
-use super::{latest, roles};
-use crate::cgroup::{Limit, Limits};
-use crate::shim::protocol::{ContainerState, Phase};
+use super::latest;
 
 /// A pod's allocation. It is kept on disk, because the spec may change while the agent is down.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use fairlead_api::footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING};
 use fairlead_api::qos::QosClass;
+use fairlead_podspec::{Role, ephemeral};
+use fairlead_shim::protocol::{ContainerState, Exit, Phase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated,
@@ -11,12 +13,11 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::View;
 use super::completion::{Outcome, restarts};
 use super::failure::failure;
 use super::plan::{any_running, outcome, restart_due};
-use super::{Role, View, ephemeral};
 use crate::ledger::Refusal;
-use crate::shim::protocol::{ContainerState, Exit, Phase};
 
 /// For this long a failed image is `ErrImagePull`; then it is `ImagePullBackOff`.
 const PULL_ERROR_SHOWN: SignedDuration = SignedDuration::from_secs(1);

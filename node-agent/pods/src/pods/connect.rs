@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use fairlead_runtime::{PodState, Runtime, port, read_sandbox};
+use fairlead_shim::protocol::Phase;
 use fairlead_stream::Stream;
 use fairlead_stream::pod::{PortRequest, ProcessRequest};
 
 use super::Pods;
-use crate::runtime::{PodState, Runtime, read_sandbox};
-use crate::shim::protocol::Phase;
-use crate::streams::port;
 
 impl Pods {
     /// Runs a command in a container, and ends it if `stream` is cancelled. Failures go to `stream`.

@@ -6,16 +6,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use fairlead_files::remove_tree_if_any;
+use fairlead_runtime::{Config, PodNetwork, Runtimes, cni};
+use fairlead_shim::Mounts;
+use fairlead_volumes::{Storage, SubPaths, Turns};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
-use crate::cgroup::Mounts;
-use crate::files::remove_tree_if_any;
-use crate::runtime::Runtimes;
-use crate::storage::Storage;
-use crate::turns::Turns;
-use crate::volumes::SubPaths;
-use crate::{Config, PodNetwork, cni};
 
 impl Pods {
     /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,

@@ -4,21 +4,22 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use fairlead_api::footprint;
+use fairlead_podspec::is_critical;
+use fairlead_shim::protocol::Phase;
 use fairlead_usage::{
     ContainerPlace, Filesystem, MachineSample, PodPlace, Recorder, Sample, VolumePlace,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
+use fairlead_volumes::is_in_memory;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Entry, Pods};
-use crate::eviction::{is_critical, victim};
+use crate::eviction::victim;
 use crate::pod::Failure;
 use crate::pressure::{Memory, Scarce, Shortage, shortages};
-use crate::shim::protocol::Phase;
-use crate::volumes::is_in_memory;
 use crate::worker::{Ending, Shared};
 
 /// After its grace, a pod needs this long to be killed and reported.

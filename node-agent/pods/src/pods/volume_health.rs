@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_usage::{Filesystem, PodPlace};
+use fairlead_volumes::ANSWER_WAIT_MAX;
 use futures::future::join_all;
 
 use super::Pods;
 use crate::report::{Event, Report};
-use crate::volumes::ANSWER_WAIT_MAX;
 
 /// How long a page waits for a claim before it leaves the claim out. Scrapers wait for 10 s.
 const PAGE_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use fairlead_podspec::Objects;
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::objects::Objects;
 use crate::pod::Failure;
 
 /// What the control plane and the node want of a pod.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairlead_images::{Image, Keyring, Policy, Progress, PullSecret, Request};
+use fairlead_podspec::Source;
+use fairlead_runtime::Runtime;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -17,9 +19,7 @@ use tokio::task::AbortHandle;
 use super::events::Reporter;
 use super::start::Obstacle;
 use super::{Desired, Worker};
-use crate::objects::Source;
 use crate::pod::{BACKOFF_S_MAX, Wait, next_backoff_s};
-use crate::runtime::Runtime;
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);

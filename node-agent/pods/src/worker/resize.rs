@@ -5,16 +5,16 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use fairlead_files::write_atomically;
+use fairlead_podspec::{Role, roles};
+use fairlead_runtime::{Limit, Limits, PodState};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
 use super::{Desired, Shared, Worker, has_ended};
-use crate::cgroup::{Limit, Limits};
-use crate::files::write_atomically;
 use crate::ledger::Refusal;
-use crate::pod::{Adjustment, Role, Sizes, desired_requests, roles};
-use crate::runtime::PodState;
+use crate::pod::{Adjustment, Sizes, desired_requests};
 
 /// The pod's [`Sizes`], in its data directory. A pod without the file was never resized.
 const SIZES_FILE: &str = "sizes.json";
@@ -210,7 +210,7 @@ impl Worker {
     /// Off the async threads, because the kernel reclaims memory before it accepts a lower limit.
     async fn write(&self, container: Option<String>, limits: Vec<Limit>) -> io::Result<()> {
         let groups = self.cgroups();
-        let set = move |limit| groups.set(container.as_deref(), limit);
+        let set = move |limit: Limit| limit.write(&groups, container.as_deref());
         tokio::task::spawn_blocking(move || limits.into_iter().try_for_each(set)).await?
     }
 

@@ -5,21 +5,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use fairlead_api::cluster_dns;
+use fairlead_files::{Tmpfs, remove_tree_if_any, write_atomically};
+use fairlead_podspec::Surroundings;
+use fairlead_runtime::{PodState, cni};
+use fairlead_shim::protocol::{STEPS, Sandbox};
+use fairlead_shim::{PodCgroups, Users};
+use fairlead_volumes::Volumes;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodSpec;
 
 use super::{Desired, Worker};
-use crate::cgroup::PodCgroups;
-use crate::cni;
-use crate::files::{remove_tree_if_any, write_atomically};
 use crate::names::Names;
 use crate::network_files::{hosts_file, resolv_conf};
 use crate::pod::{Failure, recall};
-use crate::runtime::PodState;
-use crate::shim::protocol::{STEPS, Sandbox, Tmpfs};
-use crate::spec::Surroundings;
-use crate::users::Users;
-use crate::volumes::Volumes;
 
 /// Size of a pod's /dev/shm, as with other runtimes.
 const SHM_BYTES: u64 = 64 * 1024 * 1024;
@@ -262,7 +260,7 @@ impl Worker {
     pub(super) fn users(&self, desired: &Desired) -> std::io::Result<Option<Users>> {
         let has_own = spec_says(desired, |spec| spec.host_users.map(|shared| !shared));
         has_own
-            .then(|| Users::allocate(&self.shared.config, &self.uid))
+            .then(|| Users::allocate(&self.data_dir(), &self.shared.config.pod_run_dir(&self.uid)))
             .transpose()
     }
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use fairlead_images::Image;
 use fairlead_oci::Digest;
+use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto::device_plugin::Allocation;
+use fairlead_runtime::{Hardware, Ingredients, Namespaces, Processes, StartError};
+use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 
 use super::sandbox::{host_network, spec_says};
 use super::{Desired, Worker};
-use crate::pod::{self, Wait, ephemeral, next_backoff_s};
-use crate::runtime::StartError;
-use crate::shim::protocol::{ContainerRecord, PROCESSES, Phase};
-use crate::spec::{BindMount, Device, Environment, Hardware, Ingredients, Namespaces, Processes};
+use crate::pod::{self, Wait, next_backoff_s};
 
 /// How long the shim may take to show a container it has been told to start.
 const SHOWN_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ impl Worker {
         attempt: u32,
         backoff_s: u32,
     ) {
-        let Some(container) = pod::container(&desired.pod, name) else {
+        let Some(container) = fairlead_podspec::container(&desired.pod, name) else {
             return;
         };
         let image = match self.images_of(desired, &container).await {

@@ -5,15 +5,16 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_podspec::roles;
+use fairlead_runtime::Runtime;
+use fairlead_shim::protocol::{ContainerState, Phase};
 use k8s_openapi::api::core::v1::{LifecycleHandler, Pod, Probe};
 use tokio::time::Instant;
 
 use super::{Desired, Worker};
 use crate::logs;
-use crate::pod::{StopReason, roles};
+use crate::pod::StopReason;
 use crate::probes::{self, Target};
-use crate::runtime::Runtime;
-use crate::shim::protocol::{ContainerState, Phase};
 
 /// More of a termination message is cut off, as upstream.
 const TERMINATION_MESSAGE_BYTES_MAX: u64 = 4096;
@@ -196,9 +197,10 @@ pub(super) fn termination_message(pod: &Pod, state: &ContainerState) -> Option<S
             .read_to_end(&mut bytes);
         message = String::from_utf8_lossy(&bytes).into_owned();
     }
-    let falls_back = crate::pod::container(pod, &state.record.name).is_some_and(|container| {
-        container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError")
-    });
+    let falls_back =
+        fairlead_podspec::container(pod, &state.record.name).is_some_and(|container| {
+            container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError")
+        });
     if message.is_empty() && falls_back && exit.code != 0 {
         return logs::last_words(&state.record.log_path).filter(|words| !words.is_empty());
     }

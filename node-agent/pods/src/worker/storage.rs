@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::storage::volumes;
+use fairlead_runtime::PodState;
+use fairlead_volumes::{SubPaths, is_managed};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::{Desired, Worker, has_ended};
-use crate::runtime::PodState;
-use crate::storage::is_managed;
-use crate::volumes::SubPaths;
 
 /// How long a mount may take before the pod gets an event.
 const WAIT_MAX: Duration = Duration::from_secs(30);

@@ -4,14 +4,15 @@
 use std::path::{Path, PathBuf};
 
 use fairlead_api::quantity::Quantity;
+use fairlead_podspec::roles;
+use fairlead_runtime::PodState;
+use fairlead_shim::protocol::{ContainerState, Phase};
+use fairlead_volumes::is_in_memory;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Desired, Worker};
-use crate::pod::{Failure, roles};
-use crate::runtime::PodState;
-use crate::shim::protocol::{ContainerState, Phase};
-use crate::volumes::is_in_memory;
+use crate::pod::Failure;
 
 /// Time between two looks, as with kubelet's eviction manager.
 const PERIOD: SignedDuration = SignedDuration::from_secs(10);

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use fairlead_shim::protocol::ContainerRecord;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
 use super::*;
 use crate::pod::{Verdict, Wait};
-use crate::shim::protocol::ContainerRecord;
 
 fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_700_000_000 + second).unwrap()

@@ -1,9 +1,9 @@
 //! Changes to a running pod: ephemeral containers and resizes.
 
+use fairlead_runtime::Limits;
 use serde_json::Value;
 
 use super::*;
-use crate::cgroup::Limits;
 use crate::pod::Adjustment;
 
 fn debugged(mut spec: Value) -> Case {

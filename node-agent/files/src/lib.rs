@@ -1,0 +1,68 @@
+//! Files and mounts of a node, as the shim, the runtimes and the volumes need them: atomic writes, removals that may
+//! be repeated, file systems in memory, and mounts of a part of a volume.
+//!
+//! It knows nothing of pods' specs, or of which file means what.
+
+#![forbid(unsafe_code)]
+
+mod sub_path;
+mod tmpfs;
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use nix::mount::{MntFlags, umount2};
+
+pub use sub_path::{bind_sub_path, unbind};
+pub use tmpfs::{Tmpfs, mount_tmpfs};
+
+/// Where the node's tools are, whatever environment the agent was started in.
+pub const TOOLS_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Replaces `path` by a file that holds `bytes`. Survives a crash of the process at any point;
+/// whether it survives one of the machine is left to the caller, who mostly must not wait for it.
+pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(format!(".tmp-{}", std::process::id()));
+    let mut file = fs::File::create(&temporary)?;
+    file.write_all(bytes)?;
+    drop(file);
+    fs::rename(&temporary, path)
+}
+
+/// Removes a directory tree that may not exist.
+pub fn remove_tree_if_any(path: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Removes a file that may not exist.
+pub fn remove_file_if_any(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Whether another file system than its directory's is mounted at `path`.
+pub fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    device(path).is_some_and(|own| Some(own) != path.parent().and_then(device))
+}
+
+/// Detaches whatever is mounted at `path`.
+pub fn unmount_all(path: &Path) -> io::Result<()> {
+    while is_mount_point(path) {
+        umount2(path, MntFlags::MNT_DETACH)?;
+    }
+    Ok(())
+}
+
+/// Removes a file on which a namespace may be mounted.
+pub fn remove_pin(path: &Path) -> io::Result<()> {
+    unmount_all(path).and_then(|()| remove_file_if_any(path))
+}

@@ -1,4 +1,0 @@
-//! Serves a client's stream into a pod: a process' input and output, or a TCP connection.
-
-pub(crate) mod port;
-pub(crate) mod process;

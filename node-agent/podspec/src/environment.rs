@@ -1,0 +1,326 @@
+//! A container's environment: the image's, then what tells of Services, then `envFrom`, then `env`, with
+//! `$(NAME)` expanded.
+
+use std::collections::{BTreeSet, HashMap};
+
+use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
+
+use super::{Surroundings, fields, links};
+use crate::{Objects, ReferenceError, Source, is_static};
+
+/// What a container without a PATH gets; a runtime could find no command without one.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The `TERM` of a process with a terminal, unless the image or the pod sets one.
+const DEFAULT_TERM: &str = "xterm";
+
+/// Variables in order, each name once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Environment {
+    variables: Vec<(String, String)>,
+    /// Where each name is among them: a namespace may have thousands of Services.
+    places: HashMap<String, usize>,
+}
+
+impl Environment {
+    /// The environment of a container of `pod`.
+    pub fn of(
+        container: &Container,
+        pod: &Pod,
+        image: &[String],
+        hostname: &str,
+        objects: &Objects,
+        surroundings: &Surroundings,
+    ) -> Result<Self, ReferenceError> {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let mut environment = Self::default();
+        environment.set("PATH", DEFAULT_PATH.to_owned());
+        environment.set("HOSTNAME", hostname.to_owned());
+        if container.tty == Some(true) {
+            environment.set("TERM", DEFAULT_TERM.to_owned());
+        }
+        for variable in image {
+            if let Some((name, value)) = variable.split_once('=') {
+                environment.set(name, value.to_owned());
+            }
+        }
+        let services = surroundings.services.as_deref();
+        // A static pod must start without a control plane.
+        let services = services.or(is_static(pod).then_some(&[]));
+        let services = services.ok_or(ReferenceError::Services)?;
+        let spec = pod.spec.as_ref();
+        let wants_links = spec.and_then(|spec| spec.enable_service_links) != Some(false);
+        for (name, value) in links::variables(services, namespace, wants_links) {
+            environment.set(&name, value);
+        }
+        for from in container.env_from.iter().flatten() {
+            let (source, name, optional) = match (&from.config_map_ref, &from.secret_ref) {
+                (Some(map), _) => (Source::ConfigMap, &map.name, map.optional),
+                (None, Some(secret)) => (Source::Secret, &secret.name, secret.optional),
+                (None, None) => continue,
+            };
+            let prefix = from.prefix.as_deref().unwrap_or_default();
+            match objects.entries(source, namespace, name) {
+                Ok(entries) => {
+                    for (key, value) in entries {
+                        // What is no text can be no variable.
+                        if let Ok(value) = String::from_utf8(value) {
+                            environment.set(&format!("{prefix}{key}"), value);
+                        }
+                    }
+                }
+                Err(_) if optional == Some(true) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        for variable in container.env.iter().flatten() {
+            let resolve = || resolve(variable, container, pod, objects, surroundings);
+            if let Some(value) = match &variable.value_from {
+                None => Some(environment.expand(variable.value.as_deref().unwrap_or_default())),
+                Some(_) => resolve()?,
+            } {
+                environment.set(&variable.name, value);
+            }
+        }
+        Ok(environment)
+    }
+
+    /// Adds a variable, or replaces its value.
+    pub fn set(&mut self, name: &str, value: String) {
+        if let Some(place) = self.places.get(name) {
+            self.variables[*place].1 = value;
+        } else {
+            self.places.insert(name.to_owned(), self.variables.len());
+            self.variables.push((name.to_owned(), value));
+        }
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        let place = *self.places.get(name)?;
+        Some(&self.variables[place].1)
+    }
+
+    /// Replaces `$(NAME)` by the variable's value; `$$` is a dollar; an unknown name stays.
+    pub fn expand(&self, text: &str) -> String {
+        replace_references(text, |name| match self.get(name) {
+            Some(value) => value.to_owned(),
+            None => format!("$({name})"),
+        })
+    }
+
+    /// The same, where every name must have a value.
+    ///
+    /// # Errors
+    /// The names that have none, with commas.
+    pub fn expand_all(&self, text: &str) -> Result<String, String> {
+        let mut missing = BTreeSet::new();
+        let expanded = replace_references(text, |name| {
+            let value = self.get(name).unwrap_or_default();
+            if value.is_empty() {
+                missing.insert(name.to_owned());
+            }
+            value.to_owned()
+        });
+        if missing.is_empty() {
+            Ok(expanded)
+        } else {
+            Err(Vec::from_iter(missing).join(", "))
+        }
+    }
+
+    /// Names and values.
+    pub fn variables(&self) -> &[(String, String)] {
+        &self.variables
+    }
+
+    /// As an OCI spec lists it.
+    pub fn to_list(&self) -> Vec<String> {
+        self.variables
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect()
+    }
+}
+
+/// Replaces each `$(NAME)` by what `value` says of the name, and `$$` by a dollar.
+fn replace_references(text: &str, mut value: impl FnMut(&str) -> String) -> String {
+    let mut expanded = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(dollar) = rest.find('$') {
+        expanded.push_str(&rest[..dollar]);
+        rest = &rest[dollar + 1..];
+        if let Some(after) = rest.strip_prefix('$') {
+            expanded.push('$');
+            rest = after;
+        } else if let Some((name, after)) = rest
+            .strip_prefix('(')
+            .and_then(|inner| inner.split_once(')'))
+        {
+            expanded.push_str(&value(name));
+            rest = after;
+        } else {
+            expanded.push('$');
+        }
+    }
+    expanded.push_str(rest);
+    expanded
+}
+
+/// The value of `valueFrom`; `None` if it is optional and absent.
+fn resolve(
+    variable: &EnvVar,
+    container: &Container,
+    pod: &Pod,
+    objects: &Objects,
+    surroundings: &Surroundings,
+) -> Result<Option<String>, ReferenceError> {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let Some(source) = &variable.value_from else {
+        return Ok(None);
+    };
+    let (kind, name, key, optional) = if let Some(reference) = &source.config_map_key_ref {
+        (
+            Source::ConfigMap,
+            &reference.name,
+            &reference.key,
+            reference.optional,
+        )
+    } else if let Some(reference) = &source.secret_key_ref {
+        (
+            Source::Secret,
+            &reference.name,
+            &reference.key,
+            reference.optional,
+        )
+    } else if let Some(reference) = &source.field_ref {
+        return fields::field(reference, pod, surroundings).map(Some);
+    } else if let Some(reference) = &source.resource_field_ref {
+        return fields::resource(reference, pod, &container.name, surroundings).map(Some);
+    } else {
+        return Ok(None);
+    };
+    match objects.text(kind, namespace, name, key) {
+        Ok(text) => Ok(Some(text)),
+        Err(_) if optional == Some(true) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ClusterService, ClusterServicePort};
+
+    fn environment(spec: serde_json::Value, objects: &Objects) -> Result<Environment, String> {
+        environment_in(spec, objects, &Surroundings::for_tests())
+    }
+
+    fn environment_in(
+        spec: serde_json::Value,
+        objects: &Objects,
+        surroundings: &Surroundings,
+    ) -> Result<Environment, String> {
+        let pod: Pod = serde_json::from_value(serde_json::json!({
+            "metadata": {"name": "p", "namespace": "n", "labels": {"app": "a"}},
+            "spec": {"containers": [spec]},
+        }))
+        .unwrap();
+        let container = &pod.spec.as_ref().unwrap().containers[0];
+        let image = ["A=image".into()];
+        Environment::of(container, &pod, &image, "p", objects, surroundings)
+            .map_err(|error| error.to_string())
+    }
+
+    fn objects() -> Objects {
+        let map = serde_json::from_value(serde_json::json!({
+            "metadata": {"name": "m", "namespace": "n"}, "data": {"KEY": "value"},
+        }))
+        .unwrap();
+        Objects::new([map], [])
+    }
+
+    #[test]
+    fn later_sources_override_and_references_are_expanded() {
+        let environment = environment(
+            serde_json::json!({
+                "name": "c",
+                "envFrom": [{"configMapRef": {"name": "m"}, "prefix": "X_"}],
+                "env": [
+                    {"name": "A", "value": "own"},
+                    {"name": "B", "value": "$(A)-$(X_KEY)-$(NONE)-$$(A)"},
+                    {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}},
+                    {"name": "APP", "valueFrom":
+                        {"fieldRef": {"fieldPath": "metadata.labels['app']"}}},
+                    {"name": "K", "valueFrom":
+                        {"configMapKeyRef": {"name": "m", "key": "KEY"}}},
+                    {"name": "O", "valueFrom":
+                        {"configMapKeyRef": {"name": "none", "key": "k", "optional": true}}},
+                ],
+            }),
+            &objects(),
+        )
+        .unwrap();
+        let get = |name: &str| environment.get(name);
+        assert_eq!(get("A"), Some("own"));
+        assert_eq!(get("B"), Some("own-value-$(NONE)-$(A)"));
+        assert_eq!(get("NODE"), Some("node-1"));
+        assert_eq!(get("APP"), Some("a"));
+        assert_eq!(get("K"), Some("value"));
+        assert_eq!(get("O"), None);
+    }
+
+    #[test]
+    fn services_are_told_and_the_pods_own_variables_win() {
+        let spec = serde_json::json!({"name": "c", "env": [
+            {"name": "WEB_PORT", "value": "own"},
+            {"name": "URL", "value": "http://$(WEB_SERVICE_HOST)/"},
+        ]});
+        let service = ClusterService {
+            namespace: "n".to_owned(),
+            name: "web".to_owned(),
+            address: [10, 96, 0, 7].into(),
+            ports: vec![ClusterServicePort {
+                name: String::new(),
+                protocol: "TCP",
+                number: 80,
+            }],
+        };
+        let surroundings = |services| Surroundings {
+            services,
+            ..Surroundings::for_tests()
+        };
+        let told = environment_in(spec.clone(), &objects(), &surroundings(Some(vec![service])));
+        let told = told.unwrap();
+        assert_eq!(told.get("WEB_PORT"), Some("own"));
+        assert_eq!(told.get("URL"), Some("http://10.96.0.7/"));
+        let untold = environment_in(spec, &objects(), &surroundings(None)).unwrap_err();
+        assert!(untold.contains("has not been told"), "{untold}");
+    }
+
+    #[test]
+    fn sub_path_needs_a_value_for_every_name() {
+        let mut environment = Environment::default();
+        environment.set("POD", "web-0".to_owned());
+        environment.set("EMPTY", String::new());
+        assert_eq!(environment.expand_all("a/$(POD)/$$").unwrap(), "a/web-0/$");
+        assert_eq!(
+            environment
+                .expand_all("$(NONE)/$(EMPTY)/$(POD)")
+                .unwrap_err(),
+            "EMPTY, NONE"
+        );
+    }
+
+    #[test]
+    fn missing_key_is_named() {
+        let result = environment(
+            serde_json::json!({"name": "c", "env": [
+                {"name": "K", "valueFrom": {"configMapKeyRef": {"name": "m", "key": "nope"}}},
+            ]}),
+            &objects(),
+        );
+        assert_eq!(
+            result.unwrap_err(),
+            "couldn't find key nope in configmap \"m\""
+        );
+    }
+}

@@ -1,0 +1,25 @@
+//! What a pod's spec means on a node: its containers' roles, the objects that it refers to, its environment, the
+//! downward API, and the form of its mounts.
+//!
+//! It does no I/O, and knows neither a runtime nor how a volume is made.
+
+#![forbid(unsafe_code)]
+
+mod containers;
+mod context;
+mod environment;
+pub mod ephemeral;
+pub mod fields;
+mod links;
+mod mounts;
+mod objects;
+mod priority;
+mod storage_objects;
+
+pub use containers::{Role, container, roles};
+pub use context::{ClusterService, ClusterServicePort, Surroundings};
+pub use environment::Environment;
+pub use mounts::{BindMount, Device};
+pub use objects::{Objects, ReferenceError, Source};
+pub use priority::{CRITICAL_PRIORITY, is_critical, is_static, priority};
+pub use storage_objects::StorageObjects;

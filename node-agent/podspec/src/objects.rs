@@ -1,0 +1,172 @@
+//! The ConfigMaps and Secrets that pods of this node refer to.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::{
+    Metadata,
+    api::core::v1::{ConfigMap, Secret},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+
+use crate::StorageObjects;
+
+/// All of them, by namespace and name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Objects {
+    config_maps: BTreeMap<(String, String), ConfigMap>,
+    secrets: BTreeMap<(String, String), Secret>,
+    /// The objects behind persistent volumes.
+    pub storage: StorageObjects,
+}
+
+/// A reference that leads nowhere: `CreateContainerConfigError` or a volume that waits.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReferenceError {
+    /// The object does not exist.
+    #[error("{kind} {name:?} not found")]
+    NotFound {
+        /// See [`Source::kind`].
+        kind: &'static str,
+        /// The object's name.
+        name: String,
+    },
+    /// The object lacks a key.
+    #[error("couldn't find key {key} in {kind} {name:?}")]
+    NoKey {
+        /// See [`Source::kind`].
+        kind: &'static str,
+        /// The object's name.
+        name: String,
+        /// The missing key.
+        key: String,
+    },
+    /// A variable refers to binary data.
+    #[error("key {key} of {kind} {name:?} is not UTF-8 text")]
+    NotText {
+        /// See [`Source::kind`].
+        kind: &'static str,
+        /// The object's name.
+        name: String,
+        /// The key of the data.
+        key: String,
+    },
+    /// The downward API has no such field.
+    #[error("field {0:?} of a pod is not offered to its containers")]
+    Field(String),
+    /// The variables for Services are not known yet.
+    #[error("this node has not been told the cluster's Services yet")]
+    Services,
+}
+
+/// Which of the two kinds a reference means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A ConfigMap in the pod's namespace.
+    ConfigMap,
+    /// A Secret in the pod's namespace.
+    Secret,
+}
+
+fn by_name<K: Metadata<Ty = ObjectMeta>>(
+    objects: impl IntoIterator<Item = K>,
+) -> BTreeMap<(String, String), K> {
+    let named = objects.into_iter().filter_map(|object| {
+        let metadata = object.metadata();
+        Some((
+            (metadata.namespace.clone()?, metadata.name.clone()?),
+            object,
+        ))
+    });
+    named.collect()
+}
+
+impl Source {
+    /// The kind as kubelet's messages spell it.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Self::ConfigMap => "configmap",
+            Self::Secret => "secret",
+        }
+    }
+}
+
+impl Objects {
+    /// Collects objects; one without a name or namespace is nobody's and left out.
+    pub fn new(
+        config_maps: impl IntoIterator<Item = ConfigMap>,
+        secrets: impl IntoIterator<Item = Secret>,
+    ) -> Self {
+        Self {
+            config_maps: by_name(config_maps),
+            secrets: by_name(secrets),
+            storage: StorageObjects::default(),
+        }
+    }
+
+    /// Adds the claims and volumes of the node.
+    #[must_use]
+    pub fn with_storage(self, storage: StorageObjects) -> Self {
+        Self { storage, ..self }
+    }
+
+    /// Everything an object holds.
+    pub fn entries(
+        &self,
+        source: Source,
+        namespace: &str,
+        name: &str,
+    ) -> Result<BTreeMap<String, Vec<u8>>, ReferenceError> {
+        let key = (namespace.to_owned(), name.to_owned());
+        let entries = match source {
+            Source::ConfigMap => self.config_maps.get(&key).map(|object| {
+                let text = object.data.iter().flatten();
+                let binary = object.binary_data.iter().flatten();
+                text.map(|(key, value)| (key.clone(), value.clone().into_bytes()))
+                    .chain(binary.map(|(key, value)| (key.clone(), value.0.clone())))
+                    .collect()
+            }),
+            Source::Secret => self.secrets.get(&key).map(|object| {
+                let data = object.data.iter().flatten();
+                let text = object.string_data.iter().flatten();
+                data.map(|(key, value)| (key.clone(), value.0.clone()))
+                    .chain(text.map(|(key, value)| (key.clone(), value.clone().into_bytes())))
+                    .collect()
+            }),
+        };
+        entries.ok_or_else(|| ReferenceError::NotFound {
+            kind: source.kind(),
+            name: name.to_owned(),
+        })
+    }
+
+    /// The uid of a Secret, if the node has it.
+    pub fn secret_uid(&self, namespace: &str, name: &str) -> Option<String> {
+        let secret = self.secrets.get(&(namespace.to_owned(), name.to_owned()))?;
+        secret.metadata.uid.clone()
+    }
+
+    /// One entry, as text.
+    pub fn text(
+        &self,
+        source: Source,
+        namespace: &str,
+        name: &str,
+        key: &str,
+    ) -> Result<String, ReferenceError> {
+        let kind = source.kind();
+        let (name_owned, key_owned) = (name.to_owned(), key.to_owned());
+        let bytes = self
+            .entries(source, namespace, name)?
+            .remove(key)
+            .ok_or_else(|| ReferenceError::NoKey {
+                kind,
+                name: name_owned.clone(),
+                key: key_owned.clone(),
+            })?;
+        String::from_utf8(bytes).map_err(|_| ReferenceError::NotText {
+            kind,
+            name: name_owned,
+            key: key_owned,
+        })
+    }
+}

@@ -1,0 +1,156 @@
+//! Calls the plugins that follow ours in the node's list, for a pod of the embedded runtime.
+
+use std::fs;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+use fairlead_files::{remove_file_if_any, write_atomically};
+use fairlead_shim::protocol::Sandbox;
+use k8s_openapi::api::core::v1::Pod;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+
+use super::{INTERFACE, VERSIONS, capabilities, find_list, result};
+use crate::Config;
+
+/// In a pod's run directory: its [`Chain`]. A DEL needs the list as it was at the ADD.
+const CHAIN_FILE: &str = "cni.json";
+const CALL_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Serialize, Deserialize)]
+struct Chain {
+    list: Value,
+    uid: String,
+    netns: PathBuf,
+    arguments: String,
+    /// The pod's values, by capability.
+    #[serde(default)]
+    capabilities: Map<String, Value>,
+    /// The result of the last plugin that has succeeded.
+    previous: Value,
+}
+
+/// Runs ADD for each plugin. What an earlier attempt has added is deleted first.
+pub(crate) async fn add(
+    config: &Config,
+    sandbox: &Sandbox,
+    pod: &Pod,
+    addresses: &[IpAddr],
+) -> Result<(), String> {
+    let Sandbox {
+        uid,
+        namespace,
+        name,
+        netns: Some(netns),
+        ..
+    } = sandbox
+    else {
+        return Ok(());
+    };
+    delete(config, uid).await;
+    let Some(list) = find_list(&config.settings.cni_conf_dir)? else {
+        return Ok(());
+    };
+    let cgroup = sandbox.cgroups.oci_path("");
+    let mut chain = Chain {
+        capabilities: capabilities::values(pod, cgroup.to_string_lossy().trim_end_matches('/')),
+        previous: result(
+            list["cniVersion"].as_str().unwrap_or(VERSIONS[3]),
+            netns,
+            addresses,
+        ),
+        arguments: format!(
+            "IgnoreUnknown=1;K8S_POD_NAMESPACE={namespace};K8S_POD_NAME={name};K8S_POD_UID={uid}"
+        ),
+        uid: uid.clone(),
+        netns: netns.clone(),
+        list,
+    };
+    for plugin in chain.plugins() {
+        let bytes = serde_json::to_vec(&chain).expect("a chain is plain data");
+        write_atomically(&config.pod_run_dir(uid).join(CHAIN_FILE), &bytes)
+            .map_err(|error| error.to_string())?;
+        chain.previous = chain.call(config, "ADD", plugin).await?;
+    }
+    Ok(())
+}
+
+/// Runs DEL in reverse order. A plugin that fails must not keep the pod for ever, so it is only logged.
+pub async fn delete(config: &Config, uid: &str) {
+    let path = config.pod_run_dir(uid).join(CHAIN_FILE);
+    let Some(chain) = fs::read(&path)
+        .ok()
+        .and_then(|bytes| serde_json::from_slice::<Chain>(&bytes).ok())
+    else {
+        return;
+    };
+    for plugin in chain.plugins().into_iter().rev() {
+        if let Err(why) = chain.call(config, "DEL", plugin).await {
+            tracing::warn!(uid, why, "a CNI plugin may have left something behind");
+        }
+    }
+    if let Err(error) = remove_file_if_any(&path) {
+        tracing::warn!(uid, %error, "cannot forget the pod's CNI plugins");
+    }
+}
+
+impl Chain {
+    fn plugins(&self) -> Vec<Value> {
+        let all = self.list["plugins"].as_array().into_iter().flatten();
+        all.skip(1).cloned().collect()
+    }
+
+    async fn call(
+        &self,
+        config: &Config,
+        command: &str,
+        mut plugin: Value,
+    ) -> Result<Value, String> {
+        let name = plugin["type"].as_str().filter(|name| !name.contains('/'));
+        let name = name
+            .ok_or("a plugin in the CNI's list has no valid type")?
+            .to_owned();
+        for key in ["cniVersion", "name"] {
+            plugin[key] = self.list[key].clone();
+        }
+        capabilities::grant(&mut plugin, &self.capabilities);
+        plugin["prevResult"] = self.previous.clone();
+        let programs = &config.settings.cni_bin_dir;
+        let ran = async {
+            let mut child = Command::new(programs.join(&name))
+                .envs([
+                    ("CNI_COMMAND", command),
+                    ("CNI_CONTAINERID", &self.uid),
+                    ("CNI_IFNAME", INTERFACE),
+                    ("CNI_ARGS", &self.arguments),
+                ])
+                .envs([("CNI_NETNS", &self.netns), ("CNI_PATH", programs)])
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .kill_on_drop(true)
+                .spawn()?;
+            let mut input = child.stdin.take().expect("stdin was asked to be a pipe");
+            // A plugin may fail before it reads, and then says why.
+            let _unread = input.write_all(plugin.to_string().as_bytes()).await;
+            drop(input);
+            child.wait_with_output().await
+        };
+        let failed = |why: &dyn std::fmt::Display| {
+            format!("CNI plugin {name} in {}: {why}", programs.display())
+        };
+        let output = tokio::time::timeout(CALL_MAX, ran).await;
+        let output = output
+            .map_err(|error| failed(&error))?
+            .map_err(|error| failed(&error))?;
+        let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        match (output.status.success(), answer["msg"].as_str()) {
+            (true, _) => Ok(answer),
+            (false, Some(why)) => Err(failed(&why)),
+            (false, None) => Err(failed(&output.status)),
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The CPU and memory limits of a group: their values, and their files in v1 and v2.
+
+use std::fs;
+use std::io::{self, Write as _};
+
+use fairlead_api::footprint::{self, Amounts, Side};
+use fairlead_shim::PodCgroups;
+use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
+
+/// The period of CPU quotas.
+pub(crate) const CPU_PERIOD_US: i64 = 100_000;
+/// The kernel refuses a smaller quota.
+const QUOTA_US_MIN: i64 = 1000;
+/// The range of `cpu.shares`. A whole processor is 1024.
+const SHARES_MIN: i64 = 2;
+const SHARES_MAX: i64 = 262_144;
+
+/// What a group may use. `None` is unlimited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The CPU weight, in v1's unit: 1024 for a whole processor.
+    pub shares: i64,
+    /// The CPU time in each period of 100 ms.
+    pub quota_us: Option<i64>,
+    /// The limit at which the OOM killer acts.
+    pub memory_bytes: Option<i64>,
+}
+
+/// The part of [`Limits`] that one controller enforces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// For the controller `cpu`.
+    Cpu {
+        /// See [`Limits::shares`].
+        shares: i64,
+        /// See [`Limits::quota_us`].
+        quota_us: Option<i64>,
+    },
+    /// For the controller `memory`.
+    Memory {
+        /// See [`Limits::memory_bytes`].
+        bytes: Option<i64>,
+    },
+}
+
+impl Limits {
+    /// Those of a container with these requests and limits.
+    pub fn of_container(resources: Option<&ResourceRequirements>) -> Self {
+        Self::new(&requests(resources), &Side::Limits.of(resources))
+    }
+
+    /// A pod is limited only in a resource that all its containers limit. `share` returns a container's amounts.
+    pub fn of_pod(pod: &Pod, share: impl Fn(&Container, Side) -> Amounts) -> Self {
+        let overhead = pod.spec.as_ref().and_then(|spec| spec.overhead.as_ref());
+        let [requests, mut limits] = [Side::Requests, Side::Limits].map(|side| {
+            let mut total = footprint::total(pod, |container| share(container, side));
+            footprint::add(&mut total, &footprint::read(overhead));
+            total
+        });
+        for (_, container) in fairlead_podspec::roles(pod) {
+            let own = share(container, Side::Limits);
+            limits.retain(|name, _| footprint::of(&own, name).nanos() > 0);
+        }
+        Self::new(&requests, &limits)
+    }
+
+    fn new(requests: &Amounts, limits: &Amounts) -> Self {
+        let milli = |amounts| footprint::of(amounts, "cpu").millis();
+        let quota_us = milli(limits).saturating_mul(CPU_PERIOD_US) / 1000;
+        let memory_bytes = footprint::of(limits, "memory").value();
+        Self {
+            shares: (milli(requests).saturating_mul(1024) / 1000).clamp(SHARES_MIN, SHARES_MAX),
+            quota_us: (quota_us > 0).then_some(quota_us.max(QUOTA_US_MIN)),
+            memory_bytes: (memory_bytes > 0).then_some(memory_bytes),
+        }
+    }
+
+    /// The limits that allow all that either of the two allows.
+    pub fn widened(self, other: Self) -> Self {
+        let wider = |one: Option<i64>, other: Option<i64>| Some(one?.max(other?));
+        Self {
+            shares: self.shares.max(other.shares),
+            quota_us: wider(self.quota_us, other.quota_us),
+            memory_bytes: wider(self.memory_bytes, other.memory_bytes),
+        }
+    }
+
+    /// Memory comes first: only its change can be refused for a reason that lasts.
+    pub fn parts(self) -> [Limit; 2] {
+        let Self {
+            shares,
+            quota_us,
+            memory_bytes: bytes,
+        } = self;
+        [Limit::Memory { bytes }, Limit::Cpu { shares, quota_us }]
+    }
+}
+
+/// A limit without a request is also the request.
+fn requests(resources: Option<&ResourceRequirements>) -> Amounts {
+    let mut requests = Side::Limits.of(resources);
+    requests.extend(Side::Requests.of(resources));
+    requests
+}
+
+impl Limit {
+    /// The name of the resource, and of its controller.
+    pub fn resource(self) -> &'static str {
+        match self {
+            Self::Cpu { .. } => "cpu",
+            Self::Memory { .. } => "memory",
+        }
+    }
+
+    /// The quota or the bytes, for comparing two limits of one resource.
+    pub fn ceiling(self) -> i64 {
+        let (Self::Cpu { quota_us: most, .. } | Self::Memory { bytes: most }) = self;
+        most.unwrap_or(i64::MAX)
+    }
+
+    /// Writes the limit to a container's group, or of the pod's.
+    ///
+    /// # Errors
+    /// `NotFound` if the group does not exist. A memory limit below the group's usage is refused, because v2 would
+    /// kill a process for it.
+    pub fn write(self, groups: &PodCgroups, container: Option<&str>) -> io::Result<()> {
+        let mut group = groups
+            .of_controller(self.resource())
+            .ok_or(io::ErrorKind::NotFound)?;
+        group.extend(container);
+        if let Self::Memory { bytes: Some(bytes) } = self {
+            let used = groups
+                .counted(container)
+                .counters()?
+                .working_set_bytes
+                .cast_signed();
+            if used >= bytes {
+                let why = format!("memory limit ({bytes}) below current usage ({used})");
+                return Err(io::Error::other(why));
+            }
+        }
+        for (name, text) in files(self, !groups.is_unified()) {
+            let file = fs::File::options()
+                .write(true)
+                .truncate(true)
+                .open(group.join(name));
+            file.and_then(|mut file| file.write_all(text.as_bytes()))
+                .map_err(|error| {
+                    io::Error::new(error.kind(), format!("{name} to {text}: {error}"))
+                })?;
+        }
+        Ok(())
+    }
+}
+
+fn files(limit: Limit, is_legacy: bool) -> Vec<(&'static str, String)> {
+    let unlimited = if is_legacy { "-1" } else { "max" };
+    let text = |most: Option<i64>| most.map_or(unlimited.to_owned(), |most| most.to_string());
+    match (limit, is_legacy) {
+        (Limit::Memory { bytes }, true) => vec![("memory.limit_in_bytes", text(bytes))],
+        (Limit::Memory { bytes }, false) => vec![("memory.max", text(bytes))],
+        (Limit::Cpu { shares, quota_us }, true) => vec![
+            ("cpu.shares", shares.to_string()),
+            ("cpu.cfs_quota_us", text(quota_us)),
+        ],
+        (Limit::Cpu { shares, quota_us }, false) => vec![
+            ("cpu.weight", weight(shares).to_string()),
+            ("cpu.max", format!("{} {CPU_PERIOD_US}", text(quota_us))),
+        ],
+    }
+}
+
+/// The curve by which OCI runtimes map shares to `cpu.weight`: it joins the least, default and largest values.
+fn weight(shares: i64) -> i64 {
+    if shares <= SHARES_MIN {
+        return 1;
+    }
+    let log = (shares as f64).log2();
+    let exponent = (log * log + 125.0 * log) / 612.0 - 7.0 / 34.0;
+    (10f64.powf(exponent).ceil() as i64).clamp(1, 10_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_shim::Mounts;
+
+    use super::*;
+
+    /// The test machine decides which version the tests with real containers cover, so v2's files are plain here.
+    #[test]
+    fn v2_group_gets_weight_max_and_no_limit_below_its_usage() {
+        let node = tempfile::tempdir().unwrap();
+        let group = node.path().join("pod42/c");
+        fs::create_dir_all(&group).unwrap();
+        for (name, text) in [
+            ("cpu.weight", ""),
+            ("cpu.max", ""),
+            ("memory.max", ""),
+            ("memory.current", "9000\n"),
+            ("memory.stat", "anon 4000\ninactive_file 5000\n"),
+        ] {
+            fs::write(group.join(name), text).unwrap();
+        }
+        let groups = PodCgroups::of_pod(&Mounts::parse(""), "", node.path(), "42");
+        let cpu = |shares, quota_us| Limit::Cpu { shares, quota_us };
+        let memory = |bytes| Limit::Memory { bytes };
+        for (limit, name, expected) in [
+            (cpu(2, None), "cpu.weight", "1"),
+            (cpu(1024, None), "cpu.weight", "100"),
+            (cpu(262_144, None), "cpu.weight", "10000"),
+            (cpu(2, None), "cpu.max", "max 100000"),
+            (cpu(2, Some(2000)), "cpu.max", "2000 100000"),
+            (memory(None), "memory.max", "max"),
+            (memory(Some(4096)), "memory.max", "4096"),
+        ] {
+            limit.write(&groups, Some("c")).unwrap();
+            assert_eq!(fs::read_to_string(group.join(name)).unwrap(), expected);
+        }
+        let refused = memory(Some(3000)).write(&groups, Some("c")).unwrap_err();
+        assert_eq!(
+            refused.to_string(),
+            "memory limit (3000) below current usage (4000)"
+        );
+    }
+}

@@ -1,0 +1,58 @@
+//! What pods need of the agent's network.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use async_trait::async_trait;
+use fairlead_podspec::ClusterService;
+
+/// How pods find the cluster's names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterDns {
+    /// The domain they end with: `cluster.local`.
+    pub domain: String,
+    /// Who answers, one address a family, the primary family's first.
+    pub nameservers: Vec<IpAddr>,
+}
+
+/// Why a pod has no network.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NetworkError(pub String);
+
+/// Gives pods their network namespace, addresses and names. The first two calls are idempotent.
+#[async_trait]
+pub trait PodNetwork: Send + Sync {
+    /// Makes the network namespace at `netns` (a bind mount) if it is absent, connects it, and
+    /// returns the pod's addresses, one a family, the primary family's first: the same each time.
+    async fn attach(&self, uid: &str, netns: &Path) -> Result<Vec<IpAddr>, NetworkError>;
+
+    /// Says that the pod runs in the machine's own network. Refused if a port that it uses there is another pod's.
+    fn join_host(&self, uid: &str) -> Result<(), NetworkError> {
+        let _ = uid;
+        Ok(())
+    }
+
+    /// Refused if one of the pod's host ports is another pod's.
+    fn check_host_ports(&self, uid: &str) -> Result<(), NetworkError> {
+        let _ = uid;
+        Ok(())
+    }
+
+    /// Where this machine's own processes, probes among them, reach the pod that is connected and has
+    /// `address`. That is there, unless the address means something in the pod's own network only.
+    fn reached_at(&self, uid: &str, address: IpAddr) -> IpAddr {
+        let _ = uid;
+        address
+    }
+
+    /// Disconnects the pod and removes the namespace.
+    async fn detach(&self, uid: &str, netns: &Path) -> Result<(), NetworkError>;
+
+    /// Whom pods ask for the cluster's names; `None` while nobody has said.
+    fn dns(&self) -> Option<ClusterDns>;
+
+    /// The Services that the pod reaches: those of its namespace, and `default/kubernetes`. `None` while nobody
+    /// has said.
+    fn services(&self, uid: &str, namespace: &str) -> Option<Vec<ClusterService>>;
+}

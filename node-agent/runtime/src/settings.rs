@@ -1,0 +1,199 @@
+//! The tables `[pods]` and `[runtimes]` of a node's configuration.
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::path::PathBuf;
+
+use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
+use fairlead_api::quantity::Quantity;
+use serde::{Deserialize, Serialize};
+
+use crate::Config;
+
+const RESERVABLE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
+
+/// How a node treats its pods.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Settings {
+    /// The most pods on the node.
+    pub max: u32,
+    /// The runtime of pods without a RuntimeClass: a name from `runtimes` [default: the embedded one].
+    pub default_runtime: Option<String>,
+    /// Quantities of `cpu`, `memory` and `ephemeral-storage` that pods cannot request.
+    pub reserved: BTreeMap<String, String>,
+    /// How much containers may swap [default: as much as the kernel allows].
+    pub swap: Option<Swap>,
+    /// Whether a container stays on the NUMA node of its devices.
+    pub topology: Topology,
+    /// Where device plugins put their sockets [default: `device-plugins` in the data directory].
+    pub device_plugins_dir: Option<PathBuf>,
+    /// The directory of the CNI's configuration lists.
+    pub cni_conf_dir: PathBuf,
+    /// The directory of the CNI's plugins.
+    pub cni_bin_dir: PathBuf,
+    /// The node is under pressure, and evicts pods, while less than a threshold is available. A
+    /// threshold of 0 turns its check off.
+    pub eviction: Eviction,
+    /// How long pods may delay the machine's shutdown. If both times are 0, they do not delay it.
+    pub shutdown: Shutdown,
+}
+
+/// How much containers may swap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Swap {
+    /// Not at all.
+    None,
+    /// A Burstable container gets the share of the swap space that it requests of the memory.
+    Limited,
+}
+
+/// How a container's devices, processors and memory are aligned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Topology {
+    /// Not at all.
+    None,
+    /// On one NUMA node if one has enough devices.
+    BestEffort,
+    /// On one NUMA node. The container waits until one has enough devices.
+    SingleNumaNode,
+}
+
+/// The node is under pressure while less than this is available.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Eviction {
+    /// Available memory, as a quantity.
+    pub memory: String,
+    /// Free space on the file system of the data directory.
+    pub disk_percent: u8,
+    /// Free inodes on that file system.
+    pub inodes_percent: u8,
+    /// Free process ids.
+    pub processes_percent: u8,
+    /// How often the agent checks. It evicts at most one pod each time.
+    pub period_seconds: NonZero<u32>,
+    /// How long a condition stays after the pressure has ended.
+    pub hold_seconds: u32,
+}
+
+/// The time that pods get when the machine shuts down. With 0 in all, the agent does not take part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Shutdown {
+    /// The longest grace period of ordinary pods, which stop first.
+    pub ordinary_seconds: u32,
+    /// The longest grace period of critical pods, which stop afterwards.
+    pub critical_seconds: u32,
+}
+
+/// A runtime of the CRI.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RuntimeSettings {
+    /// The runtime's Unix socket.
+    pub socket: PathBuf,
+    /// One of the runtime's own handlers. Several tables may share a socket [default: the runtime's
+    /// default].
+    #[serde(default)]
+    pub handler: String,
+}
+
+impl Default for Settings {
+    /// Kubelet's.
+    fn default() -> Self {
+        Self {
+            max: 110,
+            default_runtime: None,
+            reserved: BTreeMap::new(),
+            swap: None,
+            topology: Topology::None,
+            device_plugins_dir: None,
+            cni_conf_dir: "/etc/cni/net.d".into(),
+            cni_bin_dir: "/opt/cni/bin".into(),
+            eviction: Eviction::default(),
+            shutdown: Shutdown::default(),
+        }
+    }
+}
+
+impl Default for Eviction {
+    /// Kubelet's.
+    fn default() -> Self {
+        Self {
+            memory: "100Mi".to_owned(),
+            disk_percent: 10,
+            inodes_percent: 5,
+            processes_percent: 5,
+            period_seconds: const { NonZero::new(10).unwrap() },
+            hold_seconds: 300,
+        }
+    }
+}
+
+impl Settings {
+    /// Whether nothing is set.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl Config {
+    /// Checks what the settings' types cannot.
+    pub fn check(&self) -> Result<(), String> {
+        let Settings {
+            reserved,
+            eviction,
+            default_runtime,
+            ..
+        } = &self.settings;
+        let reserved_amounts = reserved
+            .iter()
+            .map(|(name, text)| (format!("reserved.{name}"), text));
+        for (field, text) in
+            reserved_amounts.chain([("eviction.memory".to_owned(), &eviction.memory)])
+        {
+            if Quantity::parse(text).is_ok_and(|amount| !amount.is_negative()) {
+                continue;
+            }
+            return Err(format!(
+                "pods.{field}: write a quantity such as \"500Mi\", not {text:?}"
+            ));
+        }
+        if let Some(name) = reserved
+            .keys()
+            .find(|name| !RESERVABLE.contains(&name.as_str()))
+        {
+            return Err(format!(
+                "pods.reserved.{name}: only {} can be reserved",
+                RESERVABLE.join(", ")
+            ));
+        }
+        for (field, percent) in [
+            ("disk_percent", eviction.disk_percent),
+            ("inodes_percent", eviction.inodes_percent),
+            ("processes_percent", eviction.processes_percent),
+        ] {
+            if percent > 100 {
+                return Err(format!("pods.eviction.{field} must be at most 100"));
+            }
+        }
+        if let Some(name) = default_runtime
+            .as_ref()
+            .filter(|name| !self.runtimes.contains_key(*name))
+        {
+            return Err(format!(
+                "pods.default_runtime: there is no table [runtimes.{name}]"
+            ));
+        }
+        if self.runtimes.contains_key(EMBEDDED_HANDLERS[0]) {
+            return Err(format!(
+                "runtimes.{}: this name is the embedded runtime's",
+                EMBEDDED_HANDLERS[0]
+            ));
+        }
+        Ok(())
+    }
+}

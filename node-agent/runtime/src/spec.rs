@@ -1,0 +1,417 @@
+//! From a pod's container to the OCI runtime spec it is started with.
+//!
+//! Pure but for reading `/etc/passwd` of the image. What the machine cannot grant (capabilities,
+//! OOM scores) is clamped here, never a reason to fail.
+
+pub(crate) mod apparmor;
+mod devices;
+mod grafts;
+mod resources;
+pub(crate) mod seccomp;
+mod user;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use fairlead_images::Image;
+use fairlead_podspec::{BindMount, Device, Environment, ReferenceError};
+use fairlead_shim::{IDS, PodCgroups, Users};
+use k8s_openapi::api::core::v1::{Container, Pod};
+use serde_json::{Value, json};
+
+use crate::machine::{CAPABILITIES, Machine};
+use crate::settings::Swap;
+pub(crate) use resources::Resources;
+
+/// The capabilities a container has unless it asks otherwise (as containerd's and Docker's).
+const DEFAULT_CAPABILITIES: [&str; 14] = [
+    "CAP_CHOWN",
+    "CAP_DAC_OVERRIDE",
+    "CAP_FSETID",
+    "CAP_FOWNER",
+    "CAP_MKNOD",
+    "CAP_NET_RAW",
+    "CAP_SETGID",
+    "CAP_SETUID",
+    "CAP_SETFCAP",
+    "CAP_SETPCAP",
+    "CAP_NET_BIND_SERVICE",
+    "CAP_SYS_CHROOT",
+    "CAP_KILL",
+    "CAP_AUDIT_WRITE",
+];
+/// What an unprivileged container cannot read, and what it cannot write.
+pub(crate) const MASKED_PATHS: [&str; 10] = [
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/sys/firmware",
+];
+pub(crate) const READ_ONLY_PATHS: [&str; 5] = [
+    "/proc/bus",
+    "/proc/fs",
+    "/proc/irq",
+    "/proc/sys",
+    "/proc/sysrq-trigger",
+];
+
+/// Where a container finds its own cgroups.
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+
+/// Why a container cannot be described: `CreateContainerConfigError`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SpecError {
+    /// An object or a field that the container refers to is missing.
+    #[error(transparent)]
+    Reference(#[from] ReferenceError),
+    /// There is nothing to run.
+    #[error("no command specified: neither the container nor its image has one")]
+    NoCommand,
+    /// The image names a user that it does not have.
+    #[error("user {0:?} is neither a number nor in the image's /etc/passwd")]
+    UnknownUser(String),
+    /// The image names a group that it does not have.
+    #[error("group {0:?} is neither a number nor in the image's /etc/group")]
+    UnknownGroup(String),
+    /// `runAsNonRoot` forbids the user.
+    #[error("container has runAsNonRoot and image will run as root")]
+    Root,
+    /// A user or group id is too large for `hostUsers: false`.
+    #[error("id {0} is not in the pod's user namespace, which ends at 65535")]
+    Unmapped(u32),
+    /// A profile, a device or a mount cannot be used.
+    #[error("{0}")]
+    Unusable(String),
+}
+
+/// What a container gets of the node's hardware.
+#[derive(Clone, Debug, Default)]
+pub struct Hardware {
+    /// Block volumes, and the devices of plugins.
+    pub devices: Vec<Device>,
+    /// Names of the Container Device Interface, and annotations. Only a runtime of the CRI acts on them.
+    pub cdi_devices: Vec<String>,
+    /// What device plugins want a runtime of the CRI to know.
+    pub annotations: BTreeMap<String, String>,
+    /// The NUMA node that it is confined to.
+    pub numa_node: Option<i64>,
+}
+
+/// Everything the spec of a container is made from.
+pub struct Ingredients<'a> {
+    /// With the resources that the node has allocated.
+    pub pod: &'a Pod,
+    /// One of the pod's.
+    pub container: &'a Container,
+    /// The container's image.
+    pub image: &'a Image,
+    /// The unpacked layers of all images.
+    pub layers_dir: &'a Path,
+    /// The node's own seccomp profiles.
+    pub seccomp_dir: &'a Path,
+    /// The container's variables.
+    pub environment: &'a Environment,
+    /// What the node can grant.
+    pub machine: &'a Machine,
+    /// The namespaces that it shares.
+    pub namespaces: &'a Namespaces,
+    /// The run's id, which names its cgroup.
+    pub id: &'a str,
+    /// The pod's cgroups.
+    pub groups: &'a PodCgroups,
+    /// The node's setting.
+    pub swap: Option<Swap>,
+    /// The container's devices.
+    pub hardware: &'a Hardware,
+    /// Parents come before the mounts below them.
+    pub mounts: &'a [BindMount],
+}
+
+/// Which namespaces a container has, beside its own mounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Namespaces {
+    /// The pod's network; `None` for the node's.
+    pub network: Option<PathBuf>,
+    /// Whose processes it sees.
+    pub processes: Processes,
+    /// Whether it shares the node's IPC rather than its pod's.
+    pub host_ipc: bool,
+    /// The pod's users; `None` for the node's.
+    pub users: Option<Users>,
+}
+
+/// Whose processes a container sees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Processes {
+    /// Its own.
+    Own,
+    /// Its pod's. The embedded runtime has that namespace at this path.
+    Pods(PathBuf),
+    /// Those of the container run that it targets.
+    Targets {
+        /// The run's id.
+        id: String,
+        /// Its first process.
+        pid: i32,
+    },
+    /// All of the node's.
+    Nodes,
+}
+
+impl Namespaces {
+    fn to_list(&self) -> Vec<Value> {
+        let mut namespaces = vec![json!({"type": "mount"})];
+        match &self.processes {
+            Processes::Own => namespaces.push(json!({"type": "pid"})),
+            Processes::Pods(path) => namespaces.push(json!({"type": "pid", "path": path})),
+            Processes::Targets { pid, .. } => {
+                namespaces.push(json!({"type": "pid", "path": format!("/proc/{pid}/ns/pid")}));
+            }
+            Processes::Nodes => {}
+        }
+        if !self.host_ipc {
+            // The shim's, which its children are in already. Named because sysctls of it are refused otherwise.
+            namespaces.push(json!({"type": "ipc", "path": "/proc/self/ns/ipc"}));
+        }
+        if let Some(path) = &self.network {
+            namespaces.push(json!({"type": "network", "path": path}));
+        }
+        namespaces
+    }
+}
+
+/// The OCI runtime spec.
+pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
+    let container = from.container;
+    let config = &from.image.config;
+    let args = arguments(container, from.image, from.environment)?;
+    let security = container.security_context.as_ref();
+    let pod_security = from
+        .pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.security_context.as_ref());
+    let privileged = security.and_then(|security| security.privileged) == Some(true);
+    let user = user::resolve(from.pod, container, from.image, from.layers_dir)?;
+    let first_id = from.namespaces.users.as_ref().map(|users| users.first_id);
+    let on_node = |id: u32| match first_id {
+        Some(_) if id >= IDS => Err(SpecError::Unmapped(id)),
+        _ => Ok(first_id.unwrap_or(0) + id),
+    };
+    let groups: Result<Vec<_>, _> = user.additional_gids.iter().map(|id| on_node(*id)).collect();
+    let mut environment = from.environment.to_list();
+    if first_id.is_some() && !environment.iter().any(|one| one.starts_with("HOME=")) {
+        // The runtime would look for the node's id in the image's accounts.
+        environment.push(format!("HOME={}", user.home));
+    }
+    let capabilities = capabilities(container, from.machine, privileged);
+    // An unprivileged user keeps no capability across exec but those of the bounding set.
+    let effective = if user.uid == 0 {
+        capabilities.clone()
+    } else {
+        Vec::new()
+    };
+    let cwd = container
+        .working_dir
+        .clone()
+        .or_else(|| config.working_dir.clone())
+        .filter(|dir| !dir.is_empty())
+        .unwrap_or_else(|| "/".to_owned());
+    let read_only = security.and_then(|security| security.read_only_root_filesystem) == Some(true);
+    let sysctls: serde_json::Map<String, Value> = pod_security
+        .and_then(|security| security.sysctls.as_ref())
+        .into_iter()
+        .flatten()
+        .map(|sysctl| (sysctl.name.clone(), Value::from(sysctl.value.clone())))
+        .collect();
+    // The runtime passes over what single mounts say of this: it holds for all of a container's.
+    let follows_node = from.mounts.iter().any(|mount| mount.follows_node);
+    let resources = Resources::of(from);
+    let mut linux = json!({
+        "rootfsPropagation": if follows_node { "slave" } else { "private" },
+        "cgroupsPath": from.groups.oci_path(from.id),
+        "namespaces": from.namespaces.to_list(),
+        "resources": resources.to_oci(),
+        "sysctl": sysctls,
+    });
+    devices::add(
+        &mut linux,
+        (&from.hardware.devices, from.mounts),
+        privileged,
+        (on_node(user.uid)?, on_node(user.gid)?),
+    )?;
+    if !privileged && !is_unmasked(container) {
+        linux["maskedPaths"] = json!(MASKED_PATHS);
+        linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
+    }
+    if !privileged {
+        let profile = seccomp::profile(from.pod, container, &capabilities, from.seccomp_dir)?;
+        if let Some(profile) = profile {
+            linux["seccomp"] = profile;
+        }
+    }
+    let no_new_privileges =
+        security.and_then(|security| security.allow_privilege_escalation) == Some(false);
+    let mut spec = json!({
+        "ociVersion": "1.0.2",
+        "annotations": {},
+        "root": {"path": "rootfs", "readonly": read_only},
+        "process": {
+            "terminal": container.tty == Some(true),
+            "user": {
+                "uid": on_node(user.uid)?,
+                "gid": on_node(user.gid)?,
+                "additionalGids": groups?,
+            },
+            "args": args,
+            "env": environment,
+            "cwd": cwd,
+            "capabilities": {
+                "bounding": capabilities,
+                "permitted": effective,
+                "effective": effective,
+            },
+            "noNewPrivileges": no_new_privileges,
+            "oomScoreAdj": resources.oom_score_adj,
+        },
+        "mounts": mounts(from, privileged),
+        "linux": linux,
+    });
+    if let Some(profile) = apparmor::profile(from)?.filter(|_| !privileged) {
+        spec["process"]["apparmorProfile"] = profile.into();
+    }
+    grafts::separate(&mut spec, from.mounts)?;
+    Ok(spec)
+}
+
+/// Whether the container asks for all of `/proc`.
+fn is_unmasked(container: &Container) -> bool {
+    let security = container.security_context.as_ref();
+    security.and_then(|it| it.proc_mount.as_deref()) == Some("Unmasked")
+}
+
+/// `command` replaces the image's entrypoint and then its cmd counts no more; `args` replaces
+/// cmd.
+pub(crate) fn arguments(
+    container: &Container,
+    image: &Image,
+    environment: &Environment,
+) -> Result<Vec<String>, SpecError> {
+    let expand = |texts: &Vec<String>| -> Vec<String> {
+        texts.iter().map(|text| environment.expand(text)).collect()
+    };
+    let command = container
+        .command
+        .as_ref()
+        .filter(|command| !command.is_empty());
+    let args = container.args.as_ref().filter(|args| !args.is_empty());
+    let mut arguments = match command {
+        Some(command) => expand(command),
+        None => image.config.entrypoint.clone().unwrap_or_default(),
+    };
+    match (args, command) {
+        (Some(args), _) => arguments.extend(expand(args)),
+        (None, None) => arguments.extend(image.config.cmd.clone().unwrap_or_default()),
+        (None, Some(_)) => {}
+    }
+    if arguments.is_empty() {
+        Err(SpecError::NoCommand)
+    } else {
+        Ok(arguments)
+    }
+}
+
+fn capabilities(container: &Container, machine: &Machine, privileged: bool) -> Vec<String> {
+    let granted = |names: &mut dyn Iterator<Item = &str>| -> Vec<String> {
+        names
+            .filter(|name| machine.grants(name))
+            .map(str::to_owned)
+            .collect()
+    };
+    if privileged {
+        return granted(&mut CAPABILITIES.into_iter());
+    }
+    let wanted = container
+        .security_context
+        .as_ref()
+        .and_then(|s| s.capabilities.as_ref());
+    let complete = |name: &String| {
+        let upper = name.to_ascii_uppercase();
+        if upper == "ALL" || upper.starts_with("CAP_") {
+            upper
+        } else {
+            format!("CAP_{upper}")
+        }
+    };
+    let list = |names: Option<&Vec<String>>| -> Vec<String> {
+        names.into_iter().flatten().map(complete).collect()
+    };
+    let add = list(wanted.and_then(|wanted| wanted.add.as_ref()));
+    let drop = list(wanted.and_then(|wanted| wanted.drop.as_ref()));
+    let has = |names: &[String], name: &str| names.iter().any(|entry| entry == name);
+    granted(&mut CAPABILITIES.into_iter().filter(|name| {
+        let by_default = DEFAULT_CAPABILITIES.contains(name) || has(&add, "ALL");
+        let kept = by_default && !has(&drop, "ALL") && !has(&drop, name);
+        kept || has(&add, name)
+    }))
+}
+
+fn mounts(from: &Ingredients<'_>, privileged: bool) -> Vec<Value> {
+    let sys_access = if privileged { "rw" } else { "ro" };
+    let mut mounts = vec![
+        json!({"destination": "/proc", "type": "proc", "source": "proc",
+               "options": ["nosuid", "noexec", "nodev"]}),
+        json!({"destination": "/dev", "type": "tmpfs", "source": "tmpfs",
+               "options": ["nosuid", "strictatime", "mode=755", "size=65536k"]}),
+        json!({"destination": "/dev/pts", "type": "devpts", "source": "devpts",
+               "options": ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620",
+                           "gid=5"]}),
+        json!({"destination": "/dev/mqueue", "type": "mqueue", "source": "mqueue",
+               "options": ["nosuid", "noexec", "nodev"]}),
+        json!({"destination": "/sys", "type": "sysfs", "source": "sysfs",
+               "options": ["nosuid", "noexec", "nodev", sys_access]}),
+    ];
+    let visible_cgroups = from.groups.visible_to(from.id);
+    // Bind mounts, because the runtime's own mount type `cgroup` would let a container raise its v1 limits.
+    if visible_cgroups.iter().any(|(name, _)| !name.is_empty()) {
+        mounts.push(
+            json!({"destination": CGROUP_ROOT, "type": "tmpfs", "source": "tmpfs",
+                           "options": ["nosuid", "noexec", "nodev", "mode=755", "size=4k"]}),
+        );
+    }
+    mounts.extend(visible_cgroups.iter().map(|(name, group)| {
+        let destination: PathBuf = Path::new(CGROUP_ROOT).join(name).components().collect();
+        json!({"destination": destination, "type": "bind", "source": group,
+               "options": ["bind", "nosuid", "noexec", "nodev", sys_access]})
+    }));
+    mounts.extend(from.mounts.iter().map(|mount| {
+        let access = match (mount.read_only, mount.read_only_below) {
+            (false, _) => "rw",
+            (true, false) => "ro",
+            (true, true) => "rro",
+        };
+        let propagation = if mount.follows_node {
+            "rslave"
+        } else {
+            "rprivate"
+        };
+        let mut options = vec!["rbind", propagation, access];
+        options.extend(mount.restrictions.iter().map(String::as_str));
+        json!({
+            "destination": mount.target,
+            "type": "bind",
+            "source": mount.source,
+            "options": options,
+        })
+    }));
+    mounts
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,40 @@
+//! Finds the mounts that the runtime cannot make, and that the shim [grafts](fairlead_shim::grafts) instead.
+
+use std::path::Path;
+
+use fairlead_podspec::BindMount;
+use fairlead_shim::grafts::{self, Graft};
+use serde_json::Value;
+
+use super::SpecError;
+
+/// Marks shared mounts and a mount at `/dev` in an OCI spec.
+pub(super) fn separate(spec: &mut Value, mounts: &[BindMount]) -> Result<(), SpecError> {
+    let mut grafts = Vec::new();
+    for mount in mounts.iter().filter(|mount| mount.is_graft()) {
+        let target = Path::new("/").join(&mount.target);
+        if target == Path::new("/dev") {
+            // The runtime would replace the node's `/dev/ptmx` while it fills the container's `/dev`.
+            if let Some(all) = spec["mounts"].as_array_mut() {
+                all.retain(|one| one["type"] != "bind" || one["destination"] != mount.target);
+            }
+        } else {
+            let mut others = mounts
+                .iter()
+                .map(|other| Path::new("/").join(&other.target));
+            if let Some(below) = others.find(|other| other.starts_with(&target) && *other != target)
+            {
+                let why = format!("{} is below a Bidirectional mount", below.display());
+                return Err(SpecError::Unusable(why));
+            }
+        }
+        grafts.push(Graft {
+            source: mount.source.clone(),
+            target,
+            is_shared: mount.is_shared,
+            read_only: mount.read_only,
+        });
+    }
+    grafts::annotate(spec, grafts);
+    Ok(())
+}

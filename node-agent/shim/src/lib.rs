@@ -1,0 +1,81 @@
+//! The pod shim: the process that holds a pod's containers, so that the agent may come and go.
+//!
+//! It runs in the agent's own binary, started anew with other arguments and
+//! deliberately plain: one thread, no async runtime, no configuration but the pod's directory. It
+//! owns the pod's IPC, UTS and mount namespaces, the containers' output and their exit codes. It
+//! knows nothing of pods' specs, restart policies, probes or the network: the agent decides.
+//!
+//! libcontainer changes its caller's directory, OOM score and dumpable flag, so it never runs in
+//! the shim itself but in a short-lived step of the same binary (`create`, `exec`,
+//! `interactive`).
+
+#![deny(unsafe_code)]
+
+mod attachment;
+mod cgroup;
+mod client;
+mod confinement;
+mod container;
+mod create;
+mod exec;
+mod execution;
+pub mod grafts;
+mod identity;
+mod interactive;
+pub mod log_file;
+mod orphans;
+mod owners;
+mod processes;
+pub mod protocol;
+mod rootfs;
+pub mod seccomp;
+mod serve;
+mod session;
+mod startup;
+mod sub_paths;
+mod sys;
+mod terminal;
+mod users;
+
+use std::ffi::OsString;
+use std::path::Path;
+
+pub use cgroup::{Mounts, PodCgroups};
+pub use confinement::Confinement;
+pub use identity::Identity;
+pub use sys::receive_with_fds;
+pub use users::{IDS, Users};
+
+/// The argument that makes the agent's binary a shim.
+pub const SHIM_ARGUMENT: &str = "pod-shim";
+
+/// Runs a step of the shim: `args` are what follows [`SHIM_ARGUMENT`]. Returns the exit code.
+///
+/// Must be called before the process starts a thread or an async runtime.
+pub fn shim_main(args: &[OsString]) -> i32 {
+    let result = match args {
+        [step, pod_dir] if step == "serve" => serve::run(Path::new(pod_dir)),
+        [step, container_dir] if step == "create" => create::run(Path::new(container_dir)),
+        [step, container_dir, timeout_ms, argv @ ..] if step == "exec" => {
+            return exec::run(Path::new(container_dir), timeout_ms, argv);
+        }
+        [step, container_dir, stdio, argv @ ..] if step == "interactive" => {
+            interactive::run(Path::new(container_dir), stdio, argv)
+        }
+        [step, pod_dir] if step == "processes" => processes::share(Path::new(pod_dir)),
+        [step, pod_dir] if step == "first-process" => processes::first(Path::new(pod_dir)),
+        [step] if step == users::STEP => users::hold(),
+        [step, ..] if fairlead_images::STEPS.iter().any(|known| step == known) => {
+            fairlead_images::step_main(args).map_err(|error| error.to_string())
+        }
+        _ => Err(format!("not a step of the pod shim: {args:?}")),
+    };
+    match result {
+        Ok(()) => 0,
+        Err(message) => {
+            use std::io::Write as _;
+            let _ = writeln!(std::io::stderr(), "{message}");
+            1
+        }
+    }
+}

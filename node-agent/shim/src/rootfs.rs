@@ -1,0 +1,68 @@
+//! Mounts of a pod, made in the shim's own mount namespace: they end with it, whatever happens.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use fairlead_images::overlay_options;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
+use nix::unistd::chdir;
+
+use super::owners;
+use super::protocol::{ContainerRecord, Sandbox};
+
+/// Mounts the container's root: the image's layers under a writable one.
+///
+/// The lower directories are named relative to the layer store, so that even a long image's fit
+/// into the one page that mount options may take.
+pub(super) fn mount_overlay(
+    record: &ContainerRecord,
+    container_dir: &Path,
+    sandbox: &Sandbox,
+) -> Result<PathBuf, String> {
+    let target = container_dir.join("rootfs");
+    let fail = |what: &str, error: &dyn std::fmt::Display| {
+        format!("cannot {what} for container {}: {error}", record.name)
+    };
+    let upper = record.writable_dir.join("upper");
+    let work = record.writable_dir.join("work");
+    for dir in [&target, &upper, &work] {
+        fs::create_dir_all(dir).map_err(|error| fail("make the root's directories", &error))?;
+    }
+    let options = overlay_options(&record.layers, &upper, &work);
+    let _mapped_layers = match &sandbox.users {
+        Some(users) => {
+            let layers = owners::enter_layers(users, &sandbox.layers_dir, &upper);
+            Some(layers.map_err(|error| fail("map the owners of the image", &error))?)
+        }
+        None => {
+            chdir(&sandbox.layers_dir).map_err(|error| fail("enter the layer store", &error))?;
+            None
+        }
+    };
+    let mounted = mount(
+        Some("overlay"),
+        &target,
+        Some("overlay"),
+        MsFlags::empty(),
+        Some(options.as_str()),
+    );
+    chdir("/").map_err(|error| fail("leave the layer store", &error))?;
+    mounted.map_err(|error| fail("mount the image's layers", &error))?;
+    Ok(target)
+}
+
+/// Moves a step into a mount namespace of its own. It may then mount volumes in the container's directory: whoever
+/// removes that directory cannot reach into them.
+pub(super) fn leave_namespace() -> Result<(), String> {
+    let (none, follow) = (None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC);
+    unshare(CloneFlags::CLONE_NEWNS)
+        .and_then(|()| mount(none, "/", none, follow, none))
+        .map_err(|error| format!("cannot make a mount namespace: {error}"))
+}
+
+/// Unmounts a container's root; what still uses it keeps it until it ends.
+pub(super) fn unmount(container_dir: &Path) {
+    // Not mounted is as good: a create that failed early leaves nothing to undo.
+    let _ = umount2(&container_dir.join("rootfs"), MntFlags::MNT_DETACH);
+}

@@ -1,0 +1,525 @@
+//! The volumes of a node's pods: made, renewed, and given to containers as mounts.
+//!
+//! [`Volumes`] makes those that live and die with a pod, and [`Storage`] mounts persistent and CSI volumes. Neither
+//! knows which runtime runs the pod, or when its containers start.
+
+#![forbid(unsafe_code)]
+
+mod host_path;
+mod projection;
+mod storage;
+mod sub_paths;
+mod tokens;
+mod turns;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fairlead_api::footprint::{self, Side};
+use fairlead_api::quantity::Quantity;
+use fairlead_files::Tmpfs;
+use fairlead_podspec::{
+    BindMount, Device, Environment, Objects, ReferenceError, Surroundings, roles,
+};
+use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, Pod, Volume};
+
+use self::host_path::{check_host_path, is_on_shared_mount};
+use self::projection::write_projection;
+pub use self::storage::{DriverInfo, Record, Storage, StorageReport, is_managed};
+pub use self::sub_paths::SubPaths;
+pub use self::tokens::{Renewal, TokenIssuer, TokenRequest, Tokens};
+pub use self::turns::Turns;
+
+/// After this long, a volume's file system counts as hanging.
+pub const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Why a volume cannot be offered yet: Event `FailedMount`, tried again.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    /// A ConfigMap, a Secret or a field is missing.
+    #[error("volume {volume:?}: {source}")]
+    Reference {
+        /// The volume's name.
+        volume: String,
+        /// What is missing.
+        source: ReferenceError,
+    },
+    /// A service account's token has not arrived.
+    #[error("volume {volume:?}: failed to fetch token: {why}")]
+    Token {
+        /// The volume's name.
+        volume: String,
+        /// Why the latest request failed.
+        why: String,
+    },
+    /// The path of a projected file is empty, absolute, or has `..`.
+    #[error("volume {volume:?}: path {path:?} would leave the volume")]
+    Path {
+        /// The volume's name.
+        volume: String,
+        /// As the pod's spec has it.
+        path: String,
+    },
+    /// A `hostPath` has the wrong type.
+    #[error("volume {volume:?}: hostPath type check failed: {path} is not a {expected}")]
+    HostPath {
+        /// The volume's name.
+        volume: String,
+        /// On the node.
+        path: String,
+        /// The type, in words.
+        expected: &'static str,
+    },
+    /// The node has no such kind of volume.
+    #[error("volume {volume:?} is of a kind this node does not offer")]
+    Unsupported {
+        /// The volume's name.
+        volume: String,
+    },
+    /// A file operation has failed or hangs, or a `subPath` leaves its volume.
+    #[error("volume {volume:?}: {source}")]
+    Io {
+        /// The volume's name.
+        volume: String,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A `subPathExpr` uses variables without a value.
+    #[error("volume mount {name:?}: subPathExpr {expression:?}: missing value for {missing}")]
+    SubPathExpr {
+        /// The mount's volume.
+        name: String,
+        /// As the pod's spec has it.
+        expression: String,
+        /// The variables that have none.
+        missing: String,
+    },
+    /// A mount names a volume that the pod does not have.
+    #[error("volume mount {name:?} names no volume of the pod")]
+    NoVolume {
+        /// That name.
+        name: String,
+    },
+    /// The volume cannot be used as the pod asks.
+    #[error("volume {volume:?}: {why}")]
+    Unusable {
+        /// The volume's name.
+        volume: String,
+        /// A sentence for the pod's events.
+        why: String,
+    },
+}
+
+/// The volumes of one pod, below one directory.
+pub struct Volumes<'a> {
+    /// With the resources that the node has allocated.
+    pub pod: &'a Pod,
+    /// The source of projected files.
+    pub objects: &'a Objects,
+    /// The pod's newest tokens.
+    pub tokens: Tokens,
+    /// For the downward API.
+    pub surroundings: &'a Surroundings,
+    /// The pod's data directory.
+    pub dir: PathBuf,
+    /// Its persistent and CSI volumes, by name.
+    pub mounted: BTreeMap<String, Record>,
+}
+
+impl Volumes<'_> {
+    /// Makes what is missing and renews what has changed. Memory volumes are the shim's.
+    ///
+    /// # Errors
+    /// The first volume that fails. The others are prepared all the same, or a deleted ConfigMap would let
+    /// the pod's token expire.
+    pub fn prepare(&self) -> Result<(), VolumeError> {
+        let outcomes: Vec<_> = self.volumes().map(|one| self.prepare_one(one)).collect();
+        outcomes.into_iter().collect()
+    }
+
+    fn prepare_one(&self, volume: &Volume) -> Result<(), VolumeError> {
+        if is_managed(volume) || volume.host_path.is_some() {
+            return Ok(());
+        }
+        if volume.image.is_some() {
+            // The worker lays it out. Its files are the layers' own, so `fsGroup` must not touch them.
+            return Ok(());
+        }
+        let path = self.path(&volume.name);
+        let made = if let Some(empty_dir) = &volume.empty_dir {
+            if path.exists() {
+                return Ok(());
+            }
+            let bits = empty_dir.mode.and_then(|mode| u32::try_from(mode).ok());
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o777)
+                .create(&path)
+                .and_then(|()| fs::set_permissions(&path, mode(bits.unwrap_or(0o777))))
+        } else {
+            write_projection(&path, &self.projection(volume)?)
+        };
+        made.and_then(|()| self.give_to_group(&path))
+            .map_err(|source| VolumeError::Io {
+                volume: volume.name.clone(),
+                source,
+            })
+    }
+
+    /// Checks the types of the `hostPath` volumes, and creates those that ask for it.
+    pub async fn check_host_paths(&self, lookups: &Turns<PathBuf>) -> Result<(), VolumeError> {
+        for volume in self.volumes() {
+            let has_type = |host: &HostPathVolumeSource| {
+                host.type_.as_ref().is_some_and(|kind| !kind.is_empty())
+            };
+            if let Some(host) = volume.host_path.clone().filter(has_type) {
+                let root = PathBuf::from(&host.path);
+                look_up(lookups, &volume.name, root, move |name, _| {
+                    check_host_path(name, &host)
+                })
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Memory volumes, to be mounted by the runtime.
+    pub fn memory_volumes(&self) -> Result<Vec<Tmpfs>, VolumeError> {
+        let in_memory = self.volumes().filter(|volume| is_in_memory(volume));
+        let mounts = in_memory.map(|volume| {
+            let source = volume.empty_dir.clone().unwrap_or_default();
+            let limit = source.size_limit.as_ref().and_then(Quantity::from_field);
+            let pages = source.medium.unwrap_or_default();
+            let pages = pages
+                .strip_prefix("HugePages")
+                .map(|size| self.huge_pages(&volume.name, size));
+            let (page, requested) = pages.transpose()?.unzip();
+            let bytes = |amount: Quantity| u64::try_from(amount.value()).ok();
+            Ok(Tmpfs {
+                path: self.path(&volume.name),
+                size_bytes: limit.into_iter().chain(requested).min().and_then(bytes),
+                page_bytes: page.and_then(bytes),
+            })
+        });
+        mounts.collect()
+    }
+
+    /// The size of the pages that a medium with this `suffix` means, and how much of them the pod requests.
+    fn huge_pages(&self, volume: &str, suffix: &str) -> Result<(Quantity, Quantity), VolumeError> {
+        let wanted = suffix.strip_prefix('-').map(Quantity::parse);
+        let limits = footprint::total(self.pod, |one| Side::Limits.of(one.resources.as_ref()));
+        let sizes = limits.into_iter().filter_map(|(name, amount)| {
+            let size = Quantity::parse(name.strip_prefix("hugepages-")?).ok()?;
+            wanted
+                .is_none_or(|wanted| wanted == Ok(size))
+                .then_some((size, amount))
+        });
+        match Vec::from_iter(sizes)[..] {
+            [only] => Ok(only),
+            _ => Err(VolumeError::Unusable {
+                volume: volume.to_owned(),
+                why: format!(
+                    "the medium HugePages{suffix} needs a limit for exactly one such size of pages"
+                ),
+            }),
+        }
+    }
+
+    /// The container's block devices.
+    pub fn devices(&self, container: &Container) -> Result<Vec<Device>, VolumeError> {
+        let devices = container.volume_devices.iter().flatten().map(|device| {
+            let record = self.record(&device.name)?;
+            Ok(Device {
+                source: record.path.clone(),
+                target: Path::new("/").join(&device.device_path),
+                access: if record.read_only { "r" } else { "rw" }.to_owned(),
+            })
+        });
+        devices.collect()
+    }
+
+    /// The container's mounts of them. `environment` is the container's. `namespace` is the mount namespace in which
+    /// the runtime looks up their sources, if that is not the agent's.
+    pub async fn mounts(
+        &self,
+        container: &Container,
+        environment: &Environment,
+        (sub_paths, namespace): (&SubPaths, Option<&File>),
+        lookups: &Turns<PathBuf>,
+    ) -> Result<Vec<BindMount>, VolumeError> {
+        let mut mounts = Vec::new();
+        let wanted = container.volume_mounts.as_deref().unwrap_or_default();
+        for (index, mount) in wanted.iter().enumerate() {
+            let volume = self
+                .volumes()
+                .find(|volume| volume.name == mount.name)
+                .ok_or_else(|| VolumeError::NoVolume {
+                    name: mount.name.clone(),
+                })?;
+            let root = match &volume.host_path {
+                Some(host) => PathBuf::from(&host.path),
+                None if is_managed(volume) => self.record(&volume.name)?.path.clone(),
+                None => self.path(&volume.name),
+            };
+            let sub_path = match &mount.sub_path_expr {
+                Some(expression) => {
+                    let expanded = environment.expand_all(expression);
+                    Some(expanded.map_err(|missing| VolumeError::SubPathExpr {
+                        name: mount.name.clone(),
+                        expression: expression.clone(),
+                        missing,
+                    })?)
+                }
+                None => mount.sub_path.clone(),
+            };
+            let sub_path = sub_path.filter(|path| !path.is_empty());
+            let writable = volume.empty_dir.is_some()
+                || volume.host_path.is_some()
+                || self
+                    .mounted
+                    .get(&volume.name)
+                    .is_some_and(|record| !record.read_only);
+            let is_shared = mount.mount_propagation.as_deref() == Some("Bidirectional");
+            let propagates = |_: &str, path: &Path| Ok(is_on_shared_mount(path));
+            if is_shared && !look_up(lookups, &volume.name, root.clone(), propagates).await? {
+                return Err(VolumeError::Unusable {
+                    volume: volume.name.clone(),
+                    why: format!(
+                        "path {} is not on a shared mount: run `mount --make-rshared /` on the node",
+                        root.display()
+                    ),
+                });
+            }
+            let mut bind = BindMount {
+                is_shared,
+                source: root,
+                target: environment.expand(&mount.mount_path),
+                read_only: mount.read_only == Some(true) || !writable,
+                follows_node: mount.mount_propagation.as_deref() == Some("HostToContainer"),
+                read_only_below: matches!(
+                    mount.recursive_read_only.as_deref(),
+                    Some("Enabled" | "IfPossible")
+                ),
+                restrictions: mount.bind_mount_options.clone().unwrap_or_default(),
+            };
+            if let Some(sub_path) = sub_path {
+                let name = format!("{}.{index}", container.name);
+                let namespace = namespace.filter(|_| !bind.is_graft());
+                let bound = sub_paths
+                    .bind(&name, (&bind.source, &sub_path), namespace, lookups)
+                    .await;
+                bind.source = bound.map_err(|source| VolumeError::Io {
+                    volume: volume.name.clone(),
+                    source,
+                })?;
+            }
+            mounts.push(bind);
+        }
+        Ok(mounts)
+    }
+
+    fn volumes(&self) -> impl Iterator<Item = &Volume> {
+        self.pod
+            .spec
+            .iter()
+            .flat_map(|spec| spec.volumes.iter().flatten())
+    }
+
+    fn record(&self, volume: &str) -> Result<&Record, VolumeError> {
+        self.mounted
+            .get(volume)
+            .ok_or_else(|| VolumeError::Unusable {
+                volume: volume.to_owned(),
+                why: "it is not mounted".to_owned(),
+            })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.join("volumes").join(name)
+    }
+
+    fn fs_group(&self) -> Option<u32> {
+        let security = self.pod.spec.as_ref()?.security_context.as_ref()?;
+        security.fs_group?.try_into().ok()
+    }
+
+    /// The user that all containers run as, if the pod's spec names one.
+    fn only_user(&self) -> Option<u32> {
+        let security = self.pod.spec.as_ref()?.security_context.as_ref();
+        let of_pod = security.and_then(|security| security.run_as_user);
+        let mut users = roles(self.pod).map(|(_, container)| {
+            let own = container.security_context.as_ref();
+            own.and_then(|own| own.run_as_user).or(of_pod)
+        });
+        let first = users.next()??;
+        let is_only = users.all(|user| user == Some(first));
+        u32::try_from(first).ok().filter(|_| is_only)
+    }
+
+    fn give_to_group(&self, path: &Path) -> io::Result<()> {
+        let Some(group) = self.fs_group() else {
+            return Ok(());
+        };
+        std::os::unix::fs::lchown(path, None, Some(group))?;
+        if path.is_dir() && !path.is_symlink() {
+            let present = fs::metadata(path)?.permissions().mode();
+            fs::set_permissions(path, mode(present | 0o2070))?;
+            for entry in fs::read_dir(path)? {
+                self.give_to_group(&entry?.path())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Calls `work` with a volume's name and a path in it, whose file system may hang.
+async fn look_up<T: Send + 'static>(
+    lookups: &Turns<PathBuf>,
+    volume: &str,
+    path: PathBuf,
+    work: impl FnOnce(&str, &Path) -> Result<T, VolumeError> + Send + 'static,
+) -> Result<T, VolumeError> {
+    let name = volume.to_owned();
+    let found = lookups.attempt(path.clone(), ANSWER_WAIT_MAX, move || work(&name, &path));
+    found.await.map_err(|source| VolumeError::Io {
+        volume: volume.to_owned(),
+        source,
+    })?
+}
+
+/// Whether it is an `emptyDir` in memory or in huge pages.
+pub fn is_in_memory(volume: &Volume) -> bool {
+    let medium = volume
+        .empty_dir
+        .as_ref()
+        .and_then(|empty_dir| empty_dir.medium.as_deref());
+    medium.is_some_and(|medium| !medium.is_empty())
+}
+
+fn mode(bits: u32) -> fs::Permissions {
+    fs::Permissions::from_mode(bits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pod(volume: serde_json::Value) -> Pod {
+        serde_json::from_value(serde_json::json!({
+            "metadata": {"name": "p", "namespace": "n", "labels": {"app": "a"}},
+            "spec": {"containers": [], "volumes": [volume]},
+        }))
+        .unwrap()
+    }
+
+    fn objects(data: serde_json::Value) -> Objects {
+        let map = serde_json::json!({"metadata": {"name": "m", "namespace": "n"}, "data": data});
+        Objects::new([serde_json::from_value(map).unwrap()], [])
+    }
+
+    fn prepare(pod: &Pod, objects: &Objects, dir: &Path) -> Result<(), VolumeError> {
+        Volumes {
+            pod,
+            objects,
+            tokens: Tokens::default(),
+            surroundings: &Surroundings::default(),
+            dir: dir.into(),
+            mounted: BTreeMap::new(),
+        }
+        .prepare()
+    }
+
+    #[test]
+    fn changed_config_map_is_swapped_in_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let pod = pod(serde_json::json!({"name": "v", "configMap": {"name": "m"}}));
+        prepare(
+            &pod,
+            &objects(serde_json::json!({"a": "1", "b": "1"})),
+            dir.path(),
+        )
+        .unwrap();
+        let volume = dir.path().join("volumes/v");
+        let first = fs::read_link(volume.join("..data")).unwrap();
+        assert_eq!(fs::read_to_string(volume.join("a")).unwrap(), "1");
+        prepare(
+            &pod,
+            &objects(serde_json::json!({"a": "1", "b": "1"})),
+            dir.path(),
+        )
+        .unwrap();
+        assert_eq!(
+            fs::read_link(volume.join("..data")).unwrap(),
+            first,
+            "nothing changed"
+        );
+        prepare(
+            &pod,
+            &objects(serde_json::json!({"a": "2", "c": "2"})),
+            dir.path(),
+        )
+        .unwrap();
+        assert_eq!(fs::read_to_string(volume.join("a")).unwrap(), "2");
+        assert_eq!(fs::read_to_string(volume.join("c")).unwrap(), "2");
+        assert!(!volume.join("b").is_symlink());
+        assert!(!volume.join(first).exists());
+    }
+
+    #[test]
+    fn missing_object_and_climbing_path_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = pod(serde_json::json!({"name": "v", "secret": {"secretName": "s"}}));
+        let error = prepare(&missing, &Objects::default(), dir.path()).unwrap_err();
+        assert_eq!(error.to_string(), "volume \"v\": secret \"s\" not found");
+        let climbing = pod(serde_json::json!({"name": "v", "configMap": {
+            "name": "m", "items": [{"key": "a", "path": "../x"}]}}));
+        let objects = objects(serde_json::json!({"a": "1"}));
+        assert!(prepare(&climbing, &objects, dir.path()).is_err());
+    }
+
+    #[test]
+    fn volume_that_fails_does_not_hold_back_later_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut both = pod(serde_json::json!({"name": "s", "secret": {"secretName": "s"}}));
+        let later = pod(serde_json::json!({"name": "v", "configMap": {"name": "m"}}));
+        let volumes = both.spec.as_mut().unwrap().volumes.as_mut().unwrap();
+        volumes.extend(later.spec.unwrap().volumes.unwrap());
+        assert!(prepare(&both, &objects(serde_json::json!({"a": "1"})), dir.path()).is_err());
+        assert!(dir.path().join("volumes/v/a").exists());
+    }
+
+    #[test]
+    fn host_path_of_the_wrong_type_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let check = |kind: &str| {
+            let host = HostPathVolumeSource {
+                path: dir.path().display().to_string(),
+                type_: Some(kind.to_owned()),
+            };
+            check_host_path("v", &host)
+        };
+        check("Directory").unwrap();
+        assert!(check("File").is_err());
+    }
+
+    #[test]
+    fn projected_volume_joins_its_sources() {
+        let dir = tempfile::tempdir().unwrap();
+        let pod = pod(serde_json::json!({"name": "v", "projected": {"sources": [
+            {"configMap": {"name": "m", "items": [{"key": "a", "path": "sub/a"}]}},
+            {"downwardAPI": {"items": [
+                {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}},
+        ]}}));
+        prepare(&pod, &objects(serde_json::json!({"a": "1"})), dir.path()).unwrap();
+        let volume = dir.path().join("volumes/v");
+        assert_eq!(fs::read_to_string(volume.join("sub/a")).unwrap(), "1");
+        assert_eq!(
+            fs::read_to_string(volume.join("labels")).unwrap(),
+            "app=\"a\""
+        );
+    }
+}

@@ -1,0 +1,308 @@
+//! Persistent and CSI volumes: mounting them for pods, and keeping the node's own.
+//!
+//! A [`Record`] is written before a volume is mounted, and removed after it is unmounted. So a later agent can undo
+//! any mount without the pod's objects, and a pod's directory is never removed with a volume still in it.
+
+mod chores;
+mod csi;
+mod filesystem;
+mod image;
+mod iscsi;
+mod ownership;
+mod record;
+mod resolve;
+mod tool;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use fairlead_api::storage;
+use fairlead_podspec::Objects;
+use k8s_openapi::api::core::v1::Pod;
+use tokio::sync::OwnedMutexGuard;
+
+pub use self::chores::StorageReport;
+pub use self::csi::DriverInfo;
+use self::csi::Drivers;
+use self::image::Image;
+pub use self::record::Record;
+use self::record::{Backing, Records};
+pub use self::resolve::is_managed;
+use self::resolve::{Source, Wanted};
+use crate::turns::{Turns, on_thread};
+
+/// How long an operation waits for another one on the same volume.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The volumes of one node.
+pub struct Storage {
+    /// The agent's data directory. To CSI drivers it is kubelet's root directory.
+    root: PathBuf,
+    node: String,
+    records: Records,
+    drivers: Drivers,
+    /// One operation at a time for each volume.
+    turns: Turns<Backing>,
+}
+
+impl Storage {
+    /// Reads what earlier agents have mounted.
+    pub fn open(root: &Path, node: &str) -> io::Result<Self> {
+        Ok(Self {
+            root: root.to_owned(),
+            node: node.to_owned(),
+            records: Records::open(root.join("mounts"))?,
+            drivers: Drivers::open(root)?,
+            turns: Turns::default(),
+        })
+    }
+
+    /// A pod's mounted volumes, by their names in the pod.
+    pub fn of_pod(&self, uid: &str) -> BTreeMap<String, Record> {
+        let records = self.records.matching(|record| record.pod == uid);
+        records
+            .into_iter()
+            .map(|record| (record.volume.clone(), record))
+            .collect()
+    }
+
+    /// The uids of the pods that have mounted volumes.
+    pub fn holders(&self) -> Vec<String> {
+        self.records
+            .matching(|_| true)
+            .into_iter()
+            .map(|record| record.pod)
+            .collect()
+    }
+
+    /// Mounts the volumes of a pod whose containers do not run.
+    ///
+    /// # Errors
+    /// The message of the event `FailedMount`.
+    pub async fn mount(&self, pod: &Pod, objects: &Objects) -> Result<(), String> {
+        let volumes: Vec<_> = storage::volumes(pod)
+            .filter(|volume| is_managed(volume))
+            .collect();
+        for volume in volumes {
+            let fail = |why| {
+                format!(
+                    "MountVolume.SetUp failed for volume {:?} : {why}",
+                    volume.name
+                )
+            };
+            let wanted = resolve::volume(pod, volume, objects, &self.node).map_err(fail)?;
+            self.mount_one(pod, &volume.name, wanted)
+                .await
+                .map_err(fail)?;
+        }
+        Ok(())
+    }
+
+    async fn mount_one(&self, pod: &Pod, name: &str, wanted: Wanted) -> Result<(), String> {
+        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+        let backing = wanted.source.backing();
+        let _turn = self.turn(&backing).await?;
+        let users = self
+            .records
+            .matching(|other| other.backing == backing && other.pod != uid);
+        if wanted.is_exclusive && !users.is_empty() {
+            return Err(
+                "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
+                    .to_owned(),
+            );
+        }
+        let mut record = Record {
+            pod: uid.to_owned(),
+            volume: name.to_owned(),
+            backing,
+            path: self.records.mount_point(uid, name),
+            is_block: wanted.is_block,
+            read_only: wanted.read_only,
+        };
+        let mut group = wanted.group;
+        match &wanted.source {
+            Source::Image {
+                handle,
+                grow_to_bytes,
+            } => {
+                let image = Image::at(&self.root, handle)?;
+                image.require()?;
+                // The kernel may refuse to grow a file system that is mounted.
+                if let Some(bytes) = grow_to_bytes
+                    && let Err(error) = image.grow(*bytes, wanted.is_block).await
+                {
+                    tracing::warn!(handle, error, "cannot grow a volume before it is mounted");
+                }
+                self.records.put(&record).await?;
+                if wanted.is_block {
+                    record.path = image.attach().await?;
+                    self.records.put(&record).await?;
+                } else {
+                    filesystem::mount(
+                        &image.path,
+                        &record.path,
+                        Some(image::FILESYSTEM),
+                        Some("loop"),
+                        &wanted.options,
+                    )
+                    .await?;
+                }
+            }
+            Source::Path { path, .. } if wanted.is_block => {
+                record.path.clone_from(path);
+                self.records.put(&record).await?;
+            }
+            Source::Path {
+                path,
+                host,
+                filesystem,
+            } => {
+                self.records.put(&record).await?;
+                filesystem::mount_path(
+                    name,
+                    path,
+                    host.clone(),
+                    filesystem.as_deref(),
+                    &record.path,
+                    &wanted.options,
+                )
+                .await?;
+            }
+            Source::Nfs(export) => {
+                tool::require("mount.nfs", "nfs-common")?;
+                self.records.put(&record).await?;
+                let how = wanted.read_only.then_some("ro");
+                filesystem::mount(
+                    Path::new(export),
+                    &record.path,
+                    Some("nfs"),
+                    how,
+                    &wanted.options,
+                )
+                .await?;
+            }
+            Source::Iscsi(disk) => {
+                self.records.put(&record).await?;
+                let device = disk.attach().await?;
+                if wanted.is_block {
+                    record.path = device;
+                    self.records.put(&record).await?;
+                } else {
+                    let (kind, mut options) = (disk.filesystem.as_deref(), wanted.options.clone());
+                    options.extend(wanted.read_only.then(|| "ro".to_owned()));
+                    filesystem::mount_path(name, &device, None, kind, &record.path, &options)
+                        .await?;
+                }
+            }
+            Source::Csi(volume) => {
+                let driver = self.drivers.get(&volume.driver)?;
+                record.path = csi::target(&self.root, &record);
+                self.records.put(&record).await?;
+                driver
+                    .publish(&self.root, &wanted, volume, &record.path)
+                    .await?;
+                group = group.filter(|_| !driver.sets_group());
+            }
+        }
+        let Some(group) = group.filter(|_| !wanted.is_block && !wanted.read_only) else {
+            return Ok(());
+        };
+        let given = blocking(move || ownership::give(&record.path, group)).await;
+        given.map_err(|why| format!("cannot apply fsGroup: {why}"))
+    }
+
+    /// Unmounts a pod's volumes. With `by_force`, CSI drivers are not asked.
+    ///
+    /// # Errors
+    /// A volume is still mounted. The pod's directory must stay then.
+    pub async fn release(&self, uid: &str, by_force: bool) -> Result<(), String> {
+        for (name, record) in self.of_pod(uid) {
+            let released = self.release_one(&record, by_force).await;
+            released.map_err(|why| {
+                format!("UnmountVolume.TearDown failed for volume {name:?} : {why}")
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn release_one(&self, record: &Record, by_force: bool) -> Result<(), String> {
+        let _turn = self.turn(&record.backing).await?;
+        let is_last = self
+            .records
+            .matching(|other| other.backing == record.backing)
+            .len()
+            <= 1;
+        match &record.backing {
+            Backing::Image(handle) if record.is_block && is_last => {
+                Image::at(&self.root, handle)?.detach().await?
+            }
+            Backing::Image(_) | Backing::Path(_) if record.is_block => {}
+            Backing::Image(_) | Backing::Path(_) | Backing::Nfs(_) => {
+                filesystem::remove(&record.path).await?
+            }
+            Backing::Iscsi { target, .. } => {
+                if !record.is_block {
+                    filesystem::remove(&record.path).await?;
+                }
+                // One session serves all disks of a target.
+                let users = self.records.matching(
+                    |other| matches!(&other.backing, Backing::Iscsi { target: same, .. } if same.name == target.name),
+                );
+                if users.len() <= 1 {
+                    target.log_out().await?;
+                }
+            }
+            Backing::Csi {
+                driver,
+                handle,
+                is_inline,
+            } => {
+                let staging =
+                    (is_last && !is_inline).then(|| csi::staging(&self.root, driver, handle));
+                if !by_force {
+                    self.drivers
+                        .get(driver)?
+                        .unpublish(handle, &record.path, staging.as_deref())
+                        .await?;
+                }
+                filesystem::remove(&record.path).await?;
+                if let Some(staging) = staging {
+                    filesystem::remove(&staging).await?;
+                    // Drivers may keep files of their own beside it.
+                    let _ = staging.parent().map(std::fs::remove_dir);
+                }
+            }
+        }
+        self.records.remove(record)
+    }
+
+    async fn turn(&self, backing: &Backing) -> Result<OwnedMutexGuard<()>, String> {
+        let backing = match backing.clone() {
+            // A logout must not overtake the login for another disk of the target.
+            Backing::Iscsi { target, .. } => Backing::Iscsi {
+                target: target.by_name(),
+                lun: 0,
+            },
+            other => other,
+        };
+        let taken = tokio::time::timeout(TURN_WAIT_MAX, self.turns.take(backing)).await;
+        taken.map_err(|_| "another operation on the volume has not ended yet".to_owned())
+    }
+}
+
+/// Runs what may hang with a volume on a thread of its own.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    on_thread(work)
+        .await
+        .flatten()
+        .map_err(|error| error.to_string())
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

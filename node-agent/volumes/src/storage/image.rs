@@ -1,0 +1,198 @@
+//! The file that holds a local volume. All of its space is reserved, so a full disk cannot damage it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use fairlead_api::names;
+use fairlead_files::remove_file_if_any;
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::sys::statvfs::fstatvfs;
+
+use super::{blocking, tool};
+
+pub(super) const FILESYSTEM: &str = "ext4";
+/// The least that has room for a journal.
+const BYTES_MIN: u64 = 16 << 20;
+/// What volumes leave free for the logs and writable layers on the same disk.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+/// The layout of a large file system, because a small one may grow. A discard would undo the reservation.
+const MKFS: [&str; 11] = [
+    "-q",
+    "-F",
+    "-m0",
+    "-b",
+    "4096",
+    "-i",
+    "16384",
+    "-I",
+    "256",
+    "-E",
+    "nodiscard,lazy_itable_init=0",
+];
+
+pub(super) struct Image {
+    pub(super) path: PathBuf,
+    dir: PathBuf,
+}
+
+impl Image {
+    pub(super) fn at(root: &Path, handle: &str) -> Result<Self, String> {
+        if handle.is_empty() || names::dns_1123_subdomain(handle).is_some() {
+            return Err(format!(
+                "volumeHandle {handle:?} is not the name of a local volume"
+            ));
+        }
+        let dir = root.join("volumes");
+        Ok(Self {
+            path: dir.join(format!("{handle}.img")),
+            dir,
+        })
+    }
+
+    /// A volume that has lost its data must not come back empty.
+    pub(super) fn require(&self) -> Result<(), String> {
+        let found = fs::metadata(&self.path).map(drop);
+        found.map_err(|error| {
+            format!(
+                "the volume's data are missing: {}: {error}",
+                self.path.display()
+            )
+        })
+    }
+
+    /// Creates the image unless it exists. It gets its name when it is complete.
+    pub(super) async fn create(&self, bytes: i64, is_block: bool) -> Result<(), String> {
+        if self
+            .path
+            .try_exists()
+            .map_err(|error| self.failed("find", error))?
+        {
+            return Ok(());
+        }
+        let temporary = self.temporary();
+        let made = async {
+            let (dir, path) = (self.dir.clone(), temporary.clone());
+            let reserved = blocking(move || {
+                fs::DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(dir)?;
+                // The tool of an agent that was killed may still write to the old file.
+                remove_file_if_any(&path)?;
+                reserve(&File::create(path)?, bytes)
+            });
+            reserved.await?;
+            if !is_block {
+                tool::run("mkfs.ext4", &MKFS, &[temporary.as_os_str()]).await?;
+            }
+            let (dir, from, to) = (self.dir.clone(), temporary.clone(), self.path.clone());
+            blocking(move || {
+                // `mkfs` may have zeroed blocks by punching holes.
+                reserve(&File::options().write(true).open(&from)?, bytes)?;
+                fs::rename(from, to)?;
+                File::open(dir)?.sync_all()
+            })
+            .await
+        };
+        made.await.map_err(|why| {
+            // The failure that is reported matters more.
+            let _ = fs::remove_file(&temporary);
+            self.failed("create", why)
+        })
+    }
+
+    /// Grows the image and its file system, mounted or not. It never shrinks them.
+    pub(super) async fn grow(&self, bytes: i64, is_block: bool) -> Result<(), String> {
+        self.require()?;
+        let path = self.path.clone();
+        let reserved =
+            blocking(move || reserve(&File::options().write(true).open(path)?, bytes)).await;
+        reserved.map_err(|why| self.failed("grow", why))?;
+        let device = self.device().await?;
+        if let Some(device) = &device {
+            tool::run("losetup", &["--set-capacity"], &[device.as_os_str()]).await?;
+        }
+        if is_block {
+            return Ok(());
+        }
+        if let Some(device) = device {
+            let grown = tool::run("resize2fs", &[], &[device.as_os_str()]).await;
+            return grown.map(drop).map_err(|why| {
+                format!("{why}; restart the pod to grow the volume while it is not mounted")
+            });
+        }
+        let checked = tool::output("e2fsck", &["-f", "-p"], &[self.path.as_os_str()]).await?;
+        // 1 means that errors were corrected.
+        if !matches!(checked.status.code(), Some(0 | 1)) {
+            return Err(tool::failure("e2fsck", &checked));
+        }
+        tool::run("resize2fs", &[], &[self.path.as_os_str()])
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), String> {
+        let paths = [self.temporary(), self.path.clone()];
+        let removed =
+            blocking(move || paths.iter().try_for_each(|path| remove_file_if_any(path))).await;
+        removed.map_err(|why| self.failed("delete", why))
+    }
+
+    /// Returns the image's loop device. Two devices for one image would each have their own cache.
+    pub(super) async fn attach(&self) -> Result<PathBuf, String> {
+        let device = tool::run(
+            "losetup",
+            &["--find", "--show", "--nooverlap"],
+            &[self.path.as_os_str()],
+        )
+        .await;
+        device.map(PathBuf::from)
+    }
+
+    pub(super) async fn detach(&self) -> Result<(), String> {
+        match self.device().await? {
+            Some(device) => tool::run("losetup", &["--detach"], &[device.as_os_str()])
+                .await
+                .map(drop),
+            None => Ok(()),
+        }
+    }
+
+    async fn device(&self) -> Result<Option<PathBuf>, String> {
+        let options = ["--list", "--noheadings", "--output", "NAME", "--associated"];
+        let listed = tool::run("losetup", &options, &[self.path.as_os_str()]).await?;
+        Ok(listed.lines().next().map(PathBuf::from))
+    }
+
+    fn temporary(&self) -> PathBuf {
+        self.path.with_extension("new")
+    }
+
+    fn failed(&self, what: &str, why: impl std::fmt::Display) -> String {
+        format!("cannot {what} {}: {why}", self.path.display())
+    }
+}
+
+fn reserve(file: &File, bytes: i64) -> io::Result<()> {
+    let bytes = bytes
+        .unsigned_abs()
+        .max(BYTES_MIN)
+        .next_multiple_of(1 << 20);
+    let (present, disk) = (file.metadata()?.len(), fstatvfs(file)?);
+    let bytes = bytes.max(present);
+    let free_bytes =
+        (disk.blocks_available() * disk.fragment_size()).saturating_sub(FREE_BYTES_MIN);
+    if bytes - present > free_bytes {
+        let needed = (bytes - present) >> 20;
+        return Err(io::Error::other(format!(
+            "{needed} MiB are needed, but the disk has not that much to spare"
+        )));
+    }
+    let length = i64::try_from(bytes).map_err(io::Error::other)?;
+    // The size changes only if all of the space is there.
+    fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, length)?;
+    file.set_len(bytes)?;
+    file.sync_all()
+}
