@@ -1,126 +1,85 @@
-//! The task of one pod: looks, asks the plan, does what it says, reports what changed.
+//! The task of one pod: observes it, asks the plan, does what that says, and reports what has changed.
+//!
+//! Each state of the pod is a type of its own, in a child module. [`Worker`] only calls them in the right order.
 
+mod context;
+mod creation;
 mod desired;
 mod events;
+mod eviction;
 mod images;
+mod network;
 mod resize;
+mod runs;
 mod sandbox;
+mod shared;
 mod start;
+mod status;
 mod stop;
-mod storage;
-mod usage;
+mod volumes;
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_podspec::Surroundings;
-use fairlead_runtime::{Config, Machine, PodNetwork, PodState, Runtime, Runtimes};
-use fairlead_shim::PodCgroups;
-use fairlead_shim::protocol::{ContainerState, Phase};
-use fairlead_volumes::{Renewal, TokenIssuer};
+use fairlead_api::error_chain;
+use fairlead_files::remove_tree_if_any;
+use fairlead_podspec::roles;
+use fairlead_runtime::{PodState, Runtime};
+use fairlead_shim::protocol::Phase;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
-use tokio::sync::{mpsc, watch};
-use tokio::task::AbortHandle;
+use k8s_openapi::api::core::v1::Pod;
+use tokio::sync::watch;
 
-use crate::Offer;
-use crate::ledger::Ledger;
-use crate::pod::{Action, Failure, StatusContext, View, Wait, failure, plan, status};
-use crate::probes::Probes;
-use crate::report::Report;
-pub(crate) use desired::{Desired, Ending};
-use events::Events;
-use resize::Resizing;
+use self::context::Context;
+use self::creation::{Creation, NO_TARGET};
+pub(crate) use self::desired::{Desired, Ending};
+use self::eviction::Eviction;
+use self::network::Network;
+use self::resize::Resizing;
+use self::runs::Runs;
+use self::sandbox::SandboxSetup;
+pub(crate) use self::shared::Shared;
+use self::start::Starts;
+use self::status::{StatusReporter, has_ended};
+use self::stop::{Stops, post_start};
+use self::volumes::PodVolumes;
+use crate::pod::{Action, View, failure, plan};
+use crate::probes::{Probes, Target};
 
-/// A pod is looked at this often even if nothing happens.
+/// A pod is synced this often even if nothing happens.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
-/// What would not go is tried again after this long.
+/// A failed removal is tried again after this long.
 const REMOVAL_RETRY: Duration = Duration::from_secs(1);
-
-/// What all workers of a node share.
-pub(crate) struct Shared {
-    pub(crate) config: Arc<Config>,
-    pub(crate) runtimes: Arc<Runtimes>,
-    pub(crate) devices: crate::devices::Devices,
-    pub(crate) offer: watch::Sender<Offer>,
-    /// What all pods together may request.
-    pub(crate) allocatable: fairlead_api::footprint::Amounts,
-    pub(crate) images: Arc<fairlead_images::Images>,
-    pub(crate) network: Arc<dyn PodNetwork>,
-    pub(crate) issuer: Arc<dyn TokenIssuer>,
-    pub(crate) storage: Arc<fairlead_volumes::Storage>,
-    /// Looks into volumes, which may hang. The key is the volume's path on the node.
-    pub(crate) lookups: fairlead_volumes::Turns<PathBuf>,
-    pub(crate) reports: mpsc::Sender<Report>,
-    pub(crate) machine: Machine,
-    pub(crate) ledger: Ledger,
-    pub(crate) layers_dir: PathBuf,
-    pub(crate) cgroups: fairlead_shim::Mounts,
-}
-
-impl Shared {
-    pub(crate) fn groups_of(&self, uid: &str) -> PodCgroups {
-        PodCgroups::of_pod(
-            &self.cgroups,
-            &self.config.cgroup_prefix,
-            &self.config.cgroup_v2,
-            uid,
-        )
-    }
-}
 
 /// One pod's task.
 pub(crate) struct Worker {
-    shared: Arc<Shared>,
-    runtime: Arc<dyn Runtime>,
-    /// Why the pod cannot start, if the node lacks the runtime that it asks for.
-    missing_runtime: Option<String>,
-    /// The runs that a reboot has taken from the runtime.
-    recalled: Vec<ContainerState>,
-    uid: String,
-    namespace: String,
-    name: String,
+    cx: Context,
     desired: watch::Receiver<Desired>,
-    /// As the runtime has it.
-    state: watch::Receiver<PodState>,
-    /// For those who ask about the pod from outside.
-    published: watch::Sender<PodState>,
+    runs: Runs,
+    sandbox: SandboxSetup,
+    network: Network,
+    volumes: PodVolumes,
+    starts: Starts,
+    stops: Stops,
     probes: Probes,
-    pulls: images::Pulls,
-    events: Events,
-    tokens: Renewal,
     resizing: Resizing,
-    /// Whether the pod has run to its end, and so holds no resources.
-    has_finished: bool,
-    waits: BTreeMap<String, Wait>,
-    /// How many seconds containers were given to stop, by id.
-    stopping: BTreeMap<String, i64>,
-    /// What runs before containers are stopped, by id.
-    hooks: BTreeMap<String, AbortHandle>,
-    /// Why the pod must go that wrote too much.
-    evicted: Option<Failure>,
-    usage_check_at: Timestamp,
-    /// Why the pod has failed, once that has been told.
-    failure: Option<Failure>,
-    sandbox_failures: u32,
-    sandbox_retry_at: Option<Timestamp>,
-    /// Whether the sandbox failed for lack of something that a volume holds.
-    awaits_volume: bool,
-    mounting: storage::Mounting,
-    /// Why something of the pod would last not go.
-    removal_failure: Option<String>,
-    /// The primary family's first; none before the pod has its network.
-    pod_ips: Vec<IpAddr>,
-    start_time: Timestamp,
-    reported: Option<PodStatus>,
+    eviction: Eviction,
+    status: StatusReporter,
+}
+
+/// What comes after a step.
+enum Step {
+    /// Nothing is left of the pod.
+    Gone,
+    /// What was done may call for more.
+    Again,
+    /// Until something happens, or that time.
+    Wait(Option<Timestamp>),
 }
 
 impl Worker {
-    /// Takes up a pod, running or not. `published` is kept up to date with its state. Ends when
-    /// nothing is left of the pod (true), or when nobody wants to know any more (false).
+    /// Takes up a pod, running or not, and keeps `published` up to date with its state. Returns true when nothing is
+    /// left of the pod, and false when the agent ends.
     pub(crate) async fn run(
         shared: Arc<Shared>,
         (runtime, missing_runtime): (Arc<dyn Runtime>, Option<String>),
@@ -128,67 +87,48 @@ impl Worker {
         published: watch::Sender<PodState>,
     ) -> bool {
         let pod = Arc::clone(&desired.borrow_and_update().pod);
-        let uid = pod.metadata.uid.clone().unwrap_or_default();
-        let namespace = pod.metadata.namespace.clone().unwrap_or_default();
-        let name = pod.metadata.name.clone().unwrap_or_default();
-        let events = Events::new(shared.reports.clone(), &namespace, &name, &uid);
-        let probes = Probes::new(&uid, Arc::clone(&runtime), events.on_probe_failure());
-        let known = pod
-            .status
-            .as_ref()
-            .and_then(|status| status.start_time.clone());
-        let tokens = Renewal::new(&pod, &shared.config.pod_data_dir(&uid));
-        let resizing = Resizing::load(&pod, &shared.config.pod_data_dir(&uid));
+        let cx = Context::new(shared, runtime, &pod);
         let mut worker = Self {
-            runtime,
-            missing_runtime,
-            recalled: Vec::new(),
-            uid,
-            namespace,
-            name,
             desired,
-            state: watch::Sender::new(PodState::default()).subscribe(),
-            published,
-            probes,
-            pulls: images::Pulls::default(),
-            events,
-            tokens,
-            resizing,
-            has_finished: has_ended(&pod),
-            waits: BTreeMap::new(),
-            stopping: BTreeMap::new(),
-            hooks: BTreeMap::new(),
-            evicted: usage::known_eviction(&pod),
-            usage_check_at: Timestamp::now(),
-            failure: None,
-            sandbox_failures: 0,
-            sandbox_retry_at: None,
-            awaits_volume: false,
-            mounting: storage::Mounting::Idle,
-            removal_failure: None,
-            pod_ips: Vec::new(),
-            start_time: known.map_or_else(Timestamp::now, |time| time.0),
-            reported: None,
-            shared,
+            runs: Runs::new(published),
+            sandbox: SandboxSetup::new(missing_runtime),
+            network: Network::default(),
+            volumes: PodVolumes::new(&cx, &pod),
+            starts: Starts::default(),
+            stops: Stops::default(),
+            probes: Probes::new(
+                &cx.uid,
+                Arc::clone(&cx.runtime),
+                cx.events.on_probe_failure(),
+            ),
+            resizing: Resizing::load(&pod, &cx.data_dir()),
+            eviction: Eviction::new(&pod),
+            status: StatusReporter::new(&pod),
+            cx,
         };
         let is_gone = worker.serve().await;
-        worker.shared.ledger.release(&worker.uid);
+        worker.cx.shared.ledger.release(&worker.cx.uid);
         is_gone
     }
 
     async fn serve(&mut self) -> bool {
         // Before the adoption, during which a token may arrive.
-        let mut tokens = self.tokens.changes();
+        let mut tokens = self.volumes.tokens.changes();
         Box::pin(self.adopt()).await;
-        let (mut images, mut pulls) = (self.shared.images.changes(), self.pulls.changes());
+        let shared = &self.cx.shared;
+        let (mut images, mut pulls) = (shared.images.changes(), self.starts.pulled());
+        let (mut freed, mut offer) = (shared.ledger.changes(), shared.offer.subscribe());
         let mut verdicts = self.probes.changes();
-        let (mut room, mut offer) = (self.shared.ledger.changes(), self.shared.offer.subscribe());
         loop {
             // Boxed, so that a waiting pod does not hold the memory of its largest step.
             let wake_at = match Box::pin(self.step()).await {
-                Step::Gone => return true,
-                Step::Again => continue,
-                Step::Wait(wake_at) => wake_at,
+                Ok(Step::Gone) => return true,
+                Ok(Step::Again) => continue,
+                Ok(Step::Wait(wake_at)) => wake_at,
+                Err(message) => {
+                    self.status.report_removal_failure(&self.cx, message).await;
+                    Some(Timestamp::now() + REMOVAL_RETRY)
+                }
             };
             let sleep = wake_at.map_or(RESYNC_INTERVAL, |at| {
                 let left = Timestamp::now()
@@ -199,31 +139,60 @@ impl Worker {
             });
             tokio::select! {
                 changed = self.desired.changed() => match changed {
-                    Ok(()) => self.desire_changed(),
+                    Ok(()) => self.desired_changed(),
                     // The agent itself ends: the pod stays as it is.
                     Err(_) => return false,
                 },
-                Ok(()) = self.state.changed() => {}
+                Ok(()) = self.runs.changed() => {}
                 Ok(()) = verdicts.changed() => {}
-                Ok(()) = room.changed(), if self.resizing.refusal().is_some() => {}
-                Ok(()) = offer.changed(), if !self.waits.is_empty() => self.retry_creation(),
+                Ok(()) = freed.changed(), if self.resizing.refusal().is_some() => {}
+                Ok(()) = offer.changed(), if !self.starts.waits.is_empty() => self.retry_creation(),
                 Ok(()) = tokens.changed() => self.tokens_changed(),
-                Ok(()) = images.changed() => self.retry_images(),
-                Ok(()) = pulls.changed() => self.retry_images(),
+                Ok(()) = images.changed() => self.starts.retry_images(),
+                Ok(()) = pulls.changed() => self.starts.retry_images(),
                 () = tokio::time::sleep(sleep) => {}
             }
         }
     }
 
-    /// Looks once and does what is to be done.
-    async fn step(&mut self) -> Step {
+    /// Takes over what an earlier agent has left.
+    async fn adopt(&mut self) {
+        let (cx, desired) = (&self.cx, self.desired.borrow().clone());
+        let state = self.runs.adopt(cx, &desired.pod).await;
+        if !state.alive && state.containers.is_empty() {
+            return;
+        }
+        if let Some(first) = state.containers.first() {
+            self.status.start_time = self.status.start_time.min(first.record.created_at);
+        }
+        self.network.adopt(cx, &desired, state.alive).await;
+        if state.alive && !desired.removed {
+            self.volumes.begin(cx);
+        }
+        self.runs.publish(state);
+    }
+
+    /// Observes the pod once, and does what the plan says.
+    ///
+    /// # Errors
+    /// A part of the pod cannot be removed yet.
+    async fn step(&mut self) -> Result<Step, String> {
         let desired = self.desired.borrow().clone().hurried();
-        if let Some(ending) = desired.ending.as_ref().filter(|_| !self.has_finished) {
-            self.evicted.get_or_insert_with(|| ending.failure.clone());
+        if let Some(ending) = desired
+            .ending
+            .as_ref()
+            .filter(|_| !self.status.has_finished)
+        {
+            self.eviction
+                .failure
+                .get_or_insert_with(|| ending.failure.clone());
         }
         let state = self.observe(&desired).await;
-        if let Err(message) = self.release_if_ended(&desired, &state).await {
-            return self.cannot_remove(message).await;
+        if self.status.is_over(&desired.pod) && !state.alive {
+            // Another pod or another node may need them.
+            let freed = self.cx.shared.devices.release(&self.cx.uid);
+            freed.map_err(|error| format!("cannot free the devices: {error}"))?;
+            self.volumes.release(&self.cx).await?;
         }
         if !desired.leaving
             && !state.alive
@@ -231,137 +200,126 @@ impl Worker {
             && has_ended(&desired.pod)
         {
             // It ended before this node knew of it, and must not run again.
-            return Step::Wait(None);
+            return Ok(Step::Wait(None));
         }
         let resize_at = self.resize(&desired, &state).await;
-        let desired = self.as_allocated(&desired);
-        let usage_check_at = self.check_usage(&desired, &state).await;
-        let verdicts = self.probes.verdicts();
+        let (cx, desired) = (&self.cx, self.resizing.as_allocated(&desired));
+        let usage_check_at = self.eviction.check_usage(cx, &desired, &state).await;
         let (plan, status, failure) = {
-            let view = self.view(&desired, &state, &verdicts);
-            (plan(&view), self.status(&desired, &view), failure(&view))
+            let view = View {
+                pod: &desired.pod,
+                now: Timestamp::now(),
+                start_time: self.status.start_time,
+                leaving: desired.leaving,
+                removed: desired.removed,
+                alive: state.alive,
+                sandbox_retry_at: self.sandbox.retry_at,
+                containers: &state.containers,
+                waits: &self.starts.waits,
+                stopping: &self.stops.graces_s,
+                verdicts: &self.probes.verdicts(),
+                evicted: self.eviction.failure.as_ref(),
+                sizes: &self.resizing.sizes,
+            };
+            let status = self
+                .status
+                .compute(cx, &view, &self.network, &self.resizing);
+            (plan(&view), status, failure(&view))
         };
-        if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
-            self.has_finished = true;
-            self.shared.ledger.release(&self.uid);
-        }
-        self.report(&desired, status).await;
-        self.tell_failure(&desired, failure).await;
-        self.events.backing_off(&plan.backing_off).await;
+        self.status.report(cx, &desired.pod, status).await;
+        self.status.report_failure(cx, &desired.pod, failure).await;
+        self.status.report_back_offs(cx, &plan.backing_off).await;
         let mut again = false;
         for action in plan.actions {
-            again |= match action {
-                Action::RunSandbox => {
-                    self.run_sandbox(&desired).await;
-                    true
-                }
-                Action::Start {
-                    name,
-                    attempt,
-                    backoff_s,
-                } => {
-                    self.start(&desired, &name, attempt, backoff_s).await;
-                    true
-                }
-                Action::Stop {
-                    name,
-                    id,
-                    grace_s,
-                    reason,
-                } => {
-                    self.stop(&desired, &name, &id, grace_s, &reason).await;
-                    false
-                }
-                Action::Remove { id } => {
-                    self.remove_run(&id).await;
-                    false
-                }
-                Action::StopSandbox => match self.stop_sandbox().await {
-                    Ok(()) => true,
-                    Err(message) => return self.cannot_remove(message).await,
-                },
-                Action::TearDown => match self.tear_down().await {
-                    Ok(()) => return Step::Gone,
-                    Err(message) => return self.cannot_remove(message).await,
-                },
-            };
+            match self.perform(action, &desired).await? {
+                Step::Gone => return Ok(Step::Gone),
+                Step::Again => again = true,
+                Step::Wait(_) => {}
+            }
         }
-        // A pull error becomes a back-off a moment later, without anything happening.
-        let shown = self
-            .waits
-            .values()
-            .map(|wait| wait.failed_at + Duration::from_secs(1));
-        let next_look = shown.filter(|at| *at > Timestamp::now()).min();
-        let looks = next_look.into_iter().chain(usage_check_at).chain(resize_at);
-        let wake_at = plan.wake_at.into_iter().chain(looks).min();
-        if again {
+        let times = [
+            plan.wake_at,
+            self.starts.status_changes_at(),
+            usage_check_at,
+            resize_at,
+        ];
+        Ok(if again {
             Step::Again
         } else {
-            Step::Wait(wake_at)
+            Step::Wait(times.into_iter().flatten().min())
+        })
+    }
+
+    async fn perform(&mut self, action: Action, desired: &Desired) -> Result<Step, String> {
+        let cx = &self.cx;
+        match action {
+            Action::RunSandbox => {
+                let (network, volumes, runs) =
+                    (&mut self.network, &mut self.volumes, &mut self.runs);
+                if let Some(rejection) = self.sandbox.run(cx, desired, network, volumes, runs).await
+                {
+                    self.eviction.failure = Some(rejection);
+                }
+                Ok(Step::Again)
+            }
+            Action::Start {
+                name,
+                attempt,
+                backoff_s,
+            } => {
+                let creation = Creation {
+                    cx,
+                    desired,
+                    network: &self.network,
+                    volumes: &self.volumes,
+                    runs: &self.runs,
+                };
+                if let Some(id) = self
+                    .starts
+                    .start(&creation, &name, attempt, backoff_s)
+                    .await
+                {
+                    self.runs.wait_until_listed(&id).await;
+                }
+                Ok(Step::Again)
+            }
+            Action::Stop {
+                name,
+                id,
+                grace_s,
+                reason,
+            } => {
+                let target = self.target(desired, &id);
+                self.stops
+                    .stop(cx, (&name, &id), target, grace_s, &reason)
+                    .await;
+                Ok(Step::Wait(None))
+            }
+            Action::Remove { id } => {
+                self.runs.remove(cx, &id).await;
+                Ok(Step::Wait(None))
+            }
+            Action::StopSandbox => self.stop_sandbox(desired).await.map(|()| Step::Again),
+            Action::TearDown => self.tear_down().await.map(|()| Step::Gone),
         }
     }
 
-    /// Tells why the pod has failed, once: an earlier agent may have done so.
-    async fn tell_failure(&mut self, desired: &Desired, failure: Option<Failure>) {
-        let status = desired.pod.status.as_ref();
-        let told = status.and_then(|status| status.reason.as_deref());
-        if let Some(failure) = &failure
-            && self.failure.is_none()
-            && told != Some(failure.reason)
-        {
-            self.events.warning(failure.reason, &*failure.message).await;
-        }
-        self.failure = failure;
-    }
-
-    /// Says, once for each reason, why something of the pod would not go; it is tried again.
-    async fn cannot_remove(&mut self, message: String) -> Step {
-        if self.removal_failure.as_ref() != Some(&message) {
-            tracing::warn!(pod = self.name, uid = self.uid, message, "cannot remove");
-            let told = format!("error killing pod: {message}");
-            self.events.warning("FailedKillPod", told).await;
-            self.removal_failure = Some(message);
-        }
-        Step::Wait(Some(Timestamp::now() + REMOVAL_RETRY))
-    }
-
-    /// The pod's state now; the dead are buried, and what is new is told.
+    /// The pod's present state. Hooks and probes follow it.
     async fn observe(&mut self, desired: &Desired) -> PodState {
-        let mut state = self.latest_state();
-        let before = self.published.borrow().clone();
-        if before.alive && !state.alive {
-            tracing::warn!(pod = self.name, uid = self.uid, "the pod's shim is gone");
-            self.events
-                .warning("SandboxChanged", "the pod's shim died; restarting it")
-                .await;
-            self.rewatch().await;
-            state = self.latest_state();
+        let seen = self.runs.observe(&self.cx).await;
+        for target in seen
+            .started
+            .iter()
+            .filter_map(|id| self.target(desired, id))
+        {
+            post_start(&self.cx, target);
         }
-        if state != before {
-            self.tell_changes(desired, &before, &state).await;
-            self.published.send_replace(state.clone());
-            self.retry_waits(|wait| wait.reason == start::NO_TARGET);
+        if seen.has_changed {
+            self.starts.retry(|reason| reason == NO_TARGET);
         }
-        let ended = |state: &&ContainerState| matches!(state.phase, Phase::Exited(_));
-        for exited in state.containers.iter().filter(ended) {
-            self.stopping.remove(&exited.record.id);
-            self.hooks.remove(&exited.record.id);
-        }
-        self.probe(desired, &state);
-        state
-    }
-
-    /// The runtime's state, after the recalled runs.
-    fn latest_state(&mut self) -> PodState {
-        let mut state = self.state.borrow_and_update().clone();
-        state.containers.splice(..0, self.recalled.iter().cloned());
-        state
-    }
-
-    /// Where the agent reaches the pod.
-    fn reached_at(&self) -> Option<IpAddr> {
-        let address = *self.pod_ips.first()?;
-        Some(self.shared.network.reached_at(&self.uid, address))
+        self.stops.forget_ended(&seen.state.containers);
+        self.probe(desired, &seen.state);
+        seen.state
     }
 
     /// Keeps a probe on each container that runs.
@@ -375,9 +333,8 @@ impl Worker {
                 continue;
             };
             let id = container.record.id.as_str();
-            let spec = fairlead_podspec::roles(&desired.pod)
-                .find(|(_, spec)| spec.name == container.record.name);
-            if let (Some((_, spec)), Some(address)) = (spec, self.reached_at()) {
+            let spec = roles(&desired.pod).find(|(_, spec)| spec.name == container.record.name);
+            if let (Some((_, spec)), Some(address)) = (spec, self.network.reached_at(&self.cx)) {
                 running.push(id);
                 let known = known_verdict(&desired.pod, &container.record.url());
                 self.probes.begin(id, spec, address, started_at, known);
@@ -386,103 +343,60 @@ impl Worker {
         self.probes.keep(&running);
     }
 
-    /// Tells what has begun and ended.
-    async fn tell_changes(&mut self, desired: &Desired, before: &PodState, after: &PodState) {
-        for container in &after.containers {
-            let record = &container.record;
-            let old = before
-                .containers
-                .iter()
-                .find(|old| old.record.id == record.id);
-            let had_started = old.is_some_and(|old| !matches!(old.phase, Phase::Creating));
-            let name = &record.name;
-            match &container.phase {
-                _ if had_started => {}
-                Phase::Creating => {}
-                Phase::Running { .. } => {
-                    self.events
-                        .normal("Started", format!("Container started: {name}"))
-                        .await;
-                    self.post_start(desired, container);
-                }
-                Phase::Exited(exit) if exit.started_at.is_none() => {
-                    let message = exit.message.as_deref().unwrap_or("unknown");
-                    self.events
-                        .warning("Failed", format!("Error: {message}"))
-                        .await;
-                }
-                Phase::Exited(_) => {
-                    self.events
-                        .normal("Started", format!("Container started: {name}"))
-                        .await;
-                }
+    fn target(&self, desired: &Desired, id: &str) -> Option<Target> {
+        let address = self.network.reached_at(&self.cx)?;
+        self.runs.target(&self.cx, &desired.pod, id, address)
+    }
+
+    /// Returns when to try again.
+    async fn resize(&mut self, desired: &Desired, state: &PodState) -> Option<Timestamp> {
+        if desired.leaving || self.status.has_finished {
+            self.resizing.cancel();
+            return None;
+        }
+        let cx = &self.cx;
+        // The downward API shows the allocated resources.
+        let renew = |allocated: &Desired| {
+            if state.alive {
+                self.volumes
+                    .renew(cx, allocated, &self.network.surroundings(cx));
             }
-        }
-    }
-
-    fn view<'a>(
-        &'a self,
-        desired: &'a Desired,
-        state: &'a PodState,
-        verdicts: &'a BTreeMap<String, crate::pod::Verdict>,
-    ) -> View<'a> {
-        View {
-            pod: &desired.pod,
-            now: Timestamp::now(),
-            start_time: self.start_time,
-            leaving: desired.leaving,
-            removed: desired.removed,
-            alive: state.alive,
-            sandbox_retry_at: self.sandbox_retry_at,
-            containers: &state.containers,
-            waits: &self.waits,
-            stopping: &self.stopping,
-            verdicts,
-            evicted: self.evicted.as_ref(),
-            sizes: &self.resizing.sizes,
-        }
-    }
-
-    fn status(&self, desired: &Desired, view: &View<'_>) -> PodStatus {
-        let empty = PodStatus::default();
-        let previous = match &self.reported {
-            Some(status) => status,
-            None => desired.pod.status.as_ref().unwrap_or(&empty),
         };
-        let termination_message =
-            |state: &ContainerState| stop::termination_message(&desired.pod, state);
-        let context = StatusContext {
-            node_ips: &self.shared.config.node_ips,
-            pod_ips: &self.pod_ips,
-            previous,
-            resize_refusal: self.resizing.refusal(),
-            resize_error: self.resizing.error(),
-            termination_message: &termination_message,
-        };
-        status(view, &context)
+        self.resizing.resize(cx, desired, state, renew).await
     }
 
-    /// Reports a status that is new. That it arrives is the receiver's care.
-    async fn report(&mut self, desired: &Desired, status: PodStatus) {
-        // A pod known only by what it left running has no spec to speak of.
-        if desired.pod.spec.is_none() || self.reported.as_ref() == Some(&status) {
-            return;
+    /// Stops the sandbox of a pod whose work is done. Its containers' exits stay known.
+    async fn stop_sandbox(&mut self, desired: &Desired) -> Result<(), String> {
+        let cx = &self.cx;
+        self.volumes.tokens.end();
+        let stopped = cx.runtime.stop_sandbox(&cx.uid).await;
+        stopped.map_err(|error| error_chain(&error))?;
+        self.runs.sandbox_stopped(cx).await;
+        self.eviction.free_disk(cx, &desired.pod).await;
+        Network::detach(cx).await
+    }
+
+    /// Removes everything of the pod.
+    async fn tear_down(&mut self) -> Result<(), String> {
+        let cx = &self.cx;
+        let stopped = cx.runtime.stop_sandbox(&cx.uid).await;
+        stopped.map_err(|error| error_chain(&error))?;
+        Network::detach(cx).await?;
+        let removed = cx.runtime.remove_sandbox(&cx.uid).await;
+        removed.map_err(|error| error_chain(&error))?;
+        // First, or the removal of the pod's directory would reach into its volumes.
+        self.volumes.release(cx).await?;
+        for dir in [cx.data_dir(), cx.log_dir()] {
+            remove_tree_if_any(&dir)
+                .map_err(|error| format!("cannot remove {}: {error}", dir.display()))?;
         }
-        self.reported = Some(status.clone());
-        let report = Report::Status {
-            namespace: self.namespace.clone(),
-            name: self.name.clone(),
-            uid: self.uid.clone(),
-            status: Box::new(status),
-        };
-        // The receiver is gone only when the agent ends, and then nobody is left to tell.
-        let _ = self.shared.reports.send(report).await;
+        Ok(())
     }
 
-    fn desire_changed(&mut self) {
+    fn desired_changed(&mut self) {
         let desired = self.desired.borrow_and_update().clone();
         self.retry_creation();
-        self.retry_images();
+        self.starts.retry_images();
         if !desired.leaving {
             self.renew_volumes(&desired);
         }
@@ -491,7 +405,7 @@ impl Worker {
     fn tokens_changed(&mut self) {
         let desired = self.desired.borrow().clone();
         self.retry_creation();
-        // A pod that is leaving may need the API until its last moment.
+        // A terminating pod may need the API until its last moment.
         if !desired.removed {
             self.renew_volumes(&desired);
         }
@@ -499,65 +413,19 @@ impl Worker {
 
     /// Ends the back-off of everything that lacked an object or a token.
     fn retry_creation(&mut self) {
-        self.retry_waits(|wait| wait.reason.starts_with("Create"));
-        if self.awaits_volume {
-            self.sandbox_retry_at = None;
+        self.starts.retry(|reason| reason.starts_with("Create"));
+        if self.volumes.has_failed {
+            self.sandbox.retry_at = None;
         }
     }
 
-    /// Brings the volumes of a running pod up to date. A volume that cannot follow keeps what it has.
     fn renew_volumes(&self, desired: &Desired) {
-        if !self.published.borrow().alive {
-            return;
-        }
-        let (desired, surroundings) = (self.as_allocated(desired), self.surroundings());
-        let volumes = self.volumes(&desired, &surroundings);
-        if let Err(error) = volumes.prepare() {
-            tracing::warn!(pod = self.name, %error, "cannot renew the pod's volumes");
-        }
-        self.record_tokens(&volumes);
-    }
-
-    /// Lets containers that wait for something be tried again at once.
-    fn retry_waits(&mut self, which: impl Fn(&Wait) -> bool) {
-        let now = Timestamp::now();
-        self.waits
-            .values_mut()
-            .filter(|wait| which(wait))
-            .for_each(|wait| wait.retry_at = now);
-    }
-
-    fn surroundings(&self) -> Surroundings {
-        let machine = &self.shared.machine;
-        let network = &self.shared.network;
-        Surroundings {
-            node_name: self.shared.config.node_name.to_string(),
-            node_ips: self.shared.config.node_ips.clone(),
-            pod_ips: self.pod_ips.clone(),
-            node_cpu_milli: machine.cpu_milli(),
-            node_memory_bytes: machine.memory_bytes,
-            services: network.services(&self.uid, &self.namespace),
+        if self.runs.is_alive() {
+            let (cx, allocated) = (&self.cx, self.resizing.as_allocated(desired));
+            self.volumes
+                .renew(cx, &allocated, &self.network.surroundings(cx));
         }
     }
-}
-
-/// What comes after a step.
-enum Step {
-    /// Nothing is left of the pod.
-    Gone,
-    /// What was done may call for more.
-    Again,
-    /// Until something happens, or that time.
-    Wait(Option<Timestamp>),
-}
-
-/// Whether the API says that the pod has run to its end.
-fn has_ended(pod: &Pod) -> bool {
-    let phase = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
 }
 
 /// What the API knows of a container run: `(started, ready)`. An agent that was restarted goes

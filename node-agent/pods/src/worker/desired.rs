@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fairlead_podspec::Objects;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::pod::Failure;
 
@@ -35,6 +35,11 @@ impl Desired {
             pod: Arc::new(pod),
             objects,
         }
+    }
+
+    /// Whether the pod's spec sets a flag.
+    pub(super) fn sets(&self, flag: impl Fn(&PodSpec) -> Option<bool>) -> bool {
+        self.pod.spec.as_ref().and_then(flag) == Some(true)
     }
 
     /// Puts the grace of an [`Ending`] into the pod, where the plan reads it.

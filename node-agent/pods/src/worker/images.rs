@@ -16,9 +16,9 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use super::events::Reporter;
-use super::start::Obstacle;
-use super::{Desired, Worker};
+use super::events::Events;
+use super::start::{Obstacle, Waits};
+use super::{Context, Desired};
 use crate::pod::{BACKOFF_S_MAX, Wait, next_backoff_s};
 
 /// How often a long pull reports its progress.
@@ -46,10 +46,33 @@ struct Pull {
     task: AbortHandle,
 }
 
-impl Pulls {
-    /// Changes whenever one of the pod's pulls has ended.
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
-        self.ended.subscribe()
+impl Attempt {
+    /// Reports a failure, and returns the wait that follows it.
+    async fn back_off(&mut self, cx: &Context, obstacle: Obstacle) -> Wait {
+        let Obstacle { reason, message } = obstacle;
+        let event = match reason {
+            "InvalidImageName" => "InspectFailed",
+            "ErrImageNeverPull" => reason,
+            _ => "Failed",
+        };
+        cx.events.warning(event, message.as_str()).await;
+        cx.events
+            .warning("Failed", format!("Error: {reason}"))
+            .await;
+        if self.pull.take().is_some() {
+            let message = format!("Back-off pulling image {:?}", self.request.name);
+            cx.events.normal("BackOff", message).await;
+        }
+        let now = Timestamp::now();
+        self.delay_s = next_backoff_s(self.delay_s);
+        self.retry_at = now + SignedDuration::from_secs(self.delay_s.into());
+        Wait {
+            reason,
+            message,
+            failed_at: now,
+            retry_at: self.retry_at,
+            delay_s: self.delay_s,
+        }
     }
 }
 
@@ -59,10 +82,17 @@ impl Drop for Pull {
     }
 }
 
-impl Worker {
+impl Pulls {
+    /// Changes whenever one of the pod's pulls has ended.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.ended.subscribe()
+    }
+
     /// Lays out the container's image volumes, and returns its own image. `None` means that it waits for one.
     pub(super) async fn images_of(
         &mut self,
+        cx: &Context,
+        waits: &mut Waits,
         desired: &Desired,
         container: &Container,
     ) -> Result<Option<Arc<Image>>, Obstacle> {
@@ -80,16 +110,18 @@ impl Worker {
                 reason: "CreateContainerError",
                 message: format!("image volume {:?}: {why}", mount.name),
             };
-            let dir = self.data_dir().join("volumes").join(&mount.name);
+            let dir = cx.data_dir().join("volumes").join(&mount.name);
             if !dir.exists() {
                 let wanted = (source.reference.as_deref(), source.pull_policy.as_deref());
                 // A runtime of the CRI cannot lay an image out, so the node's own store pulls it.
-                let store = self.shared.runtimes.embedded();
-                let Some(image) = self.obtain(&store, desired, &container.name, wanted).await
+                let store = cx.shared.runtimes.embedded();
+                let Some(image) = self
+                    .obtain(cx, waits, &store, desired, &container.name, wanted)
+                    .await
                 else {
                     return Ok(None);
                 };
-                let laid_out = self.shared.images.flatten(image, dir.clone()).await;
+                let laid_out = cx.shared.images.flatten(image, dir.clone()).await;
                 laid_out.map_err(|error| unusable(&error))?;
             }
             if let Some(path) = mount
@@ -105,14 +137,14 @@ impl Worker {
             container.image_pull_policy.as_deref(),
         );
         Ok(self
-            .obtain(&Arc::clone(&self.runtime), desired, &container.name, wanted)
+            .obtain(cx, waits, &cx.runtime, desired, &container.name, wanted)
             .await)
     }
 
     /// Lets the containers that wait for an image look again. This starts no pull before its back-off ends.
-    pub(super) fn retry_images(&mut self) {
-        for (container, wait) in &mut self.waits {
-            if self.pulls.attempts.contains_key(container) {
+    pub(super) fn retry(&self, waits: &mut Waits) {
+        for (container, wait) in waits {
+            if self.attempts.contains_key(container) {
                 wait.retry_at = Timestamp::now();
             }
         }
@@ -121,6 +153,8 @@ impl Worker {
     /// Returns the image, or leaves a [`Wait`] for the container.
     async fn obtain(
         &mut self,
+        cx: &Context,
+        waits: &mut Waits,
         store: &Arc<dyn Runtime>,
         desired: &Desired,
         container: &str,
@@ -136,7 +170,7 @@ impl Worker {
             },
             secrets,
         };
-        let earlier = self.pulls.attempts.remove(container);
+        let earlier = self.attempts.remove(container);
         let earlier = earlier.filter(|attempt| attempt.request == request);
         let mut attempt = earlier.unwrap_or(Attempt {
             request,
@@ -144,14 +178,16 @@ impl Worker {
             delay_s: 0,
             retry_at: Timestamp::MIN,
         });
-        match self.advance(store, &mut attempt, &unusable).await {
+        match self.advance(cx, store, &mut attempt, &unusable).await {
             Ok(Some(image)) => return Some(image),
             Ok(None) => {}
-            Err(obstacle) => self.back_off(container, &mut attempt, obstacle).await,
+            Err(obstacle) => {
+                waits.insert(container.to_owned(), attempt.back_off(cx, obstacle).await);
+            }
         }
         let now = Timestamp::now();
         // During a retry, the container keeps showing the last failure.
-        let wait = self.waits.entry(container.to_owned()).or_insert(Wait {
+        let wait = waits.entry(container.to_owned()).or_insert(Wait {
             reason: "ContainerCreating",
             message: String::new(),
             failed_at: now,
@@ -163,13 +199,14 @@ impl Worker {
             Some(_) => now + SignedDuration::from_secs(BACKOFF_S_MAX.into()),
             None => attempt.retry_at,
         };
-        self.pulls.attempts.insert(container.to_owned(), attempt);
+        self.attempts.insert(container.to_owned(), attempt);
         None
     }
 
     /// Takes a pull's outcome, finds the image on the node, or starts a pull. An error is a new failure.
     async fn advance(
         &self,
+        cx: &Context,
         store: &Arc<dyn Runtime>,
         attempt: &mut Attempt,
         unusable_secrets: &[String],
@@ -196,7 +233,7 @@ impl Worker {
                 let message = format!(
                     "Container image {name:?} already present on machine and can be accessed by the pod"
                 );
-                self.events.normal("Pulled", message).await;
+                cx.events.normal("Pulled", message).await;
                 Ok(Some(image))
             }
             _ if attempt.pull.is_some() || attempt.retry_at > Timestamp::now() => Ok(None),
@@ -212,7 +249,7 @@ impl Worker {
             }),
             Ok(None) => {
                 attempt.pull = Some(
-                    self.start_pull(Arc::clone(store), request, unusable_secrets)
+                    self.start_pull(cx, Arc::clone(store), request, unusable_secrets)
                         .await,
                 );
                 Ok(None)
@@ -222,6 +259,7 @@ impl Worker {
 
     async fn start_pull(
         &self,
+        cx: &Context,
         store: Arc<dyn Runtime>,
         request: Request,
         unusable_secrets: &[String],
@@ -232,53 +270,25 @@ impl Worker {
                 unusable_secrets.join(", ")
             );
             let reason = "FailedToRetrieveImagePullSecret";
-            self.events.warning(reason, message).await;
+            cx.events.warning(reason, message).await;
         }
-        let reporter = self.events.reporter();
-        let ended = self.pulls.ended.clone();
+        let events = cx.events.clone();
+        let ended = self.ended.clone();
         let (sender, outcome) = oneshot::channel();
         let task = tokio::spawn(async move {
             // Nobody receives it if the pod has gone.
-            let _ = sender.send(pull(&*store, &request, &reporter).await);
+            let _ = sender.send(pull(&*store, &request, &events).await);
             ended.send_replace(());
         });
         let task = task.abort_handle();
         Pull { outcome, task }
-    }
-
-    async fn back_off(&mut self, container: &str, attempt: &mut Attempt, obstacle: Obstacle) {
-        let Obstacle { reason, message } = obstacle;
-        let event = match reason {
-            "InvalidImageName" => "InspectFailed",
-            "ErrImageNeverPull" => reason,
-            _ => "Failed",
-        };
-        self.events.warning(event, message.as_str()).await;
-        self.events
-            .warning("Failed", format!("Error: {reason}"))
-            .await;
-        if attempt.pull.take().is_some() {
-            let message = format!("Back-off pulling image {:?}", attempt.request.name);
-            self.events.normal("BackOff", message).await;
-        }
-        let now = Timestamp::now();
-        attempt.delay_s = next_backoff_s(attempt.delay_s);
-        attempt.retry_at = now + SignedDuration::from_secs(attempt.delay_s.into());
-        let wait = Wait {
-            reason,
-            message,
-            failed_at: now,
-            retry_at: attempt.retry_at,
-            delay_s: attempt.delay_s,
-        };
-        self.waits.insert(container.to_owned(), wait);
     }
 }
 
 async fn pull(
     store: &dyn Runtime,
     request: &Request,
-    events: &Reporter,
+    events: &Events,
 ) -> Result<Arc<Image>, String> {
     let (name, started, progress) = (&request.name, Instant::now(), Progress::default());
     events

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
-use super::{Desired, Shared, Worker, has_ended};
+use super::{Context, Desired};
 use crate::ledger::Refusal;
 use crate::pod::{Adjustment, Sizes, desired_requests};
 
@@ -54,54 +54,43 @@ impl Resizing {
     pub(super) fn error(&self) -> Option<&str> {
         self.failure.as_ref().map(|(_, error)| error.as_str())
     }
-}
 
-impl Shared {
-    /// Enters a pod in the ledger. All pods are entered before any worker starts, so that no resize takes the
-    /// resources of a pod that is still being adopted.
-    pub(crate) fn reserve(&self, uid: &str, pod: &Pod) {
-        if !has_ended(pod) {
-            let sizes = Resizing::load(pod, &self.config.pod_data_dir(uid)).sizes;
-            self.ledger.hold(uid, &sizes.held(pod));
-        }
-    }
-}
-
-impl Worker {
     /// The desired state with the allocated resources: containers and volumes must not see any others.
     pub(super) fn as_allocated(&self, desired: &Desired) -> Desired {
         Desired {
-            pod: self.resizing.sizes.as_allocated(&desired.pod),
+            pod: self.sizes.as_allocated(&desired.pod),
             ..desired.clone()
         }
     }
 
-    /// Brings the pod's allocation and its cgroups towards the spec. Returns when to try again.
+    /// Forgets a refused resize of a pod that is ending.
+    pub(super) fn cancel(&mut self) {
+        self.refusal = None;
+    }
+
+    /// Brings the pod's allocation and its cgroups towards the spec. Returns when to try again. `on_allocated` gets
+    /// a new allocation before the resize is reported as complete.
     pub(super) async fn resize(
         &mut self,
+        cx: &Context,
         desired: &Desired,
         state: &PodState,
+        on_allocated: impl FnOnce(&Desired),
     ) -> Option<Timestamp> {
-        if desired.leaving || self.has_finished {
-            self.resizing.refusal = None;
-            return None;
-        }
-        let is_allocated = self.allocate(desired, state).await;
+        let is_allocated = self.allocate(cx, desired, state).await;
         let mut is_done = true;
         if state.alive {
-            self.resizing.sizes.forget_ended(&state.containers);
+            self.sizes.forget_ended(&state.containers);
             // First the file: if the agent dies in between, the next one repeats the writes.
-            self.save_sizes();
-            is_done = self.adjust(&desired.pod, state).await;
+            self.save_sizes(cx);
+            is_done = self.adjust(cx, &desired.pod, state).await;
         }
-        let sizes = &self.resizing.sizes;
+        let sizes = &self.sizes;
         if sizes.resizing.is_some() {
-            self.shared
-                .ledger
-                .hold(&self.uid, &sizes.held(&desired.pod));
+            cx.shared.ledger.hold(&cx.uid, &sizes.held(&desired.pod));
         }
         if is_allocated {
-            self.renew_volumes(desired);
+            on_allocated(&self.as_allocated(desired));
         }
         if let Some(generation) = sizes.resizing.filter(|_| is_done && sizes.is_applied()) {
             let message = summary(
@@ -110,28 +99,28 @@ impl Worker {
                 generation,
                 None,
             );
-            self.events.normal("ResizeCompleted", message).await;
-            self.resizing.sizes.resizing = None;
+            cx.events.normal("ResizeCompleted", message).await;
+            self.sizes.resizing = None;
         }
         if state.alive {
-            self.save_sizes();
+            self.save_sizes(cx);
         }
         (!is_done).then(|| Timestamp::now() + RETRY)
     }
 
     /// Asks the ledger for what the spec desires. Returns whether the allocation has changed.
-    async fn allocate(&mut self, desired: &Desired, state: &PodState) -> bool {
+    async fn allocate(&mut self, cx: &Context, desired: &Desired, state: &PodState) -> bool {
         let pod = &desired.pod;
-        let before = self.resizing.refusal.take();
-        if self.resizing.sizes.grants(pod) {
+        let before = self.refusal.take();
+        if self.sizes.grants(pod) {
             return false;
         }
         let generation = pod.metadata.generation;
         let told = |verb, error| summary(verb, pod, generation.unwrap_or(0), error);
-        let Err(refusal) = self.shared.ledger.grow(&self.uid, &desired_requests(pod)) else {
-            self.resizing.sizes.allocate(pod, &state.containers);
-            self.resizing.failure = None;
-            self.events
+        let Err(refusal) = cx.shared.ledger.grow(&cx.uid, &desired_requests(pod)) else {
+            self.sizes.allocate(pod, &state.containers);
+            self.failure = None;
+            cx.events
                 .normal("ResizeStarted", told("started", None))
                 .await;
             return true;
@@ -142,22 +131,20 @@ impl Worker {
                 _ => "ResizeInfeasible",
             };
             let message = told(refusal.reason, Some(refusal.message.as_str()));
-            self.events.warning(reason, message).await;
+            cx.events.warning(reason, message).await;
         }
-        self.resizing.refusal = Some((refusal, generation));
+        self.refusal = Some((refusal, generation));
         false
     }
 
     /// Makes the writes that are due, up to the first that fails. Returns whether none did.
-    async fn adjust(&mut self, pod: &Arc<Pod>, state: &PodState) -> bool {
-        let Resizing { sizes, written, .. } = &self.resizing;
-        for step in sizes.adjustments(pod, &state.containers, *written) {
-            let Err(error) = self.apply(&step).await else {
+    async fn adjust(&mut self, cx: &Context, pod: &Arc<Pod>, state: &PodState) -> bool {
+        for step in self.sizes.adjustments(pod, &state.containers, self.written) {
+            let Err(error) = self.apply(cx, &step, state).await else {
                 continue;
             };
             // The usage in the message changes all the time; the status need not follow it.
             if self
-                .resizing
                 .failure
                 .as_ref()
                 .is_none_or(|(failed, _)| *failed != step)
@@ -168,36 +155,35 @@ impl Worker {
                         format!("attempting to set container {name:?} {error}")
                     }
                 };
-                tracing::warn!(pod = self.name, error, "cannot set a limit");
-                let sizes = &self.resizing.sizes;
+                tracing::warn!(pod = cx.name, error, "cannot set a limit");
+                let sizes = &self.sizes;
                 if let Some(generation) = sizes.resizing {
                     let message =
                         summary("error", &sizes.as_allocated(pod), generation, Some(&error));
-                    self.events.warning("ResizeError", message).await;
+                    cx.events.warning("ResizeError", message).await;
                 }
-                self.resizing.failure = Some((step, error));
+                self.failure = Some((step, error));
             }
             return false;
         }
-        self.resizing.failure = None;
+        self.failure = None;
         true
     }
 
-    async fn apply(&mut self, step: &Adjustment) -> io::Result<()> {
+    async fn apply(&mut self, cx: &Context, step: &Adjustment, state: &PodState) -> io::Result<()> {
         match step {
             Adjustment::Container { name, id, limit } => {
-                let runs = self.state.borrow().containers.clone();
-                let run = runs.iter().find(|run| run.record.id == *id);
+                let run = state.containers.iter().find(|run| run.record.id == *id);
                 let group = run.map_or(id.as_str(), |run| run.record.group());
-                self.write(Some(group.to_owned()), vec![*limit]).await?;
-                self.resizing.sizes.applied(name, limit.resource());
+                write(cx, Some(group.to_owned()), vec![*limit]).await?;
+                self.sizes.applied(name, limit.resource());
             }
             Adjustment::Pod(limits) => {
-                let before = self.resizing.written.take().map(Limits::parts);
+                let before = self.written.take().map(Limits::parts);
                 let mut changed = limits.parts().to_vec();
                 changed.retain(|part| before.is_none_or(|before| !before.contains(part)));
-                match self.write(None, changed).await {
-                    Ok(()) => self.resizing.written = Some(*limits),
+                match write(cx, None, changed).await {
+                    Ok(()) => self.written = Some(*limits),
                     // The runtime makes the pod's group with its first container.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     Err(error) => return Err(error),
@@ -207,16 +193,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Off the async threads, because the kernel reclaims memory before it accepts a lower limit.
-    async fn write(&self, container: Option<String>, limits: Vec<Limit>) -> io::Result<()> {
-        let groups = self.cgroups();
-        let set = move |limit: Limit| limit.write(&groups, container.as_deref());
-        tokio::task::spawn_blocking(move || limits.into_iter().try_for_each(set)).await?
-    }
-
-    fn save_sizes(&mut self) {
-        let path = self.data_dir().join(SIZES_FILE);
-        let Resizing { sizes, saved, .. } = &mut self.resizing;
+    fn save_sizes(&mut self, cx: &Context) {
+        let path = cx.data_dir().join(SIZES_FILE);
+        let Self { sizes, saved, .. } = self;
         if saved.as_ref() == Some(&*sizes) {
             return;
         }
@@ -224,10 +203,17 @@ impl Worker {
         match write_atomically(&path, &bytes) {
             Ok(()) => *saved = Some(sizes.clone()),
             Err(error) => {
-                tracing::warn!(pod = self.name, %error, "cannot record the pod's resources")
+                tracing::warn!(pod = cx.name, %error, "cannot record the pod's resources")
             }
         }
     }
+}
+
+/// Off the async threads, because the kernel reclaims memory before it accepts a lower limit.
+async fn write(cx: &Context, container: Option<String>, limits: Vec<Limit>) -> io::Result<()> {
+    let groups = cx.cgroups();
+    let set = move |limit: Limit| limit.write(&groups, container.as_deref());
+    tokio::task::spawn_blocking(move || limits.into_iter().try_for_each(set)).await?
 }
 
 /// The message of a resize's event, in a kubelet's form.

@@ -1,4 +1,4 @@
-//! What a pod writes to its node's disk, against what it may: `emptyDir.sizeLimit` and the limits of
+//! Why a pod must fail, and the check of its disk usage against `emptyDir.sizeLimit` and the limits of
 //! `ephemeral-storage`.
 
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use fairlead_volumes::is_in_memory;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Desired, Worker};
+use super::{Context, Desired};
 use crate::pod::Failure;
 
 /// Time between two looks, as with kubelet's eviction manager.
@@ -26,17 +26,49 @@ struct Limit {
     message: String,
 }
 
-impl Worker {
-    /// Looks whether the pod has written too much, if it is time to. Returns when it is again.
+/// Whether the node has given up the pod.
+pub(super) struct Eviction {
+    /// Why it must fail. A pod does not come back from that.
+    pub(super) failure: Option<Failure>,
+    usage_check_at: Timestamp,
+}
+
+impl Eviction {
+    pub(super) fn new(pod: &Pod) -> Self {
+        Self {
+            failure: known_eviction(pod),
+            usage_check_at: Timestamp::now(),
+        }
+    }
+
+    /// Frees the disk space of an evicted pod whose sandbox has stopped. The logs stay.
+    pub(super) async fn free_disk(&self, cx: &Context, pod: &Pod) {
+        if self
+            .failure
+            .as_ref()
+            .is_none_or(|failure| failure.reason != Failure::EVICTED)
+        {
+            return;
+        }
+        cx.remove_data("containers").await;
+        for volume in fairlead_api::storage::volumes(pod) {
+            if volume.empty_dir.is_some() {
+                cx.remove_data(&format!("volumes/{}", volume.name)).await;
+            }
+        }
+    }
+
+    /// Evicts the pod if a check is due and it has written too much. Returns the time of the next check.
     pub(super) async fn check_usage(
         &mut self,
+        cx: &Context,
         desired: &Desired,
         state: &PodState,
     ) -> Option<Timestamp> {
-        if desired.leaving || !state.alive || self.evicted.is_some() {
+        if desired.leaving || !state.alive || self.failure.is_some() {
             return None;
         }
-        let limits = limits(&desired.pod, &self.data_dir(), &state.containers);
+        let limits = limits(&desired.pod, &cx.data_dir(), &state.containers);
         if limits.is_empty() {
             return None;
         }
@@ -54,7 +86,7 @@ impl Worker {
             })
         });
         // An error is the runtime's end.
-        self.evicted = exceeded.await.ok().flatten().map(|limit| Failure {
+        self.failure = exceeded.await.ok().flatten().map(|limit| Failure {
             reason: Failure::EVICTED,
             message: limit.message,
         });
@@ -63,8 +95,8 @@ impl Worker {
     }
 }
 
-/// Why the API says that the pod was evicted or rejected, if it does: a pod does not come back from that.
-pub(super) fn known_eviction(pod: &Pod) -> Option<Failure> {
+/// Why the API says that the pod was evicted or rejected, if it does.
+fn known_eviction(pod: &Pod) -> Option<Failure> {
     let status = pod.status.as_ref()?;
     let mut reasons = [
         Failure::EVICTED,

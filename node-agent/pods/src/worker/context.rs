@@ -1,0 +1,90 @@
+//! What never changes for a worker: its pod's names and paths, its runtime, and the node.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use fairlead_api::cluster_dns;
+use fairlead_files::remove_tree_if_any;
+use fairlead_runtime::Runtime;
+use fairlead_shim::{PodCgroups, Users};
+use k8s_openapi::api::core::v1::Pod;
+
+use super::events::Events;
+use super::{Desired, Shared};
+use crate::names::Names;
+
+/// Every state of a worker gets this as `cx`.
+pub(super) struct Context {
+    pub(super) shared: Arc<Shared>,
+    pub(super) runtime: Arc<dyn Runtime>,
+    pub(super) uid: String,
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) events: Events,
+}
+
+impl Context {
+    pub(super) fn new(shared: Arc<Shared>, runtime: Arc<dyn Runtime>, pod: &Pod) -> Self {
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+        let name = pod.metadata.name.clone().unwrap_or_default();
+        Self {
+            events: Events::new(shared.reports.clone(), &namespace, &name, &uid),
+            shared,
+            runtime,
+            uid,
+            namespace,
+            name,
+        }
+    }
+
+    pub(super) fn data_dir(&self) -> PathBuf {
+        self.shared.config.pod_data_dir(&self.uid)
+    }
+
+    pub(super) fn run_dir(&self) -> PathBuf {
+        self.shared.config.pod_run_dir(&self.uid)
+    }
+
+    pub(super) fn log_dir(&self) -> PathBuf {
+        self.shared
+            .config
+            .pod_log_dir(&self.namespace, &self.name, &self.uid)
+    }
+
+    pub(super) fn cgroups(&self) -> PodCgroups {
+        self.shared.groups_of(&self.uid)
+    }
+
+    /// The pod's network namespace; `None` for a pod in the node's network.
+    pub(super) fn netns(&self, desired: &Desired) -> Option<PathBuf> {
+        (!desired.sets(|spec| spec.host_network)).then(|| self.shared.config.pod_netns(&self.uid))
+    }
+
+    /// The pod's user namespace, if it asks for one.
+    pub(super) fn users(&self, desired: &Desired) -> io::Result<Option<Users>> {
+        let has_own = desired.sets(|spec| spec.host_users.map(|shared| !shared));
+        has_own
+            .then(|| Users::allocate(&self.data_dir(), &self.run_dir()))
+            .transpose()
+    }
+
+    /// The pod's host names. A pod in the node's network has the node's.
+    pub(super) fn names(&self, desired: &Desired) -> Result<Names, String> {
+        let dns = self.shared.network.dns();
+        let domain = dns.map_or_else(|| cluster_dns::DOMAIN.to_owned(), |dns| dns.domain);
+        Names::of(&desired.pod, self.shared.config.node_name.as_str(), &domain)
+    }
+
+    /// Removes a directory below the pod's. If that fails, it goes with the pod.
+    pub(super) async fn remove_data(&self, name: &str) {
+        let dir = self.data_dir().join(name);
+        if dir.exists()
+            && let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || remove_tree_if_any(&dir)).await
+        {
+            tracing::warn!(pod = self.name, %error, "cannot remove the pod's {name}");
+        }
+    }
+}

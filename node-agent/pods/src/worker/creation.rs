@@ -1,0 +1,304 @@
+//! Creates one run of a container: its record, environment, mounts, devices and namespaces.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use fairlead_images::Image;
+use fairlead_oci::Digest;
+use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
+use fairlead_proto::device_plugin::Allocation;
+use fairlead_runtime::{Hardware, Ingredients, Namespaces, Processes, StartError};
+use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Container;
+
+use super::network::Network;
+use super::runs::Runs;
+use super::start::Obstacle;
+use super::volumes::{PodVolumes, sub_paths};
+use super::{Context, Desired};
+
+/// Below the node's data directory: profiles that pods may name.
+const SECCOMP_DIR: &str = "seccomp";
+/// The default of `terminationMessagePath`.
+const TERMINATION_MESSAGE_PATH: &str = "/dev/termination-log";
+/// The reason of an ephemeral container that waits for the container that it targets.
+pub(super) const NO_TARGET: &str = "TargetNotRunning";
+
+/// The states of a worker that a new run is made from.
+pub(super) struct Creation<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) desired: &'a Desired,
+    pub(super) network: &'a Network,
+    pub(super) volumes: &'a PodVolumes,
+    pub(super) runs: &'a Runs,
+}
+
+impl Creation<'_> {
+    /// What the runtime keeps about the run.
+    pub(super) fn record(
+        &self,
+        container: &Container,
+        image: &Image,
+        attempt: u32,
+        backoff_s: u32,
+    ) -> ContainerRecord {
+        let cx = self.cx;
+        let id = Digest::of(format!("{}/{}/{attempt}", cx.uid, container.name));
+        let data_dir = cx.data_dir();
+        let run = format!("{}-{attempt}", container.name);
+        let log_dir = cx.log_dir();
+        ContainerRecord {
+            id: id.hex().to_owned(),
+            name: container.name.clone(),
+            attempt,
+            backoff_s,
+            image: container.image.clone().unwrap_or_default(),
+            image_id: image.repo_digest.as_ref().unwrap_or(&image.id).clone(),
+            layers: image.layers.clone(),
+            writable_dir: data_dir.join("containers").join(&run),
+            log_path: log_dir.join(&container.name).join(format!("{attempt}.log")),
+            termination_message: data_dir.join("termination").join(&run),
+            stop_signal: stop_signal(container, image),
+            stdin: container.stdin == Some(true),
+            stdin_once: container.stdin_once == Some(true),
+            tty: container.tty == Some(true),
+            created_at: Timestamp::now(),
+            ..ContainerRecord::default()
+        }
+    }
+
+    fn processes_of(&self, target: &str) -> Result<Processes, Obstacle> {
+        match self
+            .runs
+            .of_container(target)
+            .map(|run| (run.record.id, run.phase))
+        {
+            Some((id, Phase::Running { pid, .. })) => Ok(Processes::Targets { id, pid }),
+            _ => Err(Obstacle {
+                reason: NO_TARGET,
+                message: format!("target container {target:?} is not running"),
+            }),
+        }
+    }
+
+    /// Prepares the files and devices of a run, and hands it to the runtime.
+    pub(super) async fn create(
+        &self,
+        container: &Container,
+        image: &Image,
+        record: &ContainerRecord,
+    ) -> Result<(), Obstacle> {
+        let Self { cx, desired, .. } = *self;
+        let grant = cx
+            .shared
+            .devices
+            .grant(&desired.pod, container)
+            .await
+            .map_err(unusable)?;
+        let surroundings = self.network.surroundings(cx);
+        let names = cx.names(desired).map_err(unusable)?;
+        let of_image = image.config.env.iter().flatten().cloned();
+        let of_devices = grant.allocations.iter().flat_map(|one| &one.envs);
+        let inherited = Vec::from_iter(
+            of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),
+        );
+        let environment = Environment::of(
+            container,
+            &desired.pod,
+            &inherited,
+            &names.kernel,
+            &desired.objects,
+            &surroundings,
+        )
+        .map_err(unusable)?;
+        let volumes = self.volumes.of(cx, desired, &surroundings);
+        volumes.prepare().map_err(unusable)?;
+        let lookups = &cx.shared.lookups;
+        volumes.check_host_paths(lookups).await.map_err(unusable)?;
+        let namespace = cx.runtime.mount_namespace(&cx.uid).map_err(unusable)?;
+        let sub_paths = (&sub_paths(cx), namespace.as_ref());
+        let mounts = volumes
+            .mounts(container, &environment, sub_paths, lookups)
+            .await;
+        let mut mounts = mounts.map_err(unusable)?;
+        let mut hardware = Hardware {
+            devices: volumes.devices(container).map_err(unusable)?,
+            numa_node: grant.numa_node,
+            ..Hardware::default()
+        };
+        for allocation in grant.allocations {
+            equip(allocation, &mut hardware, &mut mounts);
+        }
+        make_empty_file(&record.termination_message).map_err(unusable)?;
+        self.add_own_mounts(container, record, &mut mounts);
+        let from = Ingredients {
+            pod: &desired.pod,
+            container,
+            image,
+            layers_dir: &cx.shared.layers_dir,
+            seccomp_dir: &cx.shared.config.data_dir.join(SECCOMP_DIR),
+            environment: &environment,
+            machine: &cx.shared.machine,
+            namespaces: &self.namespaces(container)?,
+            id: &record.id,
+            groups: &cx.cgroups(),
+            swap: cx.shared.config.settings.swap,
+            hardware: &hardware,
+            mounts: &mounts,
+        };
+        let started = cx.runtime.start_container(&cx.uid, record, &from).await;
+        started.map_err(|error| match error {
+            StartError::Spec(error) => unusable(error),
+            StartError::Runtime(error) => Obstacle {
+                reason: "CreateContainerError",
+                message: error.to_string(),
+            },
+        })
+    }
+
+    /// Adds the files that every container has, and puts all mounts in order.
+    fn add_own_mounts(
+        &self,
+        container: &Container,
+        record: &ContainerRecord,
+        mounts: &mut Vec<BindMount>,
+    ) {
+        let Self { cx, desired, .. } = *self;
+        let message_path = container.termination_message_path.as_deref();
+        let shared_memory = if desired.sets(|spec| spec.host_ipc) {
+            "/dev/shm".into()
+        } else {
+            cx.data_dir().join("shm")
+        };
+        let own = [
+            (cx.data_dir().join("hosts"), "/etc/hosts"),
+            (cx.data_dir().join("hostname"), "/etc/hostname"),
+            (cx.data_dir().join("resolv.conf"), "/etc/resolv.conf"),
+            (shared_memory, "/dev/shm"),
+            (
+                record.termination_message.clone(),
+                message_path.unwrap_or(TERMINATION_MESSAGE_PATH),
+            ),
+        ];
+        for (source, target) in own {
+            // What the pod mounts itself goes before what it would find there.
+            if !mounts.iter().any(|mount| mount.target == target) {
+                mounts.push(BindMount {
+                    source,
+                    target: target.to_owned(),
+                    ..BindMount::default()
+                });
+            }
+        }
+        drop_covered_token(mounts);
+        // A parent must be mounted before what lies below it.
+        mounts.sort_by_key(|mount| mount.target.matches('/').count());
+    }
+
+    fn namespaces(&self, container: &Container) -> Result<Namespaces, Obstacle> {
+        let Self { cx, desired, .. } = *self;
+        let shared = cx.run_dir().join(PROCESSES);
+        Ok(Namespaces {
+            network: cx.netns(desired),
+            processes: if desired.sets(|spec| spec.host_pid) {
+                Processes::Nodes
+            } else if fs::symlink_metadata(&shared).is_ok() {
+                // A sandbox that an older agent made has none, whatever the spec says.
+                Processes::Pods(shared)
+            } else if let Some(target) = ephemeral::target(&desired.pod, &container.name) {
+                self.processes_of(target)?
+            } else {
+                Processes::Own
+            },
+            host_ipc: desired.sets(|spec| spec.host_ipc),
+            users: cx.users(desired).map_err(unusable)?,
+        })
+    }
+}
+
+fn unusable(error: impl ToString) -> Obstacle {
+    Obstacle {
+        reason: "CreateContainerConfigError",
+        message: error.to_string(),
+    }
+}
+
+/// Adds what a device plugin asks for.
+fn equip(allocation: Allocation, hardware: &mut Hardware, mounts: &mut Vec<BindMount>) {
+    for device in allocation.devices {
+        let target = PathBuf::from(device.container_path);
+        // Devices may share a control device.
+        if !hardware.devices.iter().any(|known| known.target == target) {
+            hardware.devices.push(Device {
+                source: device.host_path.into(),
+                target,
+                access: device.permissions,
+            });
+        }
+    }
+    for mount in allocation.mounts {
+        if !mounts
+            .iter()
+            .any(|known| known.target == mount.container_path)
+        {
+            mounts.push(BindMount {
+                source: mount.host_path.into(),
+                target: mount.container_path,
+                read_only: mount.read_only,
+                ..BindMount::default()
+            });
+        }
+    }
+    hardware.annotations.extend(allocation.annotations);
+    hardware
+        .cdi_devices
+        .extend(allocation.cdi_devices.into_iter().map(|device| device.name));
+}
+
+fn make_empty_file(path: &Path) -> std::io::Result<()> {
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    fs::File::create(path)?;
+    // The container may run as any user.
+    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o666))
+}
+
+/// What asks a container to end: what the pod says, else what the image says, else TERM.
+fn stop_signal(container: &Container, image: &Image) -> i32 {
+    let lifecycle = container.lifecycle.as_ref();
+    let text = lifecycle
+        .and_then(|lifecycle| lifecycle.stop_signal.as_deref())
+        .or(image.config.stop_signal.as_deref())
+        .unwrap_or_default();
+    let complete = if text.starts_with("SIG") {
+        text.to_owned()
+    } else {
+        format!("SIG{text}")
+    };
+    text.parse::<i32>()
+        .ok()
+        .filter(|number| (1..=64).contains(number))
+        .or_else(|| {
+            complete
+                .parse::<nix::sys::signal::Signal>()
+                .ok()
+                .map(|signal| signal as i32)
+        })
+        .unwrap_or(libc::SIGTERM)
+}
+
+/// Admission adds the token's mount to every container. Below a read-only volume it has no mount point, and the
+/// container would not start.
+fn drop_covered_token(mounts: &mut Vec<BindMount>) {
+    const TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+    // In most images, /var/run is a link to /run.
+    const PARENTS: [&str; 2] = ["/var/run/secrets", "/run/secrets"];
+    let covers = |mount: &BindMount| {
+        mount.read_only && PARENTS.contains(&mount.target.trim_end_matches('/'))
+    };
+    if mounts.iter().any(covers) {
+        mounts.retain(|mount| mount.target != TOKEN);
+    }
+}

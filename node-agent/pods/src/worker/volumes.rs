@@ -1,0 +1,151 @@
+//! A pod's volumes and their tokens, from the first mount to the release.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_api::storage::volumes;
+use fairlead_files::Tmpfs;
+use fairlead_podspec::Surroundings;
+use fairlead_volumes::{Renewal, SubPaths, Volumes, is_managed};
+use k8s_openapi::api::core::v1::Pod;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::{Context, Desired};
+
+/// How long a mount may take before the pod gets an event.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// What a worker knows about its pod's volumes.
+pub(super) struct PodVolumes {
+    mounting: Mounting,
+    pub(super) tokens: Renewal,
+    /// Whether the last start of the sandbox failed for a volume. A new object or token may mend that.
+    pub(super) has_failed: bool,
+}
+
+/// How far the persistent and CSI volumes are. A mount runs in a task of its own, because it may hang.
+enum Mounting {
+    Idle,
+    /// It is never cancelled, so that nothing is mounted after the pod has gone.
+    Running(JoinHandle<Result<(), String>>),
+    Done,
+}
+
+impl PodVolumes {
+    pub(super) fn new(cx: &Context, pod: &Pod) -> Self {
+        Self {
+            mounting: Mounting::Idle,
+            tokens: Renewal::new(pod, &cx.data_dir()),
+            has_failed: false,
+        }
+    }
+
+    /// Starts fetching tokens, which then arrive while the network is set up.
+    pub(super) fn begin(&mut self, cx: &Context) {
+        self.tokens.begin(&cx.shared.issuer);
+        self.has_failed = false;
+    }
+
+    /// Mounts the persistent and CSI volumes.
+    ///
+    /// # Errors
+    /// The message of the event `FailedMount`.
+    pub(super) async fn mount(&mut self, cx: &Context, desired: &Desired) -> Result<(), String> {
+        if matches!(self.mounting, Mounting::Idle) && volumes(&desired.pod).any(is_managed) {
+            let (storage, desired) = (Arc::clone(&cx.shared.storage), desired.clone());
+            self.mounting = Mounting::Running(tokio::spawn(async move {
+                storage.mount(&desired.pod, &desired.objects).await
+            }));
+        }
+        let Mounting::Running(task) = &mut self.mounting else {
+            return Ok(());
+        };
+        let Ok(ended) = timeout(WAIT_MAX, task).await else {
+            return Err(
+                "Unable to attach or mount volumes: timed out waiting for the condition".to_owned(),
+            );
+        };
+        let mounted = ended.map_err(|error| error.to_string()).flatten();
+        self.has_failed = mounted.is_err();
+        self.mounting = if mounted.is_ok() {
+            Mounting::Done
+        } else {
+            Mounting::Idle
+        };
+        mounted
+    }
+
+    /// Makes the pod's own volumes. Returns those in memory, which the runtime mounts.
+    ///
+    /// # Errors
+    /// The message of the event `FailedMount`.
+    pub(super) async fn prepare(
+        &mut self,
+        cx: &Context,
+        desired: &Desired,
+        surroundings: &Surroundings,
+    ) -> Result<Vec<Tmpfs>, String> {
+        let volumes = self.of(cx, desired, surroundings);
+        let checked = volumes.check_host_paths(&cx.shared.lookups).await;
+        let prepared = volumes
+            .prepare()
+            .and(checked)
+            .and_then(|()| volumes.memory_volumes());
+        self.has_failed = prepared.is_err();
+        let in_memory =
+            prepared.map_err(|error| format!("MountVolume.SetUp failed for {error}"))?;
+        record_tokens(cx, &volumes);
+        Ok(in_memory)
+    }
+
+    /// Updates the volumes of a running pod. A volume that cannot be updated keeps its content.
+    pub(super) fn renew(&self, cx: &Context, desired: &Desired, surroundings: &Surroundings) {
+        let volumes = self.of(cx, desired, surroundings);
+        if let Err(error) = volumes.prepare() {
+            tracing::warn!(pod = cx.name, %error, "cannot renew the pod's volumes");
+        }
+        record_tokens(cx, &volumes);
+    }
+
+    /// Unmounts the `subPath`s, then the persistent and CSI volumes.
+    ///
+    /// # Errors
+    /// What is still mounted, and why; the caller tries again.
+    pub(super) async fn release(&mut self, cx: &Context) -> Result<(), String> {
+        if matches!(&self.mounting, Mounting::Running(task) if !task.is_finished()) {
+            return Err("a volume is still being mounted".to_owned());
+        }
+        self.mounting = Mounting::Idle;
+        sub_paths(cx).release(&cx.shared.lookups).await?;
+        cx.shared.storage.release(&cx.uid, false).await
+    }
+
+    /// The volumes as they should be now.
+    pub(super) fn of<'a>(
+        &self,
+        cx: &Context,
+        desired: &'a Desired,
+        surroundings: &'a Surroundings,
+    ) -> Volumes<'a> {
+        Volumes {
+            pod: &desired.pod,
+            objects: &desired.objects,
+            tokens: self.tokens.current(),
+            surroundings,
+            dir: cx.data_dir(),
+            mounted: cx.shared.storage.of_pod(&cx.uid),
+        }
+    }
+}
+
+pub(super) fn sub_paths(cx: &Context) -> SubPaths {
+    SubPaths::of_pod(&cx.shared.config.run_dir, &cx.uid)
+}
+
+/// Call it after the volumes are written: a record that is older than their files only causes an early renewal.
+fn record_tokens(cx: &Context, volumes: &Volumes<'_>) {
+    if let Err(error) = volumes.tokens.save(&volumes.dir) {
+        tracing::warn!(pod = cx.name, %error, "cannot record the pod's tokens");
+    }
+}
