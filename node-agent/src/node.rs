@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fairlead_api::Generation;
 use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
-use fairlead_pods::{Offer, Pressure};
+use fairlead_pods::{Availability, Pressure};
 use fairlead_proto::node::Event;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
@@ -192,12 +192,12 @@ pub(crate) fn status(
     config: &Config,
     data_dir: &Path,
     readiness: &Readiness,
-    offer: &Offer,
+    availability: &Availability,
 ) -> Value {
     let now = jiff::Timestamp::now();
     let mut capacity = fairlead_pods::node_resources(data_dir, config.pods.max);
     let mut allocatable = fairlead_pods::allocatable(&capacity, &config.pods.reserved);
-    for (resource, (all, healthy)) in &offer.devices {
+    for (resource, (all, healthy)) in &availability.devices {
         capacity.insert(resource.clone(), Quantity(all.to_string()));
         allocatable.insert(resource.clone(), Quantity(healthy.to_string()));
     }
@@ -213,7 +213,7 @@ pub(crate) fn status(
         .addresses()
         .map(|address| json!({"type": "InternalIP", "address": address}));
     let name = json!({"type": "Hostname", "address": config.node_name.as_str()});
-    let mut conditions = pressure_conditions(offer.pressure, now).to_vec();
+    let mut conditions = pressure_conditions(availability.pressure, now).to_vec();
     conditions.push(capabilities_condition(
         &fairlead_pods::missing_capabilities(),
         now,

@@ -101,7 +101,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = following => {}
         () = node.watch_offer() => {}
         () = node.watch_images() => {}
-        () = node.pods.watch_over() => {}
+        () = node.pods.monitor() => {}
         () = shutdown::guard(&node) => {}
         () = node.watch_policies() => {}
         () = node.watch_network() => {}

@@ -306,9 +306,9 @@ impl Node {
 
     /// Reports the node's status whenever its pressure or its devices change.
     pub(crate) async fn watch_offer(&self) {
-        let mut offer = self.pods.offer();
-        while offer.changed().await.is_ok() {
-            tracing::info!(offer = ?*offer.borrow(), "the node's offer changed");
+        let mut availability = self.pods.availability();
+        while availability.changed().await.is_ok() {
+            tracing::info!(availability = ?*availability.borrow(), "the node's pressure or devices changed");
             self.report();
         }
     }
@@ -415,8 +415,13 @@ impl Node {
 
     /// A v1.NodeStatus as JSON.
     pub(crate) fn status(&self) -> Value {
-        let offer = self.pods.offer().borrow().clone();
-        let mut status = node::status(&self.config, &self.data_dir, &self.readiness(), &offer);
+        let availability = self.pods.availability().borrow().clone();
+        let mut status = node::status(
+            &self.config,
+            &self.data_dir,
+            &self.readiness(),
+            &availability,
+        );
         status["images"] = serde_json::json!(*self.images.borrow());
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Some tools take the last condition for `Ready`.

@@ -22,9 +22,9 @@ use fairlead_runtime::Config;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use tokio::sync::{Mutex, watch};
 
-use self::choice::Wish;
+use self::choice::DeviceRequest;
 use self::registry::{Plugin, Registry};
-use crate::Offer;
+use crate::Availability;
 
 /// In a pod's data directory: a [`Share`] by container.
 const SHARES_FILE: &str = "devices.json";
@@ -48,20 +48,20 @@ pub(crate) struct Devices {
     config: Arc<Config>,
     registry: Arc<Registry>,
     /// One container chooses at a time.
-    turn: Mutex<()>,
+    granting: Mutex<()>,
 }
 
 impl Devices {
     /// Also returns the server that plugins register with.
     pub(crate) fn open(
         config: &Arc<Config>,
-        offer: watch::Sender<Offer>,
+        availability: watch::Sender<Availability>,
     ) -> io::Result<(Self, impl Future<Output = ()> + use<>)> {
-        let (registry, listener) = Registry::open(config, offer)?;
+        let (registry, listener) = Registry::open(config, availability)?;
         let devices = Self {
             config: Arc::clone(config),
             registry: Arc::clone(&registry),
-            turn: Mutex::new(()),
+            granting: Mutex::new(()),
         };
         Ok((devices, registry.serve(listener)))
     }
@@ -120,7 +120,7 @@ impl Devices {
         container: &str,
         wanted: &[(Plugin, usize)],
     ) -> Result<Share, String> {
-        let _turn = self.turn.lock().await;
+        let _guard = self.granting.lock().await;
         let dir = self
             .config
             .pod_data_dir(pod.metadata.uid.as_deref().unwrap_or_default());
@@ -144,7 +144,7 @@ impl Devices {
             };
             list.extend(own.get(&one.name).cloned());
         }
-        let wishes = Vec::from_iter(wanted.iter().map(|(plugin, count)| {
+        let device_requests = Vec::from_iter(wanted.iter().map(|(plugin, count)| {
             let ids = |shares: &[Share]| {
                 BTreeSet::from_iter(
                     shares
@@ -154,7 +154,7 @@ impl Devices {
                         .cloned(),
                 )
             };
-            Wish::new(
+            DeviceRequest::new(
                 &plugin.resource,
                 *count,
                 &plugin.devices,
@@ -162,13 +162,13 @@ impl Devices {
                 &ids(&reusable),
             )
         }));
-        let numa_node = choice::numa_node(&wishes, self.config.settings.topology)?;
+        let numa_node = choice::numa_node(&device_requests, self.config.settings.topology)?;
         let mut share = Share {
             numa_node,
             ..Share::default()
         };
-        for (wish, (plugin, _)) in wishes.iter().zip(wanted) {
-            let choice = wish.choice(numa_node);
+        for (device_request, (plugin, _)) in device_requests.iter().zip(wanted) {
+            let choice = device_request.choice(numa_node);
             let preferred = preference(plugin, &choice).await?;
             share
                 .ids
@@ -189,13 +189,13 @@ async fn preference(plugin: &Plugin, choice: &DeviceChoice) -> Result<Vec<String
     let request = PreferredAllocationRequest {
         containers: vec![choice.clone()],
     };
-    let answer = plugin
+    let response = plugin
         .call(
             "GetPreferredAllocation",
             plugin.client().get_preferred_allocation(request),
         )
         .await?;
-    Ok(answer
+    Ok(response
         .containers
         .into_iter()
         .flat_map(|one| one.ids)

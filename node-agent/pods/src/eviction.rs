@@ -6,18 +6,18 @@ use fairlead_api::footprint::{self, Side};
 use fairlead_podspec::{is_critical, priority};
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::pressure::Scarce;
+use crate::pressure::EvictionSignal;
 
 /// Chooses among pods with what they use of the resource: first those beyond their requests, then by priority,
 /// then the one that is furthest beyond. So BestEffort pods go before Guaranteed ones.
 pub(crate) fn victim<'a>(
-    of: Scarce,
+    of: EvictionSignal,
     pods: impl Iterator<Item = (&'a Pod, u64)>,
 ) -> Option<&'a Pod> {
     let resource = match of {
-        Scarce::Memory => Some("memory"),
-        Scarce::Disk => Some("ephemeral-storage"),
-        Scarce::Inodes | Scarce::Processes => None,
+        EvictionSignal::Memory => Some("memory"),
+        EvictionSignal::Disk => Some("ephemeral-storage"),
+        EvictionSignal::Inodes | EvictionSignal::Processes => None,
     };
     let rank = |(pod, used): &(&Pod, u64)| {
         let requests = footprint::total_held(pod, Side::Requests);
@@ -60,7 +60,7 @@ mod tests {
         for first in 0..pods.len() {
             let left = pods[first..].iter().rev().map(|(pod, used)| (pod, *used));
             let expected = Some(&pods[first].0).filter(|_| first < 5);
-            assert_eq!(victim(Scarce::Memory, left), expected, "{first}");
+            assert_eq!(victim(EvictionSignal::Memory, left), expected, "{first}");
         }
     }
 }

@@ -32,6 +32,6 @@ pub use fairlead_runtime::{
 pub use fairlead_shim::{SHIM_ARGUMENT, shim_main};
 pub use fairlead_volumes::{DriverInfo, TokenIssuer, TokenRequest};
 pub use logs::LogRequest;
-pub use pods::{Error, Offer, Pods};
+pub use pods::{Availability, Error, Pods};
 pub use pressure::Pressure;
 pub use report::{Event, Report};

@@ -256,7 +256,7 @@ impl Output {
 
 /// The last bytes of a container's output, for `terminationMessagePolicy:
 /// FallbackToLogsOnError`: at most 80 lines and 2048 bytes, as upstream.
-pub(crate) fn last_words(path: &Path) -> Option<String> {
+pub(crate) fn termination_tail(path: &Path) -> Option<String> {
     const LINES: u64 = 80;
     const BYTES_MAX: usize = 2048;
     let mut file = File::open(path).ok()?;

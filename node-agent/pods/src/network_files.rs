@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use fairlead_config::ResolvConf;
-use fairlead_podspec::Surroundings;
+use fairlead_podspec::PodContext;
 use fairlead_runtime::ClusterDns;
 use k8s_openapi::api::core::v1::Pod;
 
@@ -31,7 +31,7 @@ const NODE_HOSTS: &str = "/etc/hosts";
 pub(crate) fn hosts_file(
     pod: &Pod,
     names: &Names,
-    surroundings: &Surroundings,
+    pod_context: &PodContext,
 ) -> Result<String, String> {
     let spec = pod.spec.as_ref();
     let mut text = if spec.and_then(|spec| spec.host_network) == Some(true) {
@@ -41,7 +41,7 @@ pub(crate) fn hosts_file(
         };
         format!("# Kubernetes-managed hosts file (host network).\n{nodes}\n")
     } else {
-        own_hosts(names, surroundings)
+        own_hosts(names, pod_context)
     };
     let aliases = spec
         .into_iter()
@@ -54,7 +54,7 @@ pub(crate) fn hosts_file(
 }
 
 /// The first line is the kubelet's, because scripts recognise the file by it.
-fn own_hosts(names: &Names, surroundings: &Surroundings) -> String {
+fn own_hosts(names: &Names, pod_context: &PodContext) -> String {
     let mut text = "\
 # Kubernetes-managed hosts file.
 127.0.0.1\tlocalhost
@@ -66,7 +66,7 @@ fe00::2\tip6-allrouters
 "
     .to_owned();
     let host = &names.host;
-    for address in &surroundings.pod_ips {
+    for address in &pod_context.pod_ips {
         match &names.domain {
             Some(domain) => text.push_str(&format!("{address}\t{host}.{domain}\t{host}\n")),
             None => text.push_str(&format!("{address}\t{host}\n")),
@@ -79,7 +79,7 @@ fe00::2\tip6-allrouters
 /// reason and message.
 pub(crate) fn resolv_conf(
     pod: &Pod,
-    surroundings: &Surroundings,
+    pod_context: &PodContext,
     dns: Option<&ClusterDns>,
     node_file: &Path,
 ) -> (String, Vec<(&'static str, String)>) {
@@ -93,7 +93,7 @@ pub(crate) fn resolv_conf(
     // A machine without the file asks nobody.
     let node = ResolvConf::read(&file).unwrap_or_default();
     let mut problems = Vec::new();
-    let mut conf = base(pod, is_host, surroundings, (dns, node), &mut problems);
+    let mut conf = base(pod, is_host, pod_context, (dns, node), &mut problems);
     add(pod, &mut conf);
     limit(&mut conf, &mut problems);
     (written(&conf), problems)
@@ -103,7 +103,7 @@ pub(crate) fn resolv_conf(
 fn base(
     pod: &Pod,
     is_host: bool,
-    surroundings: &Surroundings,
+    pod_context: &PodContext,
     (dns, node): (Option<&ClusterDns>, ResolvConf),
     problems: &mut Vec<(&'static str, String)>,
 ) -> ResolvConf {
@@ -120,7 +120,7 @@ fn base(
     if !is_cluster {
         return node;
     }
-    let nameserver = dns.and_then(|dns| nameserver(dns, surroundings));
+    let nameserver = dns.and_then(|dns| nameserver(dns, pod_context));
     let (Some(dns), Some(nameserver)) = (dns, nameserver) else {
         let message = "the cluster's DNS has no address that this pod reaches; the node's \
                        resolvers are used instead";
@@ -142,14 +142,14 @@ fn base(
 }
 
 /// The first that is of a family that the pod has, and the node: it answers at the node's address.
-fn nameserver(dns: &ClusterDns, surroundings: &Surroundings) -> Option<IpAddr> {
+fn nameserver(dns: &ClusterDns, pod_context: &PodContext) -> Option<IpAddr> {
     let has = |addresses: &[IpAddr], asked: &IpAddr| {
         let mut addresses = addresses.iter();
         addresses.any(|address| address.is_ipv4() == asked.is_ipv4())
     };
     let mut servers = dns.nameservers.iter();
     servers
-        .find(|server| has(&surroundings.pod_ips, server) && has(&surroundings.node_ips, server))
+        .find(|server| has(&pod_context.pod_ips, server) && has(&pod_context.node_ips, server))
         .copied()
 }
 

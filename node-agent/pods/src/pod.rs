@@ -4,7 +4,7 @@ mod completion;
 mod failure;
 mod plan;
 mod probe;
-mod recall;
+mod restore;
 mod sizes;
 mod status;
 
@@ -18,7 +18,7 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 pub(crate) use failure::{Failure, failure};
 pub(crate) use plan::{Action, StopReason, plan};
 pub(crate) use probe::{ProbeCounter, ProbeKind};
-pub(crate) use recall::recall;
+pub(crate) use restore::restore;
 pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
 pub(crate) use status::{StatusContext, status};
 
@@ -40,7 +40,7 @@ pub(crate) struct Wait {
 
 /// What probes have found about one run of a container.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Verdict {
+pub(crate) struct ProbeResult {
     pub(crate) started: bool,
     pub(crate) ready: bool,
     /// A liveness or startup probe has failed for good.
@@ -62,7 +62,7 @@ pub(crate) struct View<'a> {
     /// Since when the pod is this node's.
     pub(crate) start_time: Timestamp,
     /// The pod was deleted, or is no longer this node's.
-    pub(crate) leaving: bool,
+    pub(crate) terminating: bool,
     /// The API has it no more: nobody waits for its end.
     pub(crate) removed: bool,
     /// Whether the sandbox lives.
@@ -76,7 +76,7 @@ pub(crate) struct View<'a> {
     /// By id of the containers that were asked to stop, how many seconds they were given.
     pub(crate) stopping: &'a BTreeMap<String, i64>,
     /// By container id; absent for containers without probes.
-    pub(crate) verdicts: &'a BTreeMap<String, Verdict>,
+    pub(crate) probe_results: &'a BTreeMap<String, ProbeResult>,
     /// Why the node cannot keep the pod.
     pub(crate) evicted: Option<&'a Failure>,
     /// The resources that the node has granted.
@@ -104,12 +104,12 @@ impl View<'_> {
     }
 
     /// What is known of a run. One that has probes and was not probed yet is not taken to have passed them.
-    pub(crate) fn verdict(&self, state: &ContainerState) -> Verdict {
-        let known = self.verdicts.get(&state.record.id).cloned();
+    pub(crate) fn probe_result(&self, state: &ContainerState) -> ProbeResult {
+        let known = self.probe_results.get(&state.record.id).cloned();
         known.unwrap_or_else(|| {
             let mut roles = self.roles();
             let spec = roles.find(|(_, container)| container.name == state.record.name);
-            Verdict {
+            ProbeResult {
                 started: spec.is_none_or(|(_, container)| container.startup_probe.is_none()),
                 ready: spec.is_none_or(|(_, container)| container.readiness_probe.is_none()),
                 failed: None,
@@ -139,7 +139,7 @@ impl View<'_> {
     /// Whether the container's latest run runs and has passed its startup probe.
     pub(crate) fn has_started(&self, name: &str) -> bool {
         self.latest(name).is_some_and(|state| {
-            matches!(state.phase, Phase::Running { .. }) && self.verdict(state).started
+            matches!(state.phase, Phase::Running { .. }) && self.probe_result(state).started
         })
     }
 }

@@ -2,7 +2,7 @@
 
 mod connect;
 mod leftovers;
-mod oversight;
+mod monitor;
 mod volume_health;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
 use fairlead_usage::Recorder;
 use futures::future::BoxFuture;
-use fairlead_volumes::{Storage, TokenIssuer, Turns};
+use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -35,7 +35,7 @@ use crate::ledger::Ledger;
 use crate::logs::{self, LogRequest};
 use crate::pod::Failure;
 use crate::report::Report;
-use crate::worker::{Desired, Ending, Shared, Worker};
+use crate::worker::{Desired, Shared, Termination, Worker};
 
 /// Why the node's pods could not be taken up or removed.
 #[derive(Debug, thiserror::Error)]
@@ -95,9 +95,9 @@ pub struct Pods {
     _tasks: JoinSet<()>,
 }
 
-/// What the node can offer to pods, as far as that changes.
+/// The part of the node's capacity that changes while it runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Offer {
+pub struct Availability {
     /// What it is short of.
     pub pressure: Pressure,
     /// By resource: all devices, and the healthy ones.
@@ -122,9 +122,9 @@ impl Roster {
     fn keep(&mut self, named: &BTreeSet<String>) {
         for (_, entry) in self.workers.iter().filter(|(uid, _)| !named.contains(*uid)) {
             entry.desired.send_if_modified(|desired| {
-                let is_news = !desired.removed;
-                (desired.leaving, desired.removed) = (true, true);
-                is_news
+                let is_new = !desired.removed;
+                (desired.terminating, desired.removed) = (true, true);
+                is_new
             });
         }
         self.gone.retain(|uid| named.contains(uid));
@@ -180,8 +180,8 @@ impl Pods {
         let storage = Arc::new(open_storage(&config)?);
         let left_behind = leftovers::find(&config, &storage)?;
         let (objects, followed) = watch::channel(Arc::default());
-        let offer = watch::Sender::new(Offer::default());
-        let (devices, registrar) = Devices::open(&config, offer.clone())
+        let availability = watch::Sender::new(Availability::default());
+        let (devices, registrar) = Devices::open(&config, availability.clone())
             .map_err(unusable(&config.device_plugins_dir()))?;
         let mut tasks = JoinSet::new();
         tasks.spawn(registrar);
@@ -209,11 +209,11 @@ impl Pods {
             config,
             runtimes,
             devices,
-            offer,
+            availability,
             network,
             issuer,
             storage,
-            lookups: Turns::default(),
+            lookups: KeyedLocks::default(),
             reports,
         });
         let roster = Mutex::new(Roster {
@@ -229,9 +229,9 @@ impl Pods {
         })
     }
 
-    /// The node's offer and its changes.
-    pub fn offer(&self) -> watch::Receiver<Offer> {
-        self.shared.offer.subscribe()
+    /// The node's pressure and devices, and their changes.
+    pub fn availability(&self) -> watch::Receiver<Availability> {
+        self.shared.availability.subscribe()
     }
 
     /// Runs these pods before the first [`Pods::assign`], and leaves those of an earlier agent as they are.
@@ -250,7 +250,7 @@ impl Pods {
         for pod in pods {
             let uid = pod.metadata.uid.clone().unwrap_or_default();
             roster.left_behind.remove(&uid);
-            self.settle(&mut roster, uid, Desired::new(pod, Arc::default()))
+            self.sync_worker(&mut roster, uid, Desired::new(pod, Arc::default()))
                 .await;
         }
     }
@@ -290,30 +290,30 @@ impl Pods {
             named.insert(uid.clone());
             let desired = Desired::new(pod, Arc::clone(&objects));
             roster.left_behind.remove(&uid);
-            self.settle(&mut roster, uid, desired).await;
+            self.sync_worker(&mut roster, uid, desired).await;
         }
         // What an earlier agent left and nobody wants: known by no more than its sandbox.
         for (uid, pod) in std::mem::take(&mut roster.left_behind) {
             let desired = Desired {
-                leaving: true,
+                terminating: true,
                 removed: true,
                 ..Desired::new(pod, Arc::clone(&objects))
             };
-            self.settle(&mut roster, uid, desired).await;
+            self.sync_worker(&mut roster, uid, desired).await;
         }
         roster.keep(&named);
     }
 
     /// Hands what is wanted to the pod's worker, or starts one.
-    async fn settle(&self, roster: &mut Roster, uid: String, mut desired: Desired) {
+    async fn sync_worker(&self, roster: &mut Roster, uid: String, mut desired: Desired) {
         if let Some(entry) = roster.workers.get(&uid) {
             if !entry.task.is_finished() {
-                // A pod that is leaving cannot come back.
+                // A terminating pod cannot come back.
                 entry.desired.send_if_modified(|present| {
-                    let leaving = present.leaving || desired.leaving;
+                    let terminating = present.terminating || desired.terminating;
                     let next = Desired {
-                        leaving,
-                        ending: present.ending.clone(),
+                        terminating,
+                        termination: present.termination.clone(),
                         ..desired
                     };
                     let differs = next != *present;
@@ -324,7 +324,7 @@ impl Pods {
             }
             roster.workers.remove(&uid);
             // The same file makes the same pod again.
-            if !is_static(&desired.pod) || desired.leaving {
+            if !is_static(&desired.pod) || desired.terminating {
                 roster.gone.insert(uid.clone());
             }
         }
@@ -332,7 +332,7 @@ impl Pods {
             report_gone(&self.shared.reports, &desired.pod).await;
             return;
         }
-        desired.ending = roster.is_shutting_down.then(|| Ending {
+        desired.termination = roster.is_shutting_down.then(|| Termination {
             failure: Failure::shutdown(),
             grace_s: 0,
         });

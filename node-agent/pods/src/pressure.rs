@@ -19,7 +19,7 @@ pub struct Pressure {
 
 /// A resource that can run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scarce {
+pub(crate) enum EvictionSignal {
     Memory,
     Disk,
     Inodes,
@@ -29,7 +29,7 @@ pub(crate) enum Scarce {
 /// A threshold that is crossed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shortage {
-    pub(crate) of: Scarce,
+    pub(crate) of: EvictionSignal,
     threshold: u64,
     available: u64,
 }
@@ -42,10 +42,10 @@ impl Shortage {
     /// In kubelet's words.
     pub(crate) fn message(self) -> String {
         let (name, show): (_, fn(u64) -> String) = match self.of {
-            Scarce::Memory => ("memory", |bytes| binary(bytes & !1023)),
-            Scarce::Disk => ("ephemeral-storage", |bytes| binary(bytes & !1023)),
-            Scarce::Inodes => ("inodes", |count| count.to_string()),
-            Scarce::Processes => ("pids", |count| count.to_string()),
+            EvictionSignal::Memory => ("memory", |bytes| binary(bytes & !1023)),
+            EvictionSignal::Disk => ("ephemeral-storage", |bytes| binary(bytes & !1023)),
+            EvictionSignal::Inodes => ("inodes", |count| count.to_string()),
+            EvictionSignal::Processes => ("pids", |count| count.to_string()),
         };
         format!(
             "The node was low on resource: {name}. Threshold quantity: {}, available: {}.",
@@ -70,24 +70,24 @@ pub(crate) fn shortages(
     let free_ids = machine.tasks_max.saturating_sub(machine.tasks);
     let all = [
         (
-            Scarce::Memory,
+            EvictionSignal::Memory,
             memory,
             machine
                 .available_bytes
                 .min(left_for_pods_bytes.unwrap_or(u64::MAX)),
         ),
         (
-            Scarce::Processes,
+            EvictionSignal::Processes,
             share(machine.tasks_max, settings.processes_percent),
             free_ids,
         ),
         (
-            Scarce::Disk,
+            EvictionSignal::Disk,
             share(disk.capacity_bytes, settings.disk_percent),
             disk.available_bytes,
         ),
         (
-            Scarce::Inodes,
+            EvictionSignal::Inodes,
             share(disk.inodes, settings.inodes_percent),
             disk.inodes_free,
         ),
@@ -112,9 +112,9 @@ impl Memory {
     ) -> Pressure {
         for shortage in shortages {
             let index = match shortage.of {
-                Scarce::Memory => 0,
-                Scarce::Disk | Scarce::Inodes => 1,
-                Scarce::Processes => 2,
+                EvictionSignal::Memory => 0,
+                EvictionSignal::Disk | EvictionSignal::Inodes => 1,
+                EvictionSignal::Processes => 2,
             };
             self.0[index] = Some(now);
         }
@@ -153,7 +153,7 @@ mod tests {
         );
         assert_eq!(
             Vec::from_iter(both.iter().map(|one| one.of)),
-            [Scarce::Memory, Scarce::Disk]
+            [EvictionSignal::Memory, EvictionSignal::Disk]
         );
         assert!(
             both[0]

@@ -1,4 +1,4 @@
-//! Running the probes of a pod's containers and keeping their verdicts.
+//! Running the probes of a pod's containers and keeping their results.
 
 mod grpc;
 mod http;
@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, Verdict};
+use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
 
 /// Called with the kind of a probe and why it failed, each time it does.
 pub(crate) type OnFailure = Arc<dyn Fn(ProbeKind, &str) + Send + Sync>;
@@ -25,33 +25,35 @@ pub(crate) type OnFailure = Arc<dyn Fn(ProbeKind, &str) + Send + Sync>;
 pub(crate) struct Probes {
     uid: String,
     runtime: Arc<dyn Runtime>,
-    board: Arc<Board>,
+    results: Arc<Results>,
     tasks: BTreeMap<String, JoinHandle<()>>,
     on_failure: OnFailure,
     /// Whether nobody asks any more but whether containers are ready.
     only_readiness: watch::Sender<bool>,
 }
 
-/// Verdicts by container id.
-struct Board {
-    verdicts: Mutex<BTreeMap<String, Verdict>>,
+/// By container id.
+struct Results {
+    probe_results: Mutex<BTreeMap<String, ProbeResult>>,
     changed: watch::Sender<()>,
 }
 
-impl Board {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Verdict>> {
+impl Results {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ProbeResult>> {
         // Each change is one insertion: a panic elsewhere leaves no half of one.
-        self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.probe_results
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn update(&self, id: &str, change: impl FnOnce(&mut Verdict)) {
-        let mut verdicts = self.lock();
-        let Some(verdict) = verdicts.get_mut(id) else {
+    fn update(&self, id: &str, change: impl FnOnce(&mut ProbeResult)) {
+        let mut probe_results = self.lock();
+        let Some(probe_result) = probe_results.get_mut(id) else {
             return;
         };
-        let before = verdict.clone();
-        change(verdict);
-        if *verdict != before {
+        let before = probe_result.clone();
+        change(probe_result);
+        if *probe_result != before {
             self.changed.send_replace(());
         }
     }
@@ -72,8 +74,8 @@ impl Probes {
         Self {
             uid: uid.to_owned(),
             runtime,
-            board: Arc::new(Board {
-                verdicts: Mutex::new(BTreeMap::new()),
+            results: Arc::new(Results {
+                probe_results: Mutex::new(BTreeMap::new()),
                 changed: watch::Sender::new(()),
             }),
             tasks: BTreeMap::new(),
@@ -82,14 +84,14 @@ impl Probes {
         }
     }
 
-    /// Changes whenever a verdict does.
+    /// Changes whenever a result does.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
-        self.board.changed.subscribe()
+        self.results.changed.subscribe()
     }
 
-    /// All verdicts.
-    pub(crate) fn verdicts(&self) -> BTreeMap<String, Verdict> {
-        self.board.lock().clone()
+    /// All results, by container id.
+    pub(crate) fn probe_results(&self) -> BTreeMap<String, ProbeResult> {
+        self.results.lock().clone()
     }
 
     /// Begins to probe a running container, if it has probes and is not probed yet. `known` is
@@ -112,12 +114,12 @@ impl Probes {
             container.startup_probe.is_none(),
             container.readiness_probe.is_none(),
         ));
-        let verdict = Verdict {
+        let probe_result = ProbeResult {
             started,
             ready,
             failed: None,
         };
-        self.board.lock().insert(id.to_owned(), verdict);
+        self.results.lock().insert(id.to_owned(), probe_result);
         let target = Target {
             uid: self.uid.clone(),
             id: id.to_owned(),
@@ -125,12 +127,12 @@ impl Probes {
             address,
             started_at,
         };
-        let (runtime, board) = (Arc::clone(&self.runtime), Arc::clone(&self.board));
+        let (runtime, results) = (Arc::clone(&self.runtime), Arc::clone(&self.results));
         let on_failure = Arc::clone(&self.on_failure);
         let only_readiness = self.only_readiness.subscribe();
         let task = tokio::spawn(async move {
-            let run = |kind, probe| run(kind, probe, &target, &*runtime, &board, &on_failure);
-            let leaving = || async {
+            let run = |kind, probe| run(kind, probe, &target, &*runtime, &results, &on_failure);
+            let terminating = || async {
                 // An error is the end of the pod's worker, and with it of this task.
                 let _ = only_readiness.clone().wait_for(|only| *only).await;
             };
@@ -138,14 +140,14 @@ impl Probes {
                 tokio::select! {
                     () = run(ProbeKind::Startup, probe) => {}
                     // It never started, and is never asked whether it is ready.
-                    () = leaving() => return,
+                    () = terminating() => return,
                 }
             }
             let liveness = async {
                 if let Some(probe) = &target.container.liveness_probe {
                     tokio::select! {
                         () = run(ProbeKind::Liveness, probe) => {}
-                        () = leaving() => {}
+                        () = terminating() => {}
                     }
                 }
             };
@@ -159,7 +161,7 @@ impl Probes {
         self.tasks.insert(id.to_owned(), task);
     }
 
-    /// The pod is leaving: its containers end anyway, and until then clients want to know whether they are ready.
+    /// The pod is terminating: its containers end anyway, and until then clients want to know whether they are ready.
     pub(crate) fn only_readiness(&self) {
         self.only_readiness.send_replace(true);
     }
@@ -170,7 +172,7 @@ impl Probes {
             let keep = running.contains(&id.as_str());
             if !keep {
                 task.abort();
-                self.board.lock().remove(id);
+                self.results.lock().remove(id);
             }
             keep
         });
@@ -189,7 +191,7 @@ async fn run(
     probe: &Probe,
     target: &Target,
     runtime: &dyn Runtime,
-    board: &Board,
+    results: &Results,
     on_failure: &OnFailure,
 ) {
     let seconds = |value: Option<i32>, default: u64| {
@@ -210,27 +212,31 @@ async fn run(
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let answer = match tokio::time::timeout(timeout, ask(probe, target, runtime, timeout)).await
+        let response = match tokio::time::timeout(
+            timeout,
+            probe_once(probe, target, runtime, timeout),
+        )
+        .await
         {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(_) => Err(format!("no answer within {}s", timeout.as_secs())),
         };
-        if let Err(message) = &answer {
+        if let Err(message) = &response {
             on_failure(kind, message);
         }
-        match (kind, counter.observe(answer.is_ok())) {
+        match (kind, counter.observe(response.is_ok())) {
             (_, None) | (ProbeKind::Liveness, Some(true)) => {}
             (ProbeKind::Readiness, Some(ready)) => {
-                board.update(&target.id, |verdict| verdict.ready = ready);
+                results.update(&target.id, |probe_result| probe_result.ready = ready);
             }
             (ProbeKind::Startup, Some(true)) => {
-                board.update(&target.id, |verdict| verdict.started = true);
+                results.update(&target.id, |probe_result| probe_result.started = true);
                 return;
             }
             (ProbeKind::Startup | ProbeKind::Liveness, Some(false)) => {
                 let grace_s = probe.termination_grace_period_seconds;
-                board.update(&target.id, |verdict| {
-                    verdict.failed = Some(ProbeFailure { kind, grace_s });
+                results.update(&target.id, |probe_result| {
+                    probe_result.failed = Some(ProbeFailure { kind, grace_s });
                 });
                 return;
             }
@@ -238,8 +244,8 @@ async fn run(
     }
 }
 
-/// Asks once.
-pub(crate) async fn ask(
+/// Runs a probe once.
+pub(crate) async fn probe_once(
     probe: &Probe,
     target: &Target,
     runtime: &dyn Runtime,

@@ -32,7 +32,7 @@ use tokio::sync::watch;
 
 use self::context::Context;
 use self::creation::{Creation, NO_TARGET};
-pub(crate) use self::desired::{Desired, Ending};
+pub(crate) use self::desired::{Desired, Termination};
 use self::eviction::Eviction;
 use self::network::Network;
 use self::resize::Resizing;
@@ -117,8 +117,9 @@ impl Worker {
         Box::pin(self.adopt()).await;
         let shared = &self.cx.shared;
         let (mut images, mut pulls) = (shared.images.changes(), self.starts.pulled());
-        let (mut freed, mut offer) = (shared.ledger.changes(), shared.offer.subscribe());
-        let mut verdicts = self.probes.changes();
+        let (mut freed, mut availability) =
+            (shared.ledger.changes(), shared.availability.subscribe());
+        let mut probe_results = self.probes.changes();
         loop {
             // Boxed, so that a waiting pod does not hold the memory of its largest step.
             let wake_at = match Box::pin(self.step()).await {
@@ -144,9 +145,9 @@ impl Worker {
                     Err(_) => return false,
                 },
                 Ok(()) = self.runs.changed() => {}
-                Ok(()) = verdicts.changed() => {}
+                Ok(()) = probe_results.changed() => {}
                 Ok(()) = freed.changed(), if self.resizing.refusal().is_some() => {}
-                Ok(()) = offer.changed(), if !self.starts.waits.is_empty() => self.retry_creation(),
+                Ok(()) = availability.changed(), if !self.starts.waits.is_empty() => self.retry_creation(),
                 Ok(()) = tokens.changed() => self.tokens_changed(),
                 Ok(()) = images.changed() => self.starts.retry_images(),
                 Ok(()) = pulls.changed() => self.starts.retry_images(),
@@ -177,15 +178,15 @@ impl Worker {
     /// # Errors
     /// A part of the pod cannot be removed yet.
     async fn step(&mut self) -> Result<Step, String> {
-        let desired = self.desired.borrow().clone().hurried();
-        if let Some(ending) = desired
-            .ending
+        let desired = self.desired.borrow().clone().with_capped_grace();
+        if let Some(termination) = desired
+            .termination
             .as_ref()
             .filter(|_| !self.status.has_finished)
         {
             self.eviction
                 .failure
-                .get_or_insert_with(|| ending.failure.clone());
+                .get_or_insert_with(|| termination.failure.clone());
         }
         let state = self.observe(&desired).await;
         if self.status.is_over(&desired.pod) && !state.alive {
@@ -194,7 +195,7 @@ impl Worker {
             freed.map_err(|error| format!("cannot free the devices: {error}"))?;
             self.volumes.release(&self.cx).await?;
         }
-        if !desired.leaving
+        if !desired.terminating
             && !state.alive
             && state.containers.is_empty()
             && has_ended(&desired.pod)
@@ -210,14 +211,14 @@ impl Worker {
                 pod: &desired.pod,
                 now: Timestamp::now(),
                 start_time: self.status.start_time,
-                leaving: desired.leaving,
+                terminating: desired.terminating,
                 removed: desired.removed,
                 alive: state.alive,
                 sandbox_retry_at: self.sandbox.retry_at,
                 containers: &state.containers,
                 waits: &self.starts.waits,
                 stopping: &self.stops.graces_s,
-                verdicts: &self.probes.verdicts(),
+                probe_results: &self.probes.probe_results(),
                 evicted: self.eviction.failure.as_ref(),
                 sizes: &self.resizing.sizes,
             };
@@ -324,7 +325,7 @@ impl Worker {
 
     /// Keeps a probe on each container that runs.
     fn probe(&mut self, desired: &Desired, state: &PodState) {
-        if desired.leaving {
+        if desired.terminating {
             self.probes.only_readiness();
         }
         let mut running = Vec::new();
@@ -336,7 +337,7 @@ impl Worker {
             let spec = roles(&desired.pod).find(|(_, spec)| spec.name == container.record.name);
             if let (Some((_, spec)), Some(address)) = (spec, self.network.reached_at(&self.cx)) {
                 running.push(id);
-                let known = known_verdict(&desired.pod, &container.record.url());
+                let known = known_probe_result(&desired.pod, &container.record.url());
                 self.probes.begin(id, spec, address, started_at, known);
             }
         }
@@ -350,7 +351,7 @@ impl Worker {
 
     /// Returns when to try again.
     async fn resize(&mut self, desired: &Desired, state: &PodState) -> Option<Timestamp> {
-        if desired.leaving || self.status.has_finished {
+        if desired.terminating || self.status.has_finished {
             self.resizing.cancel();
             return None;
         }
@@ -359,7 +360,7 @@ impl Worker {
         let renew = |allocated: &Desired| {
             if state.alive {
                 self.volumes
-                    .renew(cx, allocated, &self.network.surroundings(cx));
+                    .renew(cx, allocated, &self.network.pod_context(cx));
             }
         };
         self.resizing.resize(cx, desired, state, renew).await
@@ -397,7 +398,7 @@ impl Worker {
         let desired = self.desired.borrow_and_update().clone();
         self.retry_creation();
         self.starts.retry_images();
-        if !desired.leaving {
+        if !desired.terminating {
             self.renew_volumes(&desired);
         }
     }
@@ -423,14 +424,14 @@ impl Worker {
         if self.runs.is_alive() {
             let (cx, allocated) = (&self.cx, self.resizing.as_allocated(desired));
             self.volumes
-                .renew(cx, &allocated, &self.network.surroundings(cx));
+                .renew(cx, &allocated, &self.network.pod_context(cx));
         }
     }
 }
 
 /// What the API knows of a container run: `(started, ready)`. An agent that was restarted goes
 /// on from there, instead of taking a serving pod out of its services.
-fn known_verdict(pod: &Pod, url: &str) -> Option<(bool, bool)> {
+fn known_probe_result(pod: &Pod, url: &str) -> Option<(bool, bool)> {
     let status = pod.status.as_ref()?;
     let statuses = status
         .container_statuses

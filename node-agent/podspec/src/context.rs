@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 /// What a pod may be told about where it runs.
 #[derive(Clone, Debug, Default)]
-pub struct Surroundings {
+pub struct PodContext {
     /// `spec.nodeName`.
     pub node_name: String,
     /// The one the node is reached at first.
@@ -44,7 +44,7 @@ pub struct ClusterServicePort {
 }
 
 #[cfg(test)]
-impl Surroundings {
+impl PodContext {
     pub(crate) fn for_tests() -> Self {
         Self {
             node_name: "node-1".to_owned(),

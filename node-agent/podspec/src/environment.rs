@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
 
-use super::{Surroundings, fields, links};
+use super::{PodContext, fields, links};
 use crate::{Objects, ReferenceError, Source, is_static};
 
 /// What a container without a PATH gets; a runtime could find no command without one.
@@ -29,7 +29,7 @@ impl Environment {
         image: &[String],
         hostname: &str,
         objects: &Objects,
-        surroundings: &Surroundings,
+        pod_context: &PodContext,
     ) -> Result<Self, ReferenceError> {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let mut environment = Self::default();
@@ -43,7 +43,7 @@ impl Environment {
                 environment.set(name, value.to_owned());
             }
         }
-        let services = surroundings.services.as_deref();
+        let services = pod_context.services.as_deref();
         // A static pod must start without a control plane.
         let services = services.or(is_static(pod).then_some(&[]));
         let services = services.ok_or(ReferenceError::Services)?;
@@ -73,7 +73,7 @@ impl Environment {
             }
         }
         for variable in container.env.iter().flatten() {
-            let resolve = || resolve(variable, container, pod, objects, surroundings);
+            let resolve = || resolve(variable, container, pod, objects, pod_context);
             if let Some(value) = match &variable.value_from {
                 None => Some(environment.expand(variable.value.as_deref().unwrap_or_default())),
                 Some(_) => resolve()?,
@@ -171,7 +171,7 @@ fn resolve(
     container: &Container,
     pod: &Pod,
     objects: &Objects,
-    surroundings: &Surroundings,
+    pod_context: &PodContext,
 ) -> Result<Option<String>, ReferenceError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let Some(source) = &variable.value_from else {
@@ -192,9 +192,9 @@ fn resolve(
             reference.optional,
         )
     } else if let Some(reference) = &source.field_ref {
-        return fields::field(reference, pod, surroundings).map(Some);
+        return fields::field(reference, pod, pod_context).map(Some);
     } else if let Some(reference) = &source.resource_field_ref {
-        return fields::resource(reference, pod, &container.name, surroundings).map(Some);
+        return fields::resource(reference, pod, &container.name, pod_context).map(Some);
     } else {
         return Ok(None);
     };
@@ -211,13 +211,13 @@ mod tests {
     use crate::{ClusterService, ClusterServicePort};
 
     fn environment(spec: serde_json::Value, objects: &Objects) -> Result<Environment, String> {
-        environment_in(spec, objects, &Surroundings::for_tests())
+        environment_in(spec, objects, &PodContext::for_tests())
     }
 
     fn environment_in(
         spec: serde_json::Value,
         objects: &Objects,
-        surroundings: &Surroundings,
+        pod_context: &PodContext,
     ) -> Result<Environment, String> {
         let pod: Pod = serde_json::from_value(serde_json::json!({
             "metadata": {"name": "p", "namespace": "n", "labels": {"app": "a"}},
@@ -226,7 +226,7 @@ mod tests {
         .unwrap();
         let container = &pod.spec.as_ref().unwrap().containers[0];
         let image = ["A=image".into()];
-        Environment::of(container, &pod, &image, "p", objects, surroundings)
+        Environment::of(container, &pod, &image, "p", objects, pod_context)
             .map_err(|error| error.to_string())
     }
 
@@ -284,15 +284,15 @@ mod tests {
                 number: 80,
             }],
         };
-        let surroundings = |services| Surroundings {
+        let pod_context = |services| PodContext {
             services,
-            ..Surroundings::for_tests()
+            ..PodContext::for_tests()
         };
-        let told = environment_in(spec.clone(), &objects(), &surroundings(Some(vec![service])));
+        let told = environment_in(spec.clone(), &objects(), &pod_context(Some(vec![service])));
         let told = told.unwrap();
         assert_eq!(told.get("WEB_PORT"), Some("own"));
         assert_eq!(told.get("URL"), Some("http://10.96.0.7/"));
-        let untold = environment_in(spec, &objects(), &surroundings(None)).unwrap_err();
+        let untold = environment_in(spec, &objects(), &pod_context(None)).unwrap_err();
         assert!(untold.contains("has not been told"), "{untold}");
     }
 

@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{ObjectFieldSelector, Pod, ResourceFieldSelector};
 
-use super::Surroundings;
+use super::PodContext;
 use crate::ReferenceError;
 
 /// The value of `fieldRef`.
 pub fn field(
     selector: &ObjectFieldSelector,
     pod: &Pod,
-    surroundings: &Surroundings,
+    pod_context: &PodContext,
 ) -> Result<String, ReferenceError> {
     let metadata = &pod.metadata;
     let spec = pod.spec.as_ref();
@@ -39,14 +39,14 @@ pub fn field(
         "metadata.uid" => metadata.uid.clone().unwrap_or_default(),
         "metadata.labels" => listed(metadata.labels.as_ref()),
         "metadata.annotations" => listed(metadata.annotations.as_ref()),
-        "spec.nodeName" => surroundings.node_name.clone(),
+        "spec.nodeName" => pod_context.node_name.clone(),
         "spec.serviceAccountName" => spec
             .and_then(|spec| spec.service_account_name.clone())
             .unwrap_or_else(|| "default".to_owned()),
-        "status.hostIP" => first(&surroundings.node_ips),
-        "status.hostIPs" => joined(&surroundings.node_ips),
-        "status.podIP" => first(&surroundings.pod_ips),
-        "status.podIPs" => joined(&surroundings.pod_ips),
+        "status.hostIP" => first(&pod_context.node_ips),
+        "status.hostIPs" => joined(&pod_context.node_ips),
+        "status.podIP" => first(&pod_context.pod_ips),
+        "status.podIPs" => joined(&pod_context.pod_ips),
         other => return Err(ReferenceError::Field(other.to_owned())),
     })
 }
@@ -76,7 +76,7 @@ pub fn resource(
     selector: &ResourceFieldSelector,
     pod: &Pod,
     default_container: &str,
-    surroundings: &Surroundings,
+    pod_context: &PodContext,
 ) -> Result<String, ReferenceError> {
     let unknown = || ReferenceError::Field(selector.resource.clone());
     let name = selector
@@ -95,8 +95,8 @@ pub fn resource(
         Some(amount) => amount.wide_millis(),
         // A container without a limit may use all the node has.
         None if kind == "limits" => match resource {
-            "cpu" => i128::from(surroundings.node_cpu_milli),
-            "memory" => i128::from(surroundings.node_memory_bytes) * 1000,
+            "cpu" => i128::from(pod_context.node_cpu_milli),
+            "memory" => i128::from(pod_context.node_memory_bytes) * 1000,
             _ => 0,
         },
         None => 0,

@@ -17,7 +17,7 @@ mod priority;
 mod storage_objects;
 
 pub use containers::{Role, container, roles};
-pub use context::{ClusterService, ClusterServicePort, Surroundings};
+pub use context::{ClusterService, ClusterServicePort, PodContext};
 pub use environment::Environment;
 pub use mounts::{BindMount, Device};
 pub use objects::{Objects, ReferenceError, Source};

@@ -23,7 +23,7 @@ pub struct BindMount {
 
 impl BindMount {
     /// Whether the embedded runtime takes its source from the agent's mount namespace instead of the shim's.
-    pub fn is_graft(&self) -> bool {
+    pub fn is_direct(&self) -> bool {
         self.is_shared || Path::new("/").join(&self.target) == Path::new("/dev")
     }
 }

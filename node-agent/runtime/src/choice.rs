@@ -19,18 +19,18 @@ pub struct Runtimes {
     config: Arc<Config>,
     embedded: Arc<EmbeddedRuntime>,
     /// By handler.
-    foreign: BTreeMap<String, Arc<CriRuntime>>,
+    cri_runtimes: BTreeMap<String, Arc<CriRuntime>>,
 }
 
 impl Runtimes {
     /// Connects to none of them yet.
     pub fn new(config: &Arc<Config>, images: &Arc<Images>) -> Result<Self, RuntimeError> {
-        let foreign = config.runtimes.keys().map(|name| {
+        let cri_runtimes = config.runtimes.keys().map(|name| {
             let runtime = CriRuntime::new(name, Arc::clone(config), Arc::clone(images))?;
             Ok((name.clone(), Arc::new(runtime)))
         });
         Ok(Self {
-            foreign: foreign.collect::<Result<_, _>>()?,
+            cri_runtimes: cri_runtimes.collect::<Result<_, _>>()?,
             embedded: Arc::new(EmbeddedRuntime::new(Arc::clone(config), Arc::clone(images))),
             config: Arc::clone(config),
         })
@@ -52,8 +52,8 @@ impl Runtimes {
                 .default_runtime
                 .as_ref()),
         };
-        if let Some(foreign) = name.and_then(|name| self.foreign.get(name)) {
-            return (foreign.clone(), None);
+        if let Some(cri_runtimes) = name.and_then(|name| self.cri_runtimes.get(name)) {
+            return (cri_runtimes.clone(), None);
         }
         let missing = name.filter(|name| !EMBEDDED_HANDLERS.contains(&name.as_str())).map(|name| {
             format!("no runtime for {name:?} is configured: add [runtimes.{name}] to the node's agent.toml")
@@ -69,7 +69,7 @@ impl Runtimes {
     /// Follows the runtimes that report no changes by themselves, and collects their images.
     pub async fn follow(&self) {
         join_all(
-            self.foreign
+            self.cri_runtimes
                 .values()
                 .map(|runtime| join(runtime.follow(), runtime.watch_disk())),
         )

@@ -32,7 +32,7 @@ pub struct Config {
     pub settings: Settings,
     /// The runtimes of the CRI, by the handler that a RuntimeClass names.
     pub runtimes: BTreeMap<String, RuntimeSettings>,
-    /// Whom the node asks for names, in the form of resolv.conf(5); some pods ask the same.
+    /// The node's resolv.conf(5), which some pods inherit.
     pub resolv_conf: PathBuf,
     /// How images are pulled and collected.
     pub images: fairlead_images::Settings,

@@ -33,7 +33,7 @@ impl Connection {
     }
 
     /// Asks and waits for the answer.
-    pub(super) async fn ask(&mut self, request: &Request) -> io::Result<Response> {
+    pub(super) async fn call(&mut self, request: &Request) -> io::Result<Response> {
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
         self.socket.write_all(&line).await?;
@@ -64,7 +64,7 @@ impl Connection {
 
     /// Sends [`Request::Spawn`] or [`Request::Attach`]. The connection then belongs to the process.
     pub(super) async fn into_process(mut self, request: &Request) -> io::Result<Process> {
-        let names = match self.ask(request).await? {
+        let names = match self.call(request).await? {
             Response::Opened(names) => names,
             other => return Err(failure(other)),
         };

@@ -37,7 +37,7 @@ use self::collect::LastUses;
 use self::state::Tracked;
 use super::{PodState, Runtime, RuntimeError, StartError, read_sandbox};
 use crate::Config;
-use crate::spec::Ingredients;
+use crate::spec::ContainerInputs;
 
 /// In a pod's data directory: the name of its runtime. It outlives a reboot, as the runtime's own records do.
 pub(super) const RUNTIME_FILE: &str = "runtime";
@@ -48,7 +48,7 @@ const CALL_MAX: Duration = Duration::from_secs(120);
 /// The pause before a runtime that does not answer is asked again.
 const RETRY: Duration = Duration::from_secs(1);
 /// A list of all containers of a node.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// One table of `[runtimes]`.
 pub(crate) struct CriRuntime {
@@ -86,7 +86,8 @@ impl CriRuntime {
     }
 
     fn client(&self) -> RuntimeServiceClient<Channel> {
-        RuntimeServiceClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        RuntimeServiceClient::new(self.channel.clone())
+            .max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Awaits a call, and names it in its failure.
@@ -95,10 +96,10 @@ impl CriRuntime {
         operation: &str,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, RuntimeError> {
-        let answer = tokio::time::timeout(CALL_MAX, call).await;
-        let answer =
-            answer.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("no answer in time")));
-        answer
+        let response = tokio::time::timeout(CALL_MAX, call).await;
+        let response =
+            response.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("no answer in time")));
+        response
             .map(tonic::Response::into_inner)
             .map_err(|status| self.failure(operation, &status))
     }
@@ -276,7 +277,7 @@ impl Runtime for CriRuntime {
         &self,
         uid: &str,
         record: &ContainerRecord,
-        from: &Ingredients<'_>,
+        from: &ContainerInputs<'_>,
     ) -> Result<(), StartError> {
         self.remove_unstarted(uid).await?;
         self.refresh(uid).await?;

@@ -32,13 +32,13 @@ use tokio::sync::watch;
 use super::connection::Connection;
 use super::{PodState, Process, Runtime, RuntimeError, StartError};
 use crate::Config;
-use crate::spec::{self, Ingredients, SpecError};
+use crate::spec::{self, ContainerInputs, SpecError};
 use crate::streams::process::{InputEnd, relay};
 
 /// How long a shim may take to begin or to end.
 const SHIM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long the shim may take to answer what needs no waiting on its side.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Pods held by shims of this very program.
 pub(crate) struct EmbeddedRuntime {
@@ -65,7 +65,7 @@ impl EmbeddedRuntime {
         self.config.pod_run_dir(uid)
     }
 
-    async fn ask(
+    async fn call(
         &self,
         operation: &str,
         uid: &str,
@@ -75,7 +75,7 @@ impl EmbeddedRuntime {
         let fail = |error: &dyn std::fmt::Display| RuntimeError::new(operation, error);
         let asked = async {
             let mut connection = Connection::open(&self.dir(uid)).await?;
-            connection.ask(request).await
+            connection.call(request).await
         };
         match tokio::time::timeout(wait_max, asked).await {
             Err(_) => Err(fail(&"the pod's shim does not answer")),
@@ -135,10 +135,10 @@ impl EmbeddedRuntime {
         }))
     }
 
-    /// [`bury`], off the async threads: the kernel takes its time to let go of a cgroup.
-    async fn bury(&self, uid: &str) -> io::Result<Vec<ContainerState>> {
+    /// [`clean_up_dead_shim`], off the async threads: the kernel takes its time to let go of a cgroup.
+    async fn clean_up_dead_shim(&self, uid: &str) -> io::Result<Vec<ContainerState>> {
         let dir = self.dir(uid);
-        tokio::task::spawn_blocking(move || match bury(&dir) {
+        tokio::task::spawn_blocking(move || match clean_up_dead_shim(&dir) {
             // No sandbox, nothing dead.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             other => other,
@@ -211,7 +211,7 @@ impl Runtime for EmbeddedRuntime {
         let fail = |error: io::Error| RuntimeError::new("cannot start the pod's sandbox", error);
         let bytes = serde_json::to_vec(sandbox).expect("a sandbox is plain data");
         // Before a new shim reads what the old one left.
-        self.bury(&sandbox.uid).await.map_err(fail)?;
+        self.clean_up_dead_shim(&sandbox.uid).await.map_err(fail)?;
         fs::create_dir_all(&dir)
             .and_then(|()| write_atomically(&dir.join(SANDBOX_FILE), &bytes))
             .map_err(fail)?;
@@ -225,7 +225,10 @@ impl Runtime for EmbeddedRuntime {
         let opened = Connection::open(&self.dir(uid)).await;
         // A socket that refuses is that of a shim that has died, or is about to.
         if opened.is_err() && self.wait_for_shim_to_end(uid).await {
-            let containers = self.bury(uid).await.map_err(|error| fail(&error))?;
+            let containers = self
+                .clean_up_dead_shim(uid)
+                .await
+                .map_err(|error| fail(&error))?;
             return Ok(watch::Sender::new(PodState {
                 alive: false,
                 containers,
@@ -234,7 +237,7 @@ impl Runtime for EmbeddedRuntime {
         }
         let mut connection = opened.map_err(|error| fail(&error))?;
         let first = connection
-            .ask(&Request::Watch)
+            .call(&Request::Watch)
             .await
             .map_err(|error| fail(&error))?;
         let Response::State(containers) = first else {
@@ -254,7 +257,7 @@ impl Runtime for EmbeddedRuntime {
                             sender.send_modify(|state| state.containers = containers);
                         }
                         Ok(Some(_)) => {}
-                        // Gone: whoever watches asks again, and the dead are buried then.
+                        // The shim is gone. The next `watch` cleans up after it.
                         Ok(None) | Err(_) => {
                             sender.send_modify(|state| state.alive = false);
                             return;
@@ -284,7 +287,7 @@ impl Runtime for EmbeddedRuntime {
         &self,
         uid: &str,
         record: &ContainerRecord,
-        from: &Ingredients<'_>,
+        from: &ContainerInputs<'_>,
     ) -> Result<(), StartError> {
         if let Some(name) = from.hardware.cdi_devices.first() {
             let why = format!(
@@ -313,7 +316,8 @@ impl Runtime for EmbeddedRuntime {
         let request = Request::Start {
             record: Box::new(record.clone()),
         };
-        self.ask(&operation, uid, &request, ANSWER_WAIT_MAX).await?;
+        self.call(&operation, uid, &request, RESPONSE_WAIT_MAX)
+            .await?;
         Ok(())
     }
 
@@ -322,18 +326,23 @@ impl Runtime for EmbeddedRuntime {
             id: id.to_owned(),
             grace_ms,
         };
-        self.ask("cannot stop the container", uid, &request, ANSWER_WAIT_MAX)
-            .await
-            .map(drop)
+        self.call(
+            "cannot stop the container",
+            uid,
+            &request,
+            RESPONSE_WAIT_MAX,
+        )
+        .await
+        .map(drop)
     }
 
     async fn remove_container(&self, uid: &str, id: &str) -> Result<(), RuntimeError> {
         let request = Request::Remove { id: id.to_owned() };
-        self.ask(
+        self.call(
             "cannot remove the container",
             uid,
             &request,
-            ANSWER_WAIT_MAX,
+            RESPONSE_WAIT_MAX,
         )
         .await
         .map(drop)
@@ -351,9 +360,9 @@ impl Runtime for EmbeddedRuntime {
             argv: argv.to_vec(),
             timeout_ms,
         };
-        let wait_max = Duration::from_millis(timeout_ms) + ANSWER_WAIT_MAX;
+        let wait_max = Duration::from_millis(timeout_ms) + RESPONSE_WAIT_MAX;
         match self
-            .ask("cannot run the command", uid, &request, wait_max)
+            .call("cannot run the command", uid, &request, wait_max)
             .await?
         {
             Response::Executed(executed) => Ok(executed),
@@ -396,7 +405,7 @@ impl Runtime for EmbeddedRuntime {
         let fail = |error: &dyn std::fmt::Display| RuntimeError::new(operation, error);
         if let Some(pid) = self.living_shim(uid) {
             let asked = self
-                .ask(operation, uid, &Request::Shutdown, SHIM_WAIT_MAX)
+                .call(operation, uid, &Request::Shutdown, SHIM_WAIT_MAX)
                 .await;
             if asked.is_err() || !self.wait_for_shim_to_end(uid).await {
                 tracing::warn!(
@@ -410,7 +419,9 @@ impl Runtime for EmbeddedRuntime {
                 }
             }
         }
-        self.bury(uid).await.map_err(|error| fail(&error))?;
+        self.clean_up_dead_shim(uid)
+            .await
+            .map_err(|error| fail(&error))?;
         let sandbox = match read_sandbox(&self.dir(uid)) {
             Ok(sandbox) => sandbox,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -443,8 +454,8 @@ fn for_steps(
         spec["process"]["terminal"] = false.into();
     }
     if steps < STEPS_CONFINEMENT {
-        let grafts = spec["annotations"].as_object();
-        if grafts.is_some_and(|grafts| !grafts.is_empty()) {
+        let direct_mounts = spec["annotations"].as_object();
+        if direct_mounts.is_some_and(|direct_mounts| !direct_mounts.is_empty()) {
             return Err("this pod was started by an older agent, which cannot share mounts with the node: delete the pod".into());
         }
         // Unfiltered, as its containers were before.
@@ -468,7 +479,7 @@ fn for_steps(
 }
 
 /// Ends what a dead shim left running and writes the exits it could not write.
-fn bury(dir: &Path) -> io::Result<Vec<ContainerState>> {
+fn clean_up_dead_shim(dir: &Path) -> io::Result<Vec<ContainerState>> {
     let sandbox = read_sandbox(dir)?;
     sandbox.cgroups.kill_pod()?;
     let mut containers = Vec::new();

@@ -43,7 +43,7 @@ pub use limits::{Limit, Limits};
 pub use machine::{Machine, allocatable, binary, missing_capabilities, node_info, node_resources};
 pub use network::{ClusterDns, NetworkError, PodNetwork};
 pub use settings::{Eviction, RuntimeSettings, Settings, Shutdown, Swap, Topology};
-pub use spec::{Hardware, Ingredients, Namespaces, Processes, SpecError};
+pub use spec::{ContainerInputs, Hardware, Namespaces, Processes, SpecError};
 pub use streams::port;
 
 /// Why the runtime did not do what it was asked.
@@ -124,7 +124,7 @@ pub trait Runtime: Send + Sync {
         &self,
         uid: &str,
         record: &ContainerRecord,
-        from: &Ingredients<'_>,
+        from: &ContainerInputs<'_>,
     ) -> Result<(), StartError>;
 
     /// Asks a container to end and makes it when the grace is over (StopContainer). Returns at

@@ -54,8 +54,7 @@ pub(crate) const CAPABILITIES: [&str; 41] = [
     "CAP_CHECKPOINT_RESTORE",
 ];
 
-/// What of a container's wishes this machine can grant. What it cannot is left out rather than
-/// failing the pod.
+/// What this machine can give to containers. A container that asks for more starts without it.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
     /// Bit n is capability number n.

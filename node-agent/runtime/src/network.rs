@@ -49,7 +49,7 @@ pub trait PodNetwork: Send + Sync {
     /// Disconnects the pod and removes the namespace.
     async fn detach(&self, uid: &str, netns: &Path) -> Result<(), NetworkError>;
 
-    /// Whom pods ask for the cluster's names; `None` while nobody has said.
+    /// The cluster's DNS; `None` until the control plane has named it.
     fn dns(&self) -> Option<ClusterDns>;
 
     /// The Services that the pod reaches: those of its namespace, and `default/kubernetes`. `None` while nobody

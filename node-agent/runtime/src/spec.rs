@@ -5,7 +5,7 @@
 
 pub(crate) mod apparmor;
 mod devices;
-mod grafts;
+mod direct_mounts;
 mod resources;
 pub(crate) mod seccomp;
 mod user;
@@ -104,7 +104,7 @@ pub struct Hardware {
 }
 
 /// Everything the spec of a container is made from.
-pub struct Ingredients<'a> {
+pub struct ContainerInputs<'a> {
     /// With the resources that the node has allocated.
     pub pod: &'a Pod,
     /// One of the pod's.
@@ -187,7 +187,7 @@ impl Namespaces {
 }
 
 /// The OCI runtime spec.
-pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
+pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<Value, SpecError> {
     let container = from.container;
     let config = &from.image.config;
     let args = arguments(container, from.image, from.environment)?;
@@ -286,7 +286,7 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<Value, SpecError> {
     if let Some(profile) = apparmor::profile(from)?.filter(|_| !privileged) {
         spec["process"]["apparmorProfile"] = profile.into();
     }
-    grafts::separate(&mut spec, from.mounts)?;
+    direct_mounts::separate(&mut spec, from.mounts)?;
     Ok(spec)
 }
 
@@ -362,7 +362,7 @@ fn capabilities(container: &Container, machine: &Machine, privileged: bool) -> V
     }))
 }
 
-fn mounts(from: &Ingredients<'_>, privileged: bool) -> Vec<Value> {
+fn mounts(from: &ContainerInputs<'_>, privileged: bool) -> Vec<Value> {
     let sys_access = if privileged { "rw" } else { "ro" };
     let mut mounts = vec![
         json!({"destination": "/proc", "type": "proc", "source": "proc",

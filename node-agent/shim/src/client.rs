@@ -1,4 +1,4 @@
-//! One connection to the shim: requests in, answers and states out, one JSON value a line.
+//! One connection to the shim: requests in, responses and states out, one JSON value a line.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -11,8 +11,8 @@ use super::protocol::{Request, Response};
 const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// More than this waits for no client.
 const OUTPUT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How long an ending shim waits for a client to read its last words.
-const LAST_WORDS_MAX: Duration = Duration::from_secs(1);
+/// How long an ending shim waits for a client to read the last responses.
+const FINAL_FLUSH_MAX: Duration = Duration::from_secs(1);
 
 /// A connected agent.
 pub(super) struct Client {
@@ -96,9 +96,9 @@ impl Client {
         }
     }
 
-    /// The last words: waits for the reader, for there is nothing else left to do.
+    /// Flushes before the shim exits. Only this flush waits for the reader.
     pub(super) fn flush_and_end(&mut self) {
-        let _ = self.stream.set_write_timeout(Some(LAST_WORDS_MAX));
+        let _ = self.stream.set_write_timeout(Some(FINAL_FLUSH_MAX));
         let _ = self.stream.set_nonblocking(false);
         self.flush();
     }

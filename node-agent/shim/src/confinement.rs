@@ -21,8 +21,8 @@ use super::protocol::CONFINEMENT_FILE;
 use crate::seccomp::Instruction;
 use crate::sys;
 
-/// A filter of system calls, and the capabilities that are left. One goes with the other: who has few may install
-/// no filter any more.
+/// A filter of system calls, and the capabilities that are left. They are applied together, because a process
+/// without capabilities may be unable to install the filter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Confinement {
     /// Empty if all system calls are allowed.

@@ -29,7 +29,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(1);
 const START_ERROR_CODE: i32 = 128;
 
 /// What the shim waits for next.
-enum Life {
+enum Stage {
     /// The create step runs.
     Creating {
         step: Child,
@@ -55,7 +55,7 @@ pub(super) struct Output {
 pub(super) struct Container {
     pub(super) state: ContainerState,
     dir: PathBuf,
-    life: Life,
+    stage: Stage,
     pub(super) outputs: Vec<Output>,
     /// The input pipe or the terminal. It is held open between attached clients.
     input: Option<OwnedFd>,
@@ -72,7 +72,7 @@ impl Container {
                 phase: Phase::Exited(exit),
             },
             dir,
-            life: Life::Ended,
+            stage: Stage::Ended,
             outputs: Vec::new(),
             input: None,
             log: None,
@@ -90,7 +90,7 @@ impl Container {
                 phase: Phase::Creating,
             },
             dir,
-            life: Life::Ended,
+            stage: Stage::Ended,
             outputs: Vec::new(),
             input: None,
             log: None,
@@ -143,7 +143,7 @@ impl Container {
             },
         ];
         self.log = Some(log);
-        self.life = Life::Creating {
+        self.stage = Stage::Creating {
             step,
             ended,
             console,
@@ -153,39 +153,39 @@ impl Container {
 
     /// The descriptor that becomes readable when what the shim waits for has ended.
     pub(super) fn waited(&self) -> Option<BorrowedFd<'_>> {
-        match &self.life {
-            Life::Creating { ended, .. } | Life::Running { ended } => Some(ended.as_fd()),
-            Life::Draining { .. } | Life::Ended => None,
+        match &self.stage {
+            Stage::Creating { ended, .. } | Stage::Running { ended } => Some(ended.as_fd()),
+            Stage::Draining { .. } | Stage::Ended => None,
         }
     }
 
     /// Whether the shim needs the exit code of the process `pid` for this container.
     pub(super) fn awaits(&self, pid: i32) -> bool {
-        match &self.life {
+        match &self.stage {
             // The container may exit before the shim has seen the end of its create step.
-            Life::Creating { step, .. } => {
+            Stage::Creating { step, .. } => {
                 step.id() as i32 == pid || self.created_pid() == Some(pid)
             }
-            Life::Running { .. } => {
+            Stage::Running { .. } => {
                 matches!(self.state.phase, Phase::Running { pid: own, .. } if own == pid)
             }
-            Life::Draining { .. } | Life::Ended => false,
+            Stage::Draining { .. } | Stage::Ended => false,
         }
     }
 
     /// When [`Self::tick`] has something to do, should nothing else happen.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        match &self.life {
-            Life::Draining { until, .. } => Some(*until),
-            Life::Creating { .. } | Life::Running { .. } => self.kill_at,
-            Life::Ended => None,
+        match &self.stage {
+            Stage::Draining { until, .. } => Some(*until),
+            Stage::Creating { .. } | Stage::Running { .. } => self.kill_at,
+            Stage::Ended => None,
         }
     }
 
-    /// Takes note that the awaited process has ended. Says whether the state changed.
+    /// Handles the end of the awaited process. Says whether the state changed.
     pub(super) fn process_ended(&mut self, sandbox: &Sandbox) -> bool {
-        match std::mem::replace(&mut self.life, Life::Ended) {
-            Life::Creating {
+        match std::mem::replace(&mut self.stage, Stage::Ended) {
+            Stage::Creating {
                 mut step, console, ..
             } => {
                 let created = step.wait().is_ok_and(|status| status.success());
@@ -200,7 +200,7 @@ impl Container {
                 }
                 true
             }
-            Life::Running { ended } => {
+            Stage::Running { ended } => {
                 let (code, signal) = reap(ended.as_fd());
                 let id = &self.state.record.id;
                 let exit = Exit {
@@ -215,14 +215,14 @@ impl Container {
                     message: None,
                     reason: None,
                 };
-                self.life = Life::Draining {
+                self.stage = Stage::Draining {
                     exit,
                     until: Instant::now() + DRAIN_MAX,
                 };
-                self.settle(sandbox)
+                self.conclude_if_drained(sandbox)
             }
             other => {
-                self.life = other;
+                self.stage = other;
                 false
             }
         }
@@ -260,7 +260,7 @@ impl Container {
         if let Some(log) = &mut self.log {
             let _ = log.finish(stream);
         }
-        self.settle(sandbox)
+        self.conclude_if_drained(sandbox)
     }
 
     /// Does what has come due. Says whether the state changed.
@@ -269,7 +269,7 @@ impl Container {
             self.kill_at = None;
             self.kill(sandbox);
         }
-        self.settle(sandbox)
+        self.conclude_if_drained(sandbox)
     }
 
     /// Asks the container to end, and sets the time when it is made to. A later request can only
@@ -277,7 +277,7 @@ impl Container {
     pub(super) fn stop(&mut self, grace: Duration) {
         let at = Instant::now() + grace;
         if self.kill_at.is_none()
-            && let Life::Running { ended } = &self.life
+            && let Stage::Running { ended } = &self.stage
         {
             // An error means that it has just ended, which is what was asked.
             let _ = sys::pidfd_send_signal(ended.as_fd(), self.state.record.stop_signal);
@@ -287,21 +287,21 @@ impl Container {
 
     /// Ends the container now.
     pub(super) fn kill(&mut self, sandbox: &Sandbox) {
-        match &self.life {
+        match &self.stage {
             // Ending pid 1 of a pid namespace ends all of it.
-            Life::Running { ended } => {
+            Stage::Running { ended } => {
                 let _ = sys::pidfd_send_signal(ended.as_fd(), libc::SIGKILL);
             }
-            Life::Creating { ended, .. } => {
+            Stage::Creating { ended, .. } => {
                 let _ = sys::pidfd_send_signal(ended.as_fd(), libc::SIGKILL);
                 let _ = sandbox.cgroups.kill_container(&self.state.record.id);
             }
-            Life::Draining { .. } | Life::Ended => {}
+            Stage::Draining { .. } | Stage::Ended => {}
         }
     }
 
     pub(super) fn is_running(&self) -> bool {
-        matches!(self.life, Life::Running { .. })
+        matches!(self.stage, Stage::Running { .. })
     }
 
     /// The descriptors through which an attached client writes and resizes.
@@ -327,7 +327,7 @@ impl Container {
 
     /// Whether nothing is left to wait for.
     pub(super) fn has_ended(&self) -> bool {
-        matches!(self.life, Life::Ended)
+        matches!(self.stage, Stage::Ended)
     }
 
     /// Opens the log anew.
@@ -360,7 +360,7 @@ impl Container {
             pid,
             started_at: Timestamp::now(),
         };
-        self.life = Life::Running { ended };
+        self.stage = Stage::Running { ended };
         Ok(())
     }
 
@@ -397,8 +397,8 @@ impl Container {
     }
 
     /// Concludes an ended container whose output has been read, or waited for long enough.
-    fn settle(&mut self, sandbox: &Sandbox) -> bool {
-        let Life::Draining { exit, until } = &self.life else {
+    fn conclude_if_drained(&mut self, sandbox: &Sandbox) -> bool {
+        let Stage::Draining { exit, until } = &self.stage else {
             return false;
         };
         if !self.outputs.is_empty() && Instant::now() < *until {
@@ -415,7 +415,7 @@ impl Container {
         self.kill_at = None;
         self.log = None;
         self.input = None;
-        self.life = Life::Ended;
+        self.stage = Stage::Ended;
         // If the disk refuses, the agent still learns it over the socket; only an agent that
         // comes after this shim's death would find the container lost.
         let _ = write_atomically(

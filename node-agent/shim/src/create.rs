@@ -88,7 +88,7 @@ fn create(container_dir: &Path) -> Result<(), String> {
             .and_then(|group| sys::restrict_devices(group.as_fd(), &program))
             .map_err(|error| format!("cannot restrict the container's devices: {error}"))?;
     }
-    super::grafts::apply(&spec, pid.as_raw())
+    super::direct_mounts::apply(&spec, pid.as_raw())
         .map_err(|error| format!("cannot share a mount with the node: {error}"))?;
     container.start().map_err(|error| explain(&error))
 }

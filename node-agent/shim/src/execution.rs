@@ -25,8 +25,8 @@ impl Execution {
             if count == 0 {
                 self.pipe = None;
             }
-            let room = EXEC_OUTPUT_BYTES_MAX.saturating_sub(self.output.len());
-            self.output.extend_from_slice(&chunk[..count.min(room)]);
+            let space = EXEC_OUTPUT_BYTES_MAX.saturating_sub(self.output.len());
+            self.output.extend_from_slice(&chunk[..count.min(space)]);
         }
     }
 

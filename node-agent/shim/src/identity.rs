@@ -11,7 +11,7 @@ impl Identity {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The command's name, field 2, is in parentheses and may hold anything (proc_pid_stat(5)).
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-        // A zombie has ended; only its parent has not taken note yet.
+        // A zombie has ended; only its parent has not reaped it yet.
         if matches!(fields.next()?, "Z" | "X") {
             return None;
         }

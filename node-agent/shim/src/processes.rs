@@ -86,7 +86,7 @@ pub(super) fn first(pod_dir: &Path) -> Result<(), String> {
     let prepared = children
         .thread_block()
         .and_then(|()| set_name(c"pause"))
-        .and_then(|()| give_up_everything(pod_dir));
+        .and_then(|()| drop_root_and_privileges(pod_dir));
     prepared.map_err(|error| format!("cannot leave the node's files: {error}"))?;
     let mut stdout = std::io::stdout();
     writeln!(stdout, "{READY}").map_err(|error| error.to_string())?;
@@ -103,7 +103,7 @@ pub(super) fn first(pod_dir: &Path) -> Result<(), String> {
 }
 
 /// Containers find this process in `/proc`, and so its root, its descriptors and its rights.
-fn give_up_everything(pod_dir: &Path) -> nix::Result<()> {
+fn drop_root_and_privileges(pod_dir: &Path) -> nix::Result<()> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     let nothing = None::<&str>;
     let all = MsFlags::MS_PRIVATE | MsFlags::MS_REC;

@@ -112,7 +112,7 @@ pub struct ContainerRecord {
     pub created_at: Timestamp,
     /// What a runtime of the CRI calls it.
     #[serde(skip)]
-    pub foreign: Option<Foreign>,
+    pub cri_names: Option<CriNames>,
     /// Whether it ran before the pod's present sandbox, such as before a reboot.
     #[serde(skip)]
     pub is_of_earlier_sandbox: bool,
@@ -120,7 +120,7 @@ pub struct ContainerRecord {
 
 /// A container's names in a runtime of the CRI.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Foreign {
+pub struct CriNames {
     /// `containerd://ID`.
     pub url: String,
     /// Its cgroup below the pod's.
@@ -130,13 +130,13 @@ pub struct Foreign {
 impl ContainerRecord {
     /// The status' `containerID`.
     pub fn url(&self) -> String {
-        let foreign = self.foreign.as_ref();
-        foreign.map_or_else(|| format!("fairlead://{}", self.id), |it| it.url.clone())
+        let cri_names = self.cri_names.as_ref();
+        cri_names.map_or_else(|| format!("fairlead://{}", self.id), |it| it.url.clone())
     }
 
     /// The name of its cgroup below the pod's.
     pub fn group(&self) -> &str {
-        self.foreign.as_ref().map_or(&self.id, |it| &it.group)
+        self.cri_names.as_ref().map_or(&self.id, |it| &it.group)
     }
 
     /// Whether its input ends with the first client's. A terminal stays open for later clients.
@@ -151,7 +151,7 @@ impl ContainerRecord {
             .join(format!("{}-{}", self.name, self.attempt))
     }
 
-    /// Removes what the run wrote outside that directory: its layer, logs and last words.
+    /// Removes what the run wrote outside that directory: its layer, logs and termination message.
     pub fn remove_files(&self) -> io::Result<()> {
         remove_tree_if_any(&self.writable_dir)?;
         remove_file_if_any(&self.termination_message)?;
@@ -203,7 +203,7 @@ pub struct Exit {
     pub reason: Option<String>,
 }
 
-/// What the agent asks.
+/// A request of the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Starts the container whose directory holds a record and an OCI `config.json`.
@@ -260,7 +260,7 @@ pub enum Request {
     Shutdown,
 }
 
-/// What the shim answers.
+/// A response of the shim.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// The request has succeeded.

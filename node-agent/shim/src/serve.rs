@@ -218,7 +218,7 @@ impl Shim {
                     (client.id, client.receive())
                 };
                 requests.into_iter().fold(false, |changed, request| {
-                    self.answer(client, request) | changed
+                    self.dispatch(client, request) | changed
                 })
             }
             Source::Process(index) => self.containers[index].process_ended(&self.sandbox),
@@ -252,7 +252,7 @@ impl Shim {
         }
     }
 
-    fn answer(&mut self, client: u64, request: Result<Request, String>) -> bool {
+    fn dispatch(&mut self, client: u64, request: Result<Request, String>) -> bool {
         let request = match request {
             Ok(request) => request,
             Err(message) => {
@@ -289,13 +289,13 @@ impl Shim {
                 }
             }
             Request::Spawn { id, argv, stdio } => {
-                self.hand_over(client, |shim, session| {
+                self.start_session(client, |shim, session| {
                     shim.spawn(client, session, &id, &argv, stdio)
                 });
                 return false;
             }
             Request::Attach { id, stdio } => {
-                self.hand_over(client, |shim, session| {
+                self.start_session(client, |shim, session| {
                     let input = shim.running(&id)?.share_input(stdio.stdin)?;
                     shim.attachments.add(id, session, stdio, input)
                 });
@@ -392,7 +392,11 @@ impl Shim {
     }
 
     /// Turns a client's connection into a session, or tells the client why `start` failed.
-    fn hand_over(&mut self, client: u64, start: impl FnOnce(&mut Self, Session) -> io::Result<()>) {
+    fn start_session(
+        &mut self,
+        client: u64,
+        start: impl FnOnce(&mut Self, Session) -> io::Result<()>,
+    ) {
         let Some(index) = self.clients.iter().position(|entry| entry.id == client) else {
             return;
         };

@@ -41,8 +41,8 @@ impl Users {
     /// Gives the pod a range of ids, or finds the one that it has. `data_dir` and `run_dir` are the pod's own;
     /// the data directories of the other pods lie beside it.
     pub fn allocate(data_dir: &Path, run_dir: &Path) -> io::Result<Self> {
-        static TURN: Mutex<()> = Mutex::new(());
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        static LOCK: Mutex<()> = Mutex::new(());
+        let _guard = LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let read = |pod: &Path| {
             fs::read_to_string(pod.join(RANGE_FILE))
                 .ok()?

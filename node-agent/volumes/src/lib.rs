@@ -6,11 +6,11 @@
 #![forbid(unsafe_code)]
 
 mod host_path;
+mod locks;
 mod projection;
 mod storage;
 mod sub_paths;
 mod tokens;
-mod turns;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,19 +23,19 @@ use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
 use fairlead_files::Tmpfs;
 use fairlead_podspec::{
-    BindMount, Device, Environment, Objects, ReferenceError, Surroundings, roles,
+    BindMount, Device, Environment, Objects, PodContext, ReferenceError, roles,
 };
 use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, Pod, Volume};
 
 use self::host_path::{check_host_path, is_on_shared_mount};
+pub use self::locks::KeyedLocks;
 use self::projection::write_projection;
 pub use self::storage::{DriverInfo, Record, Storage, StorageReport, is_managed};
 pub use self::sub_paths::SubPaths;
 pub use self::tokens::{Renewal, TokenIssuer, TokenRequest, Tokens};
-pub use self::turns::Turns;
 
 /// After this long, a volume's file system counts as hanging.
-pub const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+pub const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Why a volume cannot be offered yet: Event `FailedMount`, tried again.
 #[derive(Debug, thiserror::Error)]
@@ -123,7 +123,7 @@ pub struct Volumes<'a> {
     /// The pod's newest tokens.
     pub tokens: Tokens,
     /// For the downward API.
-    pub surroundings: &'a Surroundings,
+    pub pod_context: &'a PodContext,
     /// The pod's data directory.
     pub dir: PathBuf,
     /// Its persistent and CSI volumes, by name.
@@ -163,7 +163,7 @@ impl Volumes<'_> {
         } else {
             write_projection(&path, &self.projection(volume)?)
         };
-        made.and_then(|()| self.give_to_group(&path))
+        made.and_then(|()| self.apply_fs_group(&path))
             .map_err(|source| VolumeError::Io {
                 volume: volume.name.clone(),
                 source,
@@ -171,7 +171,7 @@ impl Volumes<'_> {
     }
 
     /// Checks the types of the `hostPath` volumes, and creates those that ask for it.
-    pub async fn check_host_paths(&self, lookups: &Turns<PathBuf>) -> Result<(), VolumeError> {
+    pub async fn check_host_paths(&self, lookups: &KeyedLocks<PathBuf>) -> Result<(), VolumeError> {
         for volume in self.volumes() {
             let has_type = |host: &HostPathVolumeSource| {
                 host.type_.as_ref().is_some_and(|kind| !kind.is_empty())
@@ -249,7 +249,7 @@ impl Volumes<'_> {
         container: &Container,
         environment: &Environment,
         (sub_paths, namespace): (&SubPaths, Option<&File>),
-        lookups: &Turns<PathBuf>,
+        lookups: &KeyedLocks<PathBuf>,
     ) -> Result<Vec<BindMount>, VolumeError> {
         let mut mounts = Vec::new();
         let wanted = container.volume_mounts.as_deref().unwrap_or_default();
@@ -308,7 +308,7 @@ impl Volumes<'_> {
             };
             if let Some(sub_path) = sub_path {
                 let name = format!("{}.{index}", container.name);
-                let namespace = namespace.filter(|_| !bind.is_graft());
+                let namespace = namespace.filter(|_| !bind.is_direct());
                 let bound = sub_paths
                     .bind(&name, (&bind.source, &sub_path), namespace, lookups)
                     .await;
@@ -360,7 +360,7 @@ impl Volumes<'_> {
         u32::try_from(first).ok().filter(|_| is_only)
     }
 
-    fn give_to_group(&self, path: &Path) -> io::Result<()> {
+    fn apply_fs_group(&self, path: &Path) -> io::Result<()> {
         let Some(group) = self.fs_group() else {
             return Ok(());
         };
@@ -369,7 +369,7 @@ impl Volumes<'_> {
             let present = fs::metadata(path)?.permissions().mode();
             fs::set_permissions(path, mode(present | 0o2070))?;
             for entry in fs::read_dir(path)? {
-                self.give_to_group(&entry?.path())?;
+                self.apply_fs_group(&entry?.path())?;
             }
         }
         Ok(())
@@ -378,13 +378,13 @@ impl Volumes<'_> {
 
 /// Calls `work` with a volume's name and a path in it, whose file system may hang.
 async fn look_up<T: Send + 'static>(
-    lookups: &Turns<PathBuf>,
+    lookups: &KeyedLocks<PathBuf>,
     volume: &str,
     path: PathBuf,
     work: impl FnOnce(&str, &Path) -> Result<T, VolumeError> + Send + 'static,
 ) -> Result<T, VolumeError> {
     let name = volume.to_owned();
-    let found = lookups.attempt(path.clone(), ANSWER_WAIT_MAX, move || work(&name, &path));
+    let found = lookups.attempt(path.clone(), RESPONSE_WAIT_MAX, move || work(&name, &path));
     found.await.map_err(|source| VolumeError::Io {
         volume: volume.to_owned(),
         source,
@@ -426,7 +426,7 @@ mod tests {
             pod,
             objects,
             tokens: Tokens::default(),
-            surroundings: &Surroundings::default(),
+            pod_context: &PodContext::default(),
             dir: dir.into(),
             mounted: BTreeMap::new(),
         }

@@ -181,11 +181,11 @@ impl Projection<'_> {
         items: &[DownwardAPIVolumeFile],
         default_mode: u32,
     ) -> Result<(), VolumeError> {
-        let (pod, surroundings) = (self.volumes.pod, self.volumes.surroundings);
+        let (pod, pod_context) = (self.volumes.pod, self.volumes.pod_context);
         for item in items {
             let value = match (&item.field_ref, &item.resource_field_ref) {
-                (Some(field), _) => fields::field(field, pod, surroundings),
-                (None, Some(field)) => fields::resource(field, pod, "", surroundings),
+                (Some(field), _) => fields::field(field, pod, pod_context),
+                (None, Some(field)) => fields::resource(field, pod, "", pod_context),
                 (None, None) => continue,
             };
             let value = value.map_err(|source| VolumeError::Reference {

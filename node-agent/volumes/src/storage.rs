@@ -3,11 +3,11 @@
 //! A [`Record`] is written before a volume is mounted, and removed after it is unmounted. So a later agent can undo
 //! any mount without the pod's objects, and a pod's directory is never removed with a volume still in it.
 
-mod chores;
 mod csi;
 mod filesystem;
 mod image;
 mod iscsi;
+mod operations;
 mod ownership;
 mod record;
 mod resolve;
@@ -24,18 +24,18 @@ use fairlead_podspec::Objects;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::OwnedMutexGuard;
 
-pub use self::chores::StorageReport;
 pub use self::csi::DriverInfo;
 use self::csi::Drivers;
 use self::image::Image;
+pub use self::operations::StorageReport;
 pub use self::record::Record;
 use self::record::{Backing, Records};
 pub use self::resolve::is_managed;
-use self::resolve::{Source, Wanted};
-use crate::turns::{Turns, on_thread};
+use self::resolve::{ResolvedVolume, Source};
+use crate::locks::{KeyedLocks, on_thread};
 
 /// How long an operation waits for another one on the same volume.
-const TURN_WAIT_MAX: Duration = Duration::from_secs(30);
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The volumes of one node.
 pub struct Storage {
@@ -45,7 +45,7 @@ pub struct Storage {
     records: Records,
     drivers: Drivers,
     /// One operation at a time for each volume.
-    turns: Turns<Backing>,
+    locks: KeyedLocks<Backing>,
 }
 
 impl Storage {
@@ -56,7 +56,7 @@ impl Storage {
             node: node.to_owned(),
             records: Records::open(root.join("mounts"))?,
             drivers: Drivers::open(root)?,
-            turns: Turns::default(),
+            locks: KeyedLocks::default(),
         })
     }
 
@@ -101,10 +101,10 @@ impl Storage {
         Ok(())
     }
 
-    async fn mount_one(&self, pod: &Pod, name: &str, wanted: Wanted) -> Result<(), String> {
+    async fn mount_one(&self, pod: &Pod, name: &str, wanted: ResolvedVolume) -> Result<(), String> {
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
         let backing = wanted.source.backing();
-        let _turn = self.turn(&backing).await?;
+        let _guard = self.lock(&backing).await?;
         let users = self
             .records
             .matching(|other| other.backing == backing && other.pod != uid);
@@ -210,7 +210,7 @@ impl Storage {
         let Some(group) = group.filter(|_| !wanted.is_block && !wanted.read_only) else {
             return Ok(());
         };
-        let given = blocking(move || ownership::give(&record.path, group)).await;
+        let given = blocking(move || ownership::apply(&record.path, group)).await;
         given.map_err(|why| format!("cannot apply fsGroup: {why}"))
     }
 
@@ -229,7 +229,7 @@ impl Storage {
     }
 
     async fn release_one(&self, record: &Record, by_force: bool) -> Result<(), String> {
-        let _turn = self.turn(&record.backing).await?;
+        let _guard = self.lock(&record.backing).await?;
         let is_last = self
             .records
             .matching(|other| other.backing == record.backing)
@@ -279,7 +279,7 @@ impl Storage {
         self.records.remove(record)
     }
 
-    async fn turn(&self, backing: &Backing) -> Result<OwnedMutexGuard<()>, String> {
+    async fn lock(&self, backing: &Backing) -> Result<OwnedMutexGuard<()>, String> {
         let backing = match backing.clone() {
             // A logout must not overtake the login for another disk of the target.
             Backing::Iscsi { target, .. } => Backing::Iscsi {
@@ -288,7 +288,7 @@ impl Storage {
             },
             other => other,
         };
-        let taken = tokio::time::timeout(TURN_WAIT_MAX, self.turns.take(backing)).await;
+        let taken = tokio::time::timeout(LOCK_WAIT_MAX, self.locks.take(backing)).await;
         taken.map_err(|_| "another operation on the volume has not ended yet".to_owned())
     }
 }

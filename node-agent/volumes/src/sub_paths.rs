@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use fairlead_files::{bind_sub_path, unbind};
 use nix::sched::{CloneFlags, setns, unshare};
 
-use super::ANSWER_WAIT_MAX;
-use crate::turns::Turns;
+use super::RESPONSE_WAIT_MAX;
+use crate::locks::KeyedLocks;
 
 /// The `subPath` mounts of one pod.
 pub struct SubPaths {
@@ -36,14 +36,14 @@ impl SubPaths {
         name: &str,
         (root, sub_path): (&Path, &str),
         namespace: Option<&File>,
-        lookups: &Turns<PathBuf>,
+        lookups: &KeyedLocks<PathBuf>,
     ) -> io::Result<PathBuf> {
         // Only root may pass through it into the volumes.
         let mut private = fs::DirBuilder::new();
         private.recursive(true).mode(0o700).create(&self.dir)?;
         let (root, sub_path, target) = (root.to_owned(), sub_path.to_owned(), self.dir.join(name));
         let namespace = namespace.map(File::try_clone).transpose()?;
-        let bound = lookups.attempt(root.clone(), ANSWER_WAIT_MAX, move || {
+        let bound = lookups.attempt(root.clone(), RESPONSE_WAIT_MAX, move || {
             unbind(&target)?;
             if let Some(namespace) = namespace {
                 // This changes only the present thread, which ends with the call.
@@ -59,12 +59,12 @@ impl SubPaths {
     ///
     /// # Errors
     /// A mount cannot be removed, or its file system hangs.
-    pub async fn release(&self, lookups: &Turns<PathBuf>) -> Result<(), String> {
+    pub async fn release(&self, lookups: &KeyedLocks<PathBuf>) -> Result<(), String> {
         if !self.dir.exists() {
             return Ok(());
         }
         let dir = self.dir.clone();
-        let released = lookups.attempt(dir.clone(), ANSWER_WAIT_MAX, move || {
+        let released = lookups.attempt(dir.clone(), RESPONSE_WAIT_MAX, move || {
             fs::read_dir(&dir)?.try_for_each(|entry| unbind(&entry?.path()))?;
             fs::remove_dir(&dir)
         });

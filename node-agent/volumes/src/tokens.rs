@@ -178,7 +178,7 @@ impl Renewal {
     }
 
     /// Waits, for a short time at most, until all tokens are here or a request has failed.
-    pub async fn first_answers(&self) {
+    pub async fn wait_for_first(&self) {
         let mut tokens = self.changes();
         let answered = tokens.wait_for(|tokens| {
             tokens.failure.is_some() || self.wanted.iter().all(|one| tokens.find(one).is_some())

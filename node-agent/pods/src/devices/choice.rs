@@ -8,14 +8,14 @@ use fairlead_runtime::Topology;
 pub(super) const HEALTHY: &str = "Healthy";
 
 /// A container's demand for one resource, and the devices that could meet it.
-pub(super) struct Wish<'a> {
+pub(super) struct DeviceRequest<'a> {
     resource: &'a str,
     count: usize,
     /// Each with whether the pod holds it already.
     free: Vec<(&'a Device, bool)>,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> DeviceRequest<'a> {
     pub(super) fn new(
         resource: &'a str,
         count: usize,
@@ -62,13 +62,18 @@ impl<'a> Wish<'a> {
     }
 }
 
-/// The first NUMA node that meets all wishes, if the policy asks for one.
-pub(super) fn numa_node(wishes: &[Wish<'_>], policy: Topology) -> Result<Option<i64>, String> {
-    if let Some(Wish {
+/// The first NUMA node that meets all requests, if the policy asks for one.
+pub(super) fn numa_node(
+    requests: &[DeviceRequest<'_>],
+    policy: Topology,
+) -> Result<Option<i64>, String> {
+    if let Some(DeviceRequest {
         resource,
         count,
         free,
-    }) = wishes.iter().find(|wish| wish.free.len() < wish.count)
+    }) = requests
+        .iter()
+        .find(|request| request.free.len() < request.count)
     {
         return Err(format!(
             "requested number of devices unavailable for {resource}. Requested: {count}, Available: {}",
@@ -76,15 +81,15 @@ pub(super) fn numa_node(wishes: &[Wish<'_>], policy: Topology) -> Result<Option<
         ));
     }
     let all = BTreeSet::from_iter(
-        wishes
+        requests
             .iter()
-            .flat_map(|wish| &wish.free)
+            .flat_map(|request| &request.free)
             .flat_map(|(device, _)| nodes(device)),
     );
     let fits = |node: &i64| {
-        wishes
+        requests
             .iter()
-            .all(|wish| wish.on(Some(*node)).count() >= wish.count)
+            .all(|request| request.on(Some(*node)).count() >= request.count)
     };
     match (policy, all.iter().copied().find(fits)) {
         (Topology::None, _) => Ok(None),
@@ -143,15 +148,16 @@ mod tests {
             (Topology::BestEffort, 2, ["b", "", ""], Some("ac")),
             (Topology::SingleNumaNode, 2, ["b", "", ""], None),
         ] {
-            let wishes = [Wish::new(
+            let requests = [DeviceRequest::new(
                 "example.com/gpu",
                 count,
                 &devices,
                 &ids(taken),
                 &ids(reusable),
             )];
-            let picked = numa_node(&wishes, policy)
-                .map(|node| pick(wishes[0].choice(node), Vec::from_iter(ids(preferred))).concat());
+            let picked = numa_node(&requests, policy).map(|node| {
+                pick(requests[0].choice(node), Vec::from_iter(ids(preferred))).concat()
+            });
             assert_eq!(
                 picked.ok().as_deref(),
                 expected,

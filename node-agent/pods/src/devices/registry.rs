@@ -22,7 +22,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status};
 
 use super::choice::HEALTHY;
-use crate::Offer;
+use crate::Availability;
 
 const VERSION: &str = "v1beta1";
 const SOCKET: &str = "kubelet.sock";
@@ -45,7 +45,7 @@ pub(super) struct Registry {
     known_file: PathBuf,
     /// By resource.
     slots: Mutex<BTreeMap<String, Slot>>,
-    offer: watch::Sender<Offer>,
+    availability: watch::Sender<Availability>,
 }
 
 #[derive(Default)]
@@ -65,8 +65,9 @@ impl Plugin {
         method: &str,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, String> {
-        let answer = tokio::time::timeout(CALL_MAX, call).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+        let response = tokio::time::timeout(CALL_MAX, call).await;
+        let response =
+            response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
         let failure = |status: Status| {
             format!(
                 "{method} of the device plugin for {}: {}",
@@ -74,7 +75,7 @@ impl Plugin {
                 status.message()
             )
         };
-        answer.map(Response::into_inner).map_err(failure)
+        response.map(Response::into_inner).map_err(failure)
     }
 }
 
@@ -82,7 +83,7 @@ impl Registry {
     /// Removes all sockets, which tells the plugins to register again.
     pub(super) fn open(
         config: &Config,
-        offer: watch::Sender<Offer>,
+        availability: watch::Sender<Availability>,
     ) -> io::Result<(Arc<Self>, UnixListener)> {
         let dir = config.device_plugins_dir();
         fs::create_dir_all(&dir)?;
@@ -104,7 +105,7 @@ impl Registry {
             dir,
             known_file,
             slots: Mutex::default(),
-            offer,
+            availability,
         };
         known
             .lines()
@@ -139,8 +140,8 @@ impl Registry {
             devices.filter(|device| device.health == HEALTHY).count(),
         );
         self.slots().entry(resource.to_owned()).or_default().plugin = plugin;
-        self.offer.send_if_modified(|offer| {
-            offer.devices.insert(resource.to_owned(), counts) != Some(counts)
+        self.availability.send_if_modified(|availability| {
+            availability.devices.insert(resource.to_owned(), counts) != Some(counts)
         });
     }
 

@@ -15,11 +15,11 @@ fn pod(spec: Value) -> Pod {
     serde_json::from_value(pod).unwrap()
 }
 
-fn surroundings() -> Surroundings {
-    Surroundings {
+fn pod_context() -> PodContext {
+    PodContext {
         node_ips: vec![[198, 18, 0, 101].into()],
         pod_ips: vec![[10, 244, 1, 2].into()],
-        ..Surroundings::default()
+        ..PodContext::default()
     }
 }
 
@@ -34,16 +34,16 @@ fn forms(spec: Value, dns: Option<&ClusterDns>) -> (String, Vec<(&'static str, S
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("resolv.conf");
     fs::write(&file, NODE).unwrap();
-    resolv_conf(&pod(spec), &surroundings(), dns, &file)
+    resolv_conf(&pod(spec), &pod_context(), dns, &file)
 }
 
 #[test]
 fn hosts_name_the_pod_and_its_aliases() {
     let pod = pod(json!({"subdomain": "web",
         "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["db", "db.local"]}]}));
-    let own = Surroundings {
+    let own = PodContext {
         pod_ips: vec![[10, 244, 0, 7].into()],
-        ..surroundings()
+        ..pod_context()
     };
     let names = Names::of(&pod, "node-1", "example").unwrap();
     let text = hosts_file(&pod, &names, &own).unwrap();
@@ -57,7 +57,7 @@ fn hosts_of_a_pod_in_the_nodes_network_are_the_nodes() {
     let pod = pod(json!({"hostNetwork": true,
         "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["db"]}]}));
     let names = Names::of(&pod, "node-1", "example").unwrap();
-    let text = hosts_file(&pod, &names, &surroundings()).unwrap();
+    let text = hosts_file(&pod, &names, &pod_context()).unwrap();
     let nodes = fs::read_to_string("/etc/hosts").unwrap();
     assert!(text.contains(&nodes), "{text}");
     assert!(!text.contains("node-1"), "{text}");

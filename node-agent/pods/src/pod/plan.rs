@@ -44,8 +44,8 @@ pub(crate) enum Action {
 /// Why a container is stopped.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum StopReason {
-    /// The pod is leaving.
-    Leaving,
+    /// The pod is terminating.
+    Terminating,
     /// The pod's work is done; this is a sidecar.
     Done,
     /// A probe has failed.
@@ -74,11 +74,11 @@ impl Plan {
 /// Decides what is to be done now.
 pub(crate) fn plan(view: &View<'_>) -> Plan {
     let mut plan = Plan::default();
-    if view.leaving {
+    if view.terminating {
         stop_all(
             view,
             &mut plan,
-            StopReason::Leaving,
+            StopReason::Terminating,
             termination_grace_s(view),
         );
         if plan.actions.is_empty() && !any_running(view) {
@@ -279,7 +279,7 @@ fn start(view: &View<'_>, plan: &mut Plan, name: &str, attempt: u32, backoff_s: 
 /// Stops a run that has failed its probe, or that is to be replaced.
 fn check_running(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
     let id = &state.record.id;
-    let (reason, grace_s) = match view.verdict(state).failed {
+    let (reason, grace_s) = match view.probe_result(state).failed {
         Some(failure) => (StopReason::Probe(failure.kind), failure.grace_s),
         None if view.sizes.replaces(state) => (StopReason::Resize, None),
         None if view.has_new_image(state) => (StopReason::NewImage, None),

@@ -47,7 +47,7 @@ impl ProbeCounter {
         }
     }
 
-    /// Takes an answer; returns the verdict once enough in a row agree.
+    /// Counts an outcome, and returns the result once enough in a row agree.
     pub(crate) fn observe(&mut self, success: bool) -> Option<bool> {
         if self.last != Some(success) {
             self.last = Some(success);
@@ -75,11 +75,11 @@ mod tests {
             ..Probe::default()
         });
         let answers = [true, false, true, true, false, false, false, false];
-        let verdicts: Vec<_> = answers
+        let probe_results: Vec<_> = answers
             .iter()
             .map(|answer| counter.observe(*answer))
             .collect();
         let (yes, no) = (Some(true), Some(false));
-        assert_eq!(verdicts, [None, None, None, yes, None, None, no, no]);
+        assert_eq!(probe_results, [None, None, None, yes, None, None, no, no]);
     }
 }

@@ -134,11 +134,11 @@ fn container_status(
     let before = exited(view.previous(name));
     let (state, last_state) = match latest.map(|state| (state, &state.phase)) {
         Some((state, Phase::Running { started_at, .. })) => {
-            let verdict = view.verdict(state);
-            status.started = Some(verdict.started);
+            let probe_result = view.probe_result(state);
+            status.started = Some(probe_result.started);
             status.ready = match role {
                 Role::Init | Role::Ephemeral => false,
-                Role::Sidecar | Role::Main => verdict.started && verdict.ready,
+                Role::Sidecar | Role::Main => probe_result.started && probe_result.ready,
             };
             let running = ContainerStateRunning {
                 started_at: Some(Time(*started_at)),
@@ -152,7 +152,7 @@ fn container_status(
             )
         }
         Some((state, Phase::Exited(exit))) => {
-            let ends = view.leaving || outcome(view).is_some();
+            let ends = view.terminating || outcome(view).is_some();
             let again = restarts(view, role, container, exit) && !ends;
             let (due, backoff_s) = restart_due(view, state, exit);
             // An init container that did its work is ready, as upstream counts.
@@ -327,8 +327,8 @@ fn conditions(
                 .filter(|(role, container)| {
                     *role == Role::Sidecar
                         && !view.latest(&container.name).is_some_and(|state| {
-                            let verdict = view.verdict(state);
-                            matches!(state.phase, Phase::Running { .. }) && verdict.ready
+                            let probe_result = view.probe_result(state);
+                            matches!(state.phase, Phase::Running { .. }) && probe_result.ready
                         })
                 })
                 .map(|(_, container)| container.name.as_str()),

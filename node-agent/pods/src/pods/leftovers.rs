@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fairlead_files::remove_tree_if_any;
 use fairlead_runtime::{Config, PodNetwork, Runtimes, cni};
 use fairlead_shim::Mounts;
-use fairlead_volumes::{Storage, SubPaths, Turns};
+use fairlead_volumes::{KeyedLocks, Storage, SubPaths};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
@@ -33,7 +33,7 @@ impl Pods {
             }
             runtime.remove_sandbox(&uid).await?;
             let sub_paths = SubPaths::of_pod(&config.run_dir, &uid);
-            if let Err(why) = sub_paths.release(&Turns::default()).await {
+            if let Err(why) = sub_paths.release(&KeyedLocks::default()).await {
                 return Err(Error::Volume { uid, why });
             }
             // The drivers were pods too.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_usage::{Filesystem, PodPlace};
-use fairlead_volumes::ANSWER_WAIT_MAX;
+use fairlead_volumes::RESPONSE_WAIT_MAX;
 use futures::future::join_all;
 
 use super::Pods;
@@ -42,8 +42,8 @@ impl Pods {
                 records.map(move |(name, record)| (place, name, record.path))
             });
             let asked = mounts.map(|(place, name, path)| async move {
-                let answer = self.measure(&path, ANSWER_WAIT_MAX).await;
-                (place, name, path, answer.err())
+                let response = self.measure(&path, RESPONSE_WAIT_MAX).await;
+                (place, name, path, response.err())
             });
             let before = std::mem::take(&mut hanging);
             for (place, name, path, error) in join_all(Vec::from_iter(asked)).await {

@@ -45,8 +45,8 @@ pub(super) async fn check(service: &str, address: SocketAddr) -> Result<(), Stri
     });
     let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
     let codec = ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
-    let answer = client.unary(request, path, codec).await;
-    match answer.map(|answer| answer.into_inner().status()) {
+    let response = client.unary(request, path, codec).await;
+    match response.map(|response| response.into_inner().status()) {
         Ok(ServingStatus::Serving) => Ok(()),
         Ok(status) => Err(format!("service unhealthy (responded with {status:?})")),
         Err(status) if status.code() == Code::Unimplemented => Err(
@@ -83,7 +83,7 @@ mod tests {
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let service = hyper::service::service_fn(answer);
+                let service = hyper::service::service_fn(respond);
                 let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                 tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
             }
@@ -91,7 +91,7 @@ mod tests {
         address
     }
 
-    async fn answer(
+    async fn respond(
         request: http::Request<Incoming>,
     ) -> Result<Response<impl hyper::body::Body<Data = Bytes, Error = Infallible>>, Infallible>
     {

@@ -7,14 +7,14 @@ use fairlead_images::Image;
 use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto::device_plugin::Allocation;
-use fairlead_runtime::{Hardware, Ingredients, Namespaces, Processes, StartError};
+use fairlead_runtime::{ContainerInputs, Hardware, Namespaces, Processes, StartError};
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Container;
 
 use super::network::Network;
 use super::runs::Runs;
-use super::start::Obstacle;
+use super::start::StartFailure;
 use super::volumes::{PodVolumes, sub_paths};
 use super::{Context, Desired};
 
@@ -68,14 +68,14 @@ impl Creation<'_> {
         }
     }
 
-    fn processes_of(&self, target: &str) -> Result<Processes, Obstacle> {
+    fn processes_of(&self, target: &str) -> Result<Processes, StartFailure> {
         match self
             .runs
             .of_container(target)
             .map(|run| (run.record.id, run.phase))
         {
             Some((id, Phase::Running { pid, .. })) => Ok(Processes::Targets { id, pid }),
-            _ => Err(Obstacle {
+            _ => Err(StartFailure {
                 reason: NO_TARGET,
                 message: format!("target container {target:?} is not running"),
             }),
@@ -88,7 +88,7 @@ impl Creation<'_> {
         container: &Container,
         image: &Image,
         record: &ContainerRecord,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), StartFailure> {
         let Self { cx, desired, .. } = *self;
         let grant = cx
             .shared
@@ -96,7 +96,7 @@ impl Creation<'_> {
             .grant(&desired.pod, container)
             .await
             .map_err(unusable)?;
-        let surroundings = self.network.surroundings(cx);
+        let pod_context = self.network.pod_context(cx);
         let names = cx.names(desired).map_err(unusable)?;
         let of_image = image.config.env.iter().flatten().cloned();
         let of_devices = grant.allocations.iter().flat_map(|one| &one.envs);
@@ -109,10 +109,10 @@ impl Creation<'_> {
             &inherited,
             &names.kernel,
             &desired.objects,
-            &surroundings,
+            &pod_context,
         )
         .map_err(unusable)?;
-        let volumes = self.volumes.of(cx, desired, &surroundings);
+        let volumes = self.volumes.of(cx, desired, &pod_context);
         volumes.prepare().map_err(unusable)?;
         let lookups = &cx.shared.lookups;
         volumes.check_host_paths(lookups).await.map_err(unusable)?;
@@ -128,11 +128,11 @@ impl Creation<'_> {
             ..Hardware::default()
         };
         for allocation in grant.allocations {
-            equip(allocation, &mut hardware, &mut mounts);
+            add_allocation(allocation, &mut hardware, &mut mounts);
         }
         make_empty_file(&record.termination_message).map_err(unusable)?;
         self.add_own_mounts(container, record, &mut mounts);
-        let from = Ingredients {
+        let from = ContainerInputs {
             pod: &desired.pod,
             container,
             image,
@@ -150,7 +150,7 @@ impl Creation<'_> {
         let started = cx.runtime.start_container(&cx.uid, record, &from).await;
         started.map_err(|error| match error {
             StartError::Spec(error) => unusable(error),
-            StartError::Runtime(error) => Obstacle {
+            StartError::Runtime(error) => StartFailure {
                 reason: "CreateContainerError",
                 message: error.to_string(),
             },
@@ -196,7 +196,7 @@ impl Creation<'_> {
         mounts.sort_by_key(|mount| mount.target.matches('/').count());
     }
 
-    fn namespaces(&self, container: &Container) -> Result<Namespaces, Obstacle> {
+    fn namespaces(&self, container: &Container) -> Result<Namespaces, StartFailure> {
         let Self { cx, desired, .. } = *self;
         let shared = cx.run_dir().join(PROCESSES);
         Ok(Namespaces {
@@ -217,15 +217,15 @@ impl Creation<'_> {
     }
 }
 
-fn unusable(error: impl ToString) -> Obstacle {
-    Obstacle {
+fn unusable(error: impl ToString) -> StartFailure {
+    StartFailure {
         reason: "CreateContainerConfigError",
         message: error.to_string(),
     }
 }
 
 /// Adds what a device plugin asks for.
-fn equip(allocation: Allocation, hardware: &mut Hardware, mounts: &mut Vec<BindMount>) {
+fn add_allocation(allocation: Allocation, hardware: &mut Hardware, mounts: &mut Vec<BindMount>) {
     for device in allocation.devices {
         let target = PathBuf::from(device.container_path);
         // Devices may share a control device.

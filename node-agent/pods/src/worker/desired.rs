@@ -11,16 +11,16 @@ use crate::pod::Failure;
 #[derive(Clone, PartialEq)]
 pub(crate) struct Desired {
     pub(crate) pod: Arc<Pod>,
-    pub(crate) leaving: bool,
+    pub(crate) terminating: bool,
     /// The control plane names the pod no more.
     pub(crate) removed: bool,
-    pub(crate) ending: Option<Ending>,
+    pub(crate) termination: Option<Termination>,
     pub(crate) objects: Arc<Objects>,
 }
 
 /// The node's decision that a pod must fail.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Ending {
+pub(crate) struct Termination {
     pub(crate) failure: Failure,
     /// The pod gets no more than this, whatever its own grace period.
     pub(crate) grace_s: i64,
@@ -29,9 +29,9 @@ pub(crate) struct Ending {
 impl Desired {
     pub(crate) fn new(pod: Pod, objects: Arc<Objects>) -> Self {
         Self {
-            leaving: pod.metadata.deletion_timestamp.is_some(),
+            terminating: pod.metadata.deletion_timestamp.is_some(),
             removed: false,
-            ending: None,
+            termination: None,
             pod: Arc::new(pod),
             objects,
         }
@@ -42,9 +42,9 @@ impl Desired {
         self.pod.spec.as_ref().and_then(flag) == Some(true)
     }
 
-    /// Puts the grace of an [`Ending`] into the pod, where the plan reads it.
-    pub(super) fn hurried(mut self) -> Self {
-        if let Some(Ending { grace_s, .. }) = self.ending {
+    /// Puts the grace of an [`Termination`] into the pod, where the plan reads it.
+    pub(super) fn with_capped_grace(mut self) -> Self {
+        if let Some(Termination { grace_s, .. }) = self.termination {
             let pod = Arc::make_mut(&mut self.pod);
             let own = pod
                 .spec

@@ -65,7 +65,7 @@ impl Eviction {
         desired: &Desired,
         state: &PodState,
     ) -> Option<Timestamp> {
-        if desired.leaving || !state.alive || self.failure.is_some() {
+        if desired.terminating || !state.alive || self.failure.is_some() {
             return None;
         }
         let limits = limits(&desired.pod, &cx.data_dir(), &state.containers);

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::events::Events;
-use super::start::{Obstacle, Waits};
+use super::start::{StartFailure, Waits};
 use super::{Context, Desired};
 use crate::pod::{BACKOFF_S_MAX, Wait, next_backoff_s};
 
@@ -48,8 +48,8 @@ struct Pull {
 
 impl Attempt {
     /// Reports a failure, and returns the wait that follows it.
-    async fn back_off(&mut self, cx: &Context, obstacle: Obstacle) -> Wait {
-        let Obstacle { reason, message } = obstacle;
+    async fn back_off(&mut self, cx: &Context, failure: StartFailure) -> Wait {
+        let StartFailure { reason, message } = failure;
         let event = match reason {
             "InvalidImageName" => "InspectFailed",
             "ErrImageNeverPull" => reason,
@@ -95,7 +95,7 @@ impl Pulls {
         waits: &mut Waits,
         desired: &Desired,
         container: &Container,
-    ) -> Result<Option<Arc<Image>>, Obstacle> {
+    ) -> Result<Option<Arc<Image>>, StartFailure> {
         for mount in container.volume_mounts.as_deref().unwrap_or_default() {
             let spec = desired.pod.spec.as_ref();
             let volumes = spec.and_then(|spec| spec.volumes.as_deref());
@@ -106,7 +106,7 @@ impl Pulls {
             let Some(source) = volume.and_then(|volume| volume.image.as_ref()) else {
                 continue;
             };
-            let unusable = |why: &dyn Display| Obstacle {
+            let unusable = |why: &dyn Display| StartFailure {
                 reason: "CreateContainerError",
                 message: format!("image volume {:?}: {why}", mount.name),
             };
@@ -181,8 +181,8 @@ impl Pulls {
         match self.advance(cx, store, &mut attempt, &unusable).await {
             Ok(Some(image)) => return Some(image),
             Ok(None) => {}
-            Err(obstacle) => {
-                waits.insert(container.to_owned(), attempt.back_off(cx, obstacle).await);
+            Err(failure) => {
+                waits.insert(container.to_owned(), attempt.back_off(cx, failure).await);
             }
         }
         let now = Timestamp::now();
@@ -210,7 +210,7 @@ impl Pulls {
         store: &Arc<dyn Runtime>,
         attempt: &mut Attempt,
         unusable_secrets: &[String],
-    ) -> Result<Option<Arc<Image>>, Obstacle> {
+    ) -> Result<Option<Arc<Image>>, StartFailure> {
         let mut request = attempt.request.clone();
         let name = request.name.clone();
         if let Some(pull) = &mut attempt.pull {
@@ -220,7 +220,7 @@ impl Pulls {
                 Err(TryRecvError::Empty) => None,
             };
             if let Some(outcome) = outcome {
-                return outcome.map(Some).map_err(|why| Obstacle {
+                return outcome.map(Some).map_err(|why| StartFailure {
                     reason: "ErrImagePull",
                     message: format!("Failed to pull image {name:?}: {why}"),
                 });
@@ -237,11 +237,11 @@ impl Pulls {
                 Ok(Some(image))
             }
             _ if attempt.pull.is_some() || attempt.retry_at > Timestamp::now() => Ok(None),
-            Err(error) => Err(Obstacle {
+            Err(error) => Err(StartFailure {
                 reason: "InvalidImageName",
                 message: format!("Failed to apply default image tag {name:?}: {error}"),
             }),
-            Ok(None) if request.policy == Policy::Never => Err(Obstacle {
+            Ok(None) if request.policy == Policy::Never => Err(StartFailure {
                 reason: "ErrImageNeverPull",
                 message: format!(
                     "Container image {name:?} is not present with pull policy of Never"

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::IpAddr;
 
 use fairlead_files::write_atomically;
-use fairlead_podspec::Surroundings;
+use fairlead_podspec::PodContext;
 use fairlead_runtime::{NetworkError, cni};
 
 use super::{Context, Desired};
@@ -34,7 +34,7 @@ impl Network {
                 }
             }
             // The dataplane may have been restarted with the agent, and must learn of the pod again.
-            Some(netns) if is_alive && !desired.leaving => {
+            Some(netns) if is_alive && !desired.terminating => {
                 match cx.shared.network.attach(&cx.uid, &netns).await {
                     Ok(addresses) => self.pod_ips = addresses,
                     Err(error) => {
@@ -82,9 +82,9 @@ impl Network {
     }
 
     /// What the pod is told about its addresses, its node and its Services.
-    pub(super) fn surroundings(&self, cx: &Context) -> Surroundings {
+    pub(super) fn pod_context(&self, cx: &Context) -> PodContext {
         let shared = &cx.shared;
-        Surroundings {
+        PodContext {
             node_name: shared.config.node_name.to_string(),
             node_ips: shared.config.node_ips.clone(),
             pod_ips: self.pod_ips.clone(),

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::Context;
 use super::status::has_ended;
-use crate::pod::{latest, recall};
+use crate::pod::{latest, restore};
 use crate::probes::Target;
 
 /// How long the runtime may take to list a container that it has been told to start.
@@ -49,7 +49,7 @@ impl Runs {
         let is_known = self.rewatch(cx).await;
         let known = self.watched.borrow().clone();
         if is_known && !has_ended(pod) {
-            self.restored = recall(pod, &known.containers, Timestamp::now());
+            self.restored = restore(pod, &known.containers, Timestamp::now());
         }
         if is_known && !known.alive && known.containers.is_empty() {
             // After a reboot, nothing else remembers the writable layers.

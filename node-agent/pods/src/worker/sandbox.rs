@@ -112,19 +112,19 @@ async fn start(
         .await
         .map_err(failed)?;
     network.attach(cx, desired).await.map_err(failed)?;
-    volumes.tokens.first_answers().await;
-    let surroundings = network.surroundings(cx);
-    let in_memory = volumes.prepare(cx, desired, &surroundings).await;
+    volumes.tokens.wait_for_first().await;
+    let pod_context = network.pod_context(cx);
+    let in_memory = volumes.prepare(cx, desired, &pod_context).await;
     sandbox.tmpfs.extend(in_memory.map_err(failed_mount)?);
     let (dns, node_file) = (cx.shared.network.dns(), &cx.shared.config.resolv_conf);
-    let (resolv_conf, problems) = resolv_conf(pod, &surroundings, dns.as_ref(), node_file);
+    let (resolv_conf, problems) = resolv_conf(pod, &pod_context, dns.as_ref(), node_file);
     for (reason, message) in problems {
         cx.events.warning(reason, message).await;
     }
     let files = [
         (
             "hosts",
-            hosts_file(pod, &names, &surroundings).map_err(failed)?,
+            hosts_file(pod, &names, &pod_context).map_err(failed)?,
         ),
         ("hostname", format!("{}\n", names.kernel)),
         ("resolv.conf", resolv_conf),

@@ -7,13 +7,13 @@ use fairlead_api::footprint::Amounts;
 use fairlead_images::Images;
 use fairlead_runtime::{Config, Machine, PodNetwork, Runtimes};
 use fairlead_shim::{Mounts, PodCgroups};
-use fairlead_volumes::{Storage, TokenIssuer, Turns};
+use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{mpsc, watch};
 
 use super::resize::Resizing;
 use super::status::has_ended;
-use crate::Offer;
+use crate::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::report::Report;
@@ -23,7 +23,7 @@ pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
     pub(crate) runtimes: Arc<Runtimes>,
     pub(crate) devices: Devices,
-    pub(crate) offer: watch::Sender<Offer>,
+    pub(crate) availability: watch::Sender<Availability>,
     /// What all pods together may request.
     pub(crate) allocatable: Amounts,
     pub(crate) images: Arc<Images>,
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
     /// Looks into volumes, which may hang. The key is the volume's path on the node.
-    pub(crate) lookups: Turns<PathBuf>,
+    pub(crate) lookups: KeyedLocks<PathBuf>,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,

@@ -16,7 +16,7 @@ use crate::pod::{Wait, next_backoff_s};
 pub(super) type Waits = BTreeMap<String, Wait>;
 
 /// Why a container cannot be started now.
-pub(super) struct Obstacle {
+pub(super) struct StartFailure {
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
@@ -52,7 +52,7 @@ impl Starts {
                     .await
                     .map(|()| record.id)
             }
-            Err(obstacle) => Err(obstacle),
+            Err(failure) => Err(failure),
         };
         match created {
             Ok(id) => {
@@ -62,8 +62,8 @@ impl Starts {
                 self.waits.remove(name);
                 Some(id)
             }
-            Err(obstacle) => {
-                self.back_off(cx, name, obstacle).await;
+            Err(failure) => {
+                self.back_off(cx, name, failure).await;
                 None
             }
         }
@@ -96,8 +96,8 @@ impl Starts {
         times.filter(|at| *at > Timestamp::now()).min()
     }
 
-    async fn back_off(&mut self, cx: &Context, name: &str, obstacle: Obstacle) {
-        let Obstacle { reason, message } = obstacle;
+    async fn back_off(&mut self, cx: &Context, name: &str, failure: StartFailure) {
+        let StartFailure { reason, message } = failure;
         let now = Timestamp::now();
         let before = self.waits.get(name).filter(|wait| wait.reason == reason);
         let delay_s = next_backoff_s(before.map_or(0, |wait| wait.delay_s));

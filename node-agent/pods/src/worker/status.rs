@@ -169,7 +169,7 @@ fn termination_message(pod: &Pod, state: &ContainerState) -> Option<String> {
             container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError")
         });
     if message.is_empty() && falls_back && exit.code != 0 {
-        return logs::last_words(&state.record.log_path).filter(|words| !words.is_empty());
+        return logs::termination_tail(&state.record.log_path).filter(|words| !words.is_empty());
     }
     Some(message).filter(|message| !message.is_empty())
 }

@@ -51,7 +51,7 @@ impl Stops {
             return;
         }
         let message = match reason {
-            StopReason::Leaving | StopReason::Done => format!("Stopping container {name}"),
+            StopReason::Terminating | StopReason::Done => format!("Stopping container {name}"),
             StopReason::Resize => format!("Container {name} resize requires restart"),
             StopReason::NewImage => {
                 format!("Container {name} definition changed, will be restarted")
@@ -81,7 +81,7 @@ impl Stops {
                     .await;
             }
             let left = grace.saturating_sub(begun.elapsed()).max(AFTER_HOOK_MIN);
-            stop_surely(&*runtime, &target, left).await;
+            stop_with_retries(&*runtime, &target, left).await;
         });
         self.hooks.insert(id.to_owned(), stopped.abort_handle());
     }
@@ -119,13 +119,13 @@ pub(super) fn post_start(cx: &Context, target: Target) {
         };
         let message = format!("PostStartHook failed: {error}");
         events.warning("FailedPostStartHook", message).await;
-        stop_surely(&*runtime, &target, AFTER_HOOK_MIN).await;
+        stop_with_retries(&*runtime, &target, AFTER_HOOK_MIN).await;
     });
 }
 
 /// Asks until the shim has heard: the worker counts the container as stopping and asks no more.
 /// A shim that stays away is found dead by the worker, which then ends its containers.
-async fn stop_surely(runtime: &dyn Runtime, target: &Target, grace: Duration) {
+async fn stop_with_retries(runtime: &dyn Runtime, target: &Target, grace: Duration) {
     let grace_ms = grace.as_millis() as u64;
     for _ in 0..STOP_TRIES {
         let asked = runtime.stop_container(&target.uid, &target.id, grace_ms);
@@ -150,14 +150,14 @@ async fn run_hook(
         tokio::time::sleep(wanted.min(max)).await;
         return Ok(());
     }
-    // A hook asks as a probe does, once.
-    let question = Probe {
+    // A hook is a probe that runs once.
+    let probe = Probe {
         exec: hook.exec.clone(),
         http_get: hook.http_get.clone(),
         tcp_socket: hook.tcp_socket.clone(),
         ..Probe::default()
     };
-    tokio::time::timeout(max, probes::ask(&question, target, runtime, max))
+    tokio::time::timeout(max, probes::probe_once(&probe, target, runtime, max))
         .await
         .unwrap_or_else(|_| Err(format!("not done within {}s", max.as_secs())))
 }

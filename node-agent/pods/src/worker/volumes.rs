@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairlead_api::storage::volumes;
 use fairlead_files::Tmpfs;
-use fairlead_podspec::Surroundings;
+use fairlead_podspec::PodContext;
 use fairlead_volumes::{Renewal, SubPaths, Volumes, is_managed};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::JoinHandle;
@@ -84,9 +84,9 @@ impl PodVolumes {
         &mut self,
         cx: &Context,
         desired: &Desired,
-        surroundings: &Surroundings,
+        pod_context: &PodContext,
     ) -> Result<Vec<Tmpfs>, String> {
-        let volumes = self.of(cx, desired, surroundings);
+        let volumes = self.of(cx, desired, pod_context);
         let checked = volumes.check_host_paths(&cx.shared.lookups).await;
         let prepared = volumes
             .prepare()
@@ -100,8 +100,8 @@ impl PodVolumes {
     }
 
     /// Updates the volumes of a running pod. A volume that cannot be updated keeps its content.
-    pub(super) fn renew(&self, cx: &Context, desired: &Desired, surroundings: &Surroundings) {
-        let volumes = self.of(cx, desired, surroundings);
+    pub(super) fn renew(&self, cx: &Context, desired: &Desired, pod_context: &PodContext) {
+        let volumes = self.of(cx, desired, pod_context);
         if let Err(error) = volumes.prepare() {
             tracing::warn!(pod = cx.name, %error, "cannot renew the pod's volumes");
         }
@@ -126,13 +126,13 @@ impl PodVolumes {
         &self,
         cx: &Context,
         desired: &'a Desired,
-        surroundings: &'a Surroundings,
+        pod_context: &'a PodContext,
     ) -> Volumes<'a> {
         Volumes {
             pod: &desired.pod,
             objects: &desired.objects,
             tokens: self.tokens.current(),
-            surroundings,
+            pod_context,
             dir: cx.data_dir(),
             mounted: cx.shared.storage.of_pod(&cx.uid),
         }

@@ -6,8 +6,8 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use serde_json::{Value, json};
 
 use crate::node::{IMAGE, Node, container, on_node, pod};
+use crate::pod_fields::run;
 use crate::streams::converse_with;
-use crate::wishes::run;
 
 async fn read(node: &Node, container: &str, path: &str) -> String {
     let command = format!("/program cat {path}");

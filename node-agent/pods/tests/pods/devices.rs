@@ -16,7 +16,7 @@ use crate::node::{DEADLINE, Node, on_node, pod};
 
 const RESOURCE: &str = "example.com/loop";
 
-type Answer<T> = Result<Response<T>, Status>;
+type Reply<T> = Result<Response<T>, Status>;
 
 struct Plugin;
 
@@ -24,14 +24,14 @@ struct Plugin;
 impl DevicePlugin for Plugin {
     type ListAndWatchStream = BoxStream<'static, Result<ListAndWatchResponse, Status>>;
 
-    async fn get_device_plugin_options(&self, _: Request<Empty>) -> Answer<DevicePluginOptions> {
+    async fn get_device_plugin_options(&self, _: Request<Empty>) -> Reply<DevicePluginOptions> {
         Ok(Response::new(DevicePluginOptions {
             pre_start_required: true,
             get_preferred_allocation_available: true,
         }))
     }
 
-    async fn list_and_watch(&self, _: Request<Empty>) -> Answer<Self::ListAndWatchStream> {
+    async fn list_and_watch(&self, _: Request<Empty>) -> Reply<Self::ListAndWatchStream> {
         let devices = [
             ("one", "Healthy"),
             ("two", "Healthy"),
@@ -51,7 +51,7 @@ impl DevicePlugin for Plugin {
     async fn get_preferred_allocation(
         &self,
         _: Request<PreferredAllocationRequest>,
-    ) -> Answer<PreferredAllocationResponse> {
+    ) -> Reply<PreferredAllocationResponse> {
         Ok(Response::new(PreferredAllocationResponse {
             containers: vec![DeviceIds {
                 ids: vec!["two".to_owned()],
@@ -59,7 +59,7 @@ impl DevicePlugin for Plugin {
         }))
     }
 
-    async fn allocate(&self, request: Request<AllocateRequest>) -> Answer<AllocateResponse> {
+    async fn allocate(&self, request: Request<AllocateRequest>) -> Reply<AllocateResponse> {
         let allocation = Allocation {
             envs: HashMap::from([(
                 "GIVEN".to_owned(),
@@ -77,7 +77,7 @@ impl DevicePlugin for Plugin {
         }))
     }
 
-    async fn pre_start_container(&self, _: Request<DeviceIds>) -> Answer<Empty> {
+    async fn pre_start_container(&self, _: Request<DeviceIds>) -> Reply<Empty> {
         Ok(Response::new(Empty {}))
     }
 }
@@ -96,8 +96,9 @@ async fn register(node: &Node) {
     };
     assert!(agent.register(request("cpu")).await.is_err());
     agent.register(request(RESOURCE)).await.unwrap();
-    let mut offer = node.pods.as_ref().unwrap().offer();
-    let offered = offer.wait_for(|offer| offer.devices.get(RESOURCE) == Some(&(3, 2)));
+    let mut availability = node.pods.as_ref().unwrap().availability();
+    let offered =
+        availability.wait_for(|availability| availability.devices.get(RESOURCE) == Some(&(3, 2)));
     tokio::time::timeout(DEADLINE, offered)
         .await
         .unwrap()

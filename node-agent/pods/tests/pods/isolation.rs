@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use serde_json::json;
 
 use crate::node::{on_node, pod};
+use crate::pod_fields::{run, status_line};
 use crate::streams::converse_with;
-use crate::wishes::{run, status_line};
 
 #[test]
 fn root_of_a_user_namespace_is_nobody_on_the_node() {

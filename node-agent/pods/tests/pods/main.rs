@@ -6,16 +6,16 @@ mod devices;
 mod hanging;
 mod images;
 mod isolation;
+mod monitor;
 mod node;
 mod orphans;
-mod oversight;
+mod pod_fields;
 mod runtimes;
 mod snapshots;
 mod storage;
 mod streams;
 mod sub_paths;
 mod tokens;
-mod wishes;
 
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -9,8 +9,8 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use crate::node::{DEADLINE, container, on_node, pod};
+use crate::pod_fields::{run, status_line};
 use crate::streams::converse_with;
-use crate::wishes::{run, status_line};
 
 const NOT_FOUND: &str = "executable 'bash' not found in $PATH";
 

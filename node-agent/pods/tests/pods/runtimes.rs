@@ -325,12 +325,12 @@ fn full_disk_costs_containerd_only_its_unused_pulled_images() {
                 json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": image, "command": ["/none"]}]}),
             )
         };
-        let (staying, leaving) = (user("staying", &names[0]), user("leaving", &names[1]));
-        node.assign(&[&staying, &leaving]).await;
+        let (staying, terminating) = (user("staying", &names[0]), user("leaving", &names[1]));
+        node.assign(&[&staying, &terminating]).await;
         node.wait_until_ended(&staying).await;
-        node.wait_until_ended(&leaving).await;
+        node.wait_until_ended(&terminating).await;
         node.assign(&[&staying]).await;
-        node.wait_until_gone(&leaving).await;
+        node.wait_until_gone(&terminating).await;
 
         let listed = |node: &Node| {
             node.containerd

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::node::{Node, on_node};
-use crate::wishes::{run, status_line};
+use crate::pod_fields::{run, status_line};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::node::{DEADLINE, container, on_node, pod, waiting};
-use crate::wishes::run;
+use crate::pod_fields::run;
 
 async fn wait_for_file(path: &Path) {
     let appeared = tokio::time::timeout(DEADLINE, async {

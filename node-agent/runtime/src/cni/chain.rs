@@ -146,9 +146,9 @@ impl Chain {
         let output = output
             .map_err(|error| failed(&error))?
             .map_err(|error| failed(&error))?;
-        let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        match (output.status.success(), answer["msg"].as_str()) {
-            (true, _) => Ok(answer),
+        let response: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        match (output.status.success(), response["msg"].as_str()) {
+            (true, _) => Ok(response),
             (false, Some(why)) => Err(failed(&why)),
             (false, None) => Err(failed(&output.status)),
         }

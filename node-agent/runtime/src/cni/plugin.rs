@@ -22,7 +22,7 @@ pub fn is_cni_call() -> bool {
 pub fn cni_main() -> i32 {
     let config: Value = serde_json::from_reader(io::stdin()).unwrap_or_default();
     let version = config["cniVersion"].as_str().unwrap_or(VERSIONS[3]);
-    let answer = match variable("CNI_COMMAND").as_str() {
+    let response = match variable("CNI_COMMAND").as_str() {
         "VERSION" => Ok(json!({"cniVersion": version, "supportedVersions": VERSIONS})),
         "ADD" if config["type"] == PLUGIN => add(&config, version),
         // As `loopback`, which containerd insists on. The agent raises that interface.
@@ -30,10 +30,11 @@ pub fn cni_main() -> i32 {
         // The agent disconnects a pod when it has stopped the sandbox.
         _ => return 0,
     };
-    let code = i32::from(answer.is_err());
+    let code = i32::from(response.is_err());
     println!(
         "{}",
-        answer.unwrap_or_else(|why| json!({"cniVersion": version, "code": TRY_AGAIN, "msg": why}))
+        response
+            .unwrap_or_else(|why| json!({"cniVersion": version, "code": TRY_AGAIN, "msg": why}))
     );
     code
 }
@@ -52,12 +53,13 @@ fn add(config: &Value, version: &str) -> Result<Value, String> {
             .to_owned(),
         netns: variable("CNI_NETNS").into(),
     };
-    let answer = ask(Path::new(socket), &request);
-    let addresses = answer.map_err(|error| format!("no agent answers at {socket}: {error}"))??;
+    let response = call_agent(Path::new(socket), &request);
+    let addresses =
+        response.map_err(|error| format!("no agent answers at {socket}: {error}"))??;
     Ok(result(version, &request.netns, &addresses))
 }
 
-fn ask(socket: &Path, request: &Add) -> io::Result<Result<Vec<IpAddr>, String>> {
+fn call_agent(socket: &Path, request: &Add) -> io::Result<Result<Vec<IpAddr>, String>> {
     let mut stream = UnixStream::connect(socket)?;
     writeln!(stream, "{}", serde_json::to_string(request)?)?;
     Ok(serde_json::from_reader(stream)?)

@@ -78,7 +78,7 @@ pub async fn serve(listener: UnixListener, config: Arc<Config>, network: Arc<dyn
         while calls.try_join_next().is_some() {}
         match listener.accept().await {
             Ok((stream, _)) => {
-                drop(calls.spawn(answer(stream, Arc::clone(&config), Arc::clone(&network))))
+                drop(calls.spawn(respond(stream, Arc::clone(&config), Arc::clone(&network))))
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a call of the CNI plugin");
@@ -88,7 +88,7 @@ pub async fn serve(listener: UnixListener, config: Arc<Config>, network: Arc<dyn
     }
 }
 
-async fn answer(
+async fn respond(
     mut stream: UnixStream,
     config: Arc<Config>,
     network: Arc<dyn PodNetwork>,

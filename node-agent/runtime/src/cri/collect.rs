@@ -11,7 +11,7 @@ use k8s_cri::v1::image_service_client::ImageServiceClient;
 use serde_json::Value;
 
 use super::images::spec;
-use super::{ANSWER_BYTES_MAX, CriRuntime};
+use super::{CriRuntime, RESPONSE_BYTES_MAX};
 use crate::RuntimeError;
 
 /// When each image was last used, by id. The CRI does not tell, so an image counts as used when the agent first sees it.
@@ -74,7 +74,7 @@ impl CriRuntime {
     async fn collect(&self) -> Result<(), RuntimeError> {
         let settings = &self.config.images;
         let mut client = ImageServiceClient::new(self.channel.clone())
-            .max_decoding_message_size(ANSWER_BYTES_MAX);
+            .max_decoding_message_size(RESPONSE_BYTES_MAX);
         let disks = client.image_fs_info(cri::ImageFsInfoRequest {});
         let disks = self
             .call("name the disk of its images", disks)

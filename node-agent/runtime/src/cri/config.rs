@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::limits::CPU_PERIOD_US;
 use crate::spec::{
-    self, Ingredients, MASKED_PATHS, Processes, READ_ONLY_PATHS, Resources, SpecError,
+    self, ContainerInputs, MASKED_PATHS, Processes, READ_ONLY_PATHS, Resources, SpecError,
 };
 
 /// Tools such as `crictl` and log shippers know pods by kubelet's labels.
@@ -80,7 +80,7 @@ pub(super) fn sandbox(
 pub(super) fn container(
     sandbox: &Sandbox,
     record: &ContainerRecord,
-    from: &Ingredients<'_>,
+    from: &ContainerInputs<'_>,
     id_of: impl Fn(&str) -> Option<String>,
 ) -> Result<cri::ContainerConfig, SpecError> {
     let mut namespaces = namespaces(sandbox, from.pod);
@@ -228,7 +228,7 @@ fn resources(own: Resources) -> cri::LinuxContainerResources {
 }
 
 fn security(
-    from: &Ingredients<'_>,
+    from: &ContainerInputs<'_>,
     namespaces: cri::NamespaceOption,
 ) -> Result<cri::LinuxContainerSecurityContext, SpecError> {
     let own = from.container.security_context.clone().unwrap_or_default();
@@ -279,14 +279,14 @@ fn security(
             .map(|name| name.trim_start_matches("CAP_").to_owned())
             .collect()
     };
-    let seccomp = spec::seccomp::asked(from.pod, from.container).map(|it| {
+    let seccomp = spec::seccomp::requested(from.pod, from.container).map(|it| {
         let file = it
             .localhost_profile
             .as_ref()
             .map(|name| text(&from.seccomp_dir.join(name)));
         profile(&it.type_, file)
     });
-    let apparmor = spec::apparmor::asked(from.pod, from.container);
+    let apparmor = spec::apparmor::requested(from.pod, from.container);
     let apparmor = apparmor.filter(|it| from.machine.has_apparmor || it.type_ == "Localhost");
     if shared.supplemental_groups_policy.as_deref() == Some("Strict") {
         return Err(only_embedded("supplementalGroupsPolicy: Strict"));

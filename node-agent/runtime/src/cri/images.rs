@@ -67,16 +67,16 @@ impl CriRuntime {
             verbose: true,
         };
         let mut client = ImageServiceClient::new(self.channel.clone());
-        let answer = self
+        let response = self
             .call("describe the image", client.image_status(request))
             .await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let Some(image) = answer.image else {
+        let response = response.map_err(|error| error.to_string())?;
+        let Some(image) = response.image else {
             return Ok(None);
         };
         self.last_uses().touch(&image.id, Instant::now());
         // containerd and CRI-O both put the image's configuration here.
-        let info: Option<Value> = answer
+        let info: Option<Value> = response
             .info
             .get("info")
             .and_then(|json| serde_json::from_str(json).ok());

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use fairlead_shim::log_file::{self, Rotation};
-use fairlead_shim::protocol::{ContainerRecord, ContainerState, Exit, Foreign, Phase};
+use fairlead_shim::protocol::{ContainerRecord, ContainerState, CriNames, Exit, Phase};
 use jiff::Timestamp;
 use k8s_cri::v1 as cri;
 use serde_json::Value;
@@ -161,35 +161,35 @@ impl CriRuntime {
     async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, RuntimeError> {
         let version = async || {
             let request = cri::VersionRequest::default();
-            let answer = self
+            let response = self
                 .call("tell its version", self.client().version(request))
                 .await;
-            answer.map(|version| version.runtime_name)
+            response.map(|version| version.runtime_name)
         };
         let scheme = self.scheme.get_or_try_init(version).await?;
         let request = cri::ContainerStatusRequest {
             container_id: id.to_owned(),
             verbose: true,
         };
-        let answer = self
+        let response = self
             .call(
                 "describe the container",
                 self.client().container_status(request),
             )
             .await?;
-        let status = answer.status.unwrap_or_default();
+        let status = response.status.unwrap_or_default();
         let record = status.annotations.get(RECORD_ANNOTATION);
         let Some(mut record): Option<ContainerRecord> =
             record.and_then(|json| serde_json::from_str(json).ok())
         else {
             return Ok(None);
         };
-        let info: Option<Value> = answer
+        let info: Option<Value> = response
             .info
             .get("info")
             .and_then(|json| serde_json::from_str(json).ok());
         let pid = info.and_then(|info| info["pid"].as_i64()?.try_into().ok());
-        record.foreign = Some(Foreign {
+        record.cri_names = Some(CriNames {
             url: format!("{scheme}://{id}"),
             group: if scheme == "cri-o" {
                 format!("crio-{id}")

@@ -7,14 +7,14 @@ use std::process::{Command, Stdio};
 use fairlead_files::TOOLS_PATH;
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod};
 
-use super::{Ingredients, SpecError};
+use super::{ContainerInputs, SpecError};
 
 const DEFAULT_NAME: &str = "fairlead-default";
 const DEFAULT: &str = include_str!("default.apparmor");
 const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
 
 /// The container's own `appArmorProfile`, or else its pod's.
-pub(crate) fn asked<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a AppArmorProfile> {
+pub(crate) fn requested<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a AppArmorProfile> {
     let own = container.security_context.as_ref();
     let own = own.and_then(|context| context.app_armor_profile.as_ref());
     own.or_else(|| {
@@ -28,14 +28,14 @@ pub(crate) fn asked<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a Ap
 }
 
 /// The name of a loaded profile. The default one is loaded when it is first needed.
-pub(super) fn profile<'a>(from: &Ingredients<'a>) -> Result<Option<&'a str>, SpecError> {
+pub(super) fn profile<'a>(from: &ContainerInputs<'a>) -> Result<Option<&'a str>, SpecError> {
     let refuse = |why: String| {
         Err(SpecError::Unusable(format!(
             "Cannot enforce AppArmor: {why}"
         )))
     };
-    let asked = asked(from.pod, from.container);
-    match asked.map(|profile| (&*profile.type_, profile.localhost_profile.as_deref())) {
+    let requested = requested(from.pod, from.container);
+    match requested.map(|profile| (&*profile.type_, profile.localhost_profile.as_deref())) {
         Some(("Localhost", _)) if !from.machine.has_apparmor => {
             refuse("AppArmor is not enabled on the host".to_owned())
         }

@@ -7,7 +7,7 @@ use fairlead_api::qos::QosClass;
 use fairlead_podspec::is_critical;
 use serde_json::{Value, json};
 
-use super::Ingredients;
+use super::ContainerInputs;
 use crate::Limits;
 use crate::limits::CPU_PERIOD_US;
 use crate::machine::binary;
@@ -27,7 +27,7 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    pub(crate) fn of(from: &Ingredients<'_>) -> Self {
+    pub(crate) fn of(from: &ContainerInputs<'_>) -> Self {
         let (own, machine) = (from.container.resources.as_ref(), from.machine);
         let amount =
             |side: Side, name: &str| footprint::of(&side.of(own), name).value().unsigned_abs();

@@ -24,8 +24,8 @@ pub(super) fn profile(
     capabilities: &[String],
     dir: &Path,
 ) -> Result<Option<Value>, SpecError> {
-    let asked = asked(pod, container);
-    match asked.map(|profile| (&*profile.type_, profile.localhost_profile.as_deref())) {
+    let requested = requested(pod, container);
+    match requested.map(|profile| (&*profile.type_, profile.localhost_profile.as_deref())) {
         Some(("RuntimeDefault", _)) => Ok(Some(default(capabilities))),
         Some(("Localhost", Some(name))) => local(&dir.join(name)).map(Some),
         Some(_) | None => Ok(None),
@@ -33,7 +33,7 @@ pub(super) fn profile(
 }
 
 /// The container's own `seccompProfile`, or else its pod's.
-pub(crate) fn asked<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a SeccompProfile> {
+pub(crate) fn requested<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a SeccompProfile> {
     let own = container.security_context.as_ref();
     let own = own.and_then(|context| context.seccomp_profile.as_ref());
     own.or_else(|| {

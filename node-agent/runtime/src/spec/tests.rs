@@ -16,7 +16,7 @@ fn spec(container: Value) -> Result<Value, SpecError> {
         },
         ..Image::default()
     };
-    build(&Ingredients {
+    build(&ContainerInputs {
         pod: &pod,
         container: &pod.spec.as_ref().unwrap().containers[0],
         image: &image,

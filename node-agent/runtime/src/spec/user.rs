@@ -1,4 +1,4 @@
-//! Whom a container runs as.
+//! The user and the groups of a container.
 
 use std::fs::File;
 use std::io::Read;

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 pub(super) use self::registry::Drivers;
 use super::Record;
-use super::resolve::{CsiVolume, Texts, Wanted};
+use super::resolve::{CsiVolume, ResolvedVolume, StringMap};
 
 /// How long a driver may take for a volume, as with kubelet.
 const CALL_MAX: Duration = Duration::from_secs(120);
@@ -78,7 +78,7 @@ impl Driver {
     pub(super) async fn publish(
         &self,
         root: &Path,
-        wanted: &Wanted,
+        wanted: &ResolvedVolume,
         volume: &CsiVolume,
         target: &Path,
     ) -> Result<(), String> {
@@ -165,10 +165,10 @@ impl Driver {
     pub(super) async fn expand(
         &self,
         root: &Path,
-        (wanted, volume): (&Wanted, &CsiVolume),
+        (wanted, volume): (&ResolvedVolume, &CsiVolume),
         target: &Path,
         required_bytes: i64,
-        secrets: Texts,
+        secrets: StringMap,
     ) -> Result<(), String> {
         if !self.capabilities.contains(&Capability::ExpandVolume) {
             return Err(format!(
@@ -202,7 +202,7 @@ impl Driver {
         is_staged.then(|| staging(root, &volume.driver, &volume.handle))
     }
 
-    fn capability(&self, wanted: &Wanted, volume: &CsiVolume) -> VolumeCapability {
+    fn capability(&self, wanted: &ResolvedVolume, volume: &CsiVolume) -> VolumeCapability {
         let counts_writers = self
             .capabilities
             .contains(&Capability::SingleNodeMultiWriter);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ISCSIPersistentVolumeSource;
 use serde::{Deserialize, Serialize};
 
-use super::resolve::Texts;
+use super::resolve::StringMap;
 use super::{blocking, tool};
 
 const PROGRAM: &str = "iscsiadm";
@@ -38,7 +38,7 @@ pub(super) struct Disk {
     pub(super) filesystem: Option<String>,
     uses_chap: bool,
     /// Settings of open-iscsi, such as `node.session.auth.password`.
-    pub(super) secrets: Texts,
+    pub(super) secrets: StringMap,
 }
 
 impl Disk {
@@ -73,7 +73,7 @@ impl Disk {
             lun: source.lun,
             filesystem: source.fs_type.filter(|name| !name.is_empty()),
             uses_chap: source.chap_auth_session == Some(true),
-            secrets: Texts::new(),
+            secrets: StringMap::new(),
         })
     }
 
@@ -125,7 +125,7 @@ impl Disk {
             .filter(|_| self.uses_chap);
         // After a reboot, the volume may belong to another node.
         let settings: Vec<_> = chap.chain([("node.startup", "manual")]).collect();
-        let mut hidden = Texts::new();
+        let mut hidden = StringMap::new();
         for (name, mut value) in settings {
             if chap::is_secret(name) && !value.is_empty() {
                 hidden.insert(name.to_owned(), value.to_owned());

@@ -18,7 +18,7 @@ pub(super) struct Group {
 }
 
 /// Another pod may be writing to the volume. So each file is held open, and no link is followed.
-pub(super) fn give(root: &Path, group: Group) -> io::Result<()> {
+pub(super) fn apply(root: &Path, group: Group) -> io::Result<()> {
     let root = open(root)?;
     let found = root.metadata()?;
     if group.trusts_root
@@ -90,7 +90,7 @@ mod tests {
                 fs::write(path, "").unwrap();
                 fs::set_permissions(path, Permissions::from_mode(0o600)).unwrap();
             }
-            give(&root, Group { id, trusts_root }).unwrap();
+            apply(&root, Group { id, trusts_root }).unwrap();
             assert_eq!((mode(&file), mode(&outside)), (expected, 0o600));
         }
     }

@@ -15,10 +15,10 @@ use super::iscsi::Disk;
 use super::ownership::Group;
 use super::record::Backing;
 
-pub(super) type Texts = BTreeMap<String, String>;
+pub(super) type StringMap = BTreeMap<String, String>;
 
 /// A volume that is ready to be mounted.
-pub(super) struct Wanted {
+pub(super) struct ResolvedVolume {
     pub(super) source: Source,
     pub(super) is_block: bool,
     pub(super) read_only: bool,
@@ -56,11 +56,11 @@ pub(super) struct CsiVolume {
     pub(super) filesystem: String,
     /// The pod's `fsGroup`, for drivers that apply it themselves.
     pub(super) group_id: Option<u32>,
-    pub(super) attributes: Texts,
-    pub(super) pod_info: Texts,
-    pub(super) attachment: Texts,
-    pub(super) stage_secrets: Texts,
-    pub(super) publish_secrets: Texts,
+    pub(super) attributes: StringMap,
+    pub(super) pod_info: StringMap,
+    pub(super) attachment: StringMap,
+    pub(super) stage_secrets: StringMap,
+    pub(super) publish_secrets: StringMap,
 }
 
 impl Source {
@@ -97,12 +97,12 @@ pub(super) fn volume(
     own: &Volume,
     objects: &Objects,
     node: &str,
-) -> Result<Wanted, String> {
+) -> Result<ResolvedVolume, String> {
     if let Some(source) = &own.csi {
         return inline(pod, &own.name, source, objects);
     }
     if let Some(source) = &own.nfs {
-        return Ok(Wanted {
+        return Ok(ResolvedVolume {
             source: Source::Nfs(export(source)),
             is_block: false,
             read_only: source.read_only == Some(true),
@@ -173,7 +173,7 @@ pub(super) fn volume(
 pub(super) fn persistent(
     volume: &PersistentVolume,
     group: Option<Group>,
-) -> Result<Wanted, String> {
+) -> Result<ResolvedVolume, String> {
     let spec = volume.spec.clone().unwrap_or_default();
     let group = group.filter(|_| spec.host_path.is_none() && spec.nfs.is_none());
     let read_only = [
@@ -222,7 +222,7 @@ pub(super) fn persistent(
     } else {
         return Err("nodes do not mount this kind of volume: use its CSI driver".to_owned());
     };
-    Ok(Wanted {
+    Ok(ResolvedVolume {
         source,
         is_block: storage::is_block(volume),
         read_only,
@@ -245,7 +245,7 @@ fn inline(
     name: &str,
     source: &CSIVolumeSource,
     objects: &Objects,
-) -> Result<Wanted, String> {
+) -> Result<ResolvedVolume, String> {
     let driver = objects
         .storage
         .drivers
@@ -276,7 +276,7 @@ fn inline(
     };
     let mut group = fs_group(pod);
     complete(&mut csi, pod, driver, &mut group)?;
-    Ok(Wanted {
+    Ok(ResolvedVolume {
         source: Source::Csi(csi),
         is_block: false,
         read_only: source.read_only == Some(true),
@@ -352,13 +352,13 @@ fn complete(
 pub(super) fn secrets(
     objects: &Objects,
     secret: Option<&SecretReference>,
-) -> Result<Texts, String> {
+) -> Result<StringMap, String> {
     let Some(SecretReference {
         namespace: Some(namespace),
         name: Some(name),
     }) = secret
     else {
-        return Ok(Texts::new());
+        return Ok(StringMap::new());
     };
     let entries = objects
         .entries(fairlead_podspec::Source::Secret, namespace, name)

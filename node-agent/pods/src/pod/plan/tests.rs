@@ -8,7 +8,7 @@ use fairlead_shim::protocol::ContainerRecord;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-use super::super::{ProbeFailure, ProbeKind, Sizes, Verdict, Wait};
+use super::super::{ProbeFailure, ProbeKind, ProbeResult, Sizes, Wait};
 use super::*;
 
 fn at(second: i64) -> Timestamp {
@@ -19,13 +19,13 @@ fn at(second: i64) -> Timestamp {
 struct Case {
     pod: Pod,
     now: i64,
-    leaving: bool,
+    terminating: bool,
     alive: bool,
     containers: Vec<ContainerState>,
     waits: BTreeMap<String, Wait>,
     removed: bool,
     stopping: BTreeMap<String, i64>,
-    verdicts: BTreeMap<String, Verdict>,
+    probe_results: BTreeMap<String, ProbeResult>,
     sizes: Sizes,
 }
 
@@ -33,13 +33,13 @@ fn case(spec: serde_json::Value) -> Case {
     Case {
         pod: serde_json::from_value(json!({"metadata": {"name": "p"}, "spec": spec})).unwrap(),
         now: 0,
-        leaving: false,
+        terminating: false,
         alive: true,
         containers: Vec::new(),
         waits: BTreeMap::new(),
         removed: false,
         stopping: BTreeMap::new(),
-        verdicts: BTreeMap::new(),
+        probe_results: BTreeMap::new(),
         sizes: Sizes::default(),
     }
 }
@@ -50,8 +50,8 @@ impl Case {
         self
     }
 
-    fn leaving(mut self) -> Self {
-        self.leaving = true;
+    fn terminating(mut self) -> Self {
+        self.terminating = true;
         self
     }
 
@@ -108,8 +108,8 @@ impl Case {
         self.run(name, attempt, backoff_s, Phase::Exited(exit))
     }
 
-    fn verdict(mut self, id: &str, verdict: Verdict) -> Self {
-        self.verdicts.insert(id.to_owned(), verdict);
+    fn probe_result(mut self, id: &str, probe_result: ProbeResult) -> Self {
+        self.probe_results.insert(id.to_owned(), probe_result);
         self
     }
 
@@ -127,14 +127,14 @@ impl Case {
             pod: &self.pod,
             now: at(self.now),
             start_time: at(0),
-            leaving: self.leaving,
+            terminating: self.terminating,
             removed: self.removed,
             alive: self.alive,
             sandbox_retry_at: None,
             containers: &self.containers,
             waits: &self.waits,
             stopping: &self.stopping,
-            verdicts: &self.verdicts,
+            probe_results: &self.probe_results,
             evicted: None,
             sizes: &self.sizes,
         }
@@ -202,7 +202,7 @@ fn init_containers_and_sidecars_start_in_order() {
 
 #[test]
 fn sidecar_gates_on_its_startup_probe() {
-    let starting = Verdict {
+    let starting = ProbeResult {
         started: false,
         ready: false,
         failed: None,
@@ -210,7 +210,7 @@ fn sidecar_gates_on_its_startup_probe() {
     case(with_init())
         .exited("i", 0, 0, 0, 0)
         .running("s")
-        .verdict("s-0", starting)
+        .probe_result("s-0", starting)
         .expect(&[]);
 }
 
@@ -315,7 +315,7 @@ fn container_that_could_not_start_waits() {
 
 #[test]
 fn failed_liveness_probe_stops_the_container_once() {
-    let failed = Verdict {
+    let failed = ProbeResult {
         started: true,
         ready: true,
         failed: Some(ProbeFailure {
@@ -326,7 +326,7 @@ fn failed_liveness_probe_stops_the_container_once() {
     let case = || {
         case(one("Always"))
             .running("a")
-            .verdict("a-0", failed.clone())
+            .probe_result("a-0", failed.clone())
     };
     case().expect(&[stop("a", 5, StopReason::Probe(ProbeKind::Liveness))]);
     case().stopping("a-0", 5).expect(&[]);
@@ -334,26 +334,26 @@ fn failed_liveness_probe_stops_the_container_once() {
 
 #[test]
 fn leaving_pod_stops_its_own_containers_then_sidecars_then_all_is_removed() {
-    let leaving = || case(with_init()).leaving().exited("i", 0, 0, 0, 0);
+    let terminating = || case(with_init()).terminating().exited("i", 0, 0, 0, 0);
     let both = [
-        stop("a", 30, StopReason::Leaving),
-        stop("b", 30, StopReason::Leaving),
+        stop("a", 30, StopReason::Terminating),
+        stop("b", 30, StopReason::Terminating),
     ];
-    leaving()
+    terminating()
         .running("s")
         .running("a")
         .running("b")
         .expect(&both);
-    leaving()
+    terminating()
         .running("s")
         .running("a")
         .stopping("a-0", 30)
         .expect(&[]);
-    leaving()
+    terminating()
         .running("s")
         .exited("a", 0, 0, 0, 0)
-        .expect(&[stop("s", 30, StopReason::Leaving)]);
-    leaving()
+        .expect(&[stop("s", 30, StopReason::Terminating)]);
+    terminating()
         .exited("s", 0, 0, 0, 0)
         .exited("a", 0, 0, 0, 0)
         .expect(&[Action::TearDown]);
@@ -361,21 +361,21 @@ fn leaving_pod_stops_its_own_containers_then_sidecars_then_all_is_removed() {
 
 #[test]
 fn grace_is_the_deletions_then_the_pods_and_never_under_two_seconds() {
-    let mut deleted = case(one("Always")).leaving().running("a");
+    let mut deleted = case(one("Always")).terminating().running("a");
     deleted.pod.metadata.deletion_grace_period_seconds = Some(0);
-    deleted.expect(&[stop("a", 2, StopReason::Leaving)]);
+    deleted.expect(&[stop("a", 2, StopReason::Terminating)]);
     let spec = json!({"terminationGracePeriodSeconds": 7, "containers": [{"name": "a"}]});
     case(spec)
-        .leaving()
+        .terminating()
         .running("a")
-        .expect(&[stop("a", 7, StopReason::Leaving)]);
+        .expect(&[stop("a", 7, StopReason::Terminating)]);
 }
 
 #[test]
 fn later_deletion_leaves_a_stopping_container_less_time_only() {
     let deleted = |asked| {
         let mut case = case(one("Always"))
-            .leaving()
+            .terminating()
             .running("a")
             .stopping("a-0", 30);
         case.pod.metadata.deletion_grace_period_seconds = Some(asked);
@@ -383,13 +383,13 @@ fn later_deletion_leaves_a_stopping_container_less_time_only() {
     };
     deleted(60).expect(&[]);
     deleted(30).expect(&[]);
-    deleted(5).expect(&[stop("a", 5, StopReason::Leaving)]);
+    deleted(5).expect(&[stop("a", 5, StopReason::Terminating)]);
     // By force: what was left of the longer time is for nobody.
     let spec = json!({"terminationGracePeriodSeconds": 7, "containers": [{"name": "a"}]});
-    let mut forced = case(spec).leaving().running("a").stopping("a-0", 600);
+    let mut forced = case(spec).terminating().running("a").stopping("a-0", 600);
     forced.pod.metadata.deletion_grace_period_seconds = Some(600);
     forced.removed = true;
-    forced.expect(&[stop("a", 7, StopReason::Leaving)]);
+    forced.expect(&[stop("a", 7, StopReason::Terminating)]);
 }
 
 #[test]

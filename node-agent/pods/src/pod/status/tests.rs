@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
 use super::*;
-use crate::pod::{Verdict, Wait};
+use crate::pod::{ProbeResult, Wait};
 
 fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_700_000_000 + second).unwrap()
@@ -59,29 +59,29 @@ fn of(
     pod: serde_json::Value,
     containers: &[ContainerState],
     waits: &[(&str, Wait)],
-    verdicts: &[(&str, Verdict)],
+    probe_results: &[(&str, ProbeResult)],
 ) -> PodStatus {
     let pod: Pod = serde_json::from_value(pod).unwrap();
     let waits: BTreeMap<String, Wait> = waits
         .iter()
         .map(|(name, wait)| ((*name).to_owned(), wait.clone()))
         .collect();
-    let verdicts: BTreeMap<String, Verdict> = verdicts
+    let probe_results: BTreeMap<String, ProbeResult> = probe_results
         .iter()
-        .map(|(id, verdict)| ((*id).to_owned(), verdict.clone()))
+        .map(|(id, probe_result)| ((*id).to_owned(), probe_result.clone()))
         .collect();
     let view = View {
         pod: &pod,
         now: at(6),
         start_time: at(0),
-        leaving: false,
+        terminating: false,
         removed: false,
         alive: true,
         sandbox_retry_at: None,
         containers,
         waits: &waits,
         stopping: &BTreeMap::new(),
-        verdicts: &verdicts,
+        probe_results: &probe_results,
         evicted: None,
         sizes: &crate::pod::Sizes::default(),
     };
@@ -136,12 +136,17 @@ fn running_pod_is_ready_and_has_its_addresses() {
 
 #[test]
 fn failing_readiness_probe_makes_the_pod_unready_but_running() {
-    let verdict = Verdict {
+    let probe_result = ProbeResult {
         started: true,
         ready: false,
         failed: None,
     };
-    let status = of(pod(), &[state("a", 0, running())], &[], &[("a-0", verdict)]);
+    let status = of(
+        pod(),
+        &[state("a", 0, running())],
+        &[],
+        &[("a-0", probe_result)],
+    );
     assert_eq!(status.phase.as_deref(), Some("Running"));
     let expected = ("False".to_owned(), Some("ContainersNotReady".to_owned()));
     assert_eq!(condition_of(&status, "Ready"), expected);

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::storage::resolve::Texts;
+use crate::storage::resolve::StringMap;
 
 pub(super) const PLACEHOLDER: &str = "fairlead-placeholder";
 /// Where the distributions keep the records, each with a directory for a target.
@@ -24,7 +24,7 @@ pub(super) fn is_secret(setting: &str) -> bool {
 }
 
 /// Replaces the placeholders in the target's records.
-pub(super) fn write(target: &str, secrets: &Texts) -> io::Result<()> {
+pub(super) fn write(target: &str, secrets: &StringMap) -> io::Result<()> {
     if let Some((key, _)) = secrets
         .iter()
         .find(|(_, value)| value.contains(['\n', '\0']))
@@ -55,7 +55,7 @@ pub(super) fn write(target: &str, secrets: &Texts) -> io::Result<()> {
     )))
 }
 
-fn fill(record: &str, secrets: &Texts) -> String {
+fn fill(record: &str, secrets: &StringMap) -> String {
     let lines = record.lines().map(|line| {
         let filled = line.split_once(" = ").and_then(|(name, value)| {
             let secret = secrets.get(name).filter(|_| value == PLACEHOLDER)?;

@@ -8,27 +8,27 @@ use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, oneshot};
 
 /// A lock for each key.
-pub struct Turns<K>(Mutex<BTreeMap<K, Weak<AsyncMutex<()>>>>);
+pub struct KeyedLocks<K>(Mutex<BTreeMap<K, Weak<AsyncMutex<()>>>>);
 
-impl<K> Default for Turns<K> {
+impl<K> Default for KeyedLocks<K> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<K: Ord> Turns<K> {
+impl<K: Ord> KeyedLocks<K> {
     pub(crate) async fn take(&self, key: K) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(&key).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert(key, Arc::downgrade(&turn));
-            turn
+        let lock = {
+            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(key, Arc::downgrade(&lock));
+            lock
         };
-        turn.lock_owned().await
+        lock.lock_owned().await
     }
 
-    /// Runs `work` on a thread, and waits for at most `wait_max`. Work that hangs keeps its turn, so a dead
+    /// Runs `work` on a thread, and waits for at most `wait_max`. Work that hangs keeps the lock, so a dead
     /// server costs one thread however often it is asked.
     ///
     /// # Errors
@@ -40,9 +40,9 @@ impl<K: Ord> Turns<K> {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
         let done = tokio::time::timeout(wait_max, async {
-            let turn = self.take(key).await;
+            let lock = self.take(key).await;
             on_thread(move || {
-                let _turn = turn;
+                let _guard = lock;
                 work()
             })
             .await

@@ -1,17 +1,17 @@
-//! Finds the mounts that the runtime cannot make, and that the shim [grafts](fairlead_shim::grafts) instead.
+//! Finds the mounts that the OCI runtime cannot make. The shim makes them [directly](fairlead_shim::direct_mounts).
 
 use std::path::Path;
 
 use fairlead_podspec::BindMount;
-use fairlead_shim::grafts::{self, Graft};
+use fairlead_shim::direct_mounts::{self, DirectMount};
 use serde_json::Value;
 
 use super::SpecError;
 
 /// Marks shared mounts and a mount at `/dev` in an OCI spec.
 pub(super) fn separate(spec: &mut Value, mounts: &[BindMount]) -> Result<(), SpecError> {
-    let mut grafts = Vec::new();
-    for mount in mounts.iter().filter(|mount| mount.is_graft()) {
+    let mut direct_mounts = Vec::new();
+    for mount in mounts.iter().filter(|mount| mount.is_direct()) {
         let target = Path::new("/").join(&mount.target);
         if target == Path::new("/dev") {
             // The runtime would replace the node's `/dev/ptmx` while it fills the container's `/dev`.
@@ -28,13 +28,13 @@ pub(super) fn separate(spec: &mut Value, mounts: &[BindMount]) -> Result<(), Spe
                 return Err(SpecError::Unusable(why));
             }
         }
-        grafts.push(Graft {
+        direct_mounts.push(DirectMount {
             source: mount.source.clone(),
             target,
             is_shared: mount.is_shared,
             read_only: mount.read_only,
         });
     }
-    grafts::annotate(spec, grafts);
+    direct_mounts::annotate(spec, direct_mounts);
     Ok(())
 }

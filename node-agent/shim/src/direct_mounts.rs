@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 
 use crate::sys;
 
-/// The annotation of an OCI spec with the agent's process id and the grafts, as JSON.
+/// The annotation of an OCI spec with the agent's process id and the mounts, as JSON.
 const ANNOTATION: &str = "net.fairlead.io/grafts";
 
 /// A directory of the node, and its place in the container.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Graft {
+pub struct DirectMount {
     /// In the agent's mount namespace.
     pub source: PathBuf,
     /// In the container.
@@ -31,9 +31,11 @@ pub struct Graft {
 }
 
 /// The agent's part.
-pub fn annotate(spec: &mut Value, grafts: Vec<Graft>) {
-    if !grafts.is_empty() {
-        spec["annotations"][ANNOTATION] = json!([std::process::id(), grafts]).to_string().into();
+pub fn annotate(spec: &mut Value, direct_mounts: Vec<DirectMount>) {
+    if !direct_mounts.is_empty() {
+        spec["annotations"][ANNOTATION] = json!([std::process::id(), direct_mounts])
+            .to_string()
+            .into();
     }
 }
 
@@ -42,7 +44,7 @@ pub(super) fn apply(spec: &Value, container_pid: i32) -> io::Result<()> {
     let Some(annotation) = spec["annotations"][ANNOTATION].as_str() else {
         return Ok(());
     };
-    let (agent_pid, grafts): (i32, Vec<Graft>) = serde_json::from_str(annotation)?;
+    let (agent_pid, direct_mounts): (i32, Vec<DirectMount>) = serde_json::from_str(annotation)?;
     let open = |process: String| File::open(format!("/proc/{process}/ns/mnt"));
     let (own, node, container) = (
         open("self".to_owned())?,
@@ -50,31 +52,33 @@ pub(super) fn apply(spec: &Value, container_pid: i32) -> io::Result<()> {
         open(container_pid.to_string())?,
     );
     let none = None::<&str>;
-    let grafted = grafts.iter().try_for_each(|graft| -> io::Result<()> {
-        setns(&node, CloneFlags::CLONE_NEWNS)?;
-        let tree = sys::clone_mounts(&graft.source)?;
-        setns(&container, CloneFlags::CLONE_NEWNS)?;
-        sys::attach_mounts(tree.as_fd(), &graft.target)?;
-        if !graft.is_shared {
-            mount(
-                none,
-                &graft.target,
-                none,
-                MsFlags::MS_SLAVE | MsFlags::MS_REC,
-                none,
-            )?;
-        }
-        if graft.read_only {
-            mount(
-                none,
-                &graft.target,
-                none,
-                MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
-                none,
-            )?;
-        }
-        Ok(())
-    });
+    let mounted = direct_mounts
+        .iter()
+        .try_for_each(|direct| -> io::Result<()> {
+            setns(&node, CloneFlags::CLONE_NEWNS)?;
+            let tree = sys::clone_mounts(&direct.source)?;
+            setns(&container, CloneFlags::CLONE_NEWNS)?;
+            sys::attach_mounts(tree.as_fd(), &direct.target)?;
+            if !direct.is_shared {
+                mount(
+                    none,
+                    &direct.target,
+                    none,
+                    MsFlags::MS_SLAVE | MsFlags::MS_REC,
+                    none,
+                )?;
+            }
+            if direct.read_only {
+                mount(
+                    none,
+                    &direct.target,
+                    none,
+                    MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
+                    none,
+                )?;
+            }
+            Ok(())
+        });
     setns(&own, CloneFlags::CLONE_NEWNS)?;
-    grafted
+    mounted
 }

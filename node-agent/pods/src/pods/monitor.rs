@@ -19,15 +19,15 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::{Entry, Pods};
 use crate::eviction::victim;
 use crate::pod::Failure;
-use crate::pressure::{Memory, Scarce, Shortage, shortages};
-use crate::worker::{Ending, Shared};
+use crate::pressure::{EvictionSignal, Memory, Shortage, shortages};
+use crate::worker::{Shared, Termination};
 
 /// After its grace, a pod needs this long to be killed and reported.
 const END_WAIT: Duration = Duration::from_secs(3);
 
 impl Pods {
     /// Samples the usage, evicts pods under pressure, and reports volumes that hang. Never returns.
-    pub async fn watch_over(&self) {
+    pub async fn monitor(&self) {
         tokio::join!(
             self.record_usage(),
             self.relieve_pressure(),
@@ -116,8 +116,8 @@ impl Pods {
             let found = shortages(settings, &MachineSample::take(), &disk, left_for_pods_bytes);
             let hold = Duration::from_secs(settings.hold_seconds.into());
             let pressure = memory.update(&found, Instant::now(), hold);
-            self.shared.offer.send_if_modified(|offer| {
-                std::mem::replace(&mut offer.pressure, pressure) != pressure
+            self.shared.availability.send_if_modified(|availability| {
+                std::mem::replace(&mut availability.pressure, pressure) != pressure
             });
             if let Some(shortage) = found.first() {
                 self.evict(*shortage).await;
@@ -131,9 +131,9 @@ impl Pods {
             let pods = Sample::take(places).pods.into_iter();
             Vec::from_iter(pods.map(|pod| {
                 let used = match shortage.of {
-                    Scarce::Memory => pod.counters.working_set_bytes,
-                    Scarce::Disk | Scarce::Inodes => pod.place.ephemeral_bytes(),
-                    Scarce::Processes => pod.place.group.tasks(),
+                    EvictionSignal::Memory => pod.counters.working_set_bytes,
+                    EvictionSignal::Disk | EvictionSignal::Inodes => pod.place.ephemeral_bytes(),
+                    EvictionSignal::Processes => pod.place.group.tasks(),
                 };
                 (pod.place.uid, used)
             }))
@@ -146,7 +146,7 @@ impl Pods {
                 continue;
             };
             let desired = entry.desired.borrow();
-            if desired.ending.is_some() {
+            if desired.termination.is_some() {
                 // The last victim has not yet given back what it holds.
                 return;
             }
@@ -185,7 +185,9 @@ impl Entry {
     /// Makes the pod fail, unless it is ending already.
     fn end(&self, failure: Failure, grace_s: i64) {
         self.desired.send_modify(|desired| {
-            desired.ending.get_or_insert(Ending { failure, grace_s });
+            desired
+                .termination
+                .get_or_insert(Termination { failure, grace_s });
         });
     }
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use serde_json::json;
 
 use crate::node::{DEADLINE, container, on_node, pod};
-use crate::wishes::run;
+use crate::pod_fields::run;
 
 fn with_priority(name: &str, priority: i32) -> Pod {
     pod(
@@ -49,9 +49,9 @@ fn node_under_pressure_evicts_by_priority_and_spares_critical_pods() {
         };
         let [first, second] = tokio::select! {
             statuses = ended => statuses,
-            () = pods.watch_over() => unreachable!(),
+            () = pods.monitor() => unreachable!(),
         };
-        assert!(pods.offer().borrow().pressure.memory);
+        assert!(pods.availability().borrow().pressure.memory);
         assert_eq!(first.reason.as_deref(), Some("Evicted"));
         assert!(
             first

@@ -1,6 +1,6 @@
 //! The runs that only the API still knows, because the node has rebooted.
 
-use fairlead_shim::protocol::{ContainerRecord, ContainerState, Exit, Foreign, Phase};
+use fairlead_shim::protocol::{ContainerRecord, ContainerState, CriNames, Exit, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 
@@ -11,7 +11,7 @@ const LOST_CODE: i32 = 255;
 
 /// The last run of each container in the pod's status, unless `known` has it or a later one. With these, restart
 /// policies and restart counts hold across a reboot.
-pub(crate) fn recall(pod: &Pod, known: &[ContainerState], now: Timestamp) -> Vec<ContainerState> {
+pub(crate) fn restore(pod: &Pod, known: &[ContainerState], now: Timestamp) -> Vec<ContainerState> {
     let statuses = pod.status.iter().flat_map(|status| {
         let lists = [&status.init_container_statuses, &status.container_statuses];
         lists.into_iter().flatten().flatten()
@@ -59,7 +59,7 @@ fn run(status: &ContainerStatus, now: Timestamp) -> Option<ContainerState> {
         image: status.image.clone(),
         image_id: status.image_id.clone(),
         created_at: exit.started_at.unwrap_or(now),
-        foreign: Some(Foreign {
+        cri_names: Some(CriNames {
             url,
             group: String::new(),
         }),

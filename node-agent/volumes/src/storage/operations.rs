@@ -44,7 +44,7 @@ pub enum StorageReport {
 
 /// Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Chore {
+enum Operation {
     Create(i64),
     Grow(i64),
     Delete,
@@ -53,31 +53,31 @@ enum Chore {
 }
 
 /// A volume's uid, and what is to be done to it.
-type Task = (String, Chore);
+type Task = (String, Operation);
 
 /// What a volume's object asks of this node. A volume without an object is left alone.
-fn plan(volume: &PersistentVolume, objects: &StorageObjects, node: &str) -> Option<Chore> {
+fn plan(volume: &PersistentVolume, objects: &StorageObjects, node: &str) -> Option<Operation> {
     let bytes = storage::capacity_bytes(volume);
     if storage::csi(volume).is_some() {
         let (namespace, name) = storage::claim_of(volume)?;
         let claim = objects.claim(namespace, name)?;
         return (storage::is_resize_pending(claim) && storage::granted_bytes(claim) < bytes)
-            .then_some(Chore::Expand(bytes));
+            .then_some(Operation::Expand(bytes));
     }
     if local::node(volume) != Some(node) || bytes <= 0 {
         return None;
     }
     match local::confirmed_bytes(volume) {
-        _ if local::is_condemned(volume) => Some(Chore::Delete),
+        _ if local::is_condemned(volume) => Some(Operation::Delete),
         Some(0) if storage::phase(volume) == "Released" => None,
         Some(0) => volume
             .metadata
             .deletion_timestamp
             .is_none()
-            .then_some(Chore::Create(bytes)),
+            .then_some(Operation::Create(bytes)),
         confirmed => confirmed
             .is_none_or(|confirmed| confirmed < bytes)
-            .then_some(Chore::Grow(bytes)),
+            .then_some(Operation::Grow(bytes)),
     }
 }
 
@@ -136,10 +136,10 @@ impl Storage {
             let now = Arc::clone(&objects.borrow_and_update());
             let mut wanted = BTreeSet::new();
             for (name, volume) in &now.storage.volumes {
-                let Some(chore) = plan(volume, &now.storage, &self.node) else {
+                let Some(operation) = plan(volume, &now.storage, &self.node) else {
                     continue;
                 };
-                let task = (volume.metadata.uid.clone().unwrap_or_default(), chore);
+                let task = (volume.metadata.uid.clone().unwrap_or_default(), operation);
                 wanted.insert(task.clone());
                 if waits
                     .get(&task)
@@ -153,7 +153,11 @@ impl Storage {
                         volume.clone(),
                     );
                     running.spawn(async move {
-                        (name, task, storage.perform(chore, &volume, &objects).await)
+                        (
+                            name,
+                            task,
+                            storage.perform(operation, &volume, &objects).await,
+                        )
                     });
                 }
             }
@@ -177,33 +181,37 @@ impl Storage {
     /// Returns the volume's new size, or `None` if a pod must mount it first.
     async fn perform(
         &self,
-        chore: Chore,
+        operation: Operation,
         volume: &PersistentVolume,
         objects: &Objects,
     ) -> Result<Option<i64>, String> {
         let wanted = resolve::persistent(volume, None)?;
         let backing = wanted.source.backing();
-        let _turn = self.turn(&backing).await?;
+        let _guard = self.lock(&backing).await?;
         let user = self
             .records
             .matching(|record| record.backing == backing)
             .pop();
-        let done = match (&wanted.source, chore) {
-            (Source::Image { handle, .. }, Chore::Create(bytes)) => Image::at(&self.root, handle)?
-                .create(bytes, wanted.is_block)
-                .await
-                .map(|()| bytes),
-            (Source::Image { handle, .. }, Chore::Grow(bytes)) => Image::at(&self.root, handle)?
-                .grow(bytes, wanted.is_block)
-                .await
-                .map(|()| bytes),
-            (Source::Image { .. }, Chore::Delete) if user.is_some() => {
+        let done = match (&wanted.source, operation) {
+            (Source::Image { handle, .. }, Operation::Create(bytes)) => {
+                Image::at(&self.root, handle)?
+                    .create(bytes, wanted.is_block)
+                    .await
+                    .map(|()| bytes)
+            }
+            (Source::Image { handle, .. }, Operation::Grow(bytes)) => {
+                Image::at(&self.root, handle)?
+                    .grow(bytes, wanted.is_block)
+                    .await
+                    .map(|()| bytes)
+            }
+            (Source::Image { .. }, Operation::Delete) if user.is_some() => {
                 Err("a pod still has the volume mounted".to_owned())
             }
-            (Source::Image { handle, .. }, Chore::Delete) => {
+            (Source::Image { handle, .. }, Operation::Delete) => {
                 Image::at(&self.root, handle)?.delete().await.map(|()| 0)
             }
-            (Source::Csi(csi), Chore::Expand(bytes)) => {
+            (Source::Csi(csi), Operation::Expand(bytes)) => {
                 let Some(user) = user else { return Ok(None) };
                 let secret =
                     storage::csi(volume).and_then(|source| source.node_expand_secret_ref.as_ref());
@@ -236,7 +244,7 @@ mod tests {
                 Some("0"),
                 "Pending",
                 "Delete",
-                Some(Chore::Create(1024)),
+                Some(Operation::Create(1024)),
             ),
             ("here", Some("0"), "Released", "Retain", None),
             ("here", Some("1024"), "Bound", "Delete", None),
@@ -245,9 +253,15 @@ mod tests {
                 Some("512"),
                 "Bound",
                 "Delete",
-                Some(Chore::Grow(1024)),
+                Some(Operation::Grow(1024)),
             ),
-            ("here", None, "Available", "Delete", Some(Chore::Grow(1024))),
+            (
+                "here",
+                None,
+                "Available",
+                "Delete",
+                Some(Operation::Grow(1024)),
+            ),
             ("here", Some("1024"), "Released", "Retain", None),
             ("here", Some("1024"), "Failed", "Delete", None),
             (
@@ -255,7 +269,7 @@ mod tests {
                 Some("1024"),
                 "Released",
                 "Delete",
-                Some(Chore::Delete),
+                Some(Operation::Delete),
             ),
             ("there", Some("1024"), "Released", "Delete", None),
         ] {
@@ -267,12 +281,12 @@ mod tests {
                 },
                 "status": {"phase": phase},
             });
-            let chore = plan(
+            let operation = plan(
                 &serde_json::from_value(volume).unwrap(),
                 &StorageObjects::default(),
                 "here",
             );
-            assert_eq!(chore, expected, "{node} {confirmed:?} {phase} {policy}");
+            assert_eq!(operation, expected, "{node} {confirmed:?} {phase} {policy}");
         }
     }
 }
