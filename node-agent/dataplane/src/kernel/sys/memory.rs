@@ -46,13 +46,18 @@ pub(crate) fn unmap_code() {
     unsafe { unmap((&raw const __executable_start).addr()..(&raw const etext).addr()) };
 }
 
+/// The size of a page: 4 KiB on x86-64, and 4, 16 or 64 KiB on arm64.
+pub(super) fn page_bytes() -> usize {
+    // SAFETY: sysconf takes an integer.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) }.unsigned_abs() as usize
+}
+
 /// Unmaps the whole pages in `range`. The kernel maps them again when they are used.
 ///
 /// # Safety
 /// They are unchanged pages of the program's file, so that the next use finds the same bytes.
 unsafe fn unmap(range: Range<usize>) {
-    // SAFETY: sysconf takes an integer.
-    let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) }.unsigned_abs() as usize;
+    let page = page_bytes();
     let start = range.start.next_multiple_of(page);
     let length = range.end.saturating_sub(start) / page * page;
     // SAFETY: the caller guarantees that no data is lost.

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use aya::Pod;
 
+use super::memory::page_bytes;
+
 /// A range of an array that was created with `BPF_F_MMAPABLE`. The programs share this memory.
 #[derive(Debug)]
 pub(crate) struct Window {
@@ -25,8 +27,7 @@ unsafe impl Sync for Window {}
 impl Window {
     /// Maps `size` bytes from `offset` on. Fails if they are not all in the array.
     pub(crate) fn open(map: BorrowedFd<'_>, offset: usize, size: usize) -> io::Result<Self> {
-        const PAGE: usize = 4096;
-        let skip = offset % PAGE;
+        let skip = offset % page_bytes();
         // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
         let memory = unsafe {
             libc::mmap(
