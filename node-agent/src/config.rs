@@ -8,9 +8,10 @@ use std::{
 
 use anyhow::{Context, bail};
 use fairlead_api::{NodeName, VpcId, cluster_dns, names};
-use fairlead_dataplane::Tc;
+use fairlead_dataplane::{Tc, default_capacities};
 use fairlead_dns::Listen;
 use fairlead_images::{NodeCertificate, Proxies, Settings};
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::FlowLimits;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
@@ -88,8 +89,14 @@ fn resolv_conf() -> PathBuf {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "GivenFlows")]
 pub(crate) struct Flows {
-    /// The size of the flow table, from 1024 to 4194304 entries.
-    pub(crate) capacity: Capacity,
+    /// The size of the flow table, from 1024 to 4194304 entries. Default: 65536 to 262144, by the
+    /// machine's CPUs and memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) capacity: Option<Capacity<1_024>>,
+    /// The most connections from clients to local pods, from 16384 to 4194304. It also sizes the
+    /// other maps of connections. Default: 65536 to 262144, by the machine's CPUs and memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) connections: Option<Capacity<16_384>>,
     /// The most new flow entries per second; 0 means no limit.
     pub(crate) notes_per_second: u32,
     /// The percentage that one service may use of the space that other services leave free.
@@ -100,7 +107,8 @@ pub(crate) struct Flows {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct GivenFlows {
-    capacity: Option<Capacity>,
+    capacity: Option<Capacity<1_024>>,
+    connections: Option<Capacity<16_384>>,
     notes_per_second: Option<u32>,
     service_share: Option<Percent>,
 }
@@ -109,7 +117,8 @@ impl From<GivenFlows> for Flows {
     fn from(given: GivenFlows) -> Self {
         let default = Self::default();
         Self {
-            capacity: given.capacity.unwrap_or(default.capacity),
+            capacity: given.capacity,
+            connections: given.connections,
             notes_per_second: given.notes_per_second.unwrap_or(default.notes_per_second),
             service_share: given.service_share.unwrap_or(default.service_share),
         }
@@ -120,7 +129,8 @@ impl Default for Flows {
     fn default() -> Self {
         let limits = FlowLimits::default();
         Self {
-            capacity: Capacity(limits.capacity),
+            capacity: None,
+            connections: None,
             notes_per_second: limits.notes_per_second,
             service_share: Percent(limits.service_share_percent),
         }
@@ -132,30 +142,40 @@ impl Flows {
         *self == Self::default()
     }
 
+    /// The configured capacities, and those of `default` for the rest.
+    pub(crate) fn capacities(self, default: Capacities) -> Capacities {
+        Capacities {
+            flows: self.capacity.map_or(default.flows, |given| given.0),
+            connections: self
+                .connections
+                .map_or(default.connections, |given| given.0),
+            ..default
+        }
+    }
+
     /// As the dataplane has them.
     pub(crate) fn limits(self) -> FlowLimits {
         FlowLimits {
-            capacity: self.capacity.0,
             notes_per_second: self.notes_per_second,
             service_share_percent: self.service_share.0,
         }
     }
 }
 
-/// A size of the flow table, within [`FlowLimits::CAPACITIES`].
+/// A number of entries, from `MIN` to [`Capacities::FLOWS_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u32")]
-pub(crate) struct Capacity(u32);
+pub(crate) struct Capacity<const MIN: u32>(u32);
 
-impl TryFrom<u32> for Capacity {
+impl<const MIN: u32> TryFrom<u32> for Capacity<MIN> {
     type Error = String;
 
     fn try_from(flows: u32) -> Result<Self, String> {
-        if FlowLimits::CAPACITIES.contains(&flows) {
+        const MAX: u32 = Capacities::FLOWS_MAX;
+        if (MIN..=MAX).contains(&flows) {
             return Ok(Self(flows));
         }
-        let (min, max) = FlowLimits::CAPACITIES.into_inner();
-        Err(format!("{flows} is no capacity from {min} to {max} flows"))
+        Err(format!("{flows} is no capacity from {MIN} to {MAX} flows"))
     }
 }
 
@@ -205,6 +225,7 @@ impl Config {
             tc: Tc::of_kernel(),
             xdp: self.xdp,
             state_dir: layout.state(),
+            capacities: self.flows.capacities(default_capacities()),
             flow_limits: self.flows.limits(),
             tunnel_sources: self.tunnel_sources.clone(),
         }
@@ -378,11 +399,20 @@ mod tests {
         }
         let limits = flows("{capacity: 2000000, notes_per_second: 0, service_share: 100}");
         let expected = FlowLimits {
-            capacity: 2_000_000,
             notes_per_second: 0,
             service_share_percent: 100,
         };
         assert_eq!(limits.unwrap().limits(), expected);
+        for (text, expected) in [
+            ("capacity:", (65_536, 65_536)),
+            ("capacity: 262144", (262_144, 65_536)),
+            ("connections: 16384", (65_536, 16_384)),
+        ] {
+            let found = flows(text).unwrap().capacities(Capacities::SMALL);
+            assert_eq!((found.flows, found.connections), expected, "{text}");
+        }
+        let text = flows("connections: 16383").unwrap_err().to_string();
+        assert!(text.contains("no capacity from 16384 to 4194304"), "{text}");
         for wrong in [1_023, 4_194_305] {
             let error = flows(&format!("capacity: {wrong}")).unwrap_err();
             let text = error.to_string();

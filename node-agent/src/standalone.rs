@@ -186,6 +186,9 @@ impl Node {
             tc: Tc::of_kernel(),
             xdp: self.xdp,
             state_dir: self.state_dir.clone(),
+            capacities: self
+                .flows
+                .capacities(fairlead_dataplane::default_capacities()),
             flow_limits: self.flows.limits(),
             tunnel_sources: Vec::new(),
         }

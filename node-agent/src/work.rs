@@ -304,11 +304,17 @@ impl Node {
             .await;
     }
 
-    /// Reports the node's status whenever its pressure or its devices change.
+    /// Reports the node's status whenever its pressure, its devices or the size of its maps change.
     pub(crate) async fn watch_offer(&self) {
-        let mut availability = self.pods.availability();
-        while availability.changed().await.is_ok() {
-            tracing::info!(availability = ?*availability.borrow(), "the node's pressure or devices changed");
+        let (mut availability, mut maps_bytes) = (self.pods.availability(), self.dataplane.maps_bytes());
+        loop {
+            tokio::select! {
+                Ok(()) = availability.changed() => {
+                    tracing::info!(availability = ?*availability.borrow(), "the node's pressure or devices changed");
+                }
+                Ok(()) = maps_bytes.changed() => {}
+                else => return,
+            }
             self.report();
         }
     }
@@ -416,12 +422,8 @@ impl Node {
     /// A v1.NodeStatus as JSON.
     pub(crate) fn status(&self) -> Value {
         let availability = self.pods.availability().borrow().clone();
-        let mut status = node::status(
-            &self.config,
-            &self.data_dir,
-            &self.readiness(),
-            &availability,
-        );
+        let (readiness, maps_bytes) = (self.readiness(), *self.dataplane.maps_bytes().borrow());
+        let mut status = node::status(&self.config, &self.data_dir, &readiness, &availability, maps_bytes);
         status["images"] = serde_json::json!(*self.images.borrow());
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Some tools take the last condition for `Ready`.

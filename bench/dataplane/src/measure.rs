@@ -8,8 +8,8 @@ use aya::Ebpf;
 use aya::maps::Array;
 use aya::programs::{SchedClassifier, TestRun, TestRunOptions, Xdp};
 use fairlead_dataplane::loader;
-use fairlead_dataplane_common::maps;
 use fairlead_dataplane_common::traffic::Whole;
+use fairlead_plan::capacity::Capacities;
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
 use packet_tests::{World, frame, frame_v6};
@@ -59,7 +59,7 @@ pub(crate) struct Measured {
 impl Measured {
     /// Loads the programs of `object` over the maps pinned in `pins`.
     pub(crate) fn load(object: &[u8], pins: &Path) -> Result<Self> {
-        let ebpf = loader::open_object(object, Some(pins), maps::FLOW_CAPACITY_DEFAULT);
+        let ebpf = loader::open_object(object, Some(pins), Capacities::LARGE);
         let ebpf = ebpf.context("load the measured object")?;
         Ok(Self {
             ebpf,

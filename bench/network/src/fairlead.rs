@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use fairlead_dataplane::{Config, Dataplane, Tc};
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
 use fairlead_proto::node::{
@@ -115,6 +116,7 @@ impl Node {
             bpffs: PathBuf::from("/sys/fs/bpf").join(&name),
             cgroup: cgroups.unified.join(&name),
             state_dir: files.path().join("state"),
+            capacities: Capacities::LARGE,
             flow_limits: FlowLimits::default(),
             tc: Tc::of_kernel(),
             xdp: true,

@@ -1,14 +1,17 @@
 //! Names, versions and capacities of the maps.
 //!
 //! A name has at most 15 bytes (`BPF_OBJ_NAME_LEN` less its terminator). Arrays and LRU hashes take
-//! all their memory at creation. Other hashes grow up to their capacity.
+//! all their memory at creation. Other hashes take 16 bytes per entry of capacity, and the rest as they fill.
+//!
+//! The object declares each map with the capacity below. The loader creates the large ones smaller: see `Capacities`
+//! in `fairlead-plan`. A program must therefore not assume that an index below a limit is in its map.
 
 /// The version of all layouts in this crate; part of the pin path. Raise it when a struct, the
 /// meaning of a capacity or the hash of frontends changes.
 ///
-/// An agent adopts a map of another version if its name, type, sizes and capacity are unchanged. So
-/// if the meaning of a map's elements changes, rename the map.
-pub const SCHEMA_VERSION: u32 = 9;
+/// An agent adopts a map of another version if its name, type and sizes are unchanged, and its
+/// capacity too unless the loader chooses that. So if the meaning of a map's elements changes, rename the map.
+pub const SCHEMA_VERSION: u32 = 10;
 
 macro_rules! names {
     ($($(#[$doc:meta])* $name:ident $value:literal,)*) => {
@@ -200,7 +203,7 @@ pub const SOURCE_PORTS_MAX: u32 = 1 << 16;
 pub const PORT_TURNS_MAX: u32 = 1 << 12;
 /// Translated sockets of this node. About 110 bytes each, 7 MiB.
 pub const SOCKETS_MAX: u32 = 1 << 16;
-/// Cells of the flow table, unless the node is configured otherwise. 32 MiB, and 512 KiB for
+/// Cells of the flow table on a large machine without a setting. 32 MiB, and 512 KiB for
 /// `recent`.
 pub const FLOW_CAPACITY_DEFAULT: u32 = 1 << 18;
 /// The most cells. At three quarters of these, the entries that find no cell still fit `flows`.
@@ -254,10 +257,10 @@ pub const FLOW_CAPACITY: &str = "FLOW_CAPACITY";
 pub const PERIODS_PER_JIFFY: &str = "PERIODS_PER_JIFFY";
 
 /// Array of one `u32`, the sampling interval: one packet in this many becomes a
-/// [`FlowEvent`](crate::FlowEvent), and 0 turns events off. The map is not pinned, because an
-/// observation ends with the agent that serves it.
+/// [`FlowEvent`](crate::FlowEvent), and 0 turns events off. Each start of the agent creates it anew,
+/// because an observation ends with the agent that serves it.
 pub const OBSERVING: &str = "observing";
-/// Ring buffer of [`FlowEvent`](crate::FlowEvent)s. Not pinned either.
+/// Ring buffer of [`FlowEvent`](crate::FlowEvent)s. It is also new at each start.
 pub const FLOW_EVENTS: &str = "flow_events";
 /// Bytes of `flow_events`: 14,000 events.
 pub const FLOW_EVENTS_SIZE: u32 = 1 << 20;

@@ -179,6 +179,9 @@ pub struct Node {
     /// The XDP state of the reporting node's uplinks. Older agents omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub xdp: Option<Vec<String>>,
+    /// The memory of the reporting node's maps. Older agents omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maps_bytes: Option<u64>,
 }
 
 /// One address of a pod on the reporting node.

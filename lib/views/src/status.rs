@@ -62,6 +62,9 @@ pub struct AgentStatus {
     pub drops: u64,
     /// The fill levels of the maps.
     pub maps: Maps,
+    /// The memory of the maps. Older agents omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maps_bytes: Option<u64>,
 }
 
 /// The places where an agent attaches programs and pins maps.

@@ -25,6 +25,7 @@ const NODES: &[Column<NodeRow>] = &[
     column("MTU", |row| cell(&row.node.mtu)),
     wide("PASSED ON", |row| cell(&row.node.passed_on)),
     wide("XDP", |row| cell(&row.node.xdp)),
+    wide("MAPS", |row| mebibytes(row.node.maps_bytes)),
 ];
 
 const STATUS: &[Column<NodeProgress>] = &[
@@ -45,7 +46,12 @@ const OWN_STATUS: &[Column<AgentStatus>] = &[
     wide("SERVED BY", |row| cell(&row.served_by_version)),
     wide("XDP", |row| cell(&row.xdp)),
     column("DROPS", |row| cell(&row.drops)),
+    wide("MAPS", |row| mebibytes(row.maps_bytes)),
 ];
+
+fn mebibytes(bytes: Option<u64>) -> String {
+    cell(&bytes.map(|bytes| format!("{}Mi", bytes.div_ceil(1 << 20))))
+}
 
 /// A node as the node `from` reaches it.
 #[derive(Serialize)]

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use fairlead_dataplane_common::{DropReason, maps};
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::inquiry::{self, LocalBackends, ServerCheck};
 use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::local::{FlowLimits, Local};
@@ -66,6 +67,8 @@ pub struct Config {
     pub xdp: bool,
     /// The directory that holds the record of pod addresses.
     pub state_dir: PathBuf,
+    /// The capacities of the maps that are not pinned yet.
+    pub capacities: Capacities,
     /// The limits on flow tracking.
     pub flow_limits: FlowLimits,
     /// The hosts, besides nodes, that may send packets for VIPs in IP in IP or GUE.
@@ -87,7 +90,7 @@ impl Config {
             cgroup: self.cgroup.clone(),
             tc: self.tc,
             xdp: self.xdp,
-            flow_capacity: self.flow_limits.capacity,
+            capacities: self.capacities,
             version: maps::SCHEMA_VERSION,
         }
     }
@@ -124,6 +127,7 @@ pub struct Dataplane {
     heartbeat: JoinHandle<()>,
     announcer: Arc<Announcer>,
     in_force: watch::Sender<Generation>,
+    maps_bytes: watch::Receiver<u64>,
     resync: JoinHandle<()>,
     sweep: JoinHandle<()>,
     jiffies: Arc<Jiffies>,
@@ -179,6 +183,7 @@ impl Dataplane {
         let pods = PodNetwork::open(netlink.clone(), addresses, pod_mtu, &config.state_dir)?;
 
         let loaded = Loaded::open(&place)?;
+        let maps_bytes = loaded.bytes();
         let addresses = (config.address, config.other_address);
         let local = Local {
             flow_limits: config.flow_limits,
@@ -257,6 +262,7 @@ impl Dataplane {
             heartbeat,
             announcer,
             in_force: watch::Sender::new(Generation::default()),
+            maps_bytes,
             resync,
             sweep,
             jiffies,
@@ -315,6 +321,11 @@ impl Dataplane {
     /// Subscribes to the generation of the applied state.
     pub fn in_force(&self) -> watch::Receiver<Generation> {
         self.in_force.subscribe()
+    }
+
+    /// Subscribes to the memory that the maps take while they are empty. It rises when they grow.
+    pub fn maps_bytes(&self) -> watch::Receiver<u64> {
+        self.maps_bytes.clone()
     }
 
     /// The health checks that the current state requires for real servers.

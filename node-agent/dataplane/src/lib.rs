@@ -42,5 +42,6 @@ mod view;
 pub use dataplane::{Applied, Config, Dataplane};
 pub use error::Error;
 pub use hooks::links::Tc;
+pub use loader::default_capacities;
 pub use maps_only::MapsOnly;
 pub use memory::{return_unused_memory, share_heaps};

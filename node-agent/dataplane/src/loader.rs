@@ -3,13 +3,16 @@
 //! Pins live in `maps/`, `programs/` and `links/` under `<bpffs>/v<schema version>/`. The loader
 //! adopts any pinned maps, loads its own programs against them, and swaps the programs into the
 //! pinned links. Every packet is therefore handled by either the old or the new program.
-//! [`succession`] covers maps of another schema version.
+//! [`succession`] covers maps of another schema version, and [`growth`] those that become too small.
 
 mod constants;
 mod error;
+mod footprint;
+mod growth;
 mod maps_only;
 mod open_maps;
 mod programs;
+mod sizes;
 mod source_ports;
 mod succession;
 
@@ -18,11 +21,17 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use fairlead_dataplane_common::flow_table::WAYS;
+use fairlead_dataplane_common::maps;
+use fairlead_plan::capacity::Capacities;
+use tokio::sync::watch;
 
 use self::error::files;
-use self::succession::{Folder, Inherited};
+use self::growth::Switch;
+use self::open_maps::{open_sized, pins_in};
+use self::sizes::Sizes;
+use self::succession::{Folder, Inherited, remove_directory};
 use crate::hooks::links::{self, Attachment, Hook, Links, Tc};
 use crate::hooks::xdp::{self, Reason, Xdp};
 use crate::kernel::sys;
@@ -32,6 +41,7 @@ pub(crate) use constants::Constants;
 pub use error::Error;
 pub use open_maps::open_object;
 pub use programs::Programs;
+pub use sizes::default_capacities;
 pub(crate) use source_ports::local_ports;
 
 /// Where a node's programs are attached and everything is pinned.
@@ -47,8 +57,8 @@ pub struct Place {
     pub tc: Tc,
     /// Whether uplinks may run XDP. Without XDP, TC does all the work.
     pub xdp: bool,
-    /// The cells of the flow table, if none is pinned yet.
-    pub flow_capacity: u32,
+    /// The capacities of the maps that are not pinned yet.
+    pub capacities: Capacities,
     /// The schema version: `maps::SCHEMA_VERSION`, except in tests that simulate an upgrade with
     /// unchanged layouts.
     pub version: u32,
@@ -76,6 +86,12 @@ pub struct Loaded {
     xdp: BTreeMap<u32, (String, Xdp)>,
     /// The folder of another schema version, while its programs are still attached.
     predecessor: Option<Folder>,
+    sizes: Sizes,
+    /// See [`Self::bytes`].
+    bytes: watch::Sender<u64>,
+    switch: Option<Switch>,
+    /// See [`Self::readers`].
+    readers: Option<Arc<Tables>>,
 }
 
 impl Loaded {
@@ -95,22 +111,31 @@ impl Loaded {
             // Discard the pins of any earlier agent of this version that exited before taking over.
             own.remove()?;
         }
-        for directory in [own.maps(), own.programs(), own.links()] {
+        remove_directory(&own.events())?;
+        for directory in [own.maps(), own.programs(), own.links(), own.events()] {
             create_directory(&directory)?;
         }
         let inherited = source
             .as_ref()
-            .map(|before| Inherited::share(object, before, &own, place.flow_capacity))
+            .map(|before| Inherited::share(object, before, &own, place.capacities))
             .transpose()?;
-        let ebpf = open_object(object, Some(&own.maps()), place.flow_capacity)?;
+        let sizes = Sizes::pinned(&own.maps(), place.capacities)?;
+        let pins = pins_in(&own.maps(), maps::ALL).chain(own.event_pins());
+        let ebpf = open_sized(object, &sizes, pins)?;
+        let bytes = footprint::of_object(&ebpf, possible_cpus()?)?;
         let (mut programs, mut tables) = Programs::of(ebpf)?;
         programs.load_all()?;
-        if tables.flows.capacity() != place.flow_capacity.next_multiple_of(WAYS) {
-            tracing::warn!(
-                capacity = tables.flows.capacity(),
-                configured = place.flow_capacity,
-                "the flow table keeps its capacity until the node reboots"
-            );
+        let configured = Sizes::of(place.capacities);
+        for map in [maps::FLOW_CELLS, maps::REPLIES] {
+            let (capacity, configured) = (sizes.get(map), configured.get(map));
+            if capacity != configured {
+                tracing::warn!(
+                    map,
+                    capacity,
+                    configured,
+                    "a map keeps its capacity until the node reboots"
+                );
+            }
         }
         if let Some(inherited) = inherited {
             inherited.copy_tables(&mut tables)?;
@@ -125,11 +150,20 @@ impl Loaded {
             links: Links::new(own.links(), place.tc),
             xdp: BTreeMap::new(),
             predecessor,
+            sizes,
+            bytes: watch::Sender::new(bytes),
+            switch: None,
+            readers: None,
         };
         if loaded.predecessor.is_none() {
             loaded.take_over()?;
         }
         Ok(loaded)
+    }
+
+    /// Subscribes to the memory that the maps take while they are empty.
+    pub fn bytes(&self) -> watch::Receiver<u64> {
+        self.bytes.subscribe()
     }
 
     /// The schema version of the attached programs, if it differs from this one.
@@ -154,7 +188,7 @@ impl Loaded {
         }
         let adopted = self.tables.flows.adopt();
         adopted.map_err(files("prepare the flow table in", &own.maps()))?;
-        self.attach()?;
+        self.attach(&self.place.uplinks.clone())?;
         self.programs.pin(&own.programs())?;
         for other in &others {
             other.remove()?;
@@ -169,7 +203,8 @@ impl Loaded {
         Ok(())
     }
 
-    fn attach(&mut self) -> Result<(), Error> {
+    /// Puts the programs at all hooks. Tries XDP only on the uplinks in `with_xdp`.
+    fn attach(&mut self, with_xdp: &[String]) -> Result<(), Error> {
         let programs = &self.programs;
         let cgroup = File::open(&self.place.cgroup).map_err(files("open", &self.place.cgroup))?;
         let mut hooks = Vec::new();
@@ -200,8 +235,8 @@ impl Loaded {
         for hook in &hooks {
             self.links.put(hook, programs.fd(hook.program())?)?;
         }
-        for uplink in self.place.uplinks.clone() {
-            self.attach_xdp(&uplink)?;
+        for uplink in with_xdp {
+            self.attach_xdp(uplink)?;
         }
         // Checking is slower than replacing, so switch all hooks to the new version first.
         for hook in &hooks {
@@ -402,6 +437,10 @@ pub fn mount(directory: &Path) -> Result<(), Error> {
     )
     .map_err(|errno| files("mount a bpffs at", point)(errno.into()))?;
     create_directory(directory)
+}
+
+fn possible_cpus() -> Result<usize, Error> {
+    aya::util::nr_cpus().map_err(|(path, error)| files("read", Path::new(path))(error))
 }
 
 fn create_directory(path: &Path) -> Result<(), Error> {

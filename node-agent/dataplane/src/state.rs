@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use fairlead_dataplane_common::UplinkEntry;
 use fairlead_plan::action::Action;
+use fairlead_plan::capacity::TableSizes;
 use fairlead_plan::desired::{Changes, Desired, Scope, Touched};
 use fairlead_plan::local::Local;
 use fairlead_plan::local::drains::Drains;
@@ -240,6 +241,7 @@ impl State {
         let (local, observed) = (&self.local, &self.observed);
         let plan = planner::plan(desired, &scope, local, observed, generation, moment)
             .map_err(Error::Full)?;
+        self.loaded.reserve(TableSizes::needed_by(&plan.enter))?;
         self.execute(&plan.enter)?;
         self.is_unsure = false;
         self.changed

@@ -82,6 +82,10 @@ fn configure(cluster: &mut Cluster) -> Result<()> {
             .is_some_and(|cpu| cpu.ends_with("750m")),
         "{status}"
     );
+    ensure!(
+        status["allocatable"]["memory"] != status["capacity"]["memory"],
+        "the maps take memory: {status}"
+    );
     Ok(())
 }
 

@@ -17,6 +17,7 @@ mod world;
 
 pub use service::{Client, Service, key_of};
 pub use world::{
-    CLIENT, CLIENT_V6, NODE_1, NODE_1_V6, NODE_2, NODE_2_MAC, NODE_3, Outcome, POD_1, POD_1_V6,
-    POD_2, POD_2_V6, POD_3, VIP, VIP_V6, Verdict, World, is_root_missing, stay_on_one_cpu,
+    CAPACITIES, CLIENT, CLIENT_V6, NODE_1, NODE_1_V6, NODE_2, NODE_2_MAC, NODE_3, Outcome, POD_1,
+    POD_1_V6, POD_2, POD_2_V6, POD_3, VIP, VIP_V6, Verdict, World, is_root_missing,
+    stay_on_one_cpu,
 };

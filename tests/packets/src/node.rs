@@ -9,7 +9,7 @@ use fairlead_dataplane::loader::{Loaded, Place};
 use fairlead_dataplane_common::maps;
 use nix::sched::{CloneFlags, unshare};
 
-use crate::is_root_missing;
+use crate::{CAPACITIES, is_root_missing};
 
 /// A node's place in the kernel, removed when dropped. The process is in its cgroup and namespace.
 pub struct Node {
@@ -38,7 +38,7 @@ impl Node {
             cgroup,
             tc: Tc::of_kernel(),
             xdp: true,
-            flow_capacity: maps::FLOW_CAPACITY_DEFAULT,
+            capacities: CAPACITIES,
             version: maps::SCHEMA_VERSION,
         };
         Some(Self { place })

@@ -13,6 +13,7 @@ use fairlead_dataplane_common::{
     ROUTE_UNREACHABLE, RouteEntry, RouteKey, SERVICE_DR, ServiceEntry, ServiceStats, maps,
     protocol,
 };
+use fairlead_plan::capacity::Capacities;
 use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
@@ -109,6 +110,9 @@ pub fn is_root_missing() -> bool {
     !is_root
 }
 
+/// The capacities of a test's maps.
+pub const CAPACITIES: Capacities = Capacities::SMALL;
+
 /// Binds the calling thread to its current CPU. A test needs that if one packet leaves per-CPU state
 /// for the next.
 pub fn stay_on_one_cpu() {
@@ -121,7 +125,7 @@ pub fn stay_on_one_cpu() {
 impl World {
     /// Loads the embedded programs, or nothing (after saying so) if the test has to be skipped.
     pub fn open() -> Option<Self> {
-        Self::with_flow_capacity(maps::FLOW_CAPACITY_DEFAULT)
+        Self::with_flow_capacity(CAPACITIES.flows)
     }
 
     /// Like [`Self::open`], with a flow table of `capacity` cells.
@@ -130,13 +134,17 @@ impl World {
             return None;
         }
         let object = object::embedded().expect("the object is built before the packet tests run");
-        let opened = open_object(object, None, capacity).and_then(Programs::of);
+        let capacities = Capacities {
+            flows: capacity,
+            ..CAPACITIES
+        };
+        let opened = open_object(object, None, capacities).and_then(Programs::of);
         let (programs, tables) = opened.expect("the maps can be made");
         Some(Self::of(programs, tables))
     }
 
     /// Opens the programs of `object`, over the maps pinned in `pins` if it is given. Each is loaded when a
-    /// test first runs it.
+    /// test first runs it. New maps have the largest sizes, which the benchmarks need.
     pub fn load(object: &[u8], pins: Option<&Path>) -> Self {
         let (programs, tables) = Programs::open(object, pins).expect("the maps can be made");
         Self::of(programs, tables)

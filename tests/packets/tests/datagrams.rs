@@ -3,9 +3,9 @@
 use fairlead_dataplane_common::recent::{Mark, RecentCount};
 use fairlead_dataplane_common::{
     BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_SILENT, Counter, LUT_MOVING, LUT_SETTLING, NotedEntry,
-    SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_SOURCE_HASH, maps, protocol,
+    SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_SOURCE_HASH, protocol,
 };
-use packet_tests::{Client, Service, Verdict, World};
+use packet_tests::{CAPACITIES, Client, Service, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
@@ -47,7 +47,7 @@ fn send(world: &mut World, port: u16) -> Option<u32> {
 fn age(world: &mut World, port: u16) {
     let key = packet_tests::key_of(&Client::V4.flow(protocol::UDP, port, PORT));
     let recent = &mut world.tables.recent;
-    let places = [0, 1].map(|half| Mark::of(key, half, maps::FLOW_CAPACITY_DEFAULT).index);
+    let places = [0, 1].map(|half| Mark::of(key, half, CAPACITIES.flows).index);
     let [even, odd] = places.map(|index| recent.get(&index, 0).unwrap());
     for (index, word) in places.into_iter().zip([odd, even]) {
         recent.set(index, word.wrapping_sub(1 << 56), 0).unwrap();
@@ -158,7 +158,7 @@ fn flows_without_room_for_an_entry_keep_their_backends() {
     world.change(slot, &service(&[NEW | LUT_MOVING]));
     world.limit_notes(0, 75);
     let full = NotedEntry {
-        flows: maps::FLOW_CAPACITY_DEFAULT,
+        flows: CAPACITIES.flows,
         ..NotedEntry::default()
     };
     world.tables.noted.set(NotedEntry::OF_ALL, full).unwrap();
@@ -187,7 +187,7 @@ fn flood_takes_only_its_share_of_the_filter() {
             period,
             ..RecentCount::default()
         };
-        let new = maps::FLOW_CAPACITY_DEFAULT - 40;
+        let new = CAPACITIES.flows - 40;
         let before = world.counter(Counter::FlowShareFull);
         let written = &mut world.tables.recent_counts;
         written

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::{
     SERVICE_TRACK, maps, protocol,
 };
 use packet_tests::frame::{ACK, FIN, SYN};
-use packet_tests::{CLIENT_V6, Client, Service, VIP_V6, World, frame_v6, key_of};
+use packet_tests::{CAPACITIES, CLIENT_V6, Client, Service, VIP_V6, World, frame_v6, key_of};
 
 const XDP: &str = "xdp_ingress";
 /// Backends of node 2.
@@ -27,7 +27,7 @@ fn service(table: &[u32], flags: u32) -> Service<'_> {
 }
 
 fn world(service: &Service<'_>) -> Option<(World, u32)> {
-    world_of(maps::FLOW_CAPACITY_DEFAULT, service)
+    world_of(CAPACITIES.flows, service)
 }
 
 fn world_of(capacity: u32, service: &Service<'_>) -> Option<(World, u32)> {

@@ -2,10 +2,10 @@
 
 use fairlead_dataplane_common::{
     Counter, DropReason, FLOW_ESTABLISHED, LUT_MOVING, NotedEntry, SERVICE_NAT, SERVICE_TRACK,
-    maps, protocol,
+    protocol,
 };
 use packet_tests::frame::{ACK, SYN};
-use packet_tests::{Client, Service, Verdict, World};
+use packet_tests::{CAPACITIES, Client, Service, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
@@ -47,7 +47,7 @@ fn flood(world: &mut World, port: u16) {
 
 /// Says that other services' flows leave `room` in the table.
 fn leave_room(world: &mut World, room: u32) {
-    let flows = maps::FLOW_CAPACITY_DEFAULT - room;
+    let flows = CAPACITIES.flows - room;
     let entry = NotedEntry {
         flows,
         ..NotedEntry::default()

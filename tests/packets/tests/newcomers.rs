@@ -1,9 +1,9 @@
 //! Flows that a pod has not taken yet, and what a flood of them costs those that it has: nothing.
 
-use fairlead_dataplane_common::{FlowKey, maps, protocol};
+use fairlead_dataplane_common::{FlowKey, protocol};
 use packet_tests::frame::{self, ACK, FIN, NETWORK, RST, SYN};
 use packet_tests::{
-    CLIENT, CLIENT_V6, Client, POD_1, POD_1_V6, VIP, VIP_V6, Verdict, World, frame_v6,
+    CAPACITIES, CLIENT, CLIENT_V6, Client, POD_1, POD_1_V6, VIP, VIP_V6, Verdict, World, frame_v6,
 };
 
 const IN: &str = "tc_uplink_in";
@@ -76,7 +76,7 @@ fn open(world: &mut World, client: Client, port: u16) {
 /// As many SYNs as `replies` holds twice, each from somebody else.
 fn flood(world: &mut World) {
     let mut frame = Client::V4.tcp(1, TCP, SYN);
-    for number in 0..2 * maps::REPLIES_MAX {
+    for number in 0..2 * CAPACITIES.connections {
         frame[NETWORK + 12..NETWORK + 16].copy_from_slice(&(0x0a80_0000 + number).to_be_bytes());
         world.run_blindly(IN, &frame);
     }

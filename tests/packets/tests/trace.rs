@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use aya::Pod;
 use aya::maps::{HashMap, LpmTrie, MapData, PerCpuArray};
 use fairlead_dataplane::loader;
+use fairlead_dataplane::loader::{Programs, open_object};
 use fairlead_dataplane::maps::Tables;
 use fairlead_dataplane::trace::explain::{self, Names};
 use fairlead_dataplane::trace::{self, Hook, Packet, Trace, Uplink};
@@ -20,7 +21,7 @@ use fairlead_dataplane_common::{
 };
 use fairlead_views::{Query, query};
 use packet_tests::frame::OWN_MAC;
-use packet_tests::{NODE_1, Service, VIP, VIP_V6, Verdict, World, is_root_missing};
+use packet_tests::{CAPACITIES, NODE_1, Service, VIP, VIP_V6, Verdict, World, is_root_missing};
 use serde_json::{Value, json};
 
 const UPLINK: Uplink = Uplink {
@@ -58,7 +59,9 @@ fn world() -> Option<(World, Pins)> {
     }
     let object = object::embedded().expect("the object is built before the packet tests run");
     let pins = Pins::new();
-    let mut world = World::load(object, Some(&pins.0));
+    let opened = open_object(object, Some(&pins.0), CAPACITIES).and_then(Programs::of);
+    let (programs, tables) = opened.expect("the maps can be made");
+    let mut world = World::of(programs, tables);
     world.set_adjacent(1, true);
     for (vip, backend) in [(VIP.into(), 2), (VIP_V6.into(), 12)] {
         let slot = world.add_service_at(vip, protocol::TCP, 91, &[backend]);

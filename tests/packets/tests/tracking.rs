@@ -3,10 +3,10 @@
 use fairlead_dataplane_common::{
     BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_SILENT, Counter, FLOW_CLOSING, FLOW_DATAGRAMS,
     FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, LUT_MOVING, LUT_SETTLING, SERVICE_AFFINITY,
-    SERVICE_DR, SERVICE_IN_TURN, SERVICE_TRACK, TrackEntry, maps, protocol,
+    SERVICE_DR, SERVICE_IN_TURN, SERVICE_TRACK, TrackEntry, protocol,
 };
 use packet_tests::frame::{ACK, FIN, RST, SYN};
-use packet_tests::{Client, NODE_2_MAC, Service, Verdict, World};
+use packet_tests::{CAPACITIES, Client, NODE_2_MAC, Service, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
@@ -344,7 +344,7 @@ fn fill_up(world: &mut World) {
     let flows = &world.tables.flows;
     let refused = (0..).find(|key| flows.insert(*key, TrackEntry::default()).is_err());
     assert!(
-        refused > Some(u64::from(maps::FLOWS_MAX / 2)),
+        refused > Some(u64::from(CAPACITIES.flows / 2)),
         "{refused:?}"
     );
 }

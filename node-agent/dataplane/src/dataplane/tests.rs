@@ -63,6 +63,7 @@ impl Fixture {
             tc: Tc::of_kernel(),
             xdp: true,
             state_dir: files.path().join("state"),
+            capacities: Capacities::SMALL,
             flow_limits: FlowLimits::default(),
             tunnel_sources: Vec::new(),
         };

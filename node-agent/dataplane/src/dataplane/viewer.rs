@@ -29,8 +29,6 @@ use crate::{Error, loader, object};
 
 /// The resources that only views need.
 pub(super) struct Viewer {
-    /// A second set of handles to the maps, for reads that do not take the state's lock.
-    tables: Tables,
     /// The directory of all pins.
     pins: PathBuf,
     rates: Arc<Mutex<Rates>>,
@@ -52,16 +50,12 @@ impl Drop for Viewer {
 }
 
 impl Viewer {
-    /// Opens the maps below `pins` a second time, and starts sampling the backends' counters.
+    /// Opens the maps a second time, and starts sampling the backends' counters.
     pub(super) fn open(pins: PathBuf, state: &Arc<Mutex<State>>) -> Result<Self, Error> {
-        let maps_dir = pins.join("maps");
-        let object = object::embedded().map_err(loader::Error::Object)?;
-        let tables = Tables::open(object, &maps_dir)?;
-        let counters = sampler::Counters::open(&maps_dir)?;
+        lock(state).loaded.readers()?;
         let rates = Arc::new(Mutex::new(Rates::default()));
-        let sampling = sampler::keep_rates(Arc::clone(state), Arc::clone(&rates), counters);
+        let sampling = sampler::keep_rates(Arc::clone(state), Arc::clone(&rates));
         Ok(Self {
-            tables,
             pins,
             rates,
             sampling: tokio::spawn(sampling),
@@ -76,7 +70,7 @@ impl Dataplane {
             name: name.to_owned(),
         };
         let node_name = self.config.node_name.as_str();
-        let (tables, clock) = (&self.viewer.tables, &self.jiffies);
+        let (tables, clock) = (&*self.readers()?, &self.jiffies);
         // Reading the flow maps is slow, so the arms do that before they take the lock.
         let state = || lock(&self.state);
         let count = |is_wanted: bool| is_wanted.then(|| flows::connections(tables)).transpose();
@@ -131,7 +125,7 @@ impl Dataplane {
     fn trace(&self, query: &query::Trace) -> Result<Trace, Error> {
         let packet = Packet::parse(query).map_err(trace::Error::Request)?;
         let object = object::embedded().map_err(loader::Error::Object)?;
-        let Viewer { tables, pins, .. } = &self.viewer;
+        let (tables, pins) = (&*self.readers()?, &self.viewer.pins);
         let is_from_pod = query.pod.is_some();
         let uplink = if is_from_pod {
             self.veth(&packet)?
@@ -178,7 +172,7 @@ impl Dataplane {
             address: address.into(),
             vpc: packet.vpc,
         };
-        let endpoint = self.viewer.tables.endpoints.get(&key, 0);
+        let endpoint = self.readers()?.endpoints.get(&key, 0);
         let endpoint = endpoint.map_err(|_| Error::BadParameter {
             name: "from",
             problem: format!("no pod of this node has the address {address}"),
@@ -205,7 +199,7 @@ impl Dataplane {
             None => return Err(Error::NoUplinks),
         };
         let ifindex = links::interface_index(name).map_err(loader::Error::Link)?;
-        let entry = self.viewer.tables.uplinks.get(&ifindex, 0);
+        let entry = self.readers()?.uplinks.get(&ifindex, 0);
         let mac = entry.map_or(UNKNOWN, |uplink| uplink.mac);
         Ok(Uplink {
             ifindex,
@@ -215,6 +209,10 @@ impl Dataplane {
                 _ => Hook::Uplink,
             },
         })
+    }
+
+    fn readers(&self) -> Result<Arc<Tables>, Error> {
+        Ok(lock(&self.state).loaded.readers()?)
     }
 
     fn rates(&self) -> Rates {

@@ -53,6 +53,9 @@ pub enum Error {
         /// The capacity that this binary expects.
         expected: String,
     },
+    /// Larger maps could not be created. The node keeps the ones it has.
+    #[error("enlarge the maps for more services; check that the node has free memory")]
+    Growth(#[source] Box<Error>),
     /// A directory of the bpffs could not be made or read.
     #[error("{operation} {}", path.display())]
     Files {

@@ -5,8 +5,11 @@ use std::path::{Path, PathBuf};
 
 use aya::EbpfLoader;
 use fairlead_dataplane_common::maps;
+use fairlead_plan::capacity::Capacities;
+use tokio::sync::watch;
 
 use super::error::Error;
+use super::sizes::Sizes;
 use super::{Loaded, Place, Programs, mount};
 use crate::hooks::links::{Links, Tc};
 use crate::maps::Tables;
@@ -60,13 +63,18 @@ impl Loaded {
                 cgroup: PathBuf::new(),
                 tc: Tc::Links,
                 xdp: false,
-                flow_capacity: maps::FLOW_CAPACITY_DEFAULT,
+                capacities: Capacities::LARGE,
                 version: maps::SCHEMA_VERSION,
             },
             programs: Programs { ebpf },
             links: Links::new(shared.to_owned(), Tc::Links),
             xdp: BTreeMap::new(),
             predecessor: None,
+            // The object declares these sizes, and they never grow.
+            sizes: Sizes::of(Capacities::LARGE),
+            bytes: watch::Sender::default(),
+            switch: None,
+            readers: None,
         })
     }
 }

@@ -1,46 +1,100 @@
 //! Opens the maps of the object, and checks their types and capacities.
 
-use std::os::fd::AsFd;
-use std::path::Path;
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::{Path, PathBuf};
 
 use aya::maps::{Array, Map, MapData, MapError};
 use aya::{Ebpf, Pod};
 use fairlead_dataplane_common::flow_table::{WAYS, spill};
 use fairlead_dataplane_common::{maps, recent};
+use fairlead_plan::capacity::Capacities;
 
 use super::constants::Constants;
 use super::error::{Error, files, of};
+use super::sizes::Sizes;
 use crate::kernel::sys;
 use crate::maps::entries::Entries;
 use crate::maps::{Flows, Lut, Slots, SweptMaps, Tables};
 
-/// Opens the maps of an object: those pinned in the directory `pins`, or new ones. A new flow table
-/// gets at least `flow_capacity` cells, and a pinned one keeps its size.
-pub fn open_object(object: &[u8], pins: Option<&Path>, flow_capacity: u32) -> Result<Ebpf, Error> {
-    let pinned = pins.map(pinned_flow_capacity).transpose()?.flatten();
-    let flow_capacity = pinned.unwrap_or(flow_capacity.next_multiple_of(WAYS));
-    let constants = Constants::new(flow_capacity)?;
-    let mut loader = constants.loader();
-    loader
-        .map_max_entries(maps::FLOW_TAGS, flow_capacity / WAYS)
-        .map_max_entries(maps::FLOW_CELLS, flow_capacity)
-        .map_max_entries(maps::FLOW_HEADS, flow_capacity)
-        .map_max_entries(maps::FLOW_SPILLS, spill::words(flow_capacity))
-        .map_max_entries(maps::RECENT, recent::words(flow_capacity));
-    if let Some(pins) = pins {
-        for name in maps::ALL {
-            loader.map_pin_path(name, pins.join(name));
+/// The expected capacity of a map in [`Sizes`].
+const ANY_SIZE: Option<u32> = None;
+
+/// Opens the maps of an object: those pinned in the directory `pins`, or new ones. New maps get
+/// `capacities`, and pinned ones keep their sizes.
+pub fn open_object(
+    object: &[u8],
+    pins: Option<&Path>,
+    capacities: Capacities,
+) -> Result<Ebpf, Error> {
+    match pins {
+        Some(pins) => {
+            let sizes = Sizes::pinned(pins, capacities)?;
+            open_sized(object, &sizes, pins_in(pins, maps::ALL))
         }
+        None => open_sized(object, &Sizes::of(capacities), []),
+    }
+}
+
+/// Opens the maps of an object. Each map in `pins` is opened at its path, or created and pinned
+/// there. `sizes` must agree with the maps that exist.
+pub(super) fn open_sized(
+    object: &[u8],
+    sizes: &Sizes,
+    pins: impl IntoIterator<Item = (&'static str, PathBuf)>,
+) -> Result<Ebpf, Error> {
+    let constants = Constants::new(sizes.get(maps::FLOW_CELLS))?;
+    let mut loader = constants.loader();
+    for (name, size) in sizes.iter() {
+        loader.map_max_entries(name, size);
+    }
+    for (name, path) in pins {
+        loader.map_pin_path(name, path);
     }
     loader
         .load(object)
         .map_err(|error| Error::Load(Box::new(error)))
 }
 
-/// The number of cells of the flow table in the directory `pins`, if there is one.
-pub(super) fn pinned_flow_capacity(pins: &Path) -> Result<Option<u32>, Error> {
-    let cells = open_pinned(pins, maps::FLOW_CELLS)?;
-    cells.as_ref().map(flow_capacity).transpose()
+/// Each of `names` with its path in `directory`.
+pub(super) fn pins_in(
+    directory: &Path,
+    names: &'static [&'static str],
+) -> impl Iterator<Item = (&'static str, PathBuf)> + use<> {
+    let directory = directory.to_owned();
+    names.iter().map(move |name| (*name, directory.join(name)))
+}
+
+/// Pins `object` as `name` in `directory`. An earlier pin of that name is replaced atomically.
+pub(super) fn replace_pin(
+    object: BorrowedFd<'_>,
+    directory: &Path,
+    name: &str,
+) -> Result<(), Error> {
+    let (path, new) = (directory.join(name), directory.join(format!("{name}-new")));
+    match fs::remove_file(&new) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(files("remove", &new)(error));
+        }
+        Ok(()) | Err(_) => {}
+    }
+    sys::pin(object, &new).map_err(files("pin", &new))?;
+    fs::rename(&new, &path).map_err(files("rename to", &path))
+}
+
+/// The handle of a map that holds data.
+pub(super) fn data_of(map: &Map) -> Option<&MapData> {
+    match map {
+        Map::Array(data)
+        | Map::PerCpuArray(data)
+        | Map::HashMap(data)
+        | Map::LruHashMap(data)
+        | Map::PerCpuHashMap(data)
+        | Map::LpmTrie(data)
+        | Map::RingBuf(data) => Some(data),
+        _ => None,
+    }
 }
 
 fn flow_capacity(cells: &MapData) -> Result<u32, Error> {
@@ -57,11 +111,7 @@ pub(super) fn open_pinned(pins: &Path, name: &'static str) -> Result<Option<MapD
 impl Tables {
     /// Opens a second set of handles to the maps pinned in `pins`, for readers. Loads no program.
     pub fn open(object: &[u8], pins: &Path) -> Result<Self, Error> {
-        Self::take(&mut open_object(
-            object,
-            Some(pins),
-            maps::FLOW_CAPACITY_DEFAULT,
-        )?)
+        Self::take(&mut open_object(object, Some(pins), Capacities::SMALL)?)
     }
 
     pub(super) fn take(ebpf: &mut Ebpf) -> Result<Self, Error> {
@@ -80,8 +130,8 @@ impl Tables {
             meta: open(ebpf, maps::META, 1)?,
             frontends: Slots::take(ebpf, maps::FRONTENDS, 2 * maps::FRONTEND_BUCKETS)?,
             services: Slots::take(ebpf, maps::SERVICES, 2 * maps::SERVICES_MAX)?,
-            lut: Lut::of(array(ebpf, maps::LUT, maps::LUT_SLOTS / 2)?).map_err(of(maps::LUT))?,
-            backends: Slots::take(ebpf, maps::BACKENDS, maps::BACKENDS_MAX)?,
+            lut: Lut::of(array(ebpf, maps::LUT, ANY_SIZE)?).map_err(of(maps::LUT))?,
+            backends: Slots::take(ebpf, maps::BACKENDS, ANY_SIZE)?,
             backend_ids: open(ebpf, maps::BACKEND_IDS, maps::BACKENDS_MAX)?,
             nodes: Slots::take(ebpf, maps::NODES, maps::NODES_MAX)?,
             node_addresses: open(ebpf, maps::NODE_ADDRESSES, maps::NODES_MAX)?,
@@ -95,41 +145,41 @@ impl Tables {
             vpcs: open(ebpf, maps::VPCS, maps::VPCS_MAX)?,
             netns: open(ebpf, maps::NETNS, maps::PODS_MAX)?,
             floating: open(ebpf, maps::FLOATING, maps::FLOATING_MAX)?,
-            replies: open(ebpf, maps::REPLIES, maps::REPLIES_MAX)?,
-            newcomers: open(ebpf, maps::NEWCOMERS, maps::NEWCOMERS_MAX)?,
-            snat_out: open(ebpf, maps::SNAT_OUT, maps::SNAT_MAX)?,
-            snat_in: open(ebpf, maps::SNAT_IN, maps::SNAT_MAX)?,
+            replies: open(ebpf, maps::REPLIES, ANY_SIZE)?,
+            newcomers: open(ebpf, maps::NEWCOMERS, ANY_SIZE)?,
+            snat_out: open(ebpf, maps::SNAT_OUT, ANY_SIZE)?,
+            snat_in: open(ebpf, maps::SNAT_IN, ANY_SIZE)?,
             port_plan: open(ebpf, maps::PORT_PLAN, 1)?,
             source_ports: Slots::take(ebpf, maps::SOURCE_PORTS, maps::SOURCE_PORTS_MAX)?,
             port_turns: open(ebpf, maps::PORT_TURNS, maps::PORT_TURNS_MAX)?,
-            socket_origins: open(ebpf, maps::SOCKET_ORIGINS, maps::SOCKETS_MAX)?,
+            socket_origins: open(ebpf, maps::SOCKET_ORIGINS, ANY_SIZE)?,
             recent: open(ebpf, maps::RECENT, recent::words(flows.capacity()))?,
-            recent_counts: open(ebpf, maps::RECENT_COUNTS, maps::NOTED_MAX)?,
+            recent_counts: open(ebpf, maps::RECENT_COUNTS, ANY_SIZE)?,
             flows,
-            nat: open(ebpf, maps::NAT, maps::NAT_MAX)?,
-            affinity: open(ebpf, maps::AFFINITY, maps::AFFINITY_MAX)?,
+            nat: open(ebpf, maps::NAT, ANY_SIZE)?,
+            affinity: open(ebpf, maps::AFFINITY, ANY_SIZE)?,
             fragments: open(ebpf, maps::FRAGMENTS, maps::FRAGMENTS_MAX)?,
             identities: open(ebpf, maps::IDENTITIES, maps::IDENTITIES_MAX)?,
             subjects: open(ebpf, maps::SUBJECTS, maps::PODS_MAX)?,
             policies: open(ebpf, maps::POLICIES, maps::POLICIES_MAX)?,
             policy_blocks: open(ebpf, maps::POLICY_BLOCKS, maps::POLICY_BLOCKS_MAX)?,
-            policy_flows: open(ebpf, maps::POLICY_FLOWS, maps::POLICY_FLOWS_MAX)?,
+            policy_flows: open(ebpf, maps::POLICY_FLOWS, ANY_SIZE)?,
             policy_counts: open(ebpf, maps::POLICY_COUNTS, maps::POLICY_COUNTS_MAX)?,
             epochs: open(ebpf, maps::EPOCHS, 1)?,
             source_ranges: open(ebpf, maps::SOURCE_RANGES, maps::SOURCE_RANGES_MAX)?,
-            turns: open(ebpf, maps::TURNS, maps::SERVICES_MAX)?,
-            loads: Slots::take(ebpf, maps::LOADS, maps::BACKENDS_MAX)?,
-            noted: Slots::take(ebpf, maps::NOTED, maps::NOTED_MAX)?,
+            turns: open(ebpf, maps::TURNS, ANY_SIZE)?,
+            loads: Slots::take(ebpf, maps::LOADS, ANY_SIZE)?,
+            noted: Slots::take(ebpf, maps::NOTED, ANY_SIZE)?,
             uplinks: open(ebpf, maps::UPLINKS, maps::UPLINKS_MAX)?,
             ports: open(ebpf, maps::PORTS, maps::PORTS_MAX)?,
             conflicts: open(ebpf, maps::CONFLICTS, maps::CONFLICTS_MAX)?,
             probes: open(ebpf, maps::PROBES, maps::NODES_MAX)?,
-            backend_stats: open(ebpf, maps::BACKEND_STATS, maps::BACKENDS_MAX)?,
-            requests: open(ebpf, maps::REQUESTS, maps::BACKENDS_MAX)?,
+            backend_stats: open(ebpf, maps::BACKEND_STATS, ANY_SIZE)?,
+            requests: open(ebpf, maps::REQUESTS, ANY_SIZE)?,
             service_drops: open(ebpf, maps::SERVICE_DROPS, maps::SERVICE_DROPS_MAX)?,
             drop_samples: open(ebpf, maps::DROP_SAMPLES, maps::DROP_SAMPLES_MAX)?,
             counters: open(ebpf, maps::COUNTERS, maps::COUNTERS_MAX)?,
-            service_stats: open(ebpf, maps::SERVICE_STATS, maps::SERVICES_MAX)?,
+            service_stats: open(ebpf, maps::SERVICE_STATS, ANY_SIZE)?,
             drops: open(ebpf, maps::DROPS, maps::DROP_REASONS_MAX)?,
         })
     }
@@ -143,10 +193,9 @@ impl Flows {
         };
         let capacity = flow_capacity(&cells)?;
         let heads = array(ebpf, maps::FLOW_HEADS, capacity)?;
-        // These three stay in the object, because programs that load later need their descriptors.
+        // These and `flows` stay in the object, because programs that load later need their descriptors.
         let tags = checked(ebpf, maps::FLOW_TAGS, capacity / WAYS)?;
         let spills = checked(ebpf, maps::FLOW_SPILLS, spill::words(capacity))?;
-        checked(ebpf, maps::FLOWS, maps::FLOWS_MAX)?;
         let overflow = entries(ebpf, maps::FLOWS)?;
         Self::of(tags, spills, cells, heads, overflow, capacity)
             .map_err(files("map", Path::new(maps::FLOW_TAGS)))
@@ -154,7 +203,11 @@ impl Flows {
 }
 
 impl<V: Pod> Slots<V> {
-    fn take(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<Self, Error> {
+    fn take(
+        ebpf: &mut Ebpf,
+        name: &'static str,
+        capacity: impl Into<Option<u32>>,
+    ) -> Result<Self, Error> {
         Self::of(take(ebpf, name, capacity)?, name)
     }
 
@@ -182,7 +235,11 @@ fn entries<K: Pod, V: Pod>(ebpf: &Ebpf, name: &'static str) -> Result<Entries<K,
     }
 }
 
-pub(super) fn open<M>(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<M, Error>
+pub(super) fn open<M>(
+    ebpf: &mut Ebpf,
+    name: &'static str,
+    capacity: impl Into<Option<u32>>,
+) -> Result<M, Error>
 where
     M: TryFrom<Map, Error = MapError>,
 {
@@ -191,7 +248,11 @@ where
 }
 
 /// [`take`] for an array that has no typed handle.
-fn array(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<MapData, Error> {
+fn array(
+    ebpf: &mut Ebpf,
+    name: &'static str,
+    capacity: impl Into<Option<u32>>,
+) -> Result<MapData, Error> {
     match take(ebpf, name, capacity)? {
         Map::Array(data) => Ok(data),
         _ => Err(Error::Absent { name }),
@@ -200,29 +261,30 @@ fn array(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<MapData, 
 
 /// Takes a [`checked`] map out of the object. The conversion to a typed map checks key and value
 /// sizes later.
-fn take(ebpf: &mut Ebpf, name: &'static str, capacity: u32) -> Result<Map, Error> {
+fn take(
+    ebpf: &mut Ebpf,
+    name: &'static str,
+    capacity: impl Into<Option<u32>>,
+) -> Result<Map, Error> {
     checked(ebpf, name, capacity)?;
     ebpf.take_map(name).ok_or(Error::Absent { name })
 }
 
-/// A map of the object. Fails if it was pinned with another capacity.
-fn checked<'a>(ebpf: &'a Ebpf, name: &'static str, capacity: u32) -> Result<&'a MapData, Error> {
-    let data = match ebpf.map(name).ok_or(Error::Absent { name })? {
-        Map::Array(data)
-        | Map::PerCpuArray(data)
-        | Map::HashMap(data)
-        | Map::LruHashMap(data)
-        | Map::PerCpuHashMap(data)
-        | Map::LpmTrie(data) => data,
-        _ => return Err(Error::Absent { name }),
-    };
-    let info = data.info().map_err(of(name))?;
-    if info.max_entries() != capacity {
-        return Err(Error::Layout {
+/// A map of the object. Fails if it was pinned with another `capacity`.
+fn checked<'a>(
+    ebpf: &'a Ebpf,
+    name: &'static str,
+    capacity: impl Into<Option<u32>>,
+) -> Result<&'a MapData, Error> {
+    let data = ebpf.map(name).and_then(data_of);
+    let data = data.ok_or(Error::Absent { name })?;
+    let found = data.info().map_err(of(name))?.max_entries();
+    match capacity.into() {
+        Some(expected) if expected != found => Err(Error::Layout {
             name,
-            found: format!("{} elements", info.max_entries()),
-            expected: format!("{capacity}"),
-        });
+            found: format!("{found} elements"),
+            expected: format!("{expected}"),
+        }),
+        _ => Ok(data),
     }
-    Ok(data)
 }

@@ -1,8 +1,6 @@
 //! Loads the object's programs into the kernel.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::num::NonZero;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
@@ -13,12 +11,12 @@ use aya::Ebpf;
 use aya::maps::Map;
 use aya::programs::{Program, ProgramError};
 use fairlead_dataplane_common::maps;
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::source_ports::SourcePorts;
 
-use super::error::{Error, files};
-use super::open_maps::{self, open_object};
+use super::error::Error;
+use super::open_maps::{self, open_object, replace_pin};
 use super::source_ports::local_ports;
-use crate::kernel::sys;
 use crate::maps::{EventMaps, Tables};
 
 /// All programs, ordered by verification time, slowest first.
@@ -49,7 +47,8 @@ pub struct Programs {
 
 impl Programs {
     /// Loads the programs of `object` against the maps pinned in `pins`, creating any missing maps.
-    /// Without `pins`, uses new maps that are freed with their handles.
+    /// Without `pins`, uses new maps that are freed with their handles. These maps never grow, so
+    /// new ones get [`Capacities::LARGE`].
     pub fn load(object: &[u8], pins: Option<&Path>) -> Result<(Self, Tables), Error> {
         let (mut programs, tables) = Self::open(object, pins)?;
         programs.load_all()?;
@@ -58,7 +57,7 @@ impl Programs {
 
     /// Like [`Self::load`], but loads each program on [first use](Self::get_mut).
     pub fn open(object: &[u8], pins: Option<&Path>) -> Result<(Self, Tables), Error> {
-        Self::of(open_object(object, pins, maps::FLOW_CAPACITY_DEFAULT)?)
+        Self::of(open_object(object, pins, Capacities::LARGE)?)
     }
 
     /// Takes the maps out of an opened object.
@@ -132,16 +131,7 @@ impl Programs {
     /// Pins the programs in `directory`, in place of their predecessors, for tools to find.
     pub(super) fn pin(&self, directory: &Path) -> Result<(), Error> {
         for name in PROGRAMS {
-            let path = directory.join(name);
-            let new = directory.join(format!("{name}-new"));
-            match fs::remove_file(&new) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(files("remove", &new)(error));
-                }
-                Ok(()) | Err(_) => {}
-            }
-            sys::pin(self.fd(name)?, &new).map_err(files("pin program", &new))?;
-            fs::rename(&new, &path).map_err(files("rename to", &path))?;
+            replace_pin(self.fd(name)?, directory, name)?;
         }
         Ok(())
     }

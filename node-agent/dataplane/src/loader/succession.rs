@@ -22,10 +22,12 @@ use Needs::{BackendSlots, Nothing, ServiceSlots};
 use aya::Pod;
 use aya::maps::{Array, HashMap, Map, MapData, MapType};
 use fairlead_dataplane_common::{BackendEntry, ServiceEntry, maps};
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::entries::range_of;
 
 use super::error::{Error, files, of};
-use super::open_maps::{open_object, open_pinned, pinned_flow_capacity};
+use super::open_maps::{open_pinned, open_sized, pins_in};
+use super::sizes::Sizes;
 use crate::kernel::sys;
 use crate::maps::{Lut, Slots, Tables};
 
@@ -67,10 +69,11 @@ impl Folder {
         Ok(None)
     }
 
-    /// The folder of [`KINDRED_VERSION`], if it has maps. This version's programs can serve by them
-    /// at once.
+    /// The folder of the newest of [`KINDRED_VERSIONS`] that has maps. This version's programs can
+    /// serve by them at once.
     pub(crate) fn kindred(bpffs: &Path) -> Option<Self> {
-        Some(Self::new(bpffs, KINDRED_VERSION)).filter(|folder| folder.maps().exists())
+        let folders = KINDRED_VERSIONS.map(|version| Self::new(bpffs, version));
+        folders.into_iter().find(|folder| folder.maps().exists())
     }
 
     pub(crate) fn version(&self) -> u32 {
@@ -89,6 +92,16 @@ impl Folder {
         self.root().join("programs")
     }
 
+    /// The directory of the running agent's maps for flow events. They are pinned only so that it
+    /// can load its programs again.
+    pub(crate) fn events(&self) -> PathBuf {
+        self.root().join("events")
+    }
+
+    pub(super) fn event_pins(&self) -> impl Iterator<Item = (&'static str, PathBuf)> + use<> {
+        pins_in(&self.events(), &[maps::OBSERVING, maps::FLOW_EVENTS])
+    }
+
     pub(crate) fn links(&self) -> PathBuf {
         self.root().join("links")
     }
@@ -99,12 +112,15 @@ impl Folder {
 
     /// Removes the folder and its contents, if it exists.
     pub(crate) fn remove(&self) -> Result<(), Error> {
-        match fs::remove_dir_all(self.root()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(files("remove", &self.root())(error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        remove_directory(&self.root())
+    }
+}
+
+/// Removes a directory and its contents, if it exists.
+pub(super) fn remove_directory(path: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(files("remove", path)(error)),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 
@@ -190,8 +206,8 @@ const DERIVED: [&str; 11] = [
     maps::SOURCE_PORTS,
 ];
 
-/// The earlier version whose [`DERIVED`] maps mean the same as this version's.
-const KINDRED_VERSION: u32 = 8;
+/// The earlier versions whose [`DERIVED`] maps mean the same as this version's, newest first.
+const KINDRED_VERSIONS: [u32; 2] = [9, 8];
 
 /// The LUT of schema version 8, with one slot in each value. [`Lut`] reads it too.
 const PADDED_LUT: Layout = Layout {
@@ -214,16 +230,16 @@ pub(crate) struct Inherited {
 
 impl Inherited {
     /// Creates and pins the maps of `object` in `own`. Shares compatible maps with `before`.
-    /// `flow_capacity` applies if `before` has no flow table.
+    /// Each map gets the size that it has in `before`, and `capacities` applies to the others.
     pub(crate) fn share(
         object: &[u8],
         before: &Folder,
         own: &Folder,
-        flow_capacity: u32,
+        capacities: Capacities,
     ) -> Result<Self, Error> {
-        let flow_capacity = pinned_flow_capacity(&before.maps())?.unwrap_or(flow_capacity);
+        let sizes = Sizes::pinned(&before.maps(), capacities)?;
         // Creating the maps is the simplest way to learn their layouts.
-        drop(open_object(object, Some(&own.maps()), flow_capacity)?);
+        drop(open_sized(object, &sizes, pins_in(&own.maps(), maps::ALL))?);
         let are_alike = |names: &[&'static str]| -> Result<bool, Error> {
             for name in names {
                 let found = Layout::of(&before.maps(), name)?;

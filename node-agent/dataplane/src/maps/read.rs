@@ -19,7 +19,7 @@ impl Tables {
     pub fn read_table(&self, range: lut::Range) -> Result<Vec<u32>, Error> {
         // An entry that the agent did not write may point outside the LUT. Treat it as empty.
         let end = range.offset.checked_add(range.len);
-        if end.is_none_or(|end| end > names::LUT_SLOTS) {
+        if end.is_none_or(|end| end > self.lut.capacity()) {
             return Ok(Vec::new());
         }
         self.lut

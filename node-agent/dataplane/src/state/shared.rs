@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use fairlead_plan::capacity::TableSizes;
+
 use super::State;
 use crate::Error;
 use crate::kernel::sys;
@@ -46,6 +48,22 @@ pub(crate) fn clear_away(state: &Mutex<State>, left: u64) -> Result<(), Error> {
             state.rest()?;
         }
         left = state.unsettled();
+    }
+    Ok(())
+}
+
+/// Enlarges the maps that are nearly full, so that no plan has to wait for that. Does not hold the
+/// lock while the kernel verifies the programs.
+pub(crate) fn grow_ahead(state: &Mutex<State>) -> Result<(), Error> {
+    let growth = {
+        let state = lock(state);
+        state
+            .loaded
+            .growth_for(TableSizes::used_in(&state.observed))
+    };
+    if let Some(growth) = growth {
+        let enlarged = growth.load()?;
+        lock(state).loaded.switch_to(enlarged)?;
     }
     Ok(())
 }

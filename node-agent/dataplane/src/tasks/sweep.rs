@@ -1,4 +1,5 @@
-//! Sweeps the flow maps periodically, and passes the result to the state.
+//! Sweeps the flow maps periodically, passes the result to the state, and enlarges
+//! maps that are nearly full.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use crate::Error;
 use crate::kernel::jiffies::Jiffies;
 use crate::maps::sweep;
 use crate::state::State;
-use crate::state::shared::{clear_away, lock};
+use crate::state::shared::{clear_away, grow_ahead, lock};
 
 /// The interval between sweeps, which also advance slot states and drains.
 const SWEEP_PERIOD: Duration = Duration::from_secs(5);
@@ -55,6 +56,10 @@ pub(crate) async fn sweep_once(
         };
         if let Some(left) = left {
             clear_away(&state, left)?;
+        }
+        if let Err(error) = grow_ahead(&state) {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(error, "the maps are nearly full and could not be enlarged");
         }
         Ok(swept)
     });

@@ -110,6 +110,7 @@ pub(crate) fn nodes(state: &State) -> Vec<Node> {
         .map(|node| node.id)
         .collect();
     let xdp = xdp(state);
+    let maps_bytes = *state.loaded.bytes().borrow();
     let rows = state.observed.nodes.iter().map(|(slot, entry)| {
         let resolved = entry.flags & NODE_RESOLVED != 0;
         let is_server = entry.flags & NODE_SERVER != 0;
@@ -126,6 +127,7 @@ pub(crate) fn nodes(state: &State) -> Vec<Node> {
             interface: entry.ifindex,
             mtu: entry.mtu,
             xdp: Some(xdp.clone()),
+            maps_bytes: Some(maps_bytes),
         }
     });
     rows.collect()

@@ -79,5 +79,6 @@ pub(crate) fn status(
             routes: usage(observed.routes.len(), maps::ROUTES_MAX),
             endpoints: usage(state.loaded.tables.reachable_pods()?.len(), maps::PODS_MAX),
         },
+        maps_bytes: Some(*state.loaded.bytes().borrow()),
     })
 }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use fairlead_dataplane::{Config, Dataplane, Tc};
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
 use fairlead_proto::node::DataplaneState;
@@ -44,6 +45,7 @@ impl Node {
             tc: if number == 1 { Tc::Links } else { Tc::Filters },
             xdp: number == 1,
             state_dir: files.join("state"),
+            capacities: Capacities::SMALL,
             flow_limits: FlowLimits::default(),
             tunnel_sources: Vec::new(),
         };

@@ -1,15 +1,11 @@
 //! Limits on the resources that flow tracking may use.
 
-use std::ops::RangeInclusive;
-
-use fairlead_dataplane_common::{Config, maps, noting};
+use fairlead_dataplane_common::{Config, noting};
 
 /// A node's limits on new flow entries. They apply to services that track every flow, and to moving
 /// slots. A flow over a limit is counted, and handled as if the flow table were full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlowLimits {
-    /// The flow entries that the flow table has room for. It applies when the table is created.
-    pub capacity: u32,
     /// The most new flow entries per second; 0 for no limit.
     pub notes_per_second: u32,
     /// One service's share, as a percentage of whatever the other services leave. It applies to
@@ -19,10 +15,9 @@ pub struct FlowLimits {
 
 impl Default for FlowLimits {
     /// An insert costs about 150 ns, so a flood uses less than 2 % of one CPU. A single service
-    /// leaves a quarter of the table free: 65,536 entries.
+    /// leaves a quarter of the table free.
     fn default() -> Self {
         Self {
-            capacity: maps::FLOW_CAPACITY_DEFAULT,
             notes_per_second: 100_000,
             service_share_percent: 75,
         }
@@ -30,9 +25,6 @@ impl Default for FlowLimits {
 }
 
 impl FlowLimits {
-    /// The values that [`Self::capacity`] may have.
-    pub const CAPACITIES: RangeInclusive<u32> = 1_024..=maps::FLOW_CAPACITY_MAX;
-
     /// Returns `config` with these limits filled in.
     pub(crate) fn in_config(self, config: Config) -> Config {
         Config {

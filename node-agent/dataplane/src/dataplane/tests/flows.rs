@@ -271,7 +271,6 @@ fn programs_are_told_the_limits_and_told_again_when_they_change() {
             flow_limits: FlowLimits {
                 notes_per_second: 0,
                 service_share_percent: 40,
-                ..FlowLimits::default()
             },
             ..config
         };
@@ -291,13 +290,13 @@ fn flow_table_gets_the_configured_capacity_and_keeps_it_while_pinned() {
         return;
     };
     fixture.agent(async |mut config| {
-        config.flow_limits.capacity = 1_030;
+        config.capacities.flows = 1_030;
         let dataplane = Dataplane::open(config.clone()).await.unwrap();
         let flows = dataplane.state().loaded.tables.flows.clone();
         assert_eq!(flows.capacity(), 1_032, "whole buckets");
         flows.insert(u64::MAX, TrackEntry::default()).unwrap();
         drop(dataplane);
-        config.flow_limits.capacity = 4_096;
+        config.capacities.flows = 4_096;
         let dataplane = Dataplane::open(config).await.unwrap();
         let flows = dataplane.state().loaded.tables.flows.clone();
         assert_eq!(flows.capacity(), 1_032);

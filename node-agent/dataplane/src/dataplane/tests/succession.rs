@@ -1,5 +1,7 @@
 //! An agent of another schema version takes over a node under traffic.
 
+mod sizes;
+
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd;
@@ -65,20 +67,27 @@ struct Served {
 impl Served {
     /// Sets the node up with an agent of version [`OLD`], which attaches by `tc` and then exits.
     fn new(tc: Tc) -> Option<Self> {
+        Self::by(OLD, Capacities::SMALL, tc)
+    }
+
+    /// The same with an agent of `version` that creates maps of these `capacities`.
+    fn by(version: u32, capacities: Capacities, tc: Tc) -> Option<Self> {
         let mut fixture = Fixture::new()?;
         fixture.config.tc = tc;
+        let usual = std::mem::replace(&mut fixture.config.capacities, capacities);
         let peer = &fixture.peer;
         peer.ip("route add 198.18.100.0/24 via 198.18.0.101")
             .unwrap();
         peer.take_xdp_frames("eth0").unwrap();
         let netns = fixture.pod_netns();
-        life(&fixture, OLD, async |dataplane| {
+        life(&fixture, version, async |dataplane| {
             let ranges = vec!["10.244.1.0/24".parse().unwrap()];
             dataplane.set_pod_cidrs(ranges).await.unwrap();
             dataplane.attach_pod("uid-a", &netns).await.unwrap();
             let applied = dataplane.apply(whole(&one_pod()), Generation(5)).await;
             applied.unwrap();
         });
+        fixture.config.capacities = usual;
         answer(&NetNsHandle::open(&netns).unwrap());
         Some(Self {
             fixture,

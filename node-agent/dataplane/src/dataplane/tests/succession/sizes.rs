@@ -1,0 +1,168 @@
+//! Maps of other sizes take over a node under traffic.
+
+use fairlead_plan::capacity::TableSizes;
+
+use super::*;
+
+/// Just enough for [`one_pod`].
+const TINY: Capacities = Capacities {
+    tables: TableSizes {
+        services: 4,
+        backends: 4,
+        lut: 1_024,
+    },
+    ..Capacities::SMALL
+};
+
+/// [`one_pod`] and `count` further services at the ports from 1,000 on of [`VIP`]. Each has
+/// `backends` backends, which all are the pod.
+fn with_services(count: u32, backends: u32) -> Arc<Changes> {
+    let mut state = one_pod();
+    for port in 1_000..1_000 + count {
+        let mut service = state.services[0].clone();
+        service.id = port;
+        service.name = format!("port-{port}");
+        service.frontends.truncate(1);
+        service.frontends[0].port = port;
+        let pod = service.backends.remove(0);
+        for number in 0..backends {
+            let mut backend = pod.clone();
+            backend.id = 10 * port + number;
+            service.backends.push(backend);
+        }
+        state.services.push(service);
+    }
+    whole(&state)
+}
+
+impl Served {
+    fn assert_echoes(&self, port: u16) {
+        let connect = || TcpStream::connect_timeout(&(VIP, port).into(), PATIENCE).unwrap();
+        let mut stream = BufReader::new(self.fixture.peer.run(connect).unwrap());
+        stream.get_ref().set_read_timeout(Some(PATIENCE)).unwrap();
+        writeln!(stream.get_mut(), "once").unwrap();
+        let mut line = String::new();
+        stream.read_line(&mut line).unwrap();
+        assert_eq!(line, "once\n");
+    }
+
+    fn id_of(&self, version: u32, map: &str) -> u32 {
+        let path = self.folder(version).join("maps").join(map);
+        MapData::from_pin(path).unwrap().info().unwrap().id()
+    }
+}
+
+fn bytes(dataplane: &Dataplane) -> u64 {
+    *dataplane.maps_bytes().borrow()
+}
+
+#[test]
+fn maps_grow_to_10_000_services_without_a_packet_lost() {
+    let Some(served) = Served::new(Tc::of_kernel()) else {
+        return;
+    };
+    let many = with_services(10_000, 2);
+    served.under_traffic(|| {
+        let grown = life(&served.fixture, OLD, async |dataplane| {
+            let (before, small) = (served.attachments(OLD), bytes(&dataplane));
+            let applied = dataplane.apply(Arc::clone(&many), Generation(6)).await;
+            applied.unwrap();
+            served.is_succeeded(&dataplane, &before);
+            served.is_served().await;
+            served.assert_echoes(10_999);
+            assert!(bytes(&dataplane) > small);
+            bytes(&dataplane)
+        });
+        life(&served.fixture, OLD, async |dataplane| {
+            assert_eq!(bytes(&dataplane), grown, "a restart adopts the larger maps");
+            served.assert_echoes(10_999);
+        });
+    });
+}
+
+#[test]
+fn counters_events_and_traces_outlast_a_growth() {
+    let Some(served) = Served::by(OLD, TINY, Tc::Filters) else {
+        return;
+    };
+    life(&served.fixture, OLD, async |dataplane| {
+        let view = |name, params| dataplane.view(name, &params).unwrap();
+        let connections = || view("services", json!({}))[0]["connections"].clone();
+        view("events", json!({"reader": "test"}));
+        served.assert_echoes(80);
+        let applied = dataplane.apply(with_services(20, 1), Generation(6)).await;
+        applied.unwrap();
+        assert_eq!(connections(), 1);
+        served.assert_echoes(80);
+        assert_eq!(connections(), 2);
+
+        served.assert_echoes(1_019);
+        let events = view("events", json!({"reader": "test"}));
+        assert_eq!(events.as_array().unwrap().len(), 3, "{events}");
+        let packet = json!({"from": "198.18.0.102:5000", "to": "198.18.100.1:1019"});
+        assert_eq!(view("trace", packet)["verdict"], "redirect");
+    });
+}
+
+#[test]
+fn sweep_enlarges_maps_that_are_nearly_full() {
+    let Some(served) = Served::new(Tc::of_kernel()) else {
+        return;
+    };
+    life(&served.fixture, OLD, async |dataplane| {
+        let replaced = [maps::BACKENDS, maps::LUT].map(|map| served.id_of(OLD, map));
+        let applied = dataplane.apply(with_services(800, 9), Generation(6)).await;
+        applied.unwrap();
+        dataplane.sweep().await.unwrap();
+        let capacity = dataplane.state().loaded.tables.backends.capacity();
+        assert_eq!(capacity, 2 * TableSizes::INITIAL.backends);
+        assert_ne!(served.id_of(OLD, maps::BACKENDS), replaced[0]);
+        assert_eq!(served.id_of(OLD, maps::LUT), replaced[1], "it has room");
+        served.assert_echoes(1_799);
+    });
+}
+
+#[test]
+fn growth_cut_short_is_finished_by_the_same_agent_or_the_next() {
+    for restarts in [false, true] {
+        let Some(served) = Served::by(OLD, TINY, Tc::of_kernel()) else {
+            return;
+        };
+        let finish = async |dataplane: &Dataplane| {
+            let applied = dataplane.apply(with_services(20, 1), Generation(6)).await;
+            applied.unwrap();
+            served.assert_echoes(1_019);
+        };
+        served.under_traffic(|| {
+            life(&served.fixture, OLD, async |dataplane| {
+                // Maps are pinned in the order of their names, so some are replaced and some not.
+                let in_the_way = served.folder(OLD).join("maps/lut-new");
+                fs::create_dir(&in_the_way).unwrap();
+                let applied = dataplane.apply(with_services(20, 1), Generation(6)).await;
+                assert!(matches!(applied, Err(Error::Programs(_))), "{applied:?}");
+                served.is_served().await;
+                fs::remove_dir(&in_the_way).unwrap();
+                if !restarts {
+                    finish(&dataplane).await;
+                }
+            });
+            if restarts {
+                life(&served.fixture, OLD, async |next| finish(&next).await);
+            }
+        });
+    }
+}
+
+/// Version 9 has today's layouts, and created each map with its largest capacity.
+#[test]
+fn large_maps_of_version_9_are_shared_as_they_are() {
+    let Some(served) = Served::by(9, Capacities::LARGE, Tc::of_kernel()) else {
+        return;
+    };
+    let of_connections = [maps::REPLIES, maps::SNAT_IN, maps::FLOW_CELLS, maps::NAT];
+    let ids = |version| of_connections.map(|map| served.id_of(version, map));
+    let before = ids(9);
+    served.under_traffic(|| served.succeed(OLD, 9, 6));
+    assert_eq!(ids(OLD), before);
+    assert!(!served.folder(9).exists());
+}

@@ -1,0 +1,111 @@
+//! The capacity of each map whose size the loader chooses.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use fairlead_dataplane_common::flow_table::{WAYS, spill};
+use fairlead_dataplane_common::{maps, recent};
+use fairlead_plan::capacity::{Capacities, TableSizes};
+
+use super::error::{Error, of};
+use super::open_maps::open_pinned;
+
+/// The default capacities on this machine. If its CPUs or memory are unknown, it counts as small.
+pub fn default_capacities() -> Capacities {
+    let cpus = aya::util::online_cpus().map_or(0, |cpus| cpus.len());
+    let memory_bytes = nix::sys::sysinfo::sysinfo().map_or(0, |info| info.ram_total());
+    Capacities::of_machine(cpus, memory_bytes)
+}
+
+/// Numbers of elements, by the map's name. All other maps are as large as the object declares them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Sizes(BTreeMap<&'static str, u32>);
+
+impl Sizes {
+    /// The sizes of new maps.
+    pub(super) fn of(capacities: Capacities) -> Self {
+        let flows = capacities.flows.next_multiple_of(WAYS);
+        let connections = capacities.connections;
+        let fixed = [
+            (maps::FLOW_TAGS, flows / WAYS),
+            (maps::FLOW_CELLS, flows),
+            (maps::FLOW_HEADS, flows),
+            (maps::FLOW_SPILLS, spill::words(flows)),
+            (maps::FLOWS, flows.min(maps::FLOWS_MAX)),
+            (maps::RECENT, recent::words(flows)),
+            // An entry of `nat` may outlast its flow entry.
+            (maps::NAT, (2 * flows).min(maps::NAT_MAX)),
+            (maps::REPLIES, connections),
+            (maps::NEWCOMERS, connections / 4),
+            (maps::SNAT_OUT, connections / 2),
+            (maps::SNAT_IN, connections / 2),
+            (maps::SOCKET_ORIGINS, connections / 4),
+            (maps::AFFINITY, connections / 2),
+            (maps::POLICY_FLOWS, connections / 2),
+        ];
+        let all = fixed.into_iter().chain(growing(capacities.tables));
+        Self(all.collect())
+    }
+
+    /// The sizes of the maps in the directory `pins`. `capacities` applies to those that are missing.
+    pub(super) fn pinned(pins: &Path, capacities: Capacities) -> Result<Self, Error> {
+        let pinned = |name| -> Result<Option<u32>, Error> {
+            let info = open_pinned(pins, name)?.map(|map| map.info()).transpose();
+            Ok(info.map_err(of(name))?.map(|info| info.max_entries()))
+        };
+        // Schema version 8 has no cells. Its entries, all in `flows`, count against the capacity.
+        let flows = pinned(maps::FLOWS)?.unwrap_or(0).max(capacities.flows);
+        // A missing map must match the pinned ones that have the same index.
+        let tables = capacities.tables;
+        let mut sizes = Self::of(Capacities {
+            flows: pinned(maps::FLOW_CELLS)?.unwrap_or(flows),
+            tables: TableSizes {
+                services: pinned(maps::SERVICE_STATS)?.unwrap_or(tables.services),
+                backends: pinned(maps::BACKENDS)?.unwrap_or(tables.backends),
+                ..tables
+            },
+            ..capacities
+        });
+        for (name, size) in &mut sizes.0 {
+            *size = pinned(name)?.unwrap_or(*size);
+        }
+        // The LUT of schema version 8 has twice as many elements, each with one slot.
+        let lut = sizes.get(maps::LUT).min(maps::LUT_SLOTS / 2);
+        sizes.0.insert(maps::LUT, lut);
+        Ok(sizes)
+    }
+
+    /// These sizes, raised where `tables` needs more. `None` if it fits already.
+    pub(super) fn raised_to(&self, tables: TableSizes) -> Option<Self> {
+        let mut raised = self.clone();
+        for (name, size) in growing(tables) {
+            raised.0.insert(name, size.max(self.get(name)));
+        }
+        (raised != *self).then_some(raised)
+    }
+
+    /// The size of a map that the loader chooses.
+    pub(super) fn get(&self, name: &str) -> u32 {
+        self.0[name]
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, u32)> {
+        self.0.iter().map(|(name, size)| (*name, *size))
+    }
+}
+
+/// The maps that [grow](super::growth), and the elements that each needs for `tables`.
+pub(super) fn growing(tables: TableSizes) -> [(&'static str, u32); 9] {
+    [
+        (maps::LUT, tables.lut.div_ceil(2)),
+        (maps::BACKENDS, tables.backends),
+        (maps::LOADS, tables.backends),
+        (maps::BACKEND_STATS, tables.backends),
+        (maps::REQUESTS, tables.backends),
+        (maps::SERVICE_STATS, tables.services),
+        (maps::TURNS, tables.services),
+        // These two begin with the total of all services.
+        (maps::NOTED, tables.services + 1),
+        (maps::RECENT_COUNTS, tables.services + 1),
+    ]
+}
