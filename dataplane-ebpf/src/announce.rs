@@ -1,6 +1,6 @@
 //! Answers ARP requests (RFC 826) and neighbour solicitations (RFC 4861 §7.2) for the VIPs that
-//! this node announces, with the uplink's MAC address. Records for the agent any other host that
-//! claims such a VIP. Runs in XDP, or in TC if the uplink has no XDP.
+//! this node announces, with the uplink's MAC address. XDP answers, or TC if the uplink has no XDP.
+//! TC also records for the agent any other host that claims such a VIP.
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY, xdp_md};
 use aya_ebpf::programs::{TcContext, XdpContext};
@@ -75,7 +75,7 @@ fn try_arp<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     // A host that sends from a VIP holds it or is about to claim it (RFC 5227 §2.4).
     let sender = Address::from_v4_word(request.sender);
     if lookup::is_announced(config, sender) {
-        record_conflict(sender, request.sender_mac);
+        record_conflict::<F>(sender, request.sender_mac);
         return Ok(F::PASS);
     }
     if request.operation_be != Arp::REQUEST_BE
@@ -141,7 +141,7 @@ fn try_discovery<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     };
     if neighbour.kind == Neighbour::ADVERTISEMENT {
         if link_address != [0; 6] && link_address != uplink.mac {
-            record_conflict(target, link_address);
+            record_conflict::<F>(target, link_address);
         }
         return Ok(F::PASS);
     }
@@ -299,9 +299,13 @@ fn try_advertise<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     Ok(frame.send_back())
 }
 
-/// Records that another host has announced one of this node's VIPs.
+/// Records that another host has announced one of this node's VIPs. XDP passes such a frame, so it
+/// leaves this to TC and needs one map less.
 #[inline(always)]
-fn record_conflict(vip: Address, mac: [u8; 6]) {
+fn record_conflict<F: Frame>(vip: Address, mac: [u8; 6]) {
+    if F::IS_XDP {
+        return;
+    }
     let entry = ConflictEntry {
         seen_jiffies: kernel::jiffies(),
         mac,

@@ -174,12 +174,8 @@ pub fn push_xdp(
             outer_v4(config, node, inner),
         )
     } else {
-        write(
-            ctx,
-            addresses,
-            ETHERTYPE_IPV6_BE,
-            outer_v6(config, node, inner),
-        )
+        write(ctx, addresses, ETHERTYPE_IPV6_BE, outer_v6(config, inner))?;
+        set_addresses_v6(ctx, config, node)
     }
 }
 
@@ -246,8 +242,9 @@ fn try_send_inner(
         insert_headers(ctx, inner.family, Family::V4, outer)?;
         set_ethertype(ctx, inner.family, Family::V4)?;
     } else {
-        let outer = outer_v6(config, node, inner);
+        let outer = outer_v6(config, inner);
         insert_headers(ctx, inner.family, Family::V6, outer)?;
+        set_addresses_v6(ctx, config, node)?;
         set_ethertype(ctx, inner.family, Family::V6)?;
     }
     let uplink = if node.ifindex == 0 {
@@ -341,19 +338,34 @@ fn outer_v4(config: &Config, node: &NodeEntry, inner: &Inner) -> OuterV4 {
     }
 }
 
+/// The outer headers without their addresses, which [`set_addresses_v6`] adds.
 #[inline(always)]
-fn outer_v6(config: &Config, node: &NodeEntry, inner: &Inner) -> OuterV6 {
+fn outer_v6(config: &Config, inner: &Inner) -> OuterV6 {
     OuterV6 {
         ip: Ipv6 {
             version_class_label_be: (6 << 28 | u32::from(inner.dscp_ecn) << 20).to_be(),
             payload_length_be: ((inner.length + mem::size_of::<Tunnel>() as u32) as u16).to_be(),
             next_header: protocol::UDP,
             hop_limit: TTL,
-            source: config.node_address.words,
-            destination: node.address.words,
+            source: [0; 4],
+            destination: [0; 4],
         },
         tunnel: tunnel(config, inner),
     }
+}
+
+/// Addresses the frame's outer IPv6 header to `node`. As a part of [`outer_v6`], the addresses would
+/// wait on the stack while the frame grows.
+#[inline(always)]
+fn set_addresses_v6<F: Frame>(
+    frame: &F,
+    config: &Config,
+    node: &NodeEntry,
+) -> Result<(), DropReason> {
+    let ip: *mut Ipv6 = frame.header(NETWORK)?;
+    // SAFETY: `header` checked the bounds.
+    unsafe { Ipv6::set_addresses(ip, &config.node_address.words, &node.address.words) };
+    Ok(())
 }
 
 #[inline(always)]

@@ -9,7 +9,7 @@
 
 use fairlead_dataplane_common::{checksum, mac, probe};
 
-use crate::wire::{OnWire, word};
+use crate::wire::{OnWire, set_word, word};
 
 /// EtherType of IPv4, network order.
 pub const ETHERTYPE_IPV4_BE: u16 = 0x0800_u16.to_be();
@@ -225,6 +225,25 @@ impl Ipv6 {
                     word::<36, _>(this),
                 ],
             )
+        }
+    }
+
+    /// Writes the source and destination addresses.
+    ///
+    /// # Safety
+    /// `this` points into a packet, in bounds.
+    #[inline(always)]
+    pub unsafe fn set_addresses(this: *mut Self, source: &[u32; 4], destination: &[u32; 4]) {
+        // SAFETY: the caller guarantees a valid pointer.
+        unsafe {
+            set_word::<8, _>(this, source[0]);
+            set_word::<12, _>(this, source[1]);
+            set_word::<16, _>(this, source[2]);
+            set_word::<20, _>(this, source[3]);
+            set_word::<24, _>(this, destination[0]);
+            set_word::<28, _>(this, destination[1]);
+            set_word::<32, _>(this, destination[2]);
+            set_word::<36, _>(this, destination[3]);
         }
     }
 

@@ -3,9 +3,9 @@
 //! | role | modules |
 //! |---|---|
 //! | entry points, by hook | `ingress` (XDP), `uplink` and `pod` (TC), `socket` (cgroup) |
-//! | control flow | `stage` names the next step; `verdict` is the one exit and counts drops |
+//! | control flow | `stage` names the next step; `tail` continues in another program; `verdict` is the one exit and counts drops |
 //! | packet bytes | `wire`, `header`, `frame`, `parse` |
-//! | state | `maps` declares it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
+//! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
 //! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `rewrite` |
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `policy`, `border`, `hop`, `snat` |
@@ -52,11 +52,11 @@ pub mod measure;
 mod mss;
 mod nat;
 mod node_port;
-pub mod observe;
+mod observe;
 mod options;
 mod parse;
 mod pick;
-pub mod pod;
+mod pod;
 pub mod pod_service;
 pub mod policy;
 mod prefix;
@@ -67,6 +67,7 @@ mod reply;
 mod reset;
 mod rewrite;
 mod schedule;
+mod scratch;
 mod search;
 mod second_chance;
 mod server;
@@ -75,6 +76,7 @@ mod snat;
 pub mod socket;
 mod stage;
 mod stats;
+pub mod tail;
 mod too_big;
 mod track;
 pub mod uplink;

@@ -1,6 +1,6 @@
 //! The maps that the programs share with the agent. The module `maps` of `dataplane-common`
-//! documents their names, meanings and capacities. A per-CPU map whose value type is private to the
-//! programs is declared beside that type.
+//! documents their names, meanings and capacities. The maps `scratch`, `shortcuts` and `tails` are
+//! declared in the modules that use them.
 
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
@@ -18,11 +18,10 @@ use fairlead_dataplane_common::recent::{self, RecentCount};
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
     ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowEntry,
-    FlowEvent, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry,
-    NextHop, NodeEntry, NotedEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan,
-    PortTurn, ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry,
-    ServiceStats, SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry,
-    VipPrefix,
+    FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry, NextHop,
+    NodeEntry, NotedEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
+    ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
+    SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry, VipPrefix,
 };
 
 /// The node's parameters.
@@ -289,10 +288,6 @@ pub static OBSERVING: Array<u32> = Array::with_max_entries(1, 0);
 /// Flow events for the agent.
 #[map(name = "flow_events")]
 pub static FLOW_EVENTS: RingBuf = RingBuf::with_byte_size(FLOW_EVENTS_SIZE, 0);
-
-/// Per-CPU scratch space for the pending flow event.
-#[map(name = "flow_event")]
-pub static FLOW_EVENT: PerCpuArray<FlowEvent> = PerCpuArray::with_max_entries(1, 0);
 
 /// Service slot to counters.
 #[map(name = "service_stats")]

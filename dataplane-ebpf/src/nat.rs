@@ -19,8 +19,6 @@ mod port;
 mod reply;
 mod request;
 
-use aya_ebpf::macros::map;
-use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
 use fairlead_dataplane_common::{BackendEntry, DropReason, FlowKey, NatEntry};
 
@@ -28,6 +26,7 @@ pub use self::established::{NEEDS_SLOW_PATH, fast_reply_xdp, fast_request_xdp, m
 pub use self::reply::{reply_skb, reply_xdp};
 pub use self::request::{send_skb, send_xdp};
 use crate::pick::Pick;
+use crate::scratch;
 use crate::vlan::Tags;
 
 /// Whether `port_be` lies in the range that nat allocates from.
@@ -38,7 +37,7 @@ pub fn is_port(port_be: u16) -> bool {
 
 /// The state of the current translation. It is too large for the stack.
 #[repr(C)]
-struct Translation {
+pub struct Translation {
     /// The packet's flow.
     old: FlowKey,
     /// The flow after translation.
@@ -63,17 +62,13 @@ struct Translation {
     tcp_flags: u16,
 }
 
-/// Per-CPU scratch space for the current translation.
-#[map(name = "translation")]
-static TRANSLATION: PerCpuArray<Translation> = PerCpuArray::with_max_entries(1, 0);
-
 /// This CPU's translation.
 #[inline(always)]
 fn translation() -> Result<&'static mut Translation, DropReason> {
-    let element = TRANSLATION.get_ptr_mut(0).ok_or(DropReason::NoBackend)?;
+    let scratch = scratch::get().ok_or(DropReason::NoBackend)?;
     // SAFETY: the element is this CPU's own, programs of one CPU do not interleave here, and no
     // caller keeps the reference after it returns.
-    Ok(unsafe { &mut *element })
+    Ok(unsafe { &mut (*scratch).translation })
 }
 
 /// Saves the VLAN tags of the current XDP frame. The caller must save [`Tags::NONE`] afterwards, so

@@ -10,10 +10,10 @@ use fairlead_dataplane_common::{
 };
 
 use crate::frame::{Frame, pull};
-use crate::maps::{FLOW_EVENT, FLOW_EVENTS, OBSERVING};
+use crate::maps::{FLOW_EVENTS, OBSERVING};
 use crate::parse::{self, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{kernel, lookup, receiver, stats};
+use crate::{kernel, lookup, receiver, scratch, stats};
 
 /// `BPF_RB_NO_WAKEUP` of linux/bpf.h. The reader polls.
 const NO_WAKEUP: u64 = 1;
@@ -69,9 +69,9 @@ pub fn dropped_xdp(ctx: *mut xdp_md, reason: u32) {
 
 #[inline(always)]
 fn pending() -> Option<&'static mut FlowEvent> {
-    let pending = FLOW_EVENT.get_ptr_mut(0)?;
+    let scratch = scratch::get()?;
     // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
-    Some(unsafe { &mut *pending })
+    Some(unsafe { &mut (*scratch).event })
 }
 
 #[inline(never)]

@@ -16,12 +16,13 @@ use crate::frame::{Frame, is_dr_frame};
 use crate::frontend::Frontend;
 use crate::maps::{BACKENDS, SERVICES};
 use crate::parse::{Packet, Shape};
+use crate::stage::{Next, Stage};
 use crate::track::{
     self, Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_VIP, QUERY_XDP,
     SocketQuery,
 };
 use crate::verdict::Refusal;
-use crate::{lookup, recent};
+use crate::{lookup, recent, reset};
 
 /// The backend that was picked for a packet.
 #[derive(Clone, Copy)]
@@ -166,16 +167,15 @@ pub fn choose(frontend: Frontend, table: &TableRead, found: Found) -> Choice {
     })
 }
 
-/// Chooses the backend for a pod's saved flow to a ClusterIP or a node port. Every such flow is
+/// [`prepare_query`] for a pod's saved flow to a ClusterIP or a node port. Every such flow is
 /// tracked: only this node balances it, and it must keep its backend when the table changes.
 #[inline(always)]
-pub fn for_pod<F: Frame>(
+pub fn prepare_pod_query<F: Frame>(
     frame: &F,
     config: &Config,
     frontend: Frontend,
     packet: &Packet,
-) -> Result<Choice, Refusal> {
-    let refused = |reason| Refusal::of_service(reason, frontend.service());
+) -> Result<(), DropReason> {
     let query = track::current_query()?;
     let wide_hash = hash::wide(&config.seed, &query.flow);
     query.key = wide_hash;
@@ -191,20 +191,29 @@ pub fn for_pod<F: Frame>(
     if packet.shape == Shape::Error {
         query.traits |= QUERY_ERROR;
     }
-    let service = SERVICES
-        .get(query.service_index)
-        .ok_or(refused(DropReason::NoBackend))?;
-    let found = resolve(frontend)?;
-    let Some(backend) = backend(found.backend_slot()) else {
-        return Ok(Choice::Refuse);
+    Ok(())
+}
+
+/// Runs [`Stage::Resolve`]: resolves the query, and saves the pick like [`save`].
+#[inline(always)]
+pub fn resolve_saved() -> Result<Next, Refusal> {
+    let found = Found::of(track::resolve());
+    let query = track::current_query()?;
+    let service_slot = ServiceEntry::slot(query.service_index);
+    found
+        .refusal()
+        .map_err(|reason| Refusal::of_service(reason, service_slot))?;
+    if backend(found.backend_slot()).is_none() {
+        reset::prepare(service_slot)?;
+        return Ok(Stage::Reset.into());
+    }
+    // A pod's query counts as one at a node port: no real server has the address, so it needs nat.
+    query.found = if query.traits & QUERY_VIP == 0 {
+        found.at_frontend(FRONTEND_NODE_PORT)
+    } else {
+        found
     };
-    Ok(Choice::Send(Pick {
-        service,
-        backend,
-        hash: hash::narrow(wide_hash),
-        // As with a node port, a real server does not have the address, so it is reached by nat.
-        found: found.at_frontend(FRONTEND_NODE_PORT),
-    }))
+    Ok(Stage::Forward.into())
 }
 
 /// Whether a frontend has an external address. No traffic policy applies to clients inside the

@@ -11,11 +11,11 @@ use fairlead_dataplane_common::{
 use crate::frame::{Frame, pull};
 use crate::header::{ETHERTYPE_ARP_BE, ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
-use crate::stage::{Next, Stage, UNEXPECTED_STAGE};
+use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
     alias, border, fib, hop, inter_node, kernel, lookup, mss, node_port, pod_service, policy,
-    receiver, reply, shortcut, snat, too_big, track,
+    receiver, reply, shortcut, snat, track,
 };
 
 /// ff02::16.
@@ -24,13 +24,14 @@ const ALL_MLD_ROUTERS: Address =
 
 /// Handles a packet that a pod sends. Drops a spoofed source, gives a reply to a VIP's client the
 /// VIP as its source, and routes the packet to a local pod, another node, the host or the outside.
+/// A stage of another program may remain.
 #[inline(always)]
-pub fn send(ctx: &TcContext) -> Result<Next, Refusal> {
+pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     pull(ctx, HEADERS)?;
     match ctx.ethertype()? {
         ETHERTYPE_IPV4_BE | ETHERTYPE_IPV6_BE => {}
         ETHERTYPE_ARP_BE => return Ok(Next::PASS),
-        _ => return Err(DropReason::UnsupportedFamily.into()),
+        _ => return Err(DropReason::UnsupportedFamily),
     }
     let skb = ctx.skb.skb;
     shortcut::save_epoch(ctx);
@@ -51,56 +52,34 @@ pub fn send(ctx: &TcContext) -> Result<Next, Refusal> {
     if next.is(Stage::NextHop) {
         next = hop::forward(skb, false)?;
     }
-    let next = dispatch(skb, pod, next)?;
+    let next = match next.stage()? {
+        Stage::LeaveVpc => leave_vpc(skb)?,
+        Stage::SnatReply => snat::translate_reply(skb).unpack_skb()?,
+        Stage::NodePortReply => node_port::send_reply(skb).unpack_skb()?,
+        _ => next,
+    };
     if next == Next::PASS {
-        return Ok(fib::forward(skb).unpack_skb()?);
+        return fib::forward(skb).unpack_skb();
+    }
+    if next.is(Stage::Admit) {
+        return policy::admit(ctx);
     }
     if !next.is(Stage::AdmitFlow) {
-        return Ok(policy::admit(ctx, next)?);
+        return Ok(next);
     }
-    let next = policy::admit(ctx, Stage::Admit.into())?;
+    let next = policy::admit(ctx)?;
     shortcut::record_pod_to_pod(skb);
     Ok(next)
 }
 
-/// Runs the stage that routing chose. Only the receiver's policy check can remain afterwards.
+/// Runs [`Stage::PodService`] for a local pod's packet, in `tc_balance`.
 #[inline(always)]
-fn dispatch(skb: *mut __sk_buff, pod: &PodEntry, next: Next) -> Result<Next, Refusal> {
-    Ok(match next.stage()? {
-        Stage::Done | Stage::Admit | Stage::AdmitFlow => next,
-        Stage::TooBig => too_big::send_skb(skb, next.argument()).unpack_skb()?,
-        Stage::PodService => pod_service::balance(skb, pod)?,
-        Stage::LeaveVpc => leave_vpc(skb)?,
-        Stage::SnatReply => snat::translate_reply(skb).unpack_skb()?,
-        Stage::NodePortReply => node_port::send_reply(skb).unpack_skb()?,
-        Stage::FindFlow
-        | Stage::PodToNode
-        | Stage::StripForeign
-        | Stage::StripOptions
-        | Stage::Balance
-        | Stage::NoService
-        | Stage::Forward
-        | Stage::Reset
-        | Stage::Deliver
-        | Stage::DeliverFinal
-        | Stage::DeliverError
-        | Stage::BackendGone
-        | Stage::UnknownConnection
-        | Stage::ResumeSearch
-        | Stage::NatRequest
-        | Stage::NatReply
-        | Stage::GatewayReply
-        | Stage::Echo
-        | Stage::Discovery
-        | Stage::NextHop
-        | Stage::Gateway
-        | Stage::ReplyFragment
-        | Stage::ReplyError
-        | Stage::HairpinReply
-        | Stage::ToHost
-        | Stage::Masquerade
-        | Stage::ToUplink => return Err(UNEXPECTED_STAGE.into()),
-    })
+pub fn send_to_service(ctx: &TcContext) -> Result<Next, Refusal> {
+    let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
+    match pod_service::balance(ctx.skb.skb, pod)? {
+        Next::PASS => Ok(fib::forward(ctx.skb.skb).unpack_skb()?),
+        next => Ok(policy::admit_or_defer(ctx, next)),
+    }
 }
 
 /// Sends a packet out of the pod's VPC, with a source address that is valid there.

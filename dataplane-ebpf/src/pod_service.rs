@@ -21,28 +21,18 @@ use fairlead_dataplane_common::{
 
 use crate::frame::{Frame, pull};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
-use crate::pick::{self, Choice};
 use crate::reply::{self, Delivery};
 use crate::rewrite::{self, End, Peer};
-use crate::stage::{Next, Stage, UNEXPECTED_STAGE};
+use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
-use crate::vlan::Outer;
-use crate::{alias, forward, fragment, lookup, nat, node_port, receiver, reset, too_big, track};
+use crate::{alias, forward, fragment, lookup, nat, node_port, pick, receiver, track};
 
-/// Sends a local pod's packet to a backend of the service that it addresses.
+/// Sends a local pod's packet to a backend of the service that it addresses. A stage of another
+/// program may remain.
 #[inline(always)]
 pub fn balance(skb: *mut __sk_buff, pod: &PodEntry) -> Result<Next, Refusal> {
-    let vpc = pod.vpc;
-    let mut next = pick_backend(skb, vpc).unpack_skb_refusal()?;
-    if next.is(Stage::Forward) {
-        next = send_to_backend(skb, vpc).unpack_skb_refusal()?;
-    }
-    if next.is(Stage::NatRequest) {
-        next = nat::send_skb(skb, Outer::NONE)?;
-    }
+    let next = pick_and_send(skb, pod.vpc)?;
     Ok(match next.stage()? {
-        Stage::Done => next,
-        Stage::TooBig => too_big::send_skb(skb, next.argument()).unpack_skb()?,
         Stage::Deliver if is_for_node()? => {
             deliver_to_node(skb).unpack()?;
             if pod.alias == 0 {
@@ -58,64 +48,35 @@ pub fn balance(skb: *mut __sk_buff, pod: &PodEntry) -> Result<Next, Refusal> {
         Stage::Deliver => reply::deliver(skb, false).unpack_skb()?,
         Stage::HairpinReply => deliver_hairpin_reply(skb, pod).unpack_skb()?,
         Stage::DeliverError => reply::deliver_error(skb).unpack_skb()?,
-        Stage::Reset => reset::send_skb(skb, false).unpack_skb_refusal()?,
-        Stage::Admit
-        | Stage::AdmitFlow
-        | Stage::FindFlow
-        | Stage::PodToNode
-        | Stage::StripForeign
-        | Stage::StripOptions
-        | Stage::Balance
-        | Stage::NoService
-        | Stage::Forward
-        | Stage::DeliverFinal
-        | Stage::BackendGone
-        | Stage::UnknownConnection
-        | Stage::ResumeSearch
-        | Stage::NatRequest
-        | Stage::NatReply
-        | Stage::SnatReply
-        | Stage::GatewayReply
-        | Stage::Echo
-        | Stage::Discovery
-        | Stage::NextHop
-        | Stage::Gateway
-        | Stage::ReplyFragment
-        | Stage::ReplyError
-        | Stage::NodePortReply
-        | Stage::PodService
-        | Stage::LeaveVpc
-        | Stage::ToHost
-        | Stage::Masquerade
-        | Stage::ToUplink => return Err(UNEXPECTED_STAGE.into()),
+        _ => next,
     })
 }
 
-/// Picks a backend for a remote pod's packet to a service of this node, and sends it there.
-#[inline(never)]
-#[unsafe(export_name = "pod_service_balance_remote")]
-pub extern "C" fn balance_remote(skb: *mut __sk_buff) -> Packed {
-    let accepted = pick_backend(skb, 0);
-    if accepted == Ok::<Next, DropReason>(Stage::Forward.into()).pack() {
-        send_to_backend(skb, 0)
-    } else {
-        accepted
+/// Picks a backend for the packet of a pod in `vpc`, on any node, and sends it there.
+#[inline(always)]
+pub fn pick_and_send(skb: *mut __sk_buff, vpc: u32) -> Result<Next, Refusal> {
+    let mut next = prepare_query(skb, vpc).unpack_skb()?;
+    if next.is(Stage::Resolve) {
+        next = pick::resolve_saved()?;
     }
+    if next.is(Stage::Forward) {
+        next = send_to_backend(skb, vpc).unpack_skb_refusal()?;
+    }
+    Ok(next)
 }
 
-/// Picks the backend and saves the pick.
+/// Finds the packet's service, and fills in the query for the pick.
 #[inline(never)]
-#[unsafe(export_name = "pod_service_pick_backend")]
-extern "C" fn pick_backend(skb: *mut __sk_buff, vpc: u32) -> Packed {
+#[unsafe(export_name = "pod_service_prepare_query")]
+extern "C" fn prepare_query(skb: *mut __sk_buff, vpc: u32) -> Packed {
     let ctx = &TcContext::new(skb);
     parse::of(ctx, vpc)
-        .map_err(Refusal::from)
-        .and_then(|packet| try_pick_backend(ctx, &packet))
+        .and_then(|packet| try_prepare_query(ctx, &packet))
         .pack()
 }
 
 #[inline(always)]
-fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
+fn try_prepare_query(ctx: &TcContext, packet: &Packet) -> Result<Next, DropReason> {
     let config = lookup::config()?;
     if packet.flow.source == packet.flow.destination {
         return Ok(Stage::HairpinReply.into());
@@ -133,16 +94,8 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         found => found,
     };
     let frontend = frontend.ok_or(DropReason::UnknownPort)?;
-    match pick::for_pod(ctx, config, frontend, packet)? {
-        Choice::Send(pick) => {
-            pick::save(config, frontend, &pick)?;
-            Ok(Stage::Forward.into())
-        }
-        Choice::Refuse => {
-            reset::prepare(frontend.service())?;
-            Ok(Stage::Reset.into())
-        }
-    }
+    pick::prepare_pod_query(ctx, config, frontend, packet)?;
+    Ok(Stage::Resolve.into())
 }
 
 /// Whether the pending delivery goes to the packet's own sender.
@@ -308,7 +261,7 @@ fn flow_of(ctx: &TcContext, packet: &Packet) -> Result<FlowKey, DropReason> {
     }
 }
 
-/// Sends the packet to the saved pick. It is separate from [`pick_backend`], because each needs a
+/// Sends the packet to the saved pick. It is separate from [`prepare_query`], because each needs a
 /// large stack frame.
 #[inline(never)]
 #[unsafe(export_name = "pod_service_send_to_backend")]

@@ -58,12 +58,8 @@ pub fn check_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<(), DropReaso
 }
 
 /// Runs [`Stage::Admit`]: checks the receiver's policies and redirects the packet into the pod.
-/// This is the last stage, so any other `next` must be an action.
 #[inline(always)]
-pub fn admit(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
-    if !next.is(Stage::Admit) {
-        return next.finish();
-    }
+pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
     let ifindex = receiver::ifindex(ctx);
     if receiver::is_subject(ctx) {
         check(ctx.skb.skb, ifindex, false)?;
@@ -71,13 +67,31 @@ pub fn admit(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
     Ok(kernel::redirect_to_peer(ifindex))
 }
 
-/// Like [`admit`], but also checks the node's policies if the packet goes to the host's stack.
+/// Runs [`Stage::AdmitNode`]: checks the node's policies for a packet to the host's stack.
 #[inline(always)]
-pub fn admit_from_uplink(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
-    if next == Next::PASS && lookup::config()?.has(CONFIG_NODE_SUBJECT) {
-        check(ctx.skb.skb, SUBJECT_NODE, false)?;
+pub fn admit_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
+    check(ctx.skb.skb, SUBJECT_NODE, false)?;
+    Ok(Next::PASS)
+}
+
+/// [`admit`] for a program without the policies' maps. If a policy selects the receiver,
+/// [`Stage::Admit`] remains. Any other `next` remains too.
+#[inline(always)]
+pub fn admit_or_defer(ctx: &TcContext, next: Next) -> Next {
+    if next.is(Stage::Admit) && !receiver::is_subject(ctx) {
+        kernel::redirect_to_peer(receiver::ifindex(ctx))
+    } else {
+        next
     }
-    admit(ctx, next)
+}
+
+/// Like [`admit_or_defer`], but a packet for the host's stack may also need [`Stage::AdmitNode`].
+#[inline(always)]
+pub fn admit_or_defer_from_uplink(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
+    if next == Next::PASS && lookup::config()?.has(CONFIG_NODE_SUBJECT) {
+        return Ok(Stage::AdmitNode.into());
+    }
+    Ok(admit_or_defer(ctx, next))
 }
 
 /// Checks the node's policies for a packet that leaves through an uplink.
@@ -355,8 +369,10 @@ fn count(key: &RuleKey) {
         // SAFETY: the pointer is to a live map element. A race between CPUs can only lose a count.
         unsafe { *count += 1 };
     } else {
+        // `&1` would go into a section of constants, which counts as one more map.
+        let first = 1;
         // An LRU map evicts when full.
-        let _ = POLICY_COUNTS.insert(key, &1, u64::from(BPF_NOEXIST));
+        let _ = POLICY_COUNTS.insert(key, &first, u64::from(BPF_NOEXIST));
     }
 }
 

@@ -3,29 +3,24 @@
 //! Few nodes have such VIPs, so the lookup is not inlined. Other nodes only read one flag, and
 //! callers need no stack for it.
 
-use aya_ebpf::macros::map;
-use aya_ebpf::maps::PerCpuArray;
 use aya_ebpf::maps::lpm_trie::Key;
 use core::hint::black_box;
 use fairlead_dataplane_common::maps::VIP_PREFIXES_NESTED_MAX;
-use fairlead_dataplane_common::{Address, Config, FrontendEntry, FrontendKey, RouteKey};
+use fairlead_dataplane_common::{Address, FrontendEntry, FrontendKey, RouteKey};
 
 use crate::frontend::Frontend;
 use crate::maps::{CONFIG, FRONTENDS, VIP_PREFIXES};
+use crate::scratch;
 
 /// The keys of a prefix lookup.
 #[repr(C)]
-struct Query {
+pub struct Query {
     /// With `place`, the key of `vip_prefixes`: the prefix length and the data.
     bits: u32,
     place: RouteKey,
     /// The key of `frontends`. It holds the address at first, then each enclosing prefix in turn.
     frontend: FrontendKey,
 }
-
-/// Per-CPU scratch space for the current packet's prefix lookup.
-#[map(name = "prefix_query")]
-static PREFIX_QUERY: PerCpuArray<Query> = PerCpuArray::with_max_entries(1, 0);
 
 impl Query {
     #[inline(always)]
@@ -42,9 +37,8 @@ impl Query {
     /// keys are written field by field, because temporaries would exceed the stack limit.
     #[inline(always)]
     fn resolve(&mut self) -> Option<Frontend> {
-        let config = CONFIG.get(0)?;
         // The node's own address never counts as a VIP, even inside a prefix.
-        if config.is_own(&self.frontend.address) {
+        if CONFIG.get(0)?.is_own(&self.frontend.address) {
             return None;
         }
         self.bits = RouteKey::BITS;
@@ -54,25 +48,25 @@ impl Query {
             let prefix = VIP_PREFIXES.get(self.key())?;
             self.frontend.address.words = words(&prefix.network);
             self.frontend.prefix = prefix.length as u8;
+            // The next round looks for a shorter prefix.
+            self.bits = prefix.bits() - 1;
             let [first, second] = self.frontend.buckets();
-            let found = match entry(config, first, &self.frontend) {
-                None => entry(config, second, &self.frontend),
+            let found = match entry(first, &self.frontend) {
+                None => entry(second, &self.frontend),
                 found => found,
             };
             if let Some(entry) = found {
                 return Frontend::of(entry);
             }
-            // Continue with the next shorter prefix.
-            self.bits = prefix.bits() - 1;
         }
         None
     }
 }
 
 #[inline(always)]
-fn entry(config: &Config, bucket: u32, key: &FrontendKey) -> Option<&'static FrontendEntry> {
-    let bucket = FRONTENDS.get(FrontendKey::index(config.bank, bucket))?;
-    // Force a reload of the key. Keeping its words would take too much stack.
+fn entry(bucket: u32, key: &FrontendKey) -> Option<&'static FrontendEntry> {
+    // The bank and the key are read anew each time. Keeping them would take too much stack.
+    let bucket = FRONTENDS.get(FrontendKey::index(CONFIG.get(0)?.bank, bucket))?;
     bucket.find(black_box(key))
 }
 
@@ -87,7 +81,7 @@ fn words(address: &Address) -> [u32; 4] {
 #[inline(always)]
 pub fn of_packet(key: &FrontendKey) -> Option<Frontend> {
     // SAFETY: the element is this CPU's own, and programs for packets do not interleave here.
-    unsafe { (*PREFIX_QUERY.get_ptr_mut(0)?).frontend = *key };
+    unsafe { (*scratch::get()?).prefix_query.frontend = *key };
     Frontend::of_number(find())
 }
 
@@ -95,11 +89,11 @@ pub fn of_packet(key: &FrontendKey) -> Option<Frontend> {
 #[inline(never)]
 #[unsafe(export_name = "prefix_find")]
 extern "C" fn find() -> u64 {
-    let Some(query) = PREFIX_QUERY.get_ptr_mut(0) else {
+    let Some(scratch) = scratch::get() else {
         return 0;
     };
     // SAFETY: as in `of_packet`.
-    Frontend::number(unsafe { (*query).resolve() })
+    Frontend::number(unsafe { (*scratch).prefix_query.resolve() })
 }
 
 /// [`of_packet`] for a socket. Another program may preempt a socket program, so this query lives on

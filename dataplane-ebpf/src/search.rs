@@ -29,7 +29,7 @@ use crate::maps::{BACKENDS, LOADS, NODE_IDS};
 use crate::parse::{self, Packet};
 use crate::reply::{self, Delivery};
 use crate::stage::{Next, Stage};
-use crate::verdict::{Pack, Packed, Refusal, Unpack};
+use crate::verdict::{Pack, Packed, Unpack};
 use crate::{flow_table, kernel, lookup, reset, stats, track};
 
 /// Stands in [`Delivery::balancer`] for a packet that another node returned. No node has this id.
@@ -51,10 +51,9 @@ pub fn prepare_resume(flow: &FlowKey, id: u32) -> Result<Next, DropReason> {
 
 /// Continues the search that [`prepare_resume`] saved.
 #[inline(always)]
-pub fn resume(skb: *mut __sk_buff) -> Result<Next, Refusal> {
+pub fn resume(skb: *mut __sk_buff) -> Result<Next, DropReason> {
     match advance(skb).unpack_skb()? {
-        next if next.is(Stage::DeliverFinal) => Ok(reply::deliver(skb, false).unpack_skb()?),
-        next if next.is(Stage::Reset) => reset::send_skb(skb, true).unpack_skb_refusal(),
+        next if next.is(Stage::DeliverFinal) => reply::deliver(skb, false).unpack_skb(),
         next => Ok(next),
     }
 }
@@ -154,7 +153,7 @@ fn give_up(config: &Config, flow: &FlowKey, is_sent_back: bool) -> Result<Next, 
     }
     let frontend = lookup::external(config, flow).ok_or(DropReason::UnknownPort)?;
     reset::prepare(frontend.service())?;
-    Ok(Stage::Reset.into())
+    Ok(Stage::ResetByRoute.into())
 }
 
 /// Sends a packet to the backend in `slot`. With `is_sure`, that backend's node must keep it.

@@ -35,17 +35,14 @@ use crate::maps::{BACKENDS, SERVICES};
 use crate::parse::{self, Packet, Shape};
 use crate::reply::{self, Delivery};
 use crate::stage::{Next, Stage};
-use crate::verdict::{Pack, Packed, Refusal, Unpack};
+use crate::verdict::{Pack, Packed, Unpack};
 use crate::{lookup, reset, search, stats, track};
 
-/// Performs the pending delivery, unless the connection is unknown and another backend may own it.
+/// Runs [`Stage::UnknownConnection`]: sends the packet to another backend that may own its
+/// connection, or else completes the pending delivery.
 #[inline(always)]
-pub fn deliver(ctx: &TcContext) -> Result<Next, DropReason> {
+pub fn find_owner(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
-    match reply::deliver(skb, true).unpack_skb()? {
-        next if next.is(Stage::UnknownConnection) => {}
-        next => return Ok(next),
-    }
     let next = match next_candidate() {
         NO_CANDIDATE => search::advance(skb),
         candidate => send_to_candidate(skb, candidate),
@@ -80,7 +77,7 @@ pub fn prepare_redirect(
 
 /// Sends the packet that [`prepare_redirect`] saved to a candidate, or resets the connection.
 #[inline(always)]
-pub fn redirect(ctx: &TcContext) -> Result<Next, Refusal> {
+pub fn redirect(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
     match next_candidate() {
         NO_CANDIDATE => {}
@@ -91,9 +88,9 @@ pub fn redirect(ctx: &TcContext) -> Result<Next, Refusal> {
     }
     match reply::delivery()? {
         (Delivery { backend_slot, .. }, _) if *backend_slot != LUT_EMPTY => {
-            Ok(reply::deliver(skb, false).unpack_skb()?)
+            reply::deliver(skb, false).unpack_skb()
         }
-        _ => reset::send_skb(skb, true).unpack_skb_refusal(),
+        _ => Ok(Stage::ResetByRoute.into()),
     }
 }
 

@@ -12,7 +12,7 @@ use fairlead_dataplane_common::maps::{
 use fairlead_dataplane_common::masquerade::{FLOW_UNANSWERED, answered, asked};
 use fairlead_dataplane_common::{Address, DropReason, FlowEntry, FlowKey, ROUTE_PODS, protocol};
 
-pub use self::port::Turns;
+pub use self::port::{Search, Turns};
 use crate::frame::Frame;
 use crate::header::Tcp;
 use crate::maps::{SNAT_IN, SNAT_OUT};
@@ -235,7 +235,7 @@ pub fn in_range(port_be: u16) -> bool {
 }
 
 /// Whether `flow`, which is addressed to the node, is the reply direction of a masqueraded flow.
-#[inline(never)]
+#[inline(always)]
 pub fn is_reply(flow: &FlowKey) -> bool {
     in_range(flow.destination_port_be) && SNAT_IN.get_ptr(flow).is_some()
 }

@@ -11,8 +11,8 @@ use aya_ebpf::bindings::{TC_ACT_OK, TC_ACT_REDIRECT};
 use core::mem;
 use fairlead_dataplane_common::DropReason;
 
-/// A stage of a TC program. The dispatchers in `uplink`, `pod` and `pod_service` match every case,
-/// so a new stage does not compile until each of them runs or rejects it.
+/// A stage of a TC program. A dispatcher runs the stages that belong to its program, and leaves any
+/// other to [`tail`](crate::tail), which matches every case.
 #[repr(u32)]
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
@@ -24,6 +24,8 @@ pub enum Stage {
     Admit,
     /// Like [`Self::Admit`], and later packets of the flow may take a shortcut.
     AdmitFlow,
+    /// The packet is for the host's stack, and the node's policies must still allow it.
+    AdmitNode,
     /// The packet may be IP in IP or GUE for this node.
     StripForeign,
     /// The packet is not encapsulated for this node.
@@ -36,10 +38,15 @@ pub enum Stage {
     Balance,
     /// No frontend matches the flow.
     NoService,
+    /// The table alone does not decide the pick, and the query is filled in.
+    Resolve,
     /// A backend was picked.
     Forward,
     /// No backend of the service takes the packet.
     Reset,
+    /// Like [`Self::Reset`], for a packet from another node. The reset follows the route to the
+    /// client.
+    ResetByRoute,
     /// The backend is on this node.
     Deliver,
     /// Like [`Self::Deliver`], but the packet has no second chance left.
@@ -88,7 +95,7 @@ pub enum Stage {
     ToUplink,
 }
 
-/// The reason for dropping a packet whose next stage does not run in the current program.
+/// The reason for dropping a packet whose next stage no program runs.
 pub const UNEXPECTED_STAGE: DropReason = DropReason::NoRoute;
 
 const ARGUMENT_BITS: u32 = 24;

@@ -76,7 +76,7 @@ fn find() -> Found {
         Followed::Nowhere => {
             query.untracked = untracked(query, service, &slot);
             let found = without_entry(query, service, &slot)
-                .unwrap_or_else(|| Found(pick_new(hash, slot.current)))
+                .unwrap_or_else(|| pick_new(query, service, hash, slot.current))
                 .or_no_backend(service, is_local);
             // At a moving slot, a mark would send a new flow without an entry to the base.
             if slot.state == LUT_MOVING && !query.has(QUERY_RECENT) {
@@ -149,28 +149,70 @@ fn without_entry(query: &Query, service: &ServiceEntry, slot: &TableSlot) -> Opt
 }
 
 /// Picks for a new flow entry, and inserts it. `current` is the table's backend for `hash`.
+///
+/// The steps run in sequence, because nested calls would exceed the stack limit.
+#[inline(always)]
+fn pick_new(query: &Query, service: &ServiceEntry, hash: u32, current: u32) -> Found {
+    let mut picked = LUT_EMPTY;
+    if service.flags & SERVICE_AFFINITY != 0 {
+        picked = last_backend();
+    }
+    if picked == LUT_EMPTY && service.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) != 0 {
+        picked = schedule::next(query.service_index, hash, query.is_local(service).into());
+    }
+    let found = Found(insert_new(picked, current));
+    if found.0 & Found::SETS_AFFINITY != 0 {
+        record_affinity(found.backend_slot());
+    }
+    found
+}
+
+/// This CPU's query and its service.
+#[inline(always)]
+fn query_and_service() -> Option<(&'static mut Query, &'static ServiceEntry)> {
+    let query = current_query().ok()?;
+    let service = SERVICES.get(query.service_index)?;
+    Some((query, service))
+}
+
+/// [`affinity::last_backend`] for the query's client.
 #[inline(never)]
-#[unsafe(export_name = "track_pick_new")]
-extern "C" fn pick_new(hash: u32, current: u32) -> u64 {
-    let Ok(query) = current_query() else {
-        return Found::NO_BACKEND.0;
+#[unsafe(export_name = "track_last_backend")]
+extern "C" fn last_backend() -> u32 {
+    query_and_service().map_or(LUT_EMPTY, |(query, service)| {
+        affinity::last_backend(&query.flow.source, service, query.is_local(service))
+    })
+}
+
+/// [`affinity::record`] for the query's client. Returns false if `slot` is no backend's.
+#[inline(never)]
+#[unsafe(export_name = "track_record_affinity")]
+extern "C" fn record_affinity(slot: u32) -> bool {
+    let (Some((query, service)), Some(backend)) = (query_and_service(), BACKENDS.get(slot)) else {
+        return false;
     };
-    match SERVICES.get(query.service_index) {
-        Some(service) => try_pick_new(query, service, hash, current).0,
+    affinity::record(&query.flow.source, service, slot, backend.id);
+    true
+}
+
+/// Inserts a flow entry for the backend in slot `picked`, and returns the bits of a [`Found`]. If
+/// `picked` is [`LUT_EMPTY`], the table decides.
+#[inline(never)]
+#[unsafe(export_name = "track_insert_new")]
+extern "C" fn insert_new(picked: u32, current: u32) -> u64 {
+    match query_and_service() {
+        Some((query, service)) => try_insert_new(query, service, picked, current).0,
         None => Found::NO_BACKEND.0,
     }
 }
 
 #[inline(always)]
-fn try_pick_new(query: &mut Query, service: &ServiceEntry, hash: u32, current: u32) -> Found {
-    let is_local = query.is_local(service);
-    let mut picked = LUT_EMPTY;
-    if service.flags & SERVICE_AFFINITY != 0 {
-        picked = affinity::last_backend(&query.flow.source, service, is_local);
-    }
-    if picked == LUT_EMPTY && service.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) != 0 {
-        picked = schedule::next(query.service_index, hash, is_local.into());
-    }
+fn try_insert_new(
+    query: &mut Query,
+    service: &ServiceEntry,
+    mut picked: u32,
+    current: u32,
+) -> Found {
     if picked == LUT_EMPTY {
         picked = if query.opens() {
             current
@@ -199,8 +241,9 @@ fn try_pick_new(query: &mut Query, service: &ServiceEntry, hash: u32, current: u
     if service.flags & SERVICE_LEAST_LOAD != 0 {
         schedule::count_connection(picked);
     }
+    let mut found = Found::plain(picked, begins);
     if service.flags & SERVICE_AFFINITY != 0 {
-        affinity::record(&query.flow.source, service, picked, backend.id);
+        found.0 |= Found::SETS_AFFINITY;
     }
-    Found::plain(picked, begins)
+    found
 }

@@ -18,20 +18,21 @@ use crate::announce::{self, ADVERTISE};
 use crate::frame::{Frame, is_dr_frame, is_pod_frame, pull};
 use crate::header::{ETHERTYPE_ARP_BE, ETHERTYPE_PROBE_BE};
 use crate::parse::{Family, HEADERS};
-use crate::stage::{Next, Stage, UNEXPECTED_STAGE};
+use crate::stage::{Next, Stage};
 use crate::verdict::{Refusal, Unpack};
 use crate::vlan::{self, Outer};
 use crate::{
-    border, decap, echo, encap, hop, lookup, nat, options, pod_service, policy, probe, receiver,
-    reply, reset, search, second_chance, shortcut, snat, too_big,
+    border, decap, echo, encap, lookup, options, pick, pod_service, policy, probe, receiver, reply,
+    search, second_chance, shortcut, snat,
 };
 
 /// The most header bytes that are read on ingress, including outer headers.
 const ALL_HEADERS: u32 = encap::OVERHEAD_V6 as u32 + HEADERS;
 
-/// Handles a packet that the uplink received and XDP passed.
+/// Handles a packet that the uplink received and XDP passed. A stage of another program may remain.
+/// If the packet has two VLAN tags, the outer one moves to `outer`.
 #[inline(always)]
-pub fn receive(ctx: &TcContext) -> Result<Next, Refusal> {
+pub(crate) fn receive(ctx: &TcContext, outer: &mut Outer) -> Result<Next, Refusal> {
     let skb = ctx.skb.skb;
     receiver::clear(ctx);
     pull(ctx, ALL_HEADERS)?;
@@ -46,26 +47,19 @@ pub fn receive(ctx: &TcContext) -> Result<Next, Refusal> {
             return Ok(next);
         }
     }
-    let mut outer = Outer::NONE;
     if vlan::is_tag(ctx.ethertype()?) {
-        outer = vlan::pop(skb);
+        *outer = vlan::pop(skb);
         pull(ctx, ALL_HEADERS)?;
     }
-    let next = if Family::of(ctx.ethertype()?).is_some() {
+    if Family::of(ctx.ethertype()?).is_some() {
         let next = route(skb, is_pod_frame)?;
-        let next = dispatch(ctx, next, &mut outer)?;
-        admit(ctx, next)?
-    } else {
-        match ctx.ethertype()? {
-            ETHERTYPE_ARP_BE => announce::arp_skb(skb).unpack_skb()?,
-            ETHERTYPE_PROBE_BE => probe::receive_skb(skb).unpack_skb()?,
-            _ => Next::PASS,
-        }
-    };
-    if outer != Outer::NONE && !vlan::push(skb, outer, next) {
-        return Err(DropReason::RewriteFailed.into());
+        return Ok(admit(ctx, dispatch(skb, next)?)?);
     }
-    Ok(next)
+    Ok(match ctx.ethertype()? {
+        ETHERTYPE_ARP_BE => announce::arp_skb(skb).unpack_skb()?,
+        ETHERTYPE_PROBE_BE => probe::receive_skb(skb).unpack_skb()?,
+        _ => Next::PASS,
+    })
 }
 
 /// Runs the stages that decide where an IP packet goes, in their fixed order.
@@ -89,9 +83,6 @@ fn route(skb: *mut __sk_buff, is_pod_frame: bool) -> Result<Next, Refusal> {
         if next.is(Stage::Balance) {
             next = classify::pod_to_node().unpack_skb()?;
         }
-        if next.is(Stage::PodService) {
-            next = pod_service::balance_remote(skb).unpack_skb_refusal()?;
-        }
     }
     if next.is(Stage::StripOptions) {
         options::strip(skb).unpack()?;
@@ -109,75 +100,60 @@ fn route(skb: *mut __sk_buff, is_pod_frame: bool) -> Result<Next, Refusal> {
     Ok(next)
 }
 
-/// Runs the stage that [`route`] chose. Clears `outer` if nat has set the packet's VLAN tags.
+/// Runs the stage that [`route`] chose, unless it belongs to another program.
 #[inline(always)]
-fn dispatch(ctx: &TcContext, next: Next, outer: &mut Outer) -> Result<Next, Refusal> {
-    let skb = ctx.skb.skb;
+fn dispatch(skb: *mut __sk_buff, next: Next) -> Result<Next, DropReason> {
     Ok(match next.stage()? {
-        Stage::Done | Stage::Admit | Stage::AdmitFlow => next,
-        Stage::TooBig => too_big::send_skb(skb, next.argument()).unpack_skb()?,
-        Stage::Reset => reset::send_skb(skb, false).unpack_skb_refusal()?,
-        Stage::Deliver => second_chance::deliver(ctx)?,
-        Stage::BackendGone => second_chance::redirect(ctx)?,
-        Stage::ResumeSearch => search::resume(skb)?,
+        Stage::Deliver => reply::deliver(skb, true).unpack_skb()?,
         Stage::DeliverFinal => reply::deliver(skb, false).unpack_skb()?,
         Stage::DeliverError => reply::deliver_error(skb).unpack_skb()?,
         Stage::SnatReply => snat::translate_reply(skb).unpack_skb()?,
         Stage::GatewayReply => match snat::translate_reply(skb).unpack_skb()? {
-            Next::PASS => return Err(DropReason::NotTranslated.into()),
+            Next::PASS => return Err(DropReason::NotTranslated),
             next => next,
-        },
-        Stage::NextHop => hop::forward(skb, true)?,
-        Stage::NatRequest => match nat::send_skb(skb, *outer)? {
-            next if next.is(Stage::TooBig) => {
-                too_big::send_skb(skb, next.argument()).unpack_skb()?
-            }
-            next => {
-                *outer = Outer::NONE;
-                next
-            }
-        },
-        Stage::NatReply => match nat::reply_skb(skb)? {
-            next if next.is(Stage::SnatReply) => snat::translate_reply(skb).unpack_skb()?,
-            Next::PASS => Next::PASS,
-            next => {
-                *outer = Outer::NONE;
-                next
-            }
         },
         Stage::Echo => echo::reply_skb(skb).unpack_skb()?,
         Stage::Discovery => match announce::discovery_skb(skb).unpack()? {
             ADVERTISE => announce::advertise_skb(skb).unpack_skb()?,
             action => Stage::Done.with(action),
         },
-        Stage::FindFlow
-        | Stage::PodToNode
-        | Stage::StripForeign
-        | Stage::StripOptions
-        | Stage::Balance
-        | Stage::NoService
-        | Stage::Forward
-        | Stage::UnknownConnection
-        | Stage::Gateway
-        | Stage::ReplyFragment
-        | Stage::ReplyError
-        | Stage::NodePortReply
-        | Stage::PodService
-        | Stage::HairpinReply
-        | Stage::LeaveVpc
-        | Stage::ToHost
-        | Stage::Masquerade
-        | Stage::ToUplink => return Err(UNEXPECTED_STAGE.into()),
+        _ => next,
     })
 }
 
-/// Checks the receiver's policies, and records a shortcut if the flow may take one.
+/// Admits a packet if no policy selects its receiver, and records a shortcut if the flow may take
+/// one.
 #[inline(always)]
 fn admit(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
-    if !next.is(Stage::AdmitFlow) {
-        return policy::admit_from_uplink(ctx, next);
+    if !next.is(Stage::AdmitFlow) || receiver::is_subject(ctx) {
+        return policy::admit_or_defer_from_uplink(ctx, next);
     }
-    let next = policy::admit_from_uplink(ctx, Stage::Admit.into())?;
+    let next = policy::admit_or_defer(ctx, Stage::Admit.into());
     shortcut::record_node_to_pod(ctx.skb.skb);
     Ok(next)
+}
+
+/// Continues with a received packet in `tc_balance`, which has the flow table and the schedulers.
+#[inline(always)]
+pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
+    let skb = ctx.skb.skb;
+    if next.is(Stage::PodService) {
+        next = pod_service::pick_and_send(skb, 0)?;
+    } else if next.is(Stage::Resolve) {
+        next = pick::resolve_saved()?;
+        if next.is(Stage::Forward) {
+            next = balance::send_to_backend(skb).unpack_skb_refusal()?;
+        }
+    }
+    if next.is(Stage::Deliver) {
+        next = reply::deliver(skb, true).unpack_skb()?;
+    }
+    let next = match next.stage()? {
+        Stage::DeliverError => reply::deliver_error(skb).unpack_skb()?,
+        Stage::UnknownConnection => second_chance::find_owner(ctx)?,
+        Stage::BackendGone => second_chance::redirect(ctx)?,
+        Stage::ResumeSearch => search::resume(skb)?,
+        _ => next,
+    };
+    Ok(policy::admit_or_defer_from_uplink(ctx, next)?)
 }

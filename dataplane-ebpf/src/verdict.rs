@@ -205,9 +205,11 @@ fn count(reason: u32, service: u32, bytes: u32) {
         // SAFETY: as above.
         unsafe { *drops += 1 }
     } else {
+        // `&1` would go into a section of constants, which counts as one more map.
+        let first = 1;
         // If the map is full, the drop is still counted by service and by reason, but not by the
         // pair.
-        let _ = SERVICE_DROPS.insert(&key, &1, u64::from(BPF_ANY));
+        let _ = SERVICE_DROPS.insert(&key, &first, u64::from(BPF_ANY));
     }
 }
 

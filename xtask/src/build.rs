@@ -59,6 +59,7 @@ pub(crate) fn ebpf(workspace: &Workspace, progress: &Progress) -> Result<()> {
         )?;
     }
     progress.step(format!("build: deepest stack {}", built.deepest));
+    progress.step(format!("build: maps of each program {:?}", built.maps));
     progress.step(format!("build: {}", folder.display()));
     Ok(())
 }

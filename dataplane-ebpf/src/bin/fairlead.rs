@@ -1,4 +1,4 @@
-//! A node's programs, one per hook. Each is a thin entry point into the library.
+//! A node's programs: one per hook, and those that they reach by tail calls. Each is a thin entry point into the library.
 
 #![no_std]
 #![no_main]
@@ -6,7 +6,7 @@
 use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
-    Family, alias, ingress, observe, pod, pod_service, policy, receiver, socket, uplink, verdict,
+    Family, alias, ingress, pod_service, policy, receiver, socket, tail, uplink, verdict,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -20,8 +20,7 @@ pub fn xdp_ingress(ctx: XdpContext) -> u32 {
 /// Runs on the packets that XDP passed: local delivery, decapsulation and masqueraded replies.
 #[classifier]
 pub fn tc_uplink_in(ctx: TcContext) -> i32 {
-    let next = uplink::receive(&ctx);
-    verdict::of_skb(&ctx, next.inspect(|next| observe::arrived(&ctx, *next)))
+    tail::start_at_uplink(&ctx)
 }
 
 /// Runs at an uplink's egress: routes the node's packets to remote pods, and masquerades.
@@ -33,8 +32,31 @@ pub fn tc_uplink_out(ctx: TcContext) -> i32 {
 /// Runs on every packet that a pod sends, on the host end of its veth.
 #[classifier]
 pub fn tc_from_pod(ctx: TcContext) -> i32 {
-    observe::leaving(&ctx);
-    verdict::of_skb(&ctx, pod::send(&ctx).inspect(|_| observe::left()))
+    tail::start_at_pod(&ctx)
+}
+
+/// A tail of `tc_uplink_in` and `tc_from_pod`: tracked flows, pods' services and second chances.
+#[classifier]
+pub fn tc_balance(ctx: TcContext) -> i32 {
+    tail::balance(&ctx)
+}
+
+/// A tail: nat, and other nodes' packets for a next hop.
+#[classifier]
+pub fn tc_nat(ctx: TcContext) -> i32 {
+    tail::translate(&ctx)
+}
+
+/// A tail: the policies of a packet's receiver.
+#[classifier]
+pub fn tc_admit(ctx: TcContext) -> i32 {
+    tail::admit(&ctx)
+}
+
+/// A tail: drops, resets and errors about the MTU.
+#[classifier]
+pub fn tc_refuse(ctx: TcContext) -> i32 {
+    tail::refuse(&ctx)
 }
 
 /// Runs on the packets that the host's stack sends to a pod, on the host end of its veth.

@@ -268,14 +268,7 @@ fn change_v6(ctx: &XdpContext, flow: &FlowKey, new: &Ends<'_>) -> Option<Change>
             return None;
         }
         (*ip).hop_limit -= 1;
-        set_word::<8, _>(ip, source[0]);
-        set_word::<12, _>(ip, source[1]);
-        set_word::<16, _>(ip, source[2]);
-        set_word::<20, _>(ip, source[3]);
-        set_word::<24, _>(ip, destination[0]);
-        set_word::<28, _>(ip, destination[1]);
-        set_word::<32, _>(ip, destination[2]);
-        set_word::<36, _>(ip, destination[3]);
+        Ipv6::set_addresses(ip, source, destination);
     }
     Some(change)
 }

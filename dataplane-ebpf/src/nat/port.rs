@@ -354,18 +354,17 @@ impl Translation {
         }
     }
 
-    /// Sets the translated flow to the reverse of the reply: node to backend.
+    /// Sets the translated flow to the reverse of the reply: node to backend. It writes field by
+    /// field, because a whole flow would be built on the stack.
     #[inline(always)]
     fn address_to_backend(&mut self) {
-        let reply = &self.reply;
-        self.new = FlowKey {
-            source: reply.destination,
-            destination: reply.source,
-            vpc: reply.vpc,
-            source_port_be: reply.destination_port_be,
-            destination_port_be: reply.source_port_be,
-            protocol: reply.protocol,
-            padding: [0; 3],
-        };
+        let (reply, new) = (&self.reply, &mut self.new);
+        new.source = reply.destination;
+        new.destination = reply.source;
+        new.vpc = reply.vpc;
+        new.source_port_be = reply.destination_port_be;
+        new.destination_port_be = reply.source_port_be;
+        new.protocol = reply.protocol;
+        new.padding = [0; 3];
     }
 }

@@ -8,8 +8,6 @@
 use aya_ebpf::bindings::{BPF_ANY, BPF_NOEXIST};
 use aya_ebpf::cty::c_void;
 use aya_ebpf::helpers::bpf_loop;
-use aya_ebpf::macros::map;
-use aya_ebpf::maps::PerCpuArray;
 use core::ptr;
 use fairlead_dataplane_common::maps::PORT_TURNS_MAX;
 use fairlead_dataplane_common::masquerade::{CLOSED, FLOW_UNANSWERED, HELD, OVER, claim};
@@ -17,7 +15,7 @@ use fairlead_dataplane_common::{Address, FlowEntry, FlowKey, PortPlan, PortTurn,
 
 use super::{EMPTY, reply_key, set_port};
 use crate::maps::{NAT, PORT_PLAN, PORT_TURNS, SNAT_IN, SNAT_OUT, SOURCE_PORTS};
-use crate::{atomic, kernel, lookup, node_port};
+use crate::{atomic, kernel, lookup, node_port, scratch};
 
 /// The consecutive ports that are tried before the search turns random or takes a closed flow's
 /// port.
@@ -33,7 +31,7 @@ const EXHAUSTED_ATTEMPTS: u32 = 16;
 
 /// The state of a port search. It is too large for the stack.
 #[repr(C)]
-struct Search {
+pub struct Search {
     /// The start of the search, in jiffies.
     now: u64,
     /// The flow as the pod sends it.
@@ -60,17 +58,13 @@ struct Search {
     is_further: u32,
 }
 
-/// Per-CPU scratch space for the current search.
-#[map(name = "port_search")]
-static PORT_SEARCH: PerCpuArray<Search> = PerCpuArray::with_max_entries(1, 0);
-
 /// This CPU's search.
 #[inline(always)]
 fn search() -> Option<&'static mut Search> {
-    let search = PORT_SEARCH.get_ptr_mut(0)?;
+    let scratch = scratch::get()?;
     // SAFETY: the element is this CPU's own, programs of one CPU do not interleave here, and no
     // caller keeps the reference after it returns.
-    Some(unsafe { &mut *search })
+    Some(unsafe { &mut (*scratch).port_search })
 }
 
 /// Allocates a port of `own` for `flow` and inserts both directions, counting a first packet of
@@ -85,7 +79,9 @@ fn try_allocate(own: &Address, flow: &FlowKey, bytes: u32) -> Option<u16> {
     let plan = PORT_PLAN.get(0)?;
     let search = search()?;
     search.flow = *flow;
-    search.reply = reply_key(*own, flow, 0);
+    // The two addresses are copied in turn, because each goes through the stack.
+    search.reply = reply_key(Address::UNSPECIFIED, flow, 0);
+    search.reply.destination = *own;
     let place = hash::wide(&lookup::config().ok()?.seed, &search.reply);
     let turns = Turns::of(place)?;
     (search.now, search.random) = (kernel::jiffies(), kernel::random());

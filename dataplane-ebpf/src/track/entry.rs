@@ -189,9 +189,11 @@ pub(super) fn insert(
         packets: is_counted.into(),
         bytes: if is_counted { query.bytes.into() } else { 0 },
         place: ClientPlace::default(),
-        flow: query.flow,
+        flow: FlowKey::default(),
         search: 0,
     };
+    // As a field above, the flow would be copied through the stack.
+    query.entry.flow = query.flow;
     if query.has(QUERY_STALE) {
         flow_table::remove(query.key);
     }

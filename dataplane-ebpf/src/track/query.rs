@@ -1,7 +1,5 @@
 //! The input and the result of a pick, and the per-CPU state that holds them.
 
-use aya_ebpf::macros::map;
-use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::{
     DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_DATAGRAMS,
     SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS, ServiceEntry, TrackEntry,
@@ -10,6 +8,7 @@ use fairlead_dataplane_common::{
 
 use crate::header::Tcp;
 use crate::reply::Delivery;
+use crate::scratch;
 use crate::stage::{Next, Stage};
 
 /// The packet is an ICMP error about the flow. It follows the flow entry without changing it.
@@ -60,14 +59,9 @@ pub struct Query {
     pub(super) untracked: u32,
     /// Scratch space for a new flow entry.
     pub(super) entry: TrackEntry,
-    /// The pending delivery. It has no map of its own, because a program may use only 64.
+    /// The pending delivery.
     pub delivery: Delivery,
 }
-
-/// Per-CPU scratch space for the current query. It is not pinned, because no flow's state outlives
-/// a packet here.
-#[map(name = "query")]
-static QUERY: PerCpuArray<Query> = PerCpuArray::with_max_entries(1, 0);
 
 /// The result of a [`Query`]. It fits one register, because a subprogram can return no more and
 /// further live values would spill to the stack.
@@ -82,6 +76,8 @@ impl Found {
     pub(super) const IS_PRIVATE: u64 = 1 << 25;
     /// The packet is for a node port.
     const AT_NODE_PORT: u64 = 1 << 26;
+    /// The flow got a new entry, and its service has session affinity.
+    pub(super) const SETS_AFFINITY: u64 = 1 << 27;
     /// The position of the flow's nat port.
     pub(super) const NAT_PORT_SHIFT: u32 = 32;
     /// The position of the drop reason.
@@ -254,9 +250,9 @@ impl Query {
 /// This CPU's query.
 #[inline(always)]
 pub fn current_query() -> Result<&'static mut Query, DropReason> {
-    let query = QUERY.get_ptr_mut(0).ok_or(DropReason::NoBackend)?;
+    let scratch = scratch::get().ok_or(DropReason::NoBackend)?;
     // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
-    Ok(unsafe { &mut *query })
+    Ok(unsafe { &mut (*scratch).query })
 }
 
 /// The *saved flow*: the flow of this CPU's query. Stages pass it to each other here, to save

@@ -9,7 +9,8 @@ use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal};
 use crate::{forward, lookup, reset, track};
 
-/// Picks a backend for the saved flow of an unencapsulated packet, and saves the pick.
+/// Picks a backend for the saved flow of an unencapsulated packet, and saves the pick. If the table
+/// does not decide, leaves a query for [`Stage::Resolve`].
 #[inline(never)]
 #[unsafe(export_name = "uplink_pick_backend")]
 pub extern "C" fn pick_backend(skb: *mut __sk_buff) -> Packed {
@@ -28,12 +29,9 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let found = match table.decide(ctx, frontend, packet, &flow) {
-        Some(found) => found,
-        None => {
-            pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
-            pick::resolve(frontend)?
-        }
+    let Some(found) = table.decide(ctx, frontend, packet, &flow) else {
+        pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
+        return Ok(Stage::Resolve.into());
     };
     match pick::choose(frontend, &table, found) {
         Choice::Send(pick) => {

@@ -68,6 +68,7 @@ mod route;
 mod service;
 mod socket;
 mod stats;
+mod tail;
 mod track;
 pub mod traffic;
 mod vpc;
@@ -119,6 +120,7 @@ pub use socket::{SocketKey, SocketOrigin};
 pub use stats::{
     BackendStats, DropSample, DropSampleKey, DropStats, SAMPLE_BYTES, ServiceDropKey, ServiceStats,
 };
+pub use tail::Tail;
 pub use track::{
     AffinityEntry, AffinityKey, ClientPlace, ConflictEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
     FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FragmentKey, FragmentPorts, LoadEntry, NatEntry,

@@ -1,13 +1,28 @@
-//! Reads from an object what its functions take of the stack and whom they call.
+//! Reads from an object what its functions take of the stack, whom they call, and which maps they use.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::{fs, iter};
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 
 use anyhow::{Context, Result};
-use object::{Object, ObjectSection, ObjectSymbol, RelocationTarget, SymbolKind};
+use object::{Object, ObjectSection, ObjectSymbol, RelocationTarget, SectionKind, SymbolKind};
 
-use super::stack::{Function, Place};
+/// One function of an object.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Function {
+    /// For people.
+    pub(super) name: String,
+    /// Whether it is a program's entry point.
+    pub(super) is_program: bool,
+    /// Bytes of its own frame.
+    pub(super) frame: u32,
+    /// The functions that it calls, or has the kernel call back.
+    pub(super) calls: Vec<Place>,
+    /// The names of the maps that its own instructions refer to.
+    pub(super) maps: BTreeSet<String>,
+}
+
+/// Where a function stands in its object: section and offset.
+pub(super) type Place = (usize, u64);
 
 /// The register that holds the frame's upper end.
 const FRAME_POINTER: usize = 10;
@@ -60,13 +75,12 @@ impl Instruction {
     }
 }
 
-/// The functions of the object at `path`, by place.
+/// The functions of an object, by place.
 ///
 /// # Errors
 /// It is no object, or not whole.
-pub(super) fn read(path: &Path) -> Result<BTreeMap<Place, Function>> {
-    let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    let file = object::File::parse(&*bytes).with_context(|| format!("read {}", path.display()))?;
+pub(super) fn read(object: &[u8]) -> Result<BTreeMap<Place, Function>> {
+    let file = object::File::parse(object).context("parse the eBPF object")?;
     let mut functions = BTreeMap::new();
     for symbol in file
         .symbols()
@@ -81,14 +95,36 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<Place, Function>> {
             .with_context(|| format!("{name} is not whole"))?;
         let place = (section.index().0, symbol.address());
         let targets = targets(&file, &section);
+        let range = symbol.address()..symbol.address() + symbol.size();
         let function = Function {
             name: readable(name),
+            is_program: section.name()? != ".text",
             frame: frame(code),
             calls: calls(code, place, &targets),
+            maps: section
+                .relocations()
+                .filter(|(offset, _)| range.contains(offset))
+                .filter_map(|(_, relocation)| map_of(&file, &relocation))
+                .collect(),
         };
         functions.insert(place, function);
     }
     Ok(functions)
+}
+
+/// The name of the map that a relocation refers to. The loader makes one map of each section of
+/// constants or variables.
+fn map_of(file: &object::File<'_>, relocation: &object::Relocation) -> Option<String> {
+    let RelocationTarget::Symbol(index) = relocation.target() else {
+        return None;
+    };
+    let symbol = file.symbol_by_index(index).ok()?;
+    let section = file.section_by_index(symbol.section_index()?).ok()?;
+    match section.name().ok()? {
+        _ if section.kind() == SectionKind::Text => None,
+        "maps" => Some(symbol.name().ok()?.to_owned()),
+        data => Some(data.to_owned()),
+    }
 }
 
 /// What the instructions of a section refer to, by their offsets: a symbol's place, and whether it is a

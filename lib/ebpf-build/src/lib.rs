@@ -4,17 +4,19 @@
 //! The target has no prebuilt `core`, so the compiler must have its own sources at hand
 //! (`-Zbuild-std`), and `bpf-linker` makes one object of the bitcode.
 //!
-//! An object whose programs take more stack than the oldest kernel grants is refused here, with the
-//! functions that take it: that kernel would only say that it is too much.
+//! The build refuses an object whose programs take too much stack or use too many maps, and names the
+//! functions or the maps. Its limits lie below the kernel's, which would name neither.
 
 #![forbid(unsafe_code)]
 
 mod functions;
+mod maps;
 mod stack;
 
-use std::env;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
 
@@ -45,12 +47,14 @@ pub struct Built {
     pub folder: PathBuf,
     /// The node's functions that together take most of the stack.
     pub deepest: Chain,
+    /// The number of maps that each of the node's programs uses.
+    pub maps: BTreeMap<String, usize>,
 }
 
 /// Builds objects of the work tree at `root`, [`NODE`] among them, below the target folder `target`.
 ///
 /// # Errors
-/// There is no compiler or linker for them, something does not compile, or takes too much of the stack.
+/// There is no compiler or linker for them, something does not compile, or a program exceeds a limit.
 pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
     let rustc = find_compiler()?;
     let linker = find_linker()?;
@@ -90,24 +94,22 @@ pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
     }
 
     let folder = target_dir.join(TARGET).join("release");
-    let deepest = check_stack(&folder.join(NODE))?;
-    Ok(Built { folder, deepest })
+    let path = folder.join(NODE);
+    let object = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
+    let functions = functions::read(&object)?;
+    Ok(Built {
+        folder,
+        deepest: stack::check(&functions)?,
+        maps: maps::check(&functions)?,
+    })
 }
 
-/// The deepest chain of calls in an object.
+/// The number of maps that each program of `object` uses, as [`build`] counts them.
 ///
 /// # Errors
-/// It takes more of the stack than there is.
-fn check_stack(object: &Path) -> Result<Chain> {
-    let deepest = stack::deepest(&functions::read(object)?)
-        .with_context(|| format!("{} has no function", object.display()))?;
-    if deepest.depth() > stack::CHAIN_MAX {
-        bail!(
-            "of the {} bytes of stack that Linux 6.1 grants, the programs take {deepest}",
-            stack::CHAIN_MAX
-        );
-    }
-    Ok(deepest)
+/// It is no object, or a program uses too many maps.
+pub fn count_maps(object: &[u8]) -> Result<BTreeMap<String, usize>> {
+    maps::check(&functions::read(object)?)
 }
 
 /// The first compiler that has its library's sources: `$FAIRLEAD_BPF_RUSTC`, rustup's nightly,

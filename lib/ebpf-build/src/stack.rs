@@ -4,25 +4,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Bytes that a chain of calls may take: `MAX_BPF_STACK` of linux/filter.h.
-pub(super) const CHAIN_MAX: u32 = 512;
+use anyhow::{Context, Result, ensure};
+
+use super::functions::{Function, Place};
+
+/// Bytes that a chain of calls may take. The kernel grants 512 (`MAX_BPF_STACK` of linux/filter.h).
+/// The rest is a reserve: frames grow and shrink with the compiler's version.
+const CHAIN_MAX: u32 = 448;
 /// A frame counts in steps of this many bytes, and an empty one as one step. Newer kernels count in
 /// steps of 16; the oldest that has to run the programs, 6.1, in these.
 const STEP: u32 = 32;
-
-/// One function of an object.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Function {
-    /// For people.
-    pub(super) name: String,
-    /// Bytes of its own frame.
-    pub(super) frame: u32,
-    /// The functions that it calls, or has the kernel call back.
-    pub(super) calls: Vec<Place>,
-}
-
-/// Where a function stands in its object: section and offset.
-pub(super) type Place = (usize, u64);
 
 /// Functions that call each other, the outermost first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +23,7 @@ pub struct Chain {
 
 impl Chain {
     /// Bytes that it takes.
-    pub(super) fn depth(&self) -> u32 {
+    fn depth(&self) -> u32 {
         self.frames.iter().map(|(_, frame)| counted(*frame)).sum()
     }
 }
@@ -53,9 +44,24 @@ fn counted(frame: u32) -> u32 {
     frame.max(1).next_multiple_of(STEP)
 }
 
+/// The deepest chain of an object's functions.
+///
+/// # Errors
+/// It takes more than [`CHAIN_MAX`].
+pub(super) fn check(functions: &BTreeMap<Place, Function>) -> Result<Chain> {
+    let deepest = deepest(functions).context("the eBPF object has no function")?;
+    ensure!(
+        deepest.depth() <= CHAIN_MAX,
+        "an eBPF program may take {CHAIN_MAX} bytes of stack, and one takes {deepest}; each frame \
+         counts in steps of {STEP}. Call these functions in sequence, or move their data to \
+         dataplane-ebpf/src/scratch.rs"
+    );
+    Ok(deepest)
+}
+
 /// The chain that takes most; the first by place among equals. Nothing if there is no function.
 /// Functions do not call themselves, by whatever detour: the verifier refuses that.
-pub(super) fn deepest(functions: &BTreeMap<Place, Function>) -> Option<Chain> {
+fn deepest(functions: &BTreeMap<Place, Function>) -> Option<Chain> {
     let mut known = BTreeMap::new();
     let chains = functions
         .keys()
@@ -112,6 +118,7 @@ mod tests {
                 name: (*name).to_owned(),
                 frame: *frame,
                 calls: calls.iter().map(|callee| place(callee)).collect(),
+                ..Function::default()
             };
             (place(name), function)
         };
@@ -158,6 +165,15 @@ mod tests {
             ],
             "224 bytes: second (100) > shared (50) > last (20)",
         );
+    }
+
+    #[test]
+    fn chain_beyond_448_bytes_is_refused_with_its_functions() {
+        let with = |frame| super::check(&table(&[("entry", 8, &["inner"]), ("inner", frame, &[])]));
+        assert_eq!(with(416).unwrap().depth(), 448);
+        let refusal = with(417).unwrap_err().to_string();
+        let chain = "480 bytes: entry (8) > inner (417)";
+        assert!(refusal.contains(chain), "{refusal}");
     }
 
     #[test]

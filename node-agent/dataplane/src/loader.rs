@@ -15,6 +15,7 @@ mod programs;
 mod sizes;
 mod source_ports;
 mod succession;
+mod tails;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -42,6 +43,7 @@ pub use error::Error;
 pub use open_maps::open_object;
 pub use programs::Programs;
 pub use sizes::default_capacities;
+pub(crate) use programs::load_program;
 pub(crate) use source_ports::local_ports;
 
 /// Where a node's programs are attached and everything is pinned.
@@ -184,6 +186,7 @@ impl Loaded {
             .filter(|folder| *folder != own)
             .collect();
         for other in &others {
+            tails::share(&other.programs(), &own.programs())?;
             self.links.adopt(&other.links())?;
         }
         let adopted = self.tables.flows.adopt();
@@ -206,6 +209,7 @@ impl Loaded {
     /// Puts the programs at all hooks. Tries XDP only on the uplinks in `with_xdp`.
     fn attach(&mut self, with_xdp: &[String]) -> Result<(), Error> {
         let programs = &self.programs;
+        tails::pin(&programs.ebpf, &self.place.folder().programs())?;
         let cgroup = File::open(&self.place.cgroup).map_err(files("open", &self.place.cgroup))?;
         let mut hooks = Vec::new();
         for uplink in &self.place.uplinks {

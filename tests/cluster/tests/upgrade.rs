@@ -55,38 +55,50 @@ fn member_serves_earlier_objects_and_allocates_beside_them() {
 }
 
 #[test]
-fn agent_keeps_the_flows_and_pods_of_an_earlier_version() {
-    with_recording("upgrade-agent", |cluster| {
-        recording::read::<Maps>(cluster, "maps.json")?.pin(&cluster.layout().node_pins(NODE))?;
-        cluster.restart(NODE)?;
-        cluster.wait_for(Deadline::seconds(90), "an answer of the agent", || {
-            ask_agent(cluster, "status").map(Some)
-        })?;
-        let flows: Vec<Flow> = recording::read(cluster, "flows.json")?;
-        let resumed = flows
-            .into_iter()
-            .map(|flow| Connection::resume(cluster, flow));
-        let mut connections = resumed.collect::<Result<Vec<_>>>()?;
-        let mut exchange = || connections.iter_mut().try_for_each(Connection::exchange);
-        exchange().context("before the control plane is back")?;
-        let recorded: Vec<Value> = recording::read(cluster, "objects.json")?;
-        check_names(cluster, &recorded)?;
+fn agent_keeps_the_flows_and_pods_of_schema_version_8() {
+    with_recording("upgrade-agent-8", |cluster| check_agent(cluster, 8));
+}
 
-        start_member(cluster)?;
-        for pod in recorded.iter().filter(|object| object["kind"] == "Pod") {
-            check_restarted(cluster, pod)?;
-        }
-        let kubectl = cluster.kubectl()?;
-        kubectl.ok("scale -n shop deployment/web --replicas 3")?;
-        kubectl.ok("rollout status -n shop deployment/web --timeout=60s")?;
-        check_distinct(cluster, "pods", ".status.podIPs[*].ip")?;
-        assert_eq!(
-            list(cluster, "replicasets")?.len(),
-            2,
-            "the upgrade began a rollout"
-        );
-        exchange().context("after the agent has applied a whole state")
+#[test]
+fn agent_keeps_the_flows_and_pods_of_schema_version_9() {
+    with_recording("upgrade-agent-9", |cluster| {
+        recording::unpack(cluster, "maps-9.tar.gz")?;
+        check_agent(cluster, 9)
     });
+}
+
+/// Starts the agent on the unpacked maps, which are of schema `version`, and then the control plane.
+fn check_agent(cluster: &mut Cluster, version: u32) -> Result<()> {
+    let pins = cluster.layout().node_pins(NODE);
+    recording::read::<Maps>(cluster, "maps.json")?.pin(&pins, version)?;
+    cluster.restart(NODE)?;
+    cluster.wait_for(Deadline::seconds(90), "an answer of the agent", || {
+        ask_agent(cluster, "status").map(Some)
+    })?;
+    let flows: Vec<Flow> = recording::read(cluster, "flows.json")?;
+    let resumed = flows
+        .into_iter()
+        .map(|flow| Connection::resume(cluster, flow));
+    let mut connections = resumed.collect::<Result<Vec<_>>>()?;
+    let mut exchange = || connections.iter_mut().try_for_each(Connection::exchange);
+    exchange().context("before the control plane is back")?;
+    let recorded: Vec<Value> = recording::read(cluster, "objects.json")?;
+    check_names(cluster, &recorded)?;
+
+    start_member(cluster)?;
+    for pod in recorded.iter().filter(|object| object["kind"] == "Pod") {
+        check_restarted(cluster, pod)?;
+    }
+    let kubectl = cluster.kubectl()?;
+    kubectl.ok("scale -n shop deployment/web --replicas 3")?;
+    kubectl.ok("rollout status -n shop deployment/web --timeout=60s")?;
+    check_distinct(cluster, "pods", ".status.podIPs[*].ip")?;
+    assert_eq!(
+        list(cluster, "replicasets")?.len(),
+        2,
+        "the upgrade began a rollout"
+    );
+    exchange().context("after the agent has applied a whole state")
 }
 
 fn with_recording(name: &str, test: impl FnOnce(&mut Cluster) -> Result<()>) {

@@ -8,6 +8,7 @@ use packet_tests::frame::{NETWORK, OWN_MAC, arp};
 use packet_tests::{CLIENT, CLIENT_V6, NODE_1, VIP, VIP_V6, Verdict, World, frame_v6};
 
 const XDP: &str = "xdp_ingress";
+const IN: &str = "tc_uplink_in";
 const ASKER_MAC: [u8; 6] = [0x02, 0, 0, 0, 2, 0x10];
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
@@ -23,6 +24,16 @@ fn world() -> Option<World> {
     world.announce(VIP.into());
     world.announce(VIP_V6.into());
     Some(world)
+}
+
+/// Asserts that XDP and then TC pass a frame on unchanged.
+#[track_caller]
+fn assert_passes(world: &mut World, frame: &[u8]) {
+    for program in [XDP, IN] {
+        let outcome = world.run(program, frame);
+        assert_eq!(outcome.verdict, Verdict::Pass, "{program}");
+        assert_eq!(outcome.frame, frame, "{program}");
+    }
 }
 
 /// The group that solicitations for `target` go to (RFC 4291 §2.7.1).
@@ -106,9 +117,7 @@ fn vip_that_another_node_announces_is_not_answered_for() {
         arp(REPLY, ASKER_MAC, VIP, VIP),
     ];
     for frame in frames {
-        let outcome = world.run(XDP, &frame);
-        assert_eq!(outcome.verdict, Verdict::Pass);
-        assert_eq!(outcome.frame, frame);
+        assert_passes(&mut world, &frame);
     }
     assert_eq!(world.conflict(VIP.into()), None);
 }
@@ -225,7 +234,7 @@ fn somebody_else_who_announces_a_vip_is_noted() {
         advertisement(&own),
         advertisement(&[]),
     ] {
-        assert_eq!(world.run(XDP, &frame).verdict, Verdict::Pass);
+        assert_passes(&mut world, &frame);
     }
     assert_eq!(world.conflict(VIP.into()), None);
     assert_eq!(world.conflict(VIP_V6.into()), None);
@@ -235,15 +244,12 @@ fn somebody_else_who_announces_a_vip_is_noted() {
         arp(REPLY, ASKER_MAC, VIP, VIP),
         arp(REQUEST, ASKER_MAC, VIP, CLIENT),
     ] {
-        assert_eq!(world.run(XDP, &frame).verdict, Verdict::Pass);
+        assert_passes(&mut world, &frame);
         let conflict = world.conflict(VIP.into()).expect("noted");
         assert_eq!(conflict.mac, ASKER_MAC);
         assert_ne!(conflict.seen_jiffies, 0);
     }
-    assert_eq!(
-        world.run(XDP, &advertisement(&option)).verdict,
-        Verdict::Pass
-    );
+    assert_passes(&mut world, &advertisement(&option));
     let conflict = world.conflict(VIP_V6.into()).expect("noted");
     assert_eq!(conflict.mac, ASKER_MAC);
     assert_eq!(world.counter(Counter::NeighbourAnswered), 0);

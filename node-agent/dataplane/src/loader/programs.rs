@@ -10,22 +10,27 @@ use std::thread;
 use aya::Ebpf;
 use aya::maps::Map;
 use aya::programs::{Program, ProgramError};
-use fairlead_dataplane_common::maps;
+use fairlead_dataplane_common::{Tail, maps};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::source_ports::SourcePorts;
 
 use super::error::Error;
 use super::open_maps::{self, open_object, replace_pin};
 use super::source_ports::local_ports;
+use super::tails;
 use crate::maps::{EventMaps, Tables};
 
 /// All programs, ordered by verification time, slowest first.
-const PROGRAMS: [&str; 13] = [
+const PROGRAMS: [&str; 17] = [
     "tc_from_pod",
     "tc_uplink_in",
     "xdp_ingress",
+    Tail::Balance.program(),
+    Tail::Nat.program(),
     "tc_uplink_out",
     "tc_to_pod",
+    Tail::Admit.program(),
+    Tail::Refuse.program(),
     "sock_connect4",
     "sock_connect6",
     "sock_sendmsg4",
@@ -81,7 +86,7 @@ impl Programs {
             .collect::<Result<_, Error>>()?;
         let waiting = Mutex::new(programs.into_iter());
         let next = || waiting.lock().expect("nobody panics with it").next();
-        let load_waiting = || {
+        let load_waiting = || -> Result<(), Error> {
             while let Some((name, program)) = next() {
                 load(name, program)?;
             }
@@ -94,7 +99,8 @@ impl Programs {
             loaders
                 .into_iter()
                 .try_for_each(|loader| loader.join().expect("loading does not panic"))
-        })
+        })?;
+        tails::fill(&mut self.ebpf)
     }
 
     /// Takes the flow event maps; a second call fails. They belong to this instance alone, so
@@ -112,11 +118,7 @@ impl Programs {
 
     /// Returns the named program, loading it if necessary.
     pub fn get_mut(&mut self, name: &'static str) -> Result<&mut Program, Error> {
-        let program = self.ebpf.program_mut(name).ok_or(Error::Absent { name })?;
-        if program.fd().is_err() {
-            load(name, program)?;
-        }
-        Ok(program)
+        load_program(&mut self.ebpf, name)
     }
 
     pub(super) fn fd(&self, name: &'static str) -> Result<BorrowedFd<'_>, Error> {
@@ -128,13 +130,33 @@ impl Programs {
         Ok(fd.as_fd())
     }
 
-    /// Pins the programs in `directory`, in place of their predecessors, for tools to find.
+    /// Pins the programs in `directory`, in place of their predecessors, for tools to find. They
+    /// must be at all their hooks, because this also lets go of the predecessors' tails.
     pub(super) fn pin(&self, directory: &Path) -> Result<(), Error> {
         for name in PROGRAMS {
             replace_pin(self.fd(name)?, directory, name)?;
         }
-        Ok(())
+        tails::unpin_earlier(&self.ebpf, directory)
     }
+}
+
+/// Returns the named program of `ebpf`. Loads it if necessary, with the tails that it calls.
+pub(crate) fn load_program<'a>(
+    ebpf: &'a mut Ebpf,
+    name: &'static str,
+) -> Result<&'a mut Program, Error> {
+    let is_loaded = ebpf.program(name).is_some_and(|found| found.fd().is_ok());
+    if !is_loaded && Tail::CALLERS.contains(&name) {
+        for tail in Tail::ALL {
+            load_program(ebpf, tail.program())?;
+        }
+        tails::fill(ebpf)?;
+    }
+    let program = ebpf.program_mut(name).ok_or(Error::Absent { name })?;
+    if !is_loaded {
+        load(name, program)?;
+    }
+    Ok(program)
 }
 
 fn load(name: &'static str, program: &mut Program) -> Result<(), Error> {
@@ -150,4 +172,25 @@ fn load(name: &'static str, program: &mut Program) -> Result<(), Error> {
         name,
         source: Box::new(source),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::object;
+
+    #[test]
+    fn build_counts_each_programs_maps_as_the_kernel_does() {
+        if testbed::skip_without_programs(object::embedded().is_ok()) {
+            return;
+        }
+        let object = object::embedded().unwrap();
+        let (programs, _tables) = Programs::load(object, None).unwrap();
+        let count = |(name, program): (&str, &Program)| {
+            let maps = program.info().unwrap().map_ids().unwrap().unwrap();
+            (name.to_owned(), maps.len())
+        };
+        let by_kernel: BTreeMap<_, _> = programs.ebpf.programs().map(count).collect();
+        assert_eq!(by_kernel, fairlead_ebpf_build::count_maps(object).unwrap());
+    }
 }

@@ -125,7 +125,7 @@ pub(super) fn remove_directory(path: &Path) -> Result<(), Error> {
 }
 
 /// The names in a directory; none if it is not there.
-fn names(directory: &Path) -> Result<Vec<String>, Error> {
+pub(super) fn names(directory: &Path) -> Result<Vec<String>, Error> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -233,18 +233,7 @@ impl Rehearsal {
             .load(object)
             .map_err(|error| Error::Load(loader::Error::Load(Box::new(error))))?;
         for &name in hook.programs() {
-            let program = ebpf
-                .program_mut(name)
-                .ok_or(Error::Load(loader::Error::Absent { name }))?;
-            let loaded = match program {
-                Program::Xdp(program) => program.load(),
-                Program::SchedClassifier(program) => program.load(),
-                _ => return Err(Error::Load(loader::Error::Absent { name })),
-            };
-            loaded.map_err(|source| {
-                let source = Box::new(source);
-                Error::Load(loader::Error::Program { name, source })
-            })?;
+            loader::load_program(&mut ebpf, name).map_err(Error::Load)?;
         }
         for name in [maps::FLOW_TAGS, maps::FLOW_SPILLS] {
             let mut words: Array<_, u64> = take(&mut ebpf, name)?;

@@ -33,9 +33,9 @@ struct Clocks {
 }
 
 impl Maps {
-    /// Creates all maps below a node's directory on the bpffs.
-    pub(crate) fn pin(&self, bpffs: &Path) -> Result<()> {
-        let folder = bpffs.join("v8/maps");
+    /// Creates all maps below a node's directory on the bpffs, in the folder of schema `version`.
+    pub(crate) fn pin(&self, bpffs: &Path, version: u32) -> Result<()> {
+        let folder = bpffs.join(format!("v{version}/maps"));
         fs::create_dir_all(&folder)?;
         let now = Clocks::now()?;
         for map in &self.maps {
@@ -68,7 +68,14 @@ impl Map {
     /// Gives a flow the age that it had in the recording. The clocks restart with each boot.
     fn shift_timestamp(&self, value: &mut [u8], then: Clocks, now: Clocks) -> Result<()> {
         let (offset, then, now) = match self.name.as_str() {
-            "flows" => (16, then.jiffies, now.jiffies),
+            "flow_heads" => {
+                // A head keeps the lower half of the clock.
+                let stamp: &mut [u8; 4] = (&mut value[12..]).try_into()?;
+                let shift = now.jiffies.wrapping_sub(then.jiffies) as u32;
+                *stamp = u32::from_le_bytes(*stamp).wrapping_add(shift).to_le_bytes();
+                return Ok(());
+            }
+            "flows" | "flow_cells" => (16, then.jiffies, now.jiffies),
             "replies" | "newcomers" | "snat_in" | "snat_out" => (24, then.jiffies, now.jiffies),
             "nat" => (48, then.jiffies, now.jiffies),
             "policy_flows" => (8, then.nanoseconds, now.nanoseconds),

@@ -29,14 +29,7 @@ struct Pod {
 /// Restores both data directories, the hosts' MAC addresses and the pods' networks.
 pub(crate) fn restore(cluster: &Cluster) -> Result<()> {
     let layout = cluster.layout();
-    let archive = cluster
-        .workspace()
-        .root()
-        .join("tests/cluster/tests/upgrade/testdata/state.tar.gz");
-    run(Command::new("tar")
-        .arg("-xzf")
-        .arg(archive)
-        .current_dir(layout.folder()))?;
+    unpack(cluster, "state.tar.gz")?;
     extend_certificates(layout.folder())?;
     for (folder, host) in [("control", MEMBER), ("agent", NODE)] {
         fs::rename(layout.folder().join(folder), layout.data(host))?;
@@ -50,6 +43,18 @@ pub(crate) fn restore(cluster: &Cluster) -> Result<()> {
     }
     let pods: Vec<Pod> = read(cluster, "pods.json")?;
     pods.iter().try_for_each(|pod| pod.connect(cluster))
+}
+
+/// Unpacks an archive of `testdata/` in the cluster's folder, over any files of the same names.
+pub(crate) fn unpack(cluster: &Cluster, archive: &str) -> Result<()> {
+    let testdata = cluster
+        .workspace()
+        .root()
+        .join("tests/cluster/tests/upgrade/testdata");
+    run(Command::new("tar")
+        .arg("-xzf")
+        .arg(testdata.join(archive))
+        .current_dir(cluster.layout().folder()))
 }
 
 /// Reads a JSON file of the unpacked archive.

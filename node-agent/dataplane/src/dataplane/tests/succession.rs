@@ -12,7 +12,7 @@ use std::time::Instant;
 use aya::maps::{Map, MapData};
 use fairlead_dataplane_common::flow_table::Home;
 use fairlead_dataplane_common::flow_table::spill::Spill;
-use fairlead_dataplane_common::{FlowEntry, FlowKey, TrackEntry};
+use fairlead_dataplane_common::{FlowEntry, FlowKey, Tail, TrackEntry};
 use fairlead_plan::entries::range_of;
 use fairlead_proto::node::{BackendState, Protocol};
 use testbed::PinnedMap;
@@ -240,6 +240,13 @@ impl Served {
         attachments.unwrap()
     }
 
+    /// The number of arrays of tails that are pinned for `version`.
+    fn arrays_of_tails(&self, version: u32) -> usize {
+        let pins = fs::read_dir(self.folder(version).join("programs")).unwrap();
+        let names = pins.map(|pin| pin.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| name.starts_with(Tail::MAP)).count()
+    }
+
     /// The versions that have something pinned.
     fn versions(&self) -> Vec<u32> {
         [OLD, NEW]
@@ -409,6 +416,42 @@ fn takeover_cut_short_is_finished_by_the_next_agent_of_either_version() {
     }
 }
 
+/// The tracked datagrams need a tail call, and the kernel empties an array of tails that lost its pin.
+#[test]
+fn programs_whose_links_have_moved_keep_their_tails() {
+    let Some(served) = Served::new(Tc::of_kernel()) else {
+        return;
+    };
+    served.under_traffic(|| {
+        served.fixture.agent(async |config| {
+            // The takeover opens the cgroup after it has moved the links, and before it replaces a
+            // program.
+            let place = Place {
+                version: NEW,
+                cgroup: served.folder(NEW).join("absent"),
+                ..config.place()
+            };
+            let mut loaded = Loaded::open(&place).unwrap();
+            loaded.take_over().unwrap_err();
+        });
+        assert_eq!(served.attachments(OLD), Attachments::new());
+        // This agent discards the pins of its own version, whose programs still serve.
+        served.succeed(OLD, NEW, 6);
+    });
+    assert_eq!(served.arrays_of_tails(OLD), 1);
+}
+
+#[test]
+fn restarted_agent_replaces_the_tails_without_a_packet_lost() {
+    let Some(served) = Served::new(Tc::of_kernel()) else {
+        return;
+    };
+    served.under_traffic(|| {
+        life(&served.fixture, OLD, async |_| served.is_served().await);
+    });
+    assert_eq!(served.arrays_of_tails(OLD), 1);
+}
+
 #[test]
 fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
     /// The key of a flow entry.
@@ -482,7 +525,7 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
     });
 }
 
-/// The cluster tests start from a recording of version 8. This test covers what a recording cannot
+/// The cluster tests start from recordings of versions 8 and 9. This test covers what a recording cannot
 /// hold: programs that still serve, and add entries, while the next version starts.
 #[test]
 fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
