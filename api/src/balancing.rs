@@ -17,7 +17,7 @@ pub const SCHEDULER: &str = "net.fairlead.io/scheduler";
 pub const FORWARDING: &str = "net.fairlead.io/forwarding";
 /// How packets for real servers outside the cluster are encapsulated.
 pub const TUNNEL: &str = "net.fairlead.io/tunnel";
-/// Whether every flow is noted.
+/// Whether every flow is tracked.
 pub const TRACKING: &str = "net.fairlead.io/tracking";
 /// How long a noted flow lives after its last packet: `established=900s,fin=120s,udp=300s`.
 pub const TIMEOUTS: &str = "net.fairlead.io/timeouts";

@@ -1,18 +1,18 @@
-//! Limits on new flow entries. See [`fairlead_dataplane_common::noting`].
+//! Limits on new flow entries. See [`fairlead_dataplane_common::flow_limits`].
 
+use fairlead_dataplane_common::flow_limits::{has_room, window};
 use fairlead_dataplane_common::maps::SERVICES_MAX;
-use fairlead_dataplane_common::noting::{has_room, window};
-use fairlead_dataplane_common::{Counter, NotedEntry};
+use fairlead_dataplane_common::{Counter, FlowCount};
 
-use crate::maps::NOTED;
+use crate::maps::FLOW_COUNTS;
 use crate::{atomic, flow_table, kernel, lookup, stats};
 
 /// The entry counters of all services together, and of the service at `index` in `services`.
 #[inline(always)]
-fn counters(index: u32) -> Option<[*mut NotedEntry; 2]> {
+fn counters(index: u32) -> Option<[*mut FlowCount; 2]> {
     Some([
-        NOTED.get_ptr_mut(NotedEntry::OF_ALL)?,
-        NOTED.get_ptr_mut(NotedEntry::of_service(index % SERVICES_MAX))?,
+        FLOW_COUNTS.get_ptr_mut(FlowCount::OF_ALL)?,
+        FLOW_COUNTS.get_ptr_mut(FlowCount::of_service(index % SERVICES_MAX))?,
     ])
 }
 
@@ -33,16 +33,16 @@ fn limit(index: u32) -> Option<Counter> {
     if share != 0 && !has_room(flow_table::capacity(), all_flows, own_flows, share) {
         return Some(Counter::FlowShareFull);
     }
-    if config.notes_per_window == 0 {
+    if config.entries_per_window == 0 {
         return None;
     }
     let now = window(kernel::coarse_ns());
     let (all, own) = (in_window(all, now), in_window(own, now));
     let share = if share == 0 { 100 } else { share };
-    if has_room(config.notes_per_window, all, own, share) {
+    if has_room(config.entries_per_window, all, own, share) {
         None
     } else {
-        Some(Counter::NotesTooFast)
+        Some(Counter::FlowRateExceeded)
     }
 }
 
@@ -64,7 +64,7 @@ pub fn count(index: u32) {
 /// The number of entries added in the window `now`. CPUs that race at the start of a window may
 /// lose a few counts.
 #[inline(always)]
-fn in_window(entry: *mut NotedEntry, now: u32) -> u32 {
+fn in_window(entry: *mut FlowCount, now: u32) -> u32 {
     // SAFETY: a live map element; words are read and written whole.
     unsafe {
         if (*entry).window != now {

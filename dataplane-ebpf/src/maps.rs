@@ -8,18 +8,19 @@ use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHas
 use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS, spill};
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
-    FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_EVENTS_SIZE, FLOWS_MAX, FRAGMENTS_MAX,
-    FRONTEND_BUCKETS, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX, NEXT_HOPS_MAX, NODES_MAX,
-    NOTED_MAX, PODS_MAX, POLICIES_MAX, POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX, POLICY_FLOWS_MAX,
-    PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX, ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SNAT_MAX,
-    SOCKETS_MAX, SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX,
+    FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_COUNTS_MAX, FLOW_EVENTS_SIZE, FLOWS_MAX,
+    FRAGMENTS_MAX, FRONTEND_BUCKETS, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX,
+    NEXT_HOPS_MAX, NODES_MAX, PODS_MAX, POLICIES_MAX, POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX,
+    POLICY_FLOWS_MAX, PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX, ROUTES_MAX, SERVICE_DROPS_MAX,
+    SERVICES_MAX, SNAT_MAX, SOCKETS_MAX, SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX,
+    VIP_PREFIXES_MAX, VPCS_MAX,
 };
 use fairlead_dataplane_common::recent::{self, RecentCount};
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
-    ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowEntry,
-    FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry, NextHop,
-    NodeEntry, NotedEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
+    ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowCount,
+    FlowEntry, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry,
+    NextHop, NodeEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry, VipPrefix,
 };
@@ -168,7 +169,7 @@ pub static RECENT: Array<u64> = Array::with_max_entries(recent::words(FLOW_CAPAC
 
 /// The number of marks in `recent`: first the total, then by service slot.
 #[map(name = "recent_counts")]
-pub static RECENT_COUNTS: Array<RecentCount> = Array::with_max_entries(NOTED_MAX, 0);
+pub static RECENT_COUNTS: Array<RecentCount> = Array::with_max_entries(FLOW_COUNTS_MAX, 0);
 
 /// A nat flow's reply direction to its client.
 #[map(name = "nat")]
@@ -237,7 +238,7 @@ pub static LOADS: Array<LoadEntry> = Array::with_max_entries(BACKENDS_MAX, 0);
 
 /// The number of flow entries: first the total, then by service slot.
 #[map(name = "noted")]
-pub static NOTED: Array<NotedEntry> = Array::with_max_entries(NOTED_MAX, 0);
+pub static FLOW_COUNTS: Array<FlowCount> = Array::with_max_entries(FLOW_COUNTS_MAX, 0);
 
 /// The interfaces that packets for VIPs arrive on.
 #[map(name = "uplinks")]

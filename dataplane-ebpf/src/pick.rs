@@ -7,8 +7,8 @@ use core::hint;
 use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EXTERNAL,
     FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK, NODE_LOCAL,
-    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_NAT,
-    SERVICE_NOTED, SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH,
+    SERVICE_ALL_TRACKED, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL,
+    SERVICE_NAT, SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH,
     SERVICE_SOURCE_RANGES, ServiceEntry, hash,
 };
 
@@ -118,7 +118,7 @@ impl TableRead {
         // With another hash, the element is not that of the packet's slot.
         let has_moved = obstacles & LUT_STATE_MASK != 0 && obstacles & OTHER_HASH == 0;
         obstacles & NEEDS_MORE == 0
-            && (obstacles & SERVICE_NOTED != 0 || has_moved)
+            && (obstacles & SERVICE_ALL_TRACKED != 0 || has_moved)
             && self.element != LUT_EMPTY
     }
 }

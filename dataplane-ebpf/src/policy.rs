@@ -15,9 +15,9 @@ use aya_ebpf::programs::TcContext;
 use core::mem;
 use fairlead_dataplane_common::{
     BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT, CONFIG_NODE_SUBJECT, DropReason, EndpointKey,
-    FLOW_OUTSIDE, FlowKey, POD_SUBJECT, PodEntry, PolicyFlow, PolicyKey, PolicyValue, RULE_DENIED,
-    RuleKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry,
-    WAY_ANYONE, WAY_CLASS, WAY_EGRESS, WAY_IDENTITY, protocol,
+    FLOW_OUTSIDE, FlowKey, POD_SUBJECT, POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS,
+    POLICY_PEER_IDENTITY, PodEntry, PolicyFlow, PolicyKey, PolicyValue, RULE_DENIED, RuleKey,
+    SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, protocol,
 };
 
 use crate::frame::{Frame, pull};
@@ -259,11 +259,11 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         };
     }
     let is_egress = begun_by == BEGUN_BY_SUBJECT;
-    let (isolated, way, port_be, reason) = if is_egress {
+    let (isolated, flags, port_be, reason) = if is_egress {
         let port_be = flow.destination_port_be;
         (
             SUBJECT_ISOLATED_EGRESS,
-            WAY_EGRESS,
+            POLICY_EGRESS,
             port_be,
             DropReason::PolicyEgress,
         )
@@ -280,7 +280,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         let key = PolicyKey {
             subject: subject.identity,
             peer: [0; 2],
-            way,
+            flags,
             protocol: flow.protocol,
             port_be,
         };
@@ -303,21 +303,21 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
 /// The rule that allows `flow`. This function fills in the peer of `key`.
 #[inline(always)]
 fn rule(mut key: PolicyKey, flow: &FlowKey) -> Option<PolicyValue> {
-    let way = key.way;
-    key.way = way | WAY_ANYONE;
+    let flags = key.flags;
+    key.flags = flags | POLICY_PEER_ANY;
     if let Some(rule) = POLICIES.get(Key::new(PolicyKey::BITS, key)) {
         return Some(*rule);
     }
     let peer = flow.destination;
     if let Some(identity) = identity(flow) {
-        key.way = way | WAY_IDENTITY;
+        key.flags = flags | POLICY_PEER_IDENTITY;
         key.peer = identity;
         if let Some(rule) = POLICIES.get(Key::new(PolicyKey::BITS, key)) {
             return Some(*rule);
         }
     }
     key.peer = *POLICY_BLOCKS.get(Key::new(128, peer))?;
-    key.way = way | WAY_CLASS;
+    key.flags = flags | POLICY_PEER_CLASS;
     POLICIES.get(Key::new(PolicyKey::BITS, key)).copied()
 }
 

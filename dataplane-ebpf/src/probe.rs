@@ -50,13 +50,13 @@ fn try_receive<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     }
     match u16::from_be(probe.kind_be) {
         // A request gets one unicast reply, so probes cannot amplify traffic.
-        Probe::REQUEST if probe.answer_to[0] & GROUP == 0 => {
+        Probe::REQUEST if probe.reply_to[0] & GROUP == 0 => {
             // SAFETY: as above.
             unsafe { write_reply(ethernet, message, probe, config) };
             Ok(frame.send_back())
         }
         // Consume the reply. If it passed, the interface would count it as dropped.
-        Probe::ANSWER if is_awaited(from, probe.nonce) => Ok(F::CONSUMED),
+        Probe::REPLY if is_awaited(from, probe.nonce) => Ok(F::CONSUMED),
         _ => Ok(F::PASS),
     }
 }
@@ -70,8 +70,8 @@ fn try_receive<F: Frame>(frame: &F) -> Result<u32, DropReason> {
 unsafe fn write_reply(ethernet: *mut Ethernet, message: *mut Probe, probe: Probe, config: &Config) {
     // SAFETY: the caller guarantees a valid pointer.
     unsafe {
-        Ethernet::readdress(ethernet, probe.answer_to, mac::of_node(config.node_id));
-        *message = probe.answer();
+        Ethernet::readdress(ethernet, probe.reply_to, mac::of_node(config.node_id));
+        *message = probe.reply();
     }
     stats::count(Counter::ProbeAnswered);
 }
@@ -88,8 +88,8 @@ fn is_awaited(from: u32, nonce: u32) -> bool {
         if (*entry).nonce != nonce {
             return false;
         }
-        (*entry).is_answered = 1;
+        (*entry).has_reply = 1;
     }
-    stats::count(Counter::ProbeNoted);
+    stats::count(Counter::ProbeReplyReceived);
     true
 }

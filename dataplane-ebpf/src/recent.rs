@@ -1,9 +1,9 @@
 //! Reads and writes the filter of recent flows. See [`fairlead_dataplane_common::recent`].
 
 use aya_ebpf::Global;
-use fairlead_dataplane_common::noting::has_room;
+use fairlead_dataplane_common::flow_limits::has_room;
 use fairlead_dataplane_common::recent::{Mark, period, periods_per_jiffy};
-use fairlead_dataplane_common::{Counter, NotedEntry, ServiceEntry};
+use fairlead_dataplane_common::{Counter, FlowCount, ServiceEntry};
 
 use crate::maps::{RECENT, RECENT_COUNTS};
 use crate::{atomic, flow_table, kernel, lookup, stats};
@@ -46,8 +46,8 @@ fn try_mark(key: u64, service_index: u32) -> Option<bool> {
     }
     let marked = mark.added_to(word);
     let is_new = !has_mark(key, now.wrapping_sub(1));
-    let all = count(NotedEntry::OF_ALL, now, is_new)?;
-    let own = NotedEntry::of_service(ServiceEntry::slot(service_index));
+    let all = count(FlowCount::OF_ALL, now, is_new)?;
+    let own = FlowCount::of_service(ServiceEntry::slot(service_index));
     let own = count(own, now, is_new)?;
     let share = u32::from(lookup::config().ok()?.service_share_percent);
     // SAFETY: all three are aligned words of live map elements. Momentary counts suffice.

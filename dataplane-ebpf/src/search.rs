@@ -17,7 +17,7 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::cty::c_void;
 use aya_ebpf::helpers::bpf_loop;
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::noting::window;
+use fairlead_dataplane_common::flow_limits::window;
 use fairlead_dataplane_common::{
     BackendEntry, Config, Counter, DropReason, FLOW_GUESSED, FlowKey, LUT_SLOT_MASK, NODE_LOCAL,
     TrackEntry, hash,

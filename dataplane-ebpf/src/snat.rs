@@ -9,7 +9,7 @@ use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::maps::{
     SNAT_PORT_MAX, SNAT_PORT_MIN, SOURCE_PORT_MIN, USUAL_PORT_MIN,
 };
-use fairlead_dataplane_common::masquerade::{FLOW_UNANSWERED, answered, asked};
+use fairlead_dataplane_common::masquerade::{FLOW_UNREPLIED, after_reply, after_request};
 use fairlead_dataplane_common::{Address, DropReason, FlowEntry, FlowKey, ROUTE_PODS, protocol};
 
 pub use self::port::{Search, Turns};
@@ -132,7 +132,7 @@ fn keeps_port(
     }
     entry.seen_jiffies = seen_jiffies;
     if tcp_flags & (Tcp::SYN | Tcp::FIN | Tcp::RST) != 0 {
-        entry.marks = asked(entry.marks, tcp_flags);
+        entry.marks = after_request(entry.marks, tcp_flags);
     }
     true
 }
@@ -170,8 +170,8 @@ fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, Drop
     let (pod, vpc) = unsafe {
         reply::record_packet(entry, ctx.length());
         let marks = (*entry).marks;
-        if marks & FLOW_UNANSWERED != 0 || packet.tcp_flags & (Tcp::FIN | Tcp::RST) != 0 {
-            (*entry).marks = answered(marks, packet.tcp_flags);
+        if marks & FLOW_UNREPLIED != 0 || packet.tcp_flags & (Tcp::FIN | Tcp::RST) != 0 {
+            (*entry).marks = after_reply(marks, packet.tcp_flags);
         }
         let pod = Peer {
             address: (*entry).address,

@@ -40,8 +40,8 @@ pub fn reply(slot: u32, id: u32, bytes: u32) {
     if let Some(stats) = BACKEND_STATS.get_ptr_mut(slot) {
         // SAFETY: as above.
         unsafe {
-            (*stats).answers += 1;
-            (*stats).answer_bytes += u64::from(bytes);
+            (*stats).replies += 1;
+            (*stats).reply_bytes += u64::from(bytes);
         }
     }
 }

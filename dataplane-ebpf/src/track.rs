@@ -15,7 +15,7 @@ use fairlead_dataplane_common::{
     SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
 };
 
-use self::entry::{Followed, follow, insert, is_left_to_tc};
+use self::entry::{EntryLookup, follow, insert, is_left_to_tc};
 pub use self::entry::{follow_established, record_packet, sure_backend};
 pub use self::query::{
     Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_VIP, QUERY_XDP, Query,
@@ -71,9 +71,9 @@ fn find() -> Found {
         return Found::plain(owner, query.opens());
     }
     let mut found = match follow(query, service) {
-        Followed::To(found) => found,
-        Followed::Gone => return Found::NO_BACKEND,
-        Followed::Nowhere => {
+        EntryLookup::To(found) => found,
+        EntryLookup::Gone => return Found::NO_BACKEND,
+        EntryLookup::Nowhere => {
             query.untracked = untracked(query, service, &slot);
             let found = without_entry(query, service, &slot)
                 .unwrap_or_else(|| pick_new(query, service, hash, slot.current))

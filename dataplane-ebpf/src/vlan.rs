@@ -8,7 +8,7 @@ use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::helpers::{bpf_skb_vlan_pop, bpf_skb_vlan_push, bpf_xdp_adjust_head};
 use aya_ebpf::programs::{TcContext, XdpContext};
 use core::mem;
-use fairlead_dataplane_common::{ClientPlace, DropReason};
+use fairlead_dataplane_common::{ClientPath, DropReason};
 
 use crate::frame::{Frame, read};
 use crate::header::{ETHERTYPE_SERVICE_VLAN_BE, ETHERTYPE_VLAN_BE, NETWORK};
@@ -72,7 +72,7 @@ impl Tags {
 
     /// The tags of a client's recorded location.
     #[inline(always)]
-    pub fn of_place(place: &ClientPlace) -> Self {
+    pub fn of_place(place: &ClientPath) -> Self {
         let inner = match place.inner_tag {
             0 => 0,
             tag => u64::from(word(ETHERTYPE_VLAN_BE, u16::from_be(tag))),
@@ -80,7 +80,7 @@ impl Tags {
         Self(inner << 32 | u64::from(place.tag))
     }
 
-    /// The values for [`ClientPlace::tag`] and [`ClientPlace::inner_tag`].
+    /// The values for [`ClientPath::tag`] and [`ClientPath::inner_tag`].
     #[inline(always)]
     pub fn to_place(self) -> (u32, u16) {
         (self.0 as u32, (self.0 >> 48) as u16)

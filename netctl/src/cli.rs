@@ -41,7 +41,7 @@ pub(crate) struct Global {
 #[derive(Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
-    Ask(Question),
+    View(ViewCommand),
     /// Container images: list, pull, import and remove them, or make new ones.
     #[command(subcommand)]
     Image(images::Command),
@@ -60,7 +60,7 @@ pub(crate) enum Command {
 
 /// The commands that query agents.
 #[derive(Subcommand)]
-pub(crate) enum Question {
+pub(crate) enum ViewCommand {
     /// Service ports in the maps.
     #[command(subcommand)]
     Service(ServiceCommand),
@@ -95,7 +95,7 @@ pub(crate) enum Question {
         #[command(subcommand)]
         command: Option<DropCommand>,
     },
-    /// Counters of events other than drops: answers, resets, second chances.
+    /// Counters of events other than drops: generated replies, resets, second chances.
     Counter {
         /// Include counters that are zero.
         #[arg(long)]

@@ -1,10 +1,10 @@
-//! Builds answers for unit tests, so that a test spells out only the keys that it is about.
+//! Builds replies for unit tests, so that a test spells out only the keys that it is about.
 
 use fairlead_views::{Query, merge::OnNode};
 use serde_json::Value;
 
-/// The example answer of `node-1`, with `changes` applied.
-pub(crate) fn answer<Q: Query>(changes: Value) -> OnNode<Q::Answer> {
+/// The example reply of `node-1`, with `changes` applied.
+pub(crate) fn reply<Q: Query>(changes: Value) -> OnNode<Q::Reply> {
     let examples = include_str!("../../lib/views/tests/answers/node-1.json");
     let examples: Value = serde_json::from_str(examples).unwrap();
     OnNode {

@@ -47,7 +47,7 @@ pub(crate) fn write(text: &str) -> anyhow::Result<()> {
     match io::stdout().write_all(text.as_bytes()) {
         // A reader such as `head` may close the pipe early.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        outcome => outcome.context("cannot write the answer"),
+        outcome => outcome.context("cannot write the output"),
     }
 }
 

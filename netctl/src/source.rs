@@ -32,8 +32,9 @@ impl Source {
         }
         let kubeconfig = match kubeconfig {
             Some(file) => Kubeconfig::load(&file)?,
-            None => Kubeconfig::load_list(&usual_kubeconfigs())
-                .context("whom to ask? give --kubeconfig FILE, or --socket FILE on a node")?,
+            None => Kubeconfig::load_list(&usual_kubeconfigs()).context(
+                "nothing to connect to: give --kubeconfig FILE, or --socket FILE on a node",
+            )?,
         };
         let client = Client::new(&kubeconfig)?;
         Ok(Self::Cluster { client, node })
@@ -41,7 +42,7 @@ impl Source {
 
     /// Sends `query` to every selected node. A node that fails causes a warning on stderr; the call
     /// fails only if no node answers.
-    pub(crate) async fn view<Q: Query>(&self, query: &Q) -> anyhow::Result<Vec<OnNode<Q::Answer>>> {
+    pub(crate) async fn view<Q: Query>(&self, query: &Q) -> anyhow::Result<Vec<OnNode<Q::Reply>>> {
         let (client, nodes) = match self {
             Self::Agent(client) => {
                 let body = ask_agent(client, query).await?;
@@ -58,31 +59,31 @@ impl Source {
             }
             Self::Cluster { client, node: None } => (client, connected(client).await?),
         };
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         let mut failures = Vec::new();
         // Ask concurrently, so that a dead node does not delay the other requests.
         let asked = nodes.into_iter();
         let asked = asked.map(|node| through_control_plane(client, node, query));
-        for answer in join_all(asked).await {
-            match answer {
-                Ok(answer) => answers.push(answer),
+        for reply in join_all(asked).await {
+            match reply {
+                Ok(reply) => replies.push(reply),
                 Err(error) => failures.push(error),
             }
         }
-        let failure = answers
+        let failure = replies
             .is_empty()
             .then(|| take_main_error(&mut failures))
             .flatten();
         for error in failures {
             eprintln!("warning: {error:#}");
         }
-        failure.map_or(Ok(answers), Err)
+        failure.map_or(Ok(replies), Err)
     }
 
     /// Sends `query` to one node through the control plane.
-    pub(crate) async fn ask<Q: Query>(&self, node: &str, query: &Q) -> anyhow::Result<Q::Answer> {
-        let answer = through_control_plane(self.control_plane()?, node.to_owned(), query).await?;
-        Ok(answer.body)
+    pub(crate) async fn ask<Q: Query>(&self, node: &str, query: &Q) -> anyhow::Result<Q::Reply> {
+        let reply = through_control_plane(self.control_plane()?, node.to_owned(), query).await?;
+        Ok(reply.body)
     }
 
     /// Fetches the object NAMESPACE/NAME of a core resource such as `pods`, if it exists.
@@ -119,7 +120,7 @@ impl Source {
 }
 
 /// Sends `query` to an agent's socket.
-pub(crate) async fn ask_agent<Q: Query>(agent: &Client, query: &Q) -> anyhow::Result<Q::Answer> {
+pub(crate) async fn ask_agent<Q: Query>(agent: &Client, query: &Q) -> anyhow::Result<Q::Reply> {
     get(agent, &format!("/{}", query.path())).await
 }
 
@@ -132,9 +133,9 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> anyhow::Result
     decode(client.get(path).await?)
 }
 
-fn decode<T: DeserializeOwned>(answer: serde_json::Value) -> anyhow::Result<T> {
-    serde_path_to_error::deserialize(answer)
-        .context("cannot read the answer (use the netctl of the cluster's version)")
+fn decode<T: DeserializeOwned>(reply: serde_json::Value) -> anyhow::Result<T> {
+    serde_path_to_error::deserialize(reply)
+        .context("cannot read the reply (use the netctl of the cluster's version)")
 }
 
 /// Removes the error to report when all nodes failed. If they all give the same cause, the query is
@@ -158,10 +159,10 @@ async fn through_control_plane<Q: Query>(
     client: &Client,
     node: String,
     query: &Q,
-) -> anyhow::Result<OnNode<Q::Answer>> {
+) -> anyhow::Result<OnNode<Q::Reply>> {
     let path = format!("/fairlead/v1/nodes/{node}/{}", query.path());
-    let answer = get(client, &path).await;
-    let body = answer.with_context(|| format!("ask node {node}"))?;
+    let reply = get(client, &path).await;
+    let body = reply.with_context(|| format!("ask node {node}"))?;
     Ok(OnNode { body, node })
 }
 

@@ -131,7 +131,7 @@ impl Default for Flows {
         Self {
             capacity: None,
             connections: None,
-            notes_per_second: limits.notes_per_second,
+            notes_per_second: limits.entries_per_second,
             service_share: Percent(limits.service_share_percent),
         }
     }
@@ -156,7 +156,7 @@ impl Flows {
     /// As the dataplane has them.
     pub(crate) fn limits(self) -> FlowLimits {
         FlowLimits {
-            notes_per_second: self.notes_per_second,
+            entries_per_second: self.notes_per_second,
             service_share_percent: self.service_share.0,
         }
     }
@@ -399,7 +399,7 @@ mod tests {
         }
         let limits = flows("{capacity: 2000000, notes_per_second: 0, service_share: 100}");
         let expected = FlowLimits {
-            notes_per_second: 0,
+            entries_per_second: 0,
             service_share_percent: 100,
         };
         assert_eq!(limits.unwrap().limits(), expected);

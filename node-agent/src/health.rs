@@ -9,7 +9,7 @@ use std::{
 
 use fairlead_api::{BackendId, error_chain};
 use fairlead_dataplane::Dataplane;
-use fairlead_health::{Health, Monitor, Probe, Report, Rhythm, Target};
+use fairlead_health::{Health, Monitor, Probe, Report, Target, Timing};
 use fairlead_plan::desired::inquiry::ServerCheck;
 use fairlead_plan::desired::{HealthCheck, HealthCheckKind};
 use fairlead_proto::node::Event;
@@ -170,7 +170,7 @@ fn target(check: &ServerCheck) -> Target {
             },
             HealthCheckKind::Ping => Probe::Ping,
         },
-        rhythm: Rhythm {
+        timing: Timing {
             interval: *interval,
             timeout: *timeout,
             rise: *rise,

@@ -36,10 +36,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CLIENTS_MAX: usize = 64;
 
 /// Tells of an event, from whatever task.
-pub(crate) type Tell = Arc<dyn Fn(Event) + Send + Sync>;
+pub(crate) type Notifier = Arc<dyn Fn(Event) + Send + Sync>;
 
 /// Keeps the ports of the state in force open at `addresses`, for ever.
-pub(crate) async fn follow(dataplane: Arc<Dataplane>, addresses: Vec<IpAddr>, tell: Tell) {
+pub(crate) async fn follow(dataplane: Arc<Dataplane>, addresses: Vec<IpAddr>, tell: Notifier) {
     let mut in_force = dataplane.in_force();
     // What came into force before counts too.
     in_force.mark_changed();
@@ -56,7 +56,7 @@ pub(crate) async fn follow(dataplane: Arc<Dataplane>, addresses: Vec<IpAddr>, te
 /// The ports that are open, and what is said there.
 struct Ports {
     addresses: Vec<IpAddr>,
-    tell: Tell,
+    tell: Notifier,
     open: BTreeMap<u16, Port>,
 }
 
@@ -96,7 +96,7 @@ impl Ports {
     }
 }
 
-async fn serve(at: SocketAddr, said: watch::Receiver<LocalBackends>, tell: Tell) {
+async fn serve(at: SocketAddr, said: watch::Receiver<LocalBackends>, tell: Notifier) {
     let listener = bind(at, &said, &tell).await;
     let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
     // Connections end with the port: what is said there is nobody's any more.
@@ -133,7 +133,11 @@ async fn serve(at: SocketAddr, said: watch::Receiver<LocalBackends>, tell: Tell)
 }
 
 /// Opens the port, and tries again for as long as somebody else has it.
-async fn bind(at: SocketAddr, said: &watch::Receiver<LocalBackends>, tell: &Tell) -> TcpListener {
+async fn bind(
+    at: SocketAddr,
+    said: &watch::Receiver<LocalBackends>,
+    tell: &Notifier,
+) -> TcpListener {
     let mut is_told = false;
     loop {
         let error: io::Error = match TcpListener::bind(at).await {

@@ -7,9 +7,9 @@ use fairlead_proto::node::{BackendLoad, Loads};
 
 /// What one session has been told.
 #[derive(Default)]
-pub(crate) struct Told(HashMap<BackendId, u32>);
+pub(crate) struct SentLoads(HashMap<BackendId, u32>);
 
-impl Told {
+impl SentLoads {
     /// What is to be told now that backends have `connections`; nothing if that is known.
     pub(crate) fn tell(&mut self, connections: &HashMap<BackendId, u32>) -> Option<Loads> {
         let before = std::mem::take(&mut self.0);
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn only_what_changed_is_told_and_what_ended_is_none() {
-        let mut told = Told::default();
+        let mut told = SentLoads::default();
         let mut tell = |loads: &[(u32, u32)]| {
             let loads = loads
                 .iter()

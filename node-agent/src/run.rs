@@ -18,7 +18,7 @@ use tokio::{
 use crate::{
     config::Layout,
     health,
-    health_port::{self, Tell},
+    health_port::{self, Notifier},
     network::DataplaneNetwork,
     node::{self, Readiness},
     outbox::Outbox,
@@ -79,7 +79,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let (updates, received) = mpsc::channel(UPDATES_MAX);
     let session = Session::new(Arc::clone(&node), layout.clone(), updates, connection)?;
     let teller = Arc::clone(&node);
-    let tell: Tell = Arc::new(move |event| teller.tell(|outbox| outbox.put_event(event)));
+    let tell: Notifier = Arc::new(move |event| teller.tell(|outbox| outbox.put_event(event)));
     let tell_health = Arc::clone(&tell);
     let record = layout.state().join("unhealthy");
     let servers = health::follow(Arc::clone(&dataplane), record, move |event| {

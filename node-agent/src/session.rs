@@ -22,7 +22,7 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Identity},
 };
 
-use crate::{config::Layout, desired::Update, loads::Told, node, renewal, tunnel, work::Node};
+use crate::{config::Layout, desired::Update, loads::SentLoads, node, renewal, tunnel, work::Node};
 
 /// The addresses that a node announces find another one when it has been silent for a second and a
 /// half: this leaves room for five that are lost or late. A heartbeat is some 90 bytes on the wire.
@@ -56,8 +56,8 @@ struct Received {
     generation: Generation,
     /// 0 if there is none.
     digest: u64,
-    /// [`Dataplane::surrenders`](fairlead_dataplane::Dataplane::surrenders) at the last snapshot.
-    surrenders: u64,
+    /// [`Dataplane::withdrawals`](fairlead_dataplane::Dataplane::withdrawals) at the last snapshot.
+    withdrawals: u64,
 }
 
 /// By what the files say now: certificates are renewed.
@@ -226,7 +226,7 @@ impl Session {
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut loads = interval(LOADS_PERIOD);
         loads.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut told = Told::default();
+        let mut told = SentLoads::default();
         loop {
             while let Some(message) = self.with_outbox(|outbox| outbox.take()) {
                 sender.send(message).await.context("the session ended")?;
@@ -265,7 +265,7 @@ impl Session {
             let merged = state.merge_shared(&std::mem::take(shared));
             merged.context("the pieces of a state cannot be read")?;
         }
-        let (digest, surrenders) = (message.digest, self.node.dataplane.surrenders());
+        let (digest, withdrawals) = (message.digest, self.node.dataplane.withdrawals());
         match message.message {
             Some(Message::Snapshot(snapshot)) => {
                 let generation = Generation(snapshot.generation);
@@ -273,7 +273,7 @@ impl Session {
                 *received = Received {
                     generation,
                     digest,
-                    surrenders,
+                    withdrawals,
                 };
             }
             Some(Message::Delta(delta)) => {
@@ -285,7 +285,7 @@ impl Session {
                     "a delta from generation {base} does not follow generation {held}"
                 );
                 ensure!(
-                    surrenders == received.surrenders,
+                    withdrawals == received.withdrawals,
                     "a VIP was given up meanwhile"
                 );
                 let generation = Generation(delta.generation);
@@ -293,7 +293,7 @@ impl Session {
                 *received = Received {
                     generation,
                     digest,
-                    surrenders,
+                    withdrawals,
                 };
             }
             Some(Message::OpenTunnel(open)) => {
@@ -317,7 +317,7 @@ impl Session {
         let node = &self.node;
         let object = node::object(&node.config, node.status());
         // A node that has given up a VIP no longer holds what it received.
-        let is_intact = self.received.surrenders == node.dataplane.surrenders();
+        let is_intact = self.received.withdrawals == node.dataplane.withdrawals();
         let received = if is_intact {
             self.received
         } else {

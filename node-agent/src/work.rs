@@ -306,7 +306,8 @@ impl Node {
 
     /// Reports the node's status whenever its pressure, its devices or the size of its maps change.
     pub(crate) async fn watch_offer(&self) {
-        let (mut availability, mut maps_bytes) = (self.pods.availability(), self.dataplane.maps_bytes());
+        let (mut availability, mut maps_bytes) =
+            (self.pods.availability(), self.dataplane.maps_bytes());
         loop {
             tokio::select! {
                 Ok(()) = availability.changed() => {
@@ -423,7 +424,13 @@ impl Node {
     pub(crate) fn status(&self) -> Value {
         let availability = self.pods.availability().borrow().clone();
         let (readiness, maps_bytes) = (self.readiness(), *self.dataplane.maps_bytes().borrow());
-        let mut status = node::status(&self.config, &self.data_dir, &readiness, &availability, maps_bytes);
+        let mut status = node::status(
+            &self.config,
+            &self.data_dir,
+            &readiness,
+            &availability,
+            maps_bytes,
+        );
         status["images"] = serde_json::json!(*self.images.borrow());
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Some tools take the last condition for `Ready`.

@@ -91,8 +91,8 @@ pub(crate) struct Case {
     pub(crate) frame: Vec<u8>,
     /// What has to come out, or the figure would mean something else.
     pub(crate) action: Action,
-    /// How many of its flows have to be noted in the end, which must not be more or less either.
-    pub(crate) noted: u32,
+    /// The exact number of its flows that must be tracked at the end.
+    pub(crate) tracked: u32,
     /// Whether every packet begins a flow. A trial then has one packet of each, and starts without entries.
     pub(crate) begins: bool,
     /// The case that it is compared with, to say what its feature costs.
@@ -113,7 +113,7 @@ impl Case {
             flows: 1,
             frame,
             action,
-            noted: 0,
+            tracked: 0,
             begins: false,
             over: None,
         }
@@ -130,7 +130,7 @@ impl Case {
         Some(Self {
             program,
             flows: FLOWS,
-            noted: self.noted * FLOWS,
+            tracked: self.tracked * FLOWS,
             ..self.clone()
         })
     }
@@ -174,7 +174,7 @@ pub(crate) fn all(services: u32) -> Vec<Case> {
         ("established_tun", services::PORT, ACK),
         ("syn_tun", services::PORT, SYN),
         ("established_nat", services::PORT_NAT, ACK),
-        ("noted", services::PORT_NOTED, ACK),
+        ("noted", services::PORT_TRACKED, ACK),
     ];
     let mut cases = vec![floor];
     for (family, frame) in pass {
@@ -190,7 +190,7 @@ pub(crate) fn all(services: u32) -> Vec<Case> {
                 // Ports and addresses of either end become others.
                 case.program = Program::PutBack;
             }
-            case.noted = u32::from(matches!(port, services::PORT_NAT | services::PORT_NOTED));
+            case.tracked = u32::from(matches!(port, services::PORT_NAT | services::PORT_TRACKED));
             cases.push(case);
         }
     }

@@ -92,8 +92,8 @@ struct Feature {
     flags: u32,
     /// Whether each packet begins a connection.
     begins: bool,
-    /// Whether connections are noted.
-    notes: bool,
+    /// Whether connections are tracked.
+    tracks: bool,
     action: Action,
 }
 
@@ -105,18 +105,18 @@ fn of_services() -> Vec<Feature> {
         backends,
         flags,
         begins: false,
-        notes: false,
+        tracks: false,
         action: Action::Tx,
     };
     let over = |over, feature| Feature { over, ..feature };
-    let noted = |feature| Feature {
-        notes: true,
+    let tracked = |feature| Feature {
+        tracks: true,
         ..feature
     };
     let begun = |name, backends, flags| Feature {
         over: "plain_syn",
         begins: true,
-        notes: true,
+        tracks: true,
         ..of(name, backends, flags)
     };
     use Backends::{Each, Moving, OverIpv6, PodHere, PodThere, Servers, Settling, Stable};
@@ -125,14 +125,14 @@ fn of_services() -> Vec<Feature> {
         over("floor_put_back", of("plain_dr", Stable, SERVICE_DR)),
         of("source_hash", Stable, SERVICE_SOURCE_HASH),
         of("source_ranges", Stable, SERVICE_SOURCE_RANGES),
-        noted(of("tracked", Stable, SERVICE_TRACK)),
-        noted(of("moving", Moving, 0)),
+        tracked(of("tracked", Stable, SERVICE_TRACK)),
+        tracked(of("moving", Moving, 0)),
         of("settling", Settling, 0),
         of("underlay_v6", OverIpv6, 0),
         over("plain_dr", of("server_dr", Servers, SERVICE_DR)),
         of("ipip", Servers, 0),
         of("gue", Servers, SERVICE_GUE),
-        noted(of("nat_pod", PodThere, SERVICE_NAT | SERVICE_TRACK)),
+        tracked(of("nat_pod", PodThere, SERVICE_NAT | SERVICE_TRACK)),
         Feature {
             over: "plain_pass",
             action: Action::Pass,
@@ -140,7 +140,7 @@ fn of_services() -> Vec<Feature> {
         },
         Feature {
             over: "floor",
-            notes: false,
+            tracks: false,
             ..begun("plain_syn", Stable, 0)
         },
         begun("syn_tracked", Stable, SERVICE_TRACK),
@@ -159,7 +159,7 @@ pub(crate) fn all(world: &mut World) -> Result<Vec<Case>> {
     add_node_over_ipv6(world)?;
     let mut cases = floors();
     cases.extend(at_services(world)?);
-    cases.extend(other_ways(world)?);
+    cases.extend(other_paths(world)?);
     Ok(cases)
 }
 
@@ -225,8 +225,8 @@ fn at_services(world: &mut World) -> Result<Vec<Case>> {
                 case.program = Program::RestoredFlows;
                 case.flows = FLOWS;
             }
-            case.begins = feature.begins && feature.notes;
-            case.noted = if feature.notes { case.flows } else { 0 };
+            case.begins = feature.begins && feature.tracks;
+            case.tracked = if feature.tracks { case.flows } else { 0 };
             cases.push(case);
         }
     }
@@ -279,7 +279,7 @@ fn add_node_over_ipv6(world: &mut World) -> Result<()> {
 }
 
 /// What is no plain TCP packet at a VIP.
-fn other_ways(world: &mut World) -> Result<Vec<Case>> {
+fn other_paths(world: &mut World) -> Result<Vec<Case>> {
     let mut cases = Vec::new();
     for client in Client::ALL {
         let family = family_of(client);
@@ -322,10 +322,10 @@ fn other_ways(world: &mut World) -> Result<Vec<Case>> {
     ] {
         let client = SocketAddr::new(client, 50_000);
         let vip = SocketAddr::new(vip, services::PORT_NAT);
-        let question = dual::tcp(client, vip, ACK, &DATA);
-        let (node, server) = dual::ends(&sent(world, &question)?);
-        let answer = dual::tcp(server, node, ACK, &DATA);
-        cases.push(case("nat_answer", "plain_pass", family, answer, Action::Tx));
+        let request = dual::tcp(client, vip, ACK, &DATA);
+        let (node, server) = dual::ends(&sent(world, &request)?);
+        let reply = dual::tcp(server, node, ACK, &DATA);
+        cases.push(case("nat_answer", "plain_pass", family, reply, Action::Tx));
     }
 
     world.announce(VIP.into());

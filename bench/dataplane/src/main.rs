@@ -63,7 +63,7 @@ struct Arguments {
     /// Packets of each timed run.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     packets: u32,
-    /// Rounds in which the ways through a node carry packets in turn.
+    /// Rounds in which the paths through a node carry packets in turn.
     #[arg(long, default_value_t = 7, value_parser = positive)]
     rounds: usize,
     /// The object with the generator and the sink.

@@ -93,12 +93,12 @@ impl Measured {
             if trial > 0 {
                 times.push(time);
             }
-            let noted = world.flows();
+            let tracked = world.flows();
             ensure!(
-                noted == case.noted as usize,
-                "{}: {noted} flows were noted, not {}",
+                tracked == case.tracked as usize,
+                "{}: {tracked} flows were tracked, not {}",
                 case.name,
-                case.noted
+                case.tracked
             );
             if case.begins {
                 forget_flows(world)?;
@@ -175,7 +175,7 @@ impl Measured {
     }
 }
 
-/// Removes what is noted of flows.
+/// Removes all flow entries.
 fn forget_flows(world: &mut World) -> Result<()> {
     let flows = &world.tables.flows;
     for (key, _) in flows.all().context("read flows")? {

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use anyhow::{Context, Result};
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::{
-    EndpointEntry, EndpointKey, POD_SUBJECT, PodEntry, PolicyKey, SUBJECT_ISOLATED_EGRESS,
-    SUBJECT_ISOLATED_INGRESS, SubjectEntry, WAY_ANYONE, WAY_EGRESS, identity_words, mac,
+    EndpointEntry, EndpointKey, POD_SUBJECT, POLICY_EGRESS, POLICY_PEER_ANY, PodEntry, PolicyKey,
+    SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SubjectEntry, identity_words, mac,
 };
 use packet_tests::frame::{ACK, OWN_MAC};
 use packet_tests::{POD_1, POD_1_V6, POD_2, POD_2_V6, World, dual};
@@ -26,15 +26,15 @@ const FAR: [IpAddr; 2] = [IpAddr::V4(POD_2), IpAddr::V6(POD_2_V6)];
 /// The other node, by its slot and its id.
 const NODE: (u32, u32) = (1, 2);
 
-/// The cases: a packet of an established connection on each way, without policies and with.
+/// The cases: a packet of an established connection on each path, without policies and with.
 pub(crate) fn all() -> Vec<Case> {
-    let ways = [
+    let paths = [
         ("pod_to_pod", "pod_to_pod_policies", SENDS, GETS),
         ("pod_to_node", "pod_to_node_policies", SENDS, FAR),
         ("node_to_pod", "node_to_pod_policies", FAR, GETS),
     ];
     let mut cases = Vec::new();
-    for (name, with_policies, from, to) in ways {
+    for (name, with_policies, from, to) in paths {
         for (family, ends) in [V4, V6].into_iter().zip(from.into_iter().zip(to)) {
             let (from, to) = (SocketAddr::new(ends.0, 40_000), SocketAddr::new(ends.1, 80));
             let mut frame = dual::tcp(from, to, ACK, &DATA);
@@ -65,7 +65,7 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
     let tables = &mut world.tables;
     let flags = if are_subjects { POD_SUBJECT } else { 0 };
     let isolated = [SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS];
-    let ways = [WAY_ANYONE | WAY_EGRESS, WAY_ANYONE];
+    let key_flags = [POLICY_PEER_ANY | POLICY_EGRESS, POLICY_PEER_ANY];
     for (pod, addresses) in [SENDS, GETS].into_iter().enumerate() {
         let ifindex = VETHS[pod];
         let addresses = addresses.map(Into::into);
@@ -100,7 +100,7 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
         written.context("write whom policies are about")?;
         let rule = PolicyKey {
             subject,
-            way: ways[pod],
+            flags: key_flags[pod],
             ..PolicyKey::default()
         };
         let rule = Key::new(PolicyKey::PEER_BITS, rule);

@@ -1,7 +1,7 @@
 //! Packets a second through a node, all of it on one CPU: a generator, the node and a sink, each in
 //! a network namespace, joined by veth pairs. UDP in frames of 60 bytes, 4,096 flows.
 //!
-//! The ways to be compared stand side by side, and each in turn carries packets for a while, several
+//! The paths to be compared stand side by side, and each in turn carries packets for a while, several
 //! times; so whatever else the machine does meets all of them.
 
 mod lane;
@@ -17,19 +17,19 @@ use testbed::Progress;
 use lane::{Lane, Path};
 use testbed::table::{Table, grouped};
 
-/// How long a way carries packets in each round. To begin and to end a test run waits for grace periods
+/// How long a path carries packets in each round. To begin and to end a test run waits for grace periods
 /// of the kernel, some ten milliseconds.
 const ROUND: Duration = Duration::from_millis(1500);
 
 /// Frames by which it is found how many fill a round.
 const WARM_UP: u32 = 500_000;
 
-/// One way through a node.
+/// One path through a node.
 #[derive(Debug, Serialize)]
 pub(crate) struct Rate {
     /// Always `rate`.
     case: &'static str,
-    /// The way.
+    /// The path's name.
     pub(crate) path: &'static str,
     /// Services that the node has.
     pub(crate) services: u32,
@@ -39,7 +39,7 @@ pub(crate) struct Rate {
     pub(crate) pps_max: u64,
 }
 
-/// Measures all ways in `rounds` rounds on `cpu`, with the programs of `traffic`.
+/// Measures all paths in `rounds` rounds on `cpu`, with the programs of `traffic`.
 pub(crate) fn measure(
     traffic: &[u8],
     cpu: usize,
@@ -107,7 +107,7 @@ pub(crate) fn table(rates: &[Rate]) -> Table {
     let reference = rates.iter().find(|rate| rate.path == "nftables");
     let mut table = Table::new(
         "Packets a second on one CPU (aim: ours at least 5 times nftables)",
-        ["way", "services", "median", "best round", "to nftables"],
+        ["path", "services", "median", "best round", "to nftables"],
     );
     for rate in rates {
         let ratio = reference.map(|of| rate.pps as f64 / of.pps as f64);

@@ -29,7 +29,7 @@ const FIRST_LUT: u32 = 100_000;
 const FIRST_SERVICE_DR: u32 = 20_000;
 
 /// Services that are translated, by the family of their VIP. They share their tables, and those their
-/// real servers: what is noted of flows is each one's own.
+/// real servers: each has its own flow entries.
 const FIRST_SERVICE_NAT: [u32; 2] = [32_000, 44_000];
 
 /// Slots of the real servers, among nodes and backends both.
@@ -49,13 +49,13 @@ pub(crate) const PORT_DR: u16 = 81;
 pub(crate) const PORT_NAT: u16 = 82;
 
 /// The port of the last VIP at which every flow is tracked.
-pub(crate) const PORT_NOTED: u16 = 83;
+pub(crate) const PORT_TRACKED: u16 = 83;
 
 /// The port of the last VIP that takes datagrams.
 pub(crate) const PORT_UDP: u16 = 84;
 
 /// The services at these two ports. They share the last service's table and backends.
-const SERVICE_OF_NOTED: u32 = 56_000;
+const SERVICE_OF_TRACKED: u32 = 56_000;
 const SERVICE_OF_UDP: u32 = 56_001;
 
 /// The address of a service.
@@ -160,7 +160,7 @@ pub(crate) fn fill(world: &mut World, count: u32, protocol: u8) -> Result<()> {
         }
         if index == count - 1 {
             for (protocol, port, slot, flags) in [
-                (TCP, PORT_NOTED, SERVICE_OF_NOTED, SERVICE_TRACK),
+                (TCP, PORT_TRACKED, SERVICE_OF_TRACKED, SERVICE_TRACK),
                 (UDP, PORT_UDP, SERVICE_OF_UDP, SERVICE_DATAGRAMS),
             ] {
                 let entry = ServiceEntry {

@@ -20,7 +20,7 @@ use fairlead_types::{Generation, NodeName};
 use serde_json::json;
 use testbed::{Deadline, NetNs, NetNsHandle};
 
-use crate::site::{PORT, Pair, SERVICE_PORT, Segment, Site, Way, cluster_ip, host_address};
+use crate::site::{PORT, Pair, Path, SERVICE_PORT, Segment, Site, cluster_ip, host_address};
 
 /// Where the rest of the services' backends are: nobody asks them.
 const NOBODY: [u8; 4] = [10, 244, 2, 250];
@@ -28,7 +28,7 @@ const NOBODY: [u8; 4] = [10, 244, 2, 250];
 pub(crate) struct Fairlead {
     nodes: Vec<Node>,
     server_at: SocketAddr,
-    way: Way,
+    path: Path,
     _segment: Segment,
 }
 
@@ -40,38 +40,38 @@ struct Node {
 }
 
 impl Fairlead {
-    pub(crate) fn up(way: Way, services: u32) -> Result<Self> {
-        Self::with(way, services, |changes, _| changes)
+    pub(crate) fn up(path: Path, services: u32) -> Result<Self> {
+        Self::with(path, services, |changes, _| changes)
     }
 
     /// The same, where the state is what `complete` makes of it; it is told the client's and the server's
     /// addresses.
     pub(crate) fn with(
-        way: Way,
+        path: Path,
         services: u32,
         complete: impl FnOnce(Changes, [IpAddr; 2]) -> Changes,
     ) -> Result<Self> {
         let segment = Segment::new()?;
         let nodes = [Node::new(&segment, 1)?, Node::new(&segment, 2)?];
-        if way == Way::Vxlan {
+        if path == Path::Vxlan {
             segment.refuse_foreign_sources(true)?;
         }
         // As its first pod the client has the first address of its node.
         let client: IpAddr = [10, 244, 1, 1].into();
-        let server: IpAddr = match way {
-            Way::SameNode => [10, 244, 1, 2].into(),
-            Way::Native | Way::Vxlan => [10, 244, 2, 1].into(),
+        let server: IpAddr = match path {
+            Path::SameNode => [10, 244, 1, 2].into(),
+            Path::Native | Path::Vxlan => [10, 244, 2, 1].into(),
         };
-        let state = Changes::whole(state(way, server, services));
+        let state = Changes::whole(state(path, server, services));
         let state = Arc::new(complete(state, [client, server]));
         for (number, node) in (1..).zip(&nodes) {
             node.bring_up(number, Arc::clone(&state))?;
         }
-        // Each answers the other's questions by its programs.
+        // Each answers the other's probes by its programs.
         for node in &nodes {
-            node.find_way(way, Arc::clone(&state))?;
+            node.find_path(path, Arc::clone(&state))?;
         }
-        if way == Way::Vxlan {
+        if path == Path::Vxlan {
             segment.refuse_foreign_sources(false)?;
         }
         // Sockets of this process are translated from now on.
@@ -79,7 +79,7 @@ impl Fairlead {
         Ok(Self {
             nodes: nodes.into(),
             server_at: (server, PORT).into(),
-            way,
+            path,
             _segment: segment,
         })
     }
@@ -88,8 +88,8 @@ impl Fairlead {
 impl Site for Fairlead {
     fn pair(&self) -> Pair {
         let open = |path: &PathBuf| NetNsHandle::open(path).expect("the pod is there");
-        let server = &self.nodes[usize::from(self.way.server_node()) - 1];
-        let server_pod = usize::from(self.way == Way::SameNode);
+        let server = &self.nodes[usize::from(self.path.server_node()) - 1];
+        let server_pod = usize::from(self.path == Path::SameNode);
         // Another site may have taken the process since.
         let _ = fs::write(self.nodes[0].config.cgroup.join("cgroup.procs"), "0");
         Pair {
@@ -156,17 +156,17 @@ impl Node {
         })
     }
 
-    /// Waits until the way to the other node is known, and frames are proved to arrive or not.
-    fn find_way(&self, way: Way, state: Arc<Changes>) -> Result<()> {
+    /// Waits until the path to the other node is known, and frames are proved to arrive or not.
+    fn find_path(&self, path: Path, state: Arc<Changes>) -> Result<()> {
         self.agent(async |dataplane| {
             dataplane.apply(state, Generation(1)).await?;
             let is_found = async || {
                 let nodes = dataplane.view("nodes", &json!({})).unwrap_or_default();
-                nodes[0]["resolved"] == true && nodes[0]["adjacent"] == (way != Way::Vxlan)
+                nodes[0]["resolved"] == true && nodes[0]["adjacent"] == (path != Path::Vxlan)
             };
             let deadline = Deadline::seconds(60);
             deadline
-                .until_async("the way to the other node", is_found)
+                .until_async("the path to the other node", is_found)
                 .await
         })
     }
@@ -193,10 +193,10 @@ impl Drop for Fairlead {
     }
 }
 
-fn state(way: Way, server: IpAddr, services: u32) -> DataplaneState {
+fn state(path: Path, server: IpAddr, services: u32) -> DataplaneState {
     let service = |number: u32| {
         let (address, node) = match (number, server) {
-            (1, IpAddr::V4(server)) => (server.octets(), way.server_node()),
+            (1, IpAddr::V4(server)) => (server.octets(), path.server_node()),
             _ => (NOBODY, 2),
         };
         let of = |id: u32, protocol: Protocol| Service {

@@ -8,7 +8,7 @@ use anyhow::Result;
 use testbed::{NetNs, NetNsHandle};
 
 use crate::site::{
-    PORT, Pair, Role, SERVICE_PORT, Segment, Site, Way, cluster_ip, host_address, load_rules,
+    PORT, Pair, Path, Role, SERVICE_PORT, Segment, Site, cluster_ip, host_address, load_rules,
 };
 
 /// Where pods send everything: an address of the host's end of the veth.
@@ -26,10 +26,10 @@ pub(crate) struct Kernel {
 }
 
 impl Kernel {
-    pub(crate) fn up(way: Way, services: u32) -> Result<Self> {
+    pub(crate) fn up(path: Path, services: u32) -> Result<Self> {
         let segment = Segment::new()?;
         let hosts = [segment.host(1)?, segment.host(2)?];
-        let server_node = way.server_node();
+        let server_node = path.server_node();
         let server_ip = format!("10.244.{server_node}.3");
         let client = pod(&hosts[0], CLIENT_LINK, "10.244.1.2")?;
         let server = pod(
@@ -40,12 +40,12 @@ impl Kernel {
         for (own, other) in [(1_u8, 2_u8), (2, 1)] {
             let host = &hosts[usize::from(own) - 1];
             let pods = format!("10.244.{other}.0/24");
-            match way {
-                Way::SameNode => {}
-                Way::Native => {
+            match path {
+                Path::SameNode => {}
+                Path::Native => {
                     host.ip(&format!("route add {pods} via {}", host_address(other)))?;
                 }
-                Way::Vxlan => {
+                Path::Vxlan => {
                     let (from, to) = (host_address(own), host_address(other));
                     host.ip(&format!(
                         "link add vx0 type vxlan id 1 local {from} remote {to} dstport 4789 dev eth0"
@@ -71,8 +71,8 @@ impl Kernel {
 
 impl Kernel {
     /// Loads the rules that `of_pod` makes for one pod, on its node: it is told the host's end of the pod's veth.
-    pub(crate) fn guard(&self, way: Way, of_pod: impl Fn(Role, &str) -> String) -> Result<()> {
-        let server_host = &self.hosts[usize::from(way.server_node()) - 1];
+    pub(crate) fn guard(&self, path: Path, of_pod: impl Fn(Role, &str) -> String) -> Result<()> {
+        let server_host = &self.hosts[usize::from(path.server_node()) - 1];
         load_rules(&self.hosts[0], &of_pod(Role::Client, CLIENT_LINK))?;
         load_rules(server_host, &of_pod(Role::Server, SERVER_LINK))
     }

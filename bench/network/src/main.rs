@@ -22,7 +22,7 @@ use testbed::Output;
 
 use crate::measure::Figure;
 use crate::report::{Report, Side};
-use crate::site::{Site, Way};
+use crate::site::{Path, Site};
 
 /// Measures pods' networks.
 #[derive(Parser)]
@@ -31,7 +31,7 @@ struct Options {
     /// Measure these parts only.
     #[arg(long, value_enum, value_delimiter = ',')]
     part: Vec<Part>,
-    /// How long each stream, each flood and each series of questions lasts.
+    /// How long each stream, each flood and each series of round trips lasts.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(50..=10_000))]
     milliseconds: u64,
     /// How often everything is measured.
@@ -79,8 +79,8 @@ fn main() -> Result<()> {
     let is_wanted = |part| options.part.is_empty() || options.part.contains(&part);
     let mut report = Report::default();
     if is_wanted(Part::Pods) {
-        for way in Way::ALL {
-            measure_pods(way, time, rounds, &mut report)?;
+        for path in Path::ALL {
+            measure_pods(path, time, rounds, &mut report)?;
         }
     }
     if is_wanted(Part::Services) {
@@ -114,20 +114,20 @@ fn main() -> Result<()> {
 }
 
 /// From one pod to another, by its own address.
-fn measure_pods(way: Way, time: Duration, rounds: u32, report: &mut Report) -> Result<()> {
+fn measure_pods(path: Path, time: Duration, rounds: u32, report: &mut Report) -> Result<()> {
     let sites: [(Side, Box<dyn Site>); 2] = [
-        (Side::Fairlead, Box::new(fairlead::Fairlead::up(way, 1)?)),
-        (Side::Kernel, Box::new(kernel::Kernel::up(way, 1)?)),
+        (Side::Fairlead, Box::new(fairlead::Fairlead::up(path, 1)?)),
+        (Side::Kernel, Box::new(kernel::Kernel::up(path, 1)?)),
     ];
-    eprintln!("measure: pod to pod, {}", way.name());
+    eprintln!("measure: pod to pod, {}", path.name());
     for _ in 0..rounds {
         for (side, site) in &sites {
             let pair = site.pair();
-            let mut add = |what: Figure, value| report.add(way.name(), what, *side, value);
+            let mut add = |what: Figure, value| report.add(path.name(), what, *side, value);
             add(Figure::Throughput, measure::throughput(&pair, time)?);
-            let questions = measure::questions(&pair, pair.server_at, time)?;
-            add(Figure::Questions, questions.per_second);
-            add(Figure::QuestionMedian, questions.median_us);
+            let round_trips = measure::round_trips(&pair, pair.server_at, time)?;
+            add(Figure::RoundTrips, round_trips.per_second);
+            add(Figure::RoundTripMedian, round_trips.median_us);
             add(Figure::Datagrams, measure::datagrams(&pair, time)?);
         }
     }
@@ -139,11 +139,11 @@ fn measure_services(services: u32, time: Duration, rounds: u32, report: &mut Rep
     let sites: [(Side, Box<dyn Site>); 2] = [
         (
             Side::Fairlead,
-            Box::new(fairlead::Fairlead::up(Way::SameNode, services)?),
+            Box::new(fairlead::Fairlead::up(Path::SameNode, services)?),
         ),
         (
             Side::Kernel,
-            Box::new(kernel::Kernel::up(Way::SameNode, services)?),
+            Box::new(kernel::Kernel::up(Path::SameNode, services)?),
         ),
     ];
     let name = match services {
@@ -158,8 +158,8 @@ fn measure_services(services: u32, time: Duration, rounds: u32, report: &mut Rep
         for (side, site) in &sites {
             let pair = site.pair();
             let mut add = |what: Figure, value| report.add(&name, what, *side, value);
-            let direct = measure::questions(&pair, pair.server_at, time)?;
-            let service = measure::questions(&pair, pair.service_at, time)?;
+            let direct = measure::round_trips(&pair, pair.server_at, time)?;
+            let service = measure::round_trips(&pair, pair.service_at, time)?;
             add(Figure::AfterConnect, service.per_second / direct.per_second);
             let direct = measure::connects(&pair, pair.server_at)?;
             let service = measure::connects(&pair, pair.service_at)?;

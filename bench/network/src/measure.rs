@@ -30,13 +30,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) enum Figure {
     /// Of one TCP stream, in Gbit/s.
     Throughput,
-    /// Questions of one byte that are answered in a second.
-    Questions,
+    /// Round trips of one byte per second.
+    #[serde(rename = "questions")]
+    RoundTrips,
     /// How long one takes, in microseconds.
-    QuestionMedian,
+    #[serde(rename = "questionMedian")]
+    RoundTripMedian,
     /// Of 64 bytes, that arrive in a second.
     Datagrams,
-    /// Questions by a ClusterIP, as a part of those by the server's own address.
+    /// Round trips to a ClusterIP, as a fraction of those to the server's own address.
     AfterConnect,
     /// What connect(2) costs more by a ClusterIP than by the server's own address, in microseconds.
     Connect,
@@ -44,8 +46,8 @@ pub(crate) enum Figure {
     NewConnection,
 }
 
-/// Questions and answers on one connection.
-pub(crate) struct Questions {
+/// Requests and replies on one connection.
+pub(crate) struct RoundTrips {
     pub(crate) per_second: f64,
     pub(crate) median_us: f64,
 }
@@ -93,8 +95,8 @@ pub(crate) fn throughput(pair: &Pair, time: Duration) -> Result<f64> {
     Ok(bytes as f64 * 8.0 / passed.as_secs_f64() / 1e9)
 }
 
-/// Questions of one byte, each sent when the one before is answered.
-pub(crate) fn questions(pair: &Pair, to: SocketAddr, time: Duration) -> Result<Questions> {
+/// Sends requests of one byte, each after the reply to the previous one.
+pub(crate) fn round_trips(pair: &Pair, to: SocketAddr, time: Duration) -> Result<RoundTrips> {
     let listener = listen(pair)?;
     let answerer = thread::spawn(move || -> std::io::Result<()> {
         stay_on(End::Server);
@@ -120,7 +122,7 @@ pub(crate) fn questions(pair: &Pair, to: SocketAddr, time: Duration) -> Result<Q
     let passed = began.elapsed();
     drop(stream);
     joined(answerer)?.context("answer")?;
-    Ok(Questions {
+    Ok(RoundTrips {
         per_second: times.len() as f64 / passed.as_secs_f64(),
         median_us: median_us(times),
     })

@@ -22,7 +22,7 @@ use crate::fairlead::Fairlead;
 use crate::kernel::Kernel;
 use crate::measure::{self, Figure};
 use crate::report::{median, text};
-use crate::site::{PORT, Role, Site, Way};
+use crate::site::{PORT, Path, Role, Site};
 
 /// Rules about the client, and as many about the server.
 const RULES: u32 = 1_000;
@@ -34,7 +34,7 @@ const KEPT_MIN: f64 = 0.95;
 /// What is compared.
 const FIGURES: [Figure; 4] = [
     Figure::Throughput,
-    Figure::Questions,
+    Figure::RoundTrips,
     Figure::Datagrams,
     Figure::NewConnection,
 ];
@@ -43,7 +43,8 @@ const FIGURES: [Figure; 4] = [
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
-    way: &'static str,
+    #[serde(rename = "way")]
+    path: &'static str,
     figure: Figure,
     rules: u32,
     fairlead: Compared,
@@ -62,25 +63,25 @@ struct Compared {
     ratio: f64,
 }
 
-/// Measures all ways.
+/// Measures all paths.
 pub(crate) fn measure(time: Duration, rounds: u32) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for way in Way::ALL {
-        rows.extend(measure_way(way, time, rounds)?);
+    for path in Path::ALL {
+        rows.extend(measure_path(path, time, rounds)?);
     }
     Ok(rows)
 }
 
-fn measure_way(way: Way, time: Duration, rounds: u32) -> Result<Vec<Row>> {
-    let kernel = Kernel::up(way, 1)?;
-    kernel.guard(way, nftables)?;
+fn measure_path(path: Path, time: Duration, rounds: u32) -> Result<Vec<Row>> {
+    let kernel = Kernel::up(path, 1)?;
+    kernel.guard(path, nftables)?;
     let sites: [Box<dyn Site>; 4] = [
-        Box::new(Fairlead::up(way, 1)?),
-        Box::new(Fairlead::with(way, 1, with_policies)?),
-        Box::new(Kernel::up(way, 1)?),
+        Box::new(Fairlead::up(path, 1)?),
+        Box::new(Fairlead::with(path, 1, with_policies)?),
+        Box::new(Kernel::up(path, 1)?),
         Box::new(kernel),
     ];
-    eprintln!("measure: policies with {RULES} rules, {}", way.name());
+    eprintln!("measure: policies with {RULES} rules, {}", path.name());
     let mut values = FIGURES.map(|figure| (figure, <[Vec<f64>; 4]>::default()));
     for round in 0..rounds {
         for position in 0..sites.len() {
@@ -94,8 +95,8 @@ fn measure_way(way: Way, time: Duration, rounds: u32) -> Result<Vec<Row>> {
             for (figure, values) in &mut values {
                 let value = match figure {
                     Figure::Throughput => measure::throughput(&pair, time)?,
-                    Figure::Questions => {
-                        measure::questions(&pair, pair.server_at, time)?.per_second
+                    Figure::RoundTrips => {
+                        measure::round_trips(&pair, pair.server_at, time)?.per_second
                     }
                     Figure::Datagrams => measure::datagrams(&pair, time)?,
                     _ => measure::new_connections(&pair, pair.server_at)?,
@@ -108,7 +109,7 @@ fn measure_way(way: Way, time: Duration, rounds: u32) -> Result<Vec<Row>> {
         let fairlead = Compared::of(free, ruled);
         let aim = (*figure != Figure::NewConnection).then_some(KEPT_MIN);
         Row {
-            way: way.name(),
+            path: path.name(),
             figure: *figure,
             rules: RULES,
             fairlead,
@@ -163,7 +164,7 @@ pub(crate) fn table(rows: &[Row]) -> Table {
         let [free, ruled, ratio] = cells(row.fairlead);
         let [bare, guarded, theirs] = cells(row.kernel);
         table.add([
-            format!("{}: {what}", row.way),
+            format!("{}: {what}", row.path),
             free,
             ruled,
             ratio,

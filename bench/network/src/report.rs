@@ -18,7 +18,7 @@ pub(crate) enum Side {
 #[derive(Default)]
 pub(crate) struct Report {
     /// By the order in which they came.
-    ways: Vec<String>,
+    paths: Vec<String>,
     values: BTreeMap<(usize, Figure), [Vec<f64>; 2]>,
 }
 
@@ -26,7 +26,8 @@ pub(crate) struct Report {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
-    way: String,
+    #[serde(rename = "way")]
+    path: String,
     figure: Figure,
     fairlead: f64,
     kernel: f64,
@@ -49,24 +50,24 @@ enum Aim {
 }
 
 impl Report {
-    pub(crate) fn add(&mut self, way: &str, figure: Figure, side: Side, value: f64) {
-        let known = self.ways.iter().position(|known| known == way);
-        let way = known.unwrap_or_else(|| {
-            self.ways.push(way.to_owned());
-            self.ways.len() - 1
+    pub(crate) fn add(&mut self, path: &str, figure: Figure, side: Side, value: f64) {
+        let known = self.paths.iter().position(|known| known == path);
+        let path = known.unwrap_or_else(|| {
+            self.paths.push(path.to_owned());
+            self.paths.len() - 1
         });
-        let values = self.values.entry((way, figure)).or_default();
+        let values = self.values.entry((path, figure)).or_default();
         values[side as usize].push(value);
     }
 
     pub(crate) fn rows(&self) -> Vec<Row> {
-        let rows = self.values.iter().map(|((way, figure), [ours, theirs])| {
+        let rows = self.values.iter().map(|((path, figure), [ours, theirs])| {
             let (fairlead, kernel) = (median(ours), median(theirs));
             let is_ratio = !matches!(figure, Figure::AfterConnect | Figure::Connect);
             let ratio = (is_ratio && kernel > 0.0).then(|| fairlead / kernel);
-            let aim = aim(&self.ways[*way], *figure);
+            let aim = aim(&self.paths[*path], *figure);
             Row {
-                way: self.ways[*way].clone(),
+                path: self.paths[*path].clone(),
                 figure: *figure,
                 fairlead,
                 kernel,
@@ -89,7 +90,7 @@ impl Report {
             let precision = if row.fairlead.abs() < 100.0 { 2 } else { 0 };
             let number = |value: f64| format!("{value:.precision$}");
             table.add([
-                format!("{}: {}", row.way, text(row.figure)),
+                format!("{}: {}", row.path, text(row.figure)),
                 number(row.fairlead),
                 number(row.kernel),
                 row.ratio
@@ -114,19 +115,19 @@ impl Report {
 pub(crate) fn text(figure: Figure) -> &'static str {
     match figure {
         Figure::Throughput => "TCP stream, Gbit/s",
-        Figure::Questions => "questions and answers/s",
-        Figure::QuestionMedian => "  median, us",
+        Figure::RoundTrips => "round trips/s",
+        Figure::RoundTripMedian => "  median, us",
         Figure::Datagrams => "datagrams of 64 bytes/s",
-        Figure::AfterConnect => "questions/s, part of those to the pod itself",
+        Figure::AfterConnect => "round trips/s, fraction of those to the pod itself",
         Figure::Connect => "connect(2), us more than to the pod itself",
         Figure::NewConnection => "new TCP connection, us",
     }
 }
 
-fn aim(way: &str, figure: Figure) -> Option<Aim> {
+fn aim(path: &str, figure: Figure) -> Option<Aim> {
     match figure {
-        Figure::Throughput | Figure::Questions | Figure::Datagrams => {
-            Some(Aim::RatioMin(match way {
+        Figure::Throughput | Figure::RoundTrips | Figure::Datagrams => {
+            Some(Aim::RatioMin(match path {
                 "same node" => 0.97,
                 "across nodes, native" => 0.95,
                 _ => 1.0,
@@ -134,7 +135,7 @@ fn aim(way: &str, figure: Figure) -> Option<Aim> {
         }
         Figure::AfterConnect => Some(Aim::Min(0.98)),
         Figure::Connect => Some(Aim::Max(2.0)),
-        Figure::QuestionMedian | Figure::NewConnection => None,
+        Figure::RoundTripMedian | Figure::NewConnection => None,
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) const SERVICE_PORT: u16 = 80;
 
 /// How packets get from one pod to the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Path {
     /// Both are on one node.
     SameNode,
     /// On two nodes of a segment, without encapsulation.
@@ -21,7 +21,7 @@ pub(crate) enum Way {
     Vxlan,
 }
 
-impl Way {
+impl Path {
     pub(crate) const ALL: [Self; 3] = [Self::SameNode, Self::Native, Self::Vxlan];
 
     pub(crate) const fn name(self) -> &'static str {

@@ -131,11 +131,11 @@ impl Aggregator {
                         RETRY_PERIOD
                     };
                     (asked, due) = (endpoints, Instant::now() + period);
-                    verdict = self.note(&remote, offer);
+                    verdict = self.record(&remote, offer);
                 }
                 Err(missing) => {
                     asked.clear();
-                    verdict = self.note(&remote, Err(missing));
+                    verdict = self.record(&remote, Err(missing));
                 }
             }
             self.publish(&remote, &verdict).await;
@@ -143,7 +143,7 @@ impl Aggregator {
         }
     }
 
-    fn note(&self, remote: &Remote, offer: Result<Offer, Verdict>) -> Verdict {
+    fn record(&self, remote: &Remote, offer: Result<Offer, Verdict>) -> Verdict {
         match offer {
             Ok(offer) => {
                 self.offers().insert(remote.uid.clone(), Arc::new(offer));

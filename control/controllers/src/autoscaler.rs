@@ -94,13 +94,13 @@ impl AutoscalerController {
         let pods = pods_of(cache, &name.namespace, &scale.selector);
         let mut readings = Vec::new();
         if let (Ok(pods), true) = (&pods, plan::needs_metrics(autoscaler, scale)) {
-            let asker = self
-                .readers
-                .asker(context, cache, &name.namespace, &scale.selector, pods);
+            let metric_reader =
+                self.readers
+                    .metric_reader(context, cache, &name.namespace, &scale.selector, pods);
             let reading = Vec::from_iter(
                 plan::metrics(autoscaler)
                     .iter()
-                    .map(|metric| asker.read(metric)),
+                    .map(|metric| metric_reader.read(metric)),
             );
             readings = join_all(reading).await;
         }

@@ -250,7 +250,7 @@ async fn report_refusal(
     let (name, now) = (deployment.object_name(), Timestamp::now());
     let note = |stored: &mut Deployment| {
         let status = stored.status.get_or_insert_default();
-        status::note_refusal(deployment, status, &message, now);
+        status::record_refusal(deployment, status, &message, now);
     };
     context
         .writer

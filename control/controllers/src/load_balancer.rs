@@ -17,7 +17,7 @@ use k8s_openapi::{
 use tracing::{info, warn};
 
 use self::{
-    demand::{CONDITION, Lack, is_concerned},
+    demand::{CONDITION, Shortfall, is_concerned},
     plan::{Action, plan},
 };
 use crate::controller::{Context, Controller, Outcome, everything};
@@ -88,7 +88,7 @@ async fn apply(
             service: name,
             addresses,
             taken,
-            lack,
+            shortfall,
         } => {
             let Some(service) = cache.services.get(&name) else {
                 return Ok(());
@@ -118,10 +118,10 @@ async fn apply(
                     status.load_balancer = Some(LoadBalancerStatus {
                         ingress: Some(ingress.clone()),
                     });
-                    tell(status, lack.as_ref(), generation);
+                    tell(status, shortfall.as_ref(), generation);
                 })
                 .await?;
-            info!(service = %name, ?addresses, ?lack, "load balancer addresses assigned");
+            info!(service = %name, ?addresses, ?shortfall, "load balancer addresses assigned");
             outcome.wrote(written);
             let texts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             let message = format!("Assigned {}", texts.join(", "));
@@ -136,19 +136,19 @@ async fn apply(
         }
         Action::Refuse {
             service: name,
-            lack,
+            shortfall,
         } => {
             let Some(service) = cache.services.get(&name) else {
                 return Ok(());
             };
-            let Lack { reason, message } = &lack;
+            let Shortfall { reason, message } = &shortfall;
             warn!(service = %name, reason, message, "no load balancer address");
             let written = writer
                 .update::<Service>(&name, Some(service.uid()), |service| {
                     let generation = service.metadata.generation;
                     let status = service.status.get_or_insert_default();
                     status.load_balancer = Some(LoadBalancerStatus::default());
-                    tell(status, Some(&lack), generation);
+                    tell(status, Some(&shortfall), generation);
                 })
                 .await?;
             outcome.wrote(written);
@@ -211,11 +211,11 @@ async fn write(context: &Context, op: Op, outcome: &mut Outcome) -> Result<(), W
 }
 
 /// Says in a status what the Service lacks, or that it lacks nothing.
-fn tell(status: &mut ServiceStatus, lack: Option<&Lack>, generation: Option<i64>) {
+fn tell(status: &mut ServiceStatus, shortfall: Option<&Shortfall>, generation: Option<i64>) {
     if let Some(conditions) = &mut status.conditions {
         conditions.retain(|condition| condition.type_ != CONDITION);
     }
-    if let Some(Lack { reason, message }) = lack {
+    if let Some(Shortfall { reason, message }) = shortfall {
         status.conditions.get_or_insert_default().push(Condition {
             type_: CONDITION.to_owned(),
             status: "False".to_owned(),

@@ -118,7 +118,7 @@ impl NamespaceController {
 
 /// What a namespace that is going still holds.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Left {
+struct Remaining {
     /// How many objects, by resource.
     objects: BTreeMap<String, usize>,
     /// How many of them wait for somebody, by finalizer.
@@ -133,8 +133,8 @@ async fn empty(
     context: &Context,
     namespace: &str,
     outcome: &mut Outcome,
-) -> Result<Left, WriteError> {
-    let mut left = Left::default();
+) -> Result<Remaining, WriteError> {
+    let mut left = Remaining::default();
     clear(context, &kinds::POD, namespace, &mut left, outcome).await?;
     if !left.objects.is_empty() {
         return Ok(left);
@@ -150,7 +150,7 @@ async fn clear(
     context: &Context,
     resource: &Resource,
     namespace: &str,
-    left: &mut Left,
+    left: &mut Remaining,
     outcome: &mut Outcome,
 ) -> Result<(), WriteError> {
     let writer = &context.writer;
@@ -183,7 +183,7 @@ async fn clear(
 async fn say_what_is_left(
     context: &Context,
     name: &ObjectName,
-    left: &Left,
+    left: &Remaining,
 ) -> Result<Option<fairlead_api::Revision>, WriteError> {
     let change = |namespace: &mut Namespace| set_conditions(namespace, left);
     context
@@ -192,7 +192,7 @@ async fn say_what_is_left(
         .await
 }
 
-fn set_conditions(namespace: &mut Namespace, left: &Left) {
+fn set_conditions(namespace: &mut Namespace, left: &Remaining) {
     let now = Time(Timestamp::now());
     let status = namespace.status.get_or_insert_default();
     let present = status.conditions.get_or_insert_default();
@@ -210,7 +210,7 @@ fn set_conditions(namespace: &mut Namespace, left: &Left) {
 /// What the status of a namespace says while it is emptied.
 ///
 /// Source: `status_condition_utils.go` in `k8s.io/kubernetes/pkg/controller/namespace/deletion`.
-fn conditions(left: &Left) -> [NamespaceCondition; 5] {
+fn conditions(left: &Remaining) -> [NamespaceCondition; 5] {
     let condition = |kind: &str, status: &str, reason: &str, message: &str| NamespaceCondition {
         type_: kind.to_owned(),
         status: status.to_owned(),
@@ -331,7 +331,7 @@ mod tests {
     #[test]
     fn status_names_what_keeps_a_namespace() {
         let count = |name: &str, count| BTreeMap::from([(name.to_owned(), count)]);
-        let told = |left: Left| {
+        let told = |left: Remaining| {
             let [.., remaining, waiting] = conditions(&left);
             (
                 remaining.message.unwrap(),
@@ -339,7 +339,7 @@ mod tests {
                 waiting.message.unwrap(),
             )
         };
-        let pods = Left {
+        let pods = Remaining {
             objects: count("pods.", 2),
             finalizers: count("example.com/wait", 1),
             refusals: Vec::new(),
@@ -354,7 +354,7 @@ mod tests {
                     .to_owned(),
             )
         );
-        assert_eq!(told(Left::default()).1, "False");
+        assert_eq!(told(Remaining::default()).1, "False");
     }
 
     #[tokio::test(start_paused = true)]

@@ -22,9 +22,9 @@ use k8s_openapi::{
 use tracing::{info, warn};
 
 use self::{
-    disruption::{Census, Pods, Turns},
+    disruption::{Pods, ReadyCounts, Turns},
     eviction::Eviction,
-    health::{Health, Leaving},
+    health::{Health, TaintChange},
 };
 use crate::controller::{Context, Controller, Outcome};
 
@@ -39,7 +39,7 @@ pub(crate) struct NodeLifecycle {
     renewals: Mutex<HashMap<String, Renewal>>,
     /// Of nodes whose pods are told to leave.
     turns: Mutex<Turns>,
-    census: Mutex<Census>,
+    ready_counts: Mutex<ReadyCounts>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -168,31 +168,34 @@ impl NodeLifecycle {
         node: &Node,
         now: Timestamp,
         outcome: &mut Outcome,
-    ) -> Leaving {
+    ) -> TaintChange {
         if health::judge(node, false) == Health::Ready {
-            return Leaving::Unchanged;
+            return TaintChange::Unchanged;
         }
         let is_left = health::is_left(node);
-        let mut census = self.census.lock().unwrap_or_else(PoisonError::into_inner);
-        census.follow(&cache.nodes);
-        match disruption::plan(node, &census, &context.config.eviction_rates) {
+        let mut ready_counts = self
+            .ready_counts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        ready_counts.follow(&cache.nodes);
+        match disruption::plan(node, &ready_counts, &context.config.eviction_rates) {
             Pods::Stay => {
                 if is_left {
                     warn!(node = %node.object_name(), "no node is ready: pods stay where they are");
                 }
-                Leaving::Ends
+                TaintChange::Ends
             }
             Pods::Leave { next_after } if !is_left => {
                 let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
                 match turns.take(node, next_after, now) {
-                    Ok(()) => Leaving::Begins,
+                    Ok(()) => TaintChange::Begins,
                     Err(wait) => {
                         outcome.again_after(wait);
-                        Leaving::Unchanged
+                        TaintChange::Unchanged
                     }
                 }
             }
-            Pods::Leave { .. } | Pods::Wait => Leaving::Unchanged,
+            Pods::Leave { .. } | Pods::Wait => TaintChange::Unchanged,
         }
     }
 

@@ -104,7 +104,7 @@ impl Departures {
     }
 
     /// Takes in a state that is about to be published.
-    pub(crate) fn note(&self, compiled: &Compiled) {
+    pub(crate) fn record(&self, compiled: &Compiled) {
         let mut held = self.held();
         let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
         for (pod, addresses) in &compiled.departures {
@@ -259,13 +259,13 @@ mod tests {
         for last in [Some(Draining), None] {
             let departures = Departures::new(HOLD_MAX, ACKNOWLEDGEMENT_MAX);
             assert!(!is_held_back(&departures));
-            departures.note(&state(5, Some(Active), true));
+            departures.record(&state(5, Some(Active), true));
             assert!(is_held_back(&departures));
             // All hold the newest, and it is among the backends there.
             assert!(departures.let_go(|_| true));
             assert!(is_held_back(&departures));
-            departures.note(&state(6, last, false));
-            departures.note(&state(7, last, false));
+            departures.record(&state(6, last, false));
+            departures.record(&state(7, last, false));
             departures.let_go(|generation| generation <= Generation(5));
             assert!(is_held_back(&departures));
             let mut changes = departures.subscribe();
@@ -285,8 +285,8 @@ mod tests {
             (active, None, ACKNOWLEDGEMENT_MAX),
         ] {
             let departures = Departures::new(HOLD_MAX, ACKNOWLEDGEMENT_MAX);
-            departures.note(&state(4, before, false));
-            departures.note(&state(5, after, true));
+            departures.record(&state(4, before, false));
+            departures.record(&state(5, after, true));
             advance(limit - Duration::from_millis(1)).await;
             assert!(departures.let_go(|_| false));
             advance(Duration::from_millis(1)).await;
@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn new_leader_calls_no_pod_back() {
         let departures = Departures::new(HOLD_MAX, ACKNOWLEDGEMENT_MAX);
-        departures.note(&state(8, Some(BackendState::Active), true));
+        departures.record(&state(8, Some(BackendState::Active), true));
         departures.begin();
         assert!(!is_held_back(&departures));
     }

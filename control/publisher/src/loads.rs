@@ -124,9 +124,9 @@ impl Loads {
 
 /// What one node was told.
 #[derive(Default)]
-pub(crate) struct Told(Counts);
+pub(crate) struct SentLoads(Counts);
 
-impl Told {
+impl SentLoads {
     /// The messages that bring a node up to date; none if it is.
     pub(crate) fn update(&mut self, node: &str, loads: &Loads) -> Vec<node::Loads> {
         let now = loads.elsewhere(node);
@@ -168,7 +168,7 @@ mod tests {
         loads.report(node, &node::Loads { backends });
     }
 
-    fn told(told: &mut Told, node: &str, loads: &Loads) -> Vec<(u32, u32)> {
+    fn told(told: &mut SentLoads, node: &str, loads: &Loads) -> Vec<(u32, u32)> {
         told.update(node, loads)
             .iter()
             .flat_map(|message| &message.backends)
@@ -185,7 +185,7 @@ mod tests {
         for (node, session) in &sessions {
             loads.begin(node, *session);
         }
-        let mut a = Told::default();
+        let mut a = SentLoads::default();
         assert_eq!(told(&mut a, "a", &loads), []);
         report(&loads, "a", &[(1, 100)]);
         report(&loads, "b", &[(1, 3), (2, 5)]);

@@ -110,20 +110,20 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
         let pods = now.pods.in_namespace(&namespace.name);
         changed.extend(pods.map(|pod| pod.object_name()));
     }
-    let mut turnover = Turnover::default();
+    let mut churn = Churn::default();
     for name in changed {
-        let known = memory.forget(&name, &mut turnover);
+        let known = memory.forget(&name, &mut churn);
         if let Some(pod) = now.pods.get(&name) {
-            memory.learn(input, pod, (name, known), &mut turnover);
+            memory.learn(input, pod, (name, known), &mut churn);
         }
     }
-    let (came, went) = turnover.of_groups(&memory.groups);
+    let (came, went) = churn.of_groups(&memory.groups);
     let is_same = match_policies((&before, now), memory, &came, &went);
     if !is_same {
         put_together(memory);
     }
     let nodes: Vec<String> = if is_same {
-        turnover.nodes.into_iter().collect()
+        churn.nodes.into_iter().collect()
     } else {
         let known = memory.of_nodes.keys().chain(memory.on_nodes.keys());
         known
@@ -147,13 +147,13 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
 
 /// Groups and nodes whose pods came and went.
 #[derive(Default)]
-struct Turnover {
+struct Churn {
     /// Whether each group had pods before.
     groups: BTreeMap<u64, bool>,
     nodes: BTreeSet<String>,
 }
 
-impl Turnover {
+impl Churn {
     /// The groups that are new, and those that are gone.
     fn of_groups(&self, now: &BTreeMap<u64, Arc<Group>>) -> (Vec<u64>, Vec<u64>) {
         let changed = self.groups.iter();
@@ -167,10 +167,10 @@ impl Turnover {
 
 impl Memory {
     /// Counts a pod out.
-    fn forget(&mut self, name: &ObjectName, turnover: &mut Turnover) -> Option<KnownPod> {
+    fn forget(&mut self, name: &ObjectName, churn: &mut Churn) -> Option<KnownPod> {
         let known = self.pods.remove(name)?;
         let Endpoint { node, identity, .. } = &*known.endpoint;
-        turnover.groups.entry(*identity).or_insert(true);
+        churn.groups.entry(*identity).or_insert(true);
         if count_down(&mut self.members, identity) {
             self.groups.remove(identity);
         }
@@ -180,7 +180,7 @@ impl Memory {
             *count -= 1;
             if *count == 0 {
                 of_node.remove(identity);
-                turnover.nodes.insert(node.clone());
+                churn.nodes.insert(node.clone());
             }
         }
         let key = (name.namespace.clone(), name.name.clone());
@@ -194,7 +194,7 @@ impl Memory {
         input: &Input<'_>,
         pod: &Arc<Pod>,
         (name, known): (ObjectName, Option<KnownPod>),
-        turnover: &mut Turnover,
+        churn: &mut Churn,
     ) {
         // A namespace whose VPC there is not yet has no pods that are connected.
         let vpc = input.cache.vpc_of(&name.namespace);
@@ -204,7 +204,7 @@ impl Memory {
         let known = know(input, pod, (&name, vpc.0), known);
         let identity = known.endpoint.identity;
         let members = self.members.entry(identity).or_default();
-        turnover.groups.entry(identity).or_insert(*members > 0);
+        churn.groups.entry(identity).or_insert(*members > 0);
         *members += 1;
         let group = self.groups.entry(identity);
         group.or_insert_with(|| Arc::clone(&known.group));
@@ -212,7 +212,7 @@ impl Memory {
         let count = of_node.entry(identity).or_default();
         *count += 1;
         if *count == 1 {
-            turnover.nodes.insert(node.to_owned());
+            churn.nodes.insert(node.to_owned());
         }
         let key = (name.namespace.clone(), name.name.clone());
         self.endpoints.insert(key, Arc::clone(&known.endpoint));

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use self::sending::Sender;
 use crate::{
     liveness::Liveness,
-    loads::{Loads, TELL_PERIOD, Told},
+    loads::{Loads, SentLoads, TELL_PERIOD},
     reports::Reports,
     shared::Shared,
 };
@@ -117,7 +117,7 @@ fn alone(message: control_message::Message) -> ControlMessage {
 /// Tells the node how many connections backends have elsewhere, whenever that changed.
 async fn tell(node: &str, outgoing: &Outgoing, loads: &Loads) -> End {
     let mut changes = loads.subscribe();
-    let mut told = Told::default();
+    let mut told = SentLoads::default();
     loop {
         for message in told.update(node, loads) {
             let message = alone(control_message::Message::Loads(message));

@@ -229,7 +229,7 @@ impl Term<'_> {
             services = compiled.dataplane.services.len(),
             "compiled"
         );
-        self.shared.departures.note(&compiled);
+        self.shared.departures.record(&compiled);
         self.shared.states.send_replace(Some(Arc::new(compiled)));
         Ok(())
     }

@@ -5,7 +5,7 @@
 use serde::Deserialize;
 
 use crate::{
-    node_info::{NodeInfo, Resident},
+    node_info::{NodeInfo, PodInfo},
     requests::Amounts,
     score::as_f64,
 };
@@ -100,7 +100,7 @@ impl Strategy {
     }
 
     /// From 0 to 1.
-    pub(crate) fn score(&self, wanted: &Resident, info: &NodeInfo) -> f64 {
+    pub(crate) fn score(&self, wanted: &PodInfo, info: &NodeInfo) -> f64 {
         let (mut sum, mut weights) = (0.0, 0.0);
         for resource in &self.resources {
             let Some(share) = resource.share(&wanted.scored, &info.scored, info) else {
@@ -141,7 +141,7 @@ impl Curve {
 }
 
 /// 1 if the same share of all `resources` would be in use, and less by the standard deviation of the shares.
-pub(crate) fn balance(resources: &[Resource], wanted: &Resident, info: &NodeInfo) -> f64 {
+pub(crate) fn balance(resources: &[Resource], wanted: &PodInfo, info: &NodeInfo) -> f64 {
     let (mut count, mut sum, mut squares) = (0.0, 0.0, 0.0);
     for share in resources
         .iter()
@@ -154,7 +154,7 @@ pub(crate) fn balance(resources: &[Resource], wanted: &Resident, info: &NodeInfo
 }
 
 /// Whether a pod asks for any of `resources`. If not, it changes no node's balance.
-pub(crate) fn is_needed(resources: &[Resource], wanted: &Resident) -> bool {
+pub(crate) fn is_needed(resources: &[Resource], wanted: &PodInfo) -> bool {
     resources
         .iter()
         .any(|resource| wanted.requests.get(&resource.name) > 0)

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 
 use crate::{
     filter::{self, Refusal},
-    node_info::{NodeInfo, Resident},
+    node_info::{NodeInfo, PodInfo},
     nodes::{NodeId, Nodes},
     peers::Peers,
     pod_affinity::PodAffinity,
@@ -32,15 +32,15 @@ pub(crate) struct Cluster {
     /// How many pods have each priority.
     priorities: BTreeMap<i32, usize>,
     /// The pods that wait for their victims to leave a node, by uid.
-    nominees: HashMap<String, (String, Resident)>,
+    nominees: HashMap<String, (String, PodInfo)>,
     /// Where in [`Nodes::order`] the next search begins, so that all nodes get their turn.
     cursor: usize,
 }
 
 /// A pod that needs a node, and what decides where it fits.
-pub(crate) struct Applicant<'a> {
+pub(crate) struct PendingPod<'a> {
     pub(crate) pod: &'a Pod,
-    pub(crate) resident: Resident,
+    pub(crate) pod_info: PodInfo,
     pub(crate) profile: &'a Profile,
     pub(crate) namespaces: &'a Table<Namespace>,
     /// Where it would get an address, if not everywhere.
@@ -57,7 +57,7 @@ pub(crate) struct Unfit {
     pub(crate) causes: Causes,
 }
 
-impl<'a> Applicant<'a> {
+impl<'a> PendingPod<'a> {
     pub(crate) fn new(
         pod: &'a Pod,
         supply: Option<&'a Supply>,
@@ -67,7 +67,7 @@ impl<'a> Applicant<'a> {
     ) -> Self {
         Self {
             pod,
-            resident: Resident::new(pod),
+            pod_info: PodInfo::new(pod),
             profile,
             supply,
             namespaces,
@@ -80,28 +80,28 @@ impl Cluster {
     /// Returns the test that says why a pod cannot run on a node.
     pub(crate) fn filter<'a>(
         &'a self,
-        applicant: &'a Applicant<'a>,
+        pending_pod: &'a PendingPod<'a>,
     ) -> impl Fn(&'a NodeInfo) -> Option<Refusal<'a>> {
-        let Applicant {
+        let PendingPod {
             pod,
-            resident,
+            pod_info,
             supply,
             namespaces,
             needs,
             ..
-        } = applicant;
-        let spread = Spread::new(pod, &resident.peer, &self.peers, &self.nodes);
-        let affinity = PodAffinity::new(&resident.peer, &self.peers, &self.nodes, namespaces);
-        let has_address = supply.map(|supply| supply.reach(self.lodgers(supply)));
+        } = pending_pod;
+        let spread = Spread::new(pod, &pod_info.peer, &self.peers, &self.nodes);
+        let affinity = PodAffinity::new(&pod_info.peer, &self.peers, &self.nodes, namespaces);
+        let has_address = supply.map(|supply| supply.reach(self.addressed_pods(supply)));
         let is_in_use = needs.exclusive.iter().any(|claim| {
-            let mut others = self.nodes.iter().flat_map(NodeInfo::residents);
+            let mut others = self.nodes.iter().flat_map(NodeInfo::pod_infos);
             others.any(|other| {
-                other.claims.contains(claim) && other.standing.uid != resident.standing.uid
+                other.claims.contains(claim) && other.standing.uid != pod_info.standing.uid
             })
         });
         let obstacle = needs.obstacle.as_deref().or(is_in_use.then_some(IN_USE));
         move |info: &'a NodeInfo| {
-            if let Some(refusal) = filter::refusal(pod, resident, info) {
+            if let Some(refusal) = filter::refusal(pod, pod_info, info) {
                 Some(refusal)
             } else if let Some(message) = obstacle.or_else(|| needs.refusal(info)) {
                 Some(Refusal::Plain(Causes::STORAGE, message))
@@ -130,17 +130,17 @@ impl Cluster {
     }
 
     /// The best of a sample of the nodes that a pod fits.
-    pub(crate) fn best(&mut self, applicant: &Applicant<'_>) -> Result<String, Unfit> {
-        let (fitting, examined) = self.sample(applicant);
-        let best = score::best(self, applicant, &fitting).map(|info| info.name.clone());
+    pub(crate) fn best(&mut self, pending_pod: &PendingPod<'_>) -> Result<String, Unfit> {
+        let (fitting, examined) = self.sample(pending_pod);
+        let best = score::best(self, pending_pod, &fitting).map(|info| info.name.clone());
         self.cursor += examined;
-        best.ok_or_else(|| self.explain(applicant))
+        best.ok_or_else(|| self.explain(pending_pod))
     }
 
     /// Some fitting nodes, and how many were examined to find them.
-    fn sample<'a>(&'a self, applicant: &'a Applicant<'a>) -> (Vec<&'a NodeInfo>, usize) {
-        let (order, refusal) = (self.nodes.order(), self.filter(applicant));
-        let nominated = self.nominated(applicant.pod.uid());
+    fn sample<'a>(&'a self, pending_pod: &'a PendingPod<'a>) -> (Vec<&'a NodeInfo>, usize) {
+        let (order, refusal) = (self.nodes.order(), self.filter(pending_pod));
+        let nominated = self.nominated(pending_pod.pod.uid());
         if let Some(info) = nominated.filter(|info| refusal(info).is_none()) {
             return (vec![info], 0);
         }
@@ -150,18 +150,19 @@ impl Cluster {
         let fitting = infos
             .inspect(|_| examined += 1)
             .filter(|info| refusal(info).is_none());
-        let mut fitting = Vec::from_iter(fitting.take(applicant.profile.sample_size(order.len())));
-        let is_promising = |info: &&NodeInfo| !applicant.needs.avoided.contains(&info.name);
+        let mut fitting =
+            Vec::from_iter(fitting.take(pending_pod.profile.sample_size(order.len())));
+        let is_promising = |info: &&NodeInfo| !pending_pod.needs.avoided.contains(&info.name);
         if fitting.iter().any(is_promising) {
             fitting.retain(is_promising);
         }
         (fitting, examined)
     }
 
-    fn explain(&self, applicant: &Applicant<'_>) -> Unfit {
-        let (order, refusal) = (self.nodes.order(), self.filter(applicant));
+    fn explain(&self, pending_pod: &PendingPod<'_>) -> Unfit {
+        let (order, refusal) = (self.nodes.order(), self.filter(pending_pod));
         let unavailable = format!("0/{} nodes are available", order.len());
-        if let Some(obstacle) = &applicant.needs.obstacle {
+        if let Some(obstacle) = &pending_pod.needs.obstacle {
             let message = format!("{unavailable}: {obstacle}.");
             return Unfit {
                 message,
@@ -176,7 +177,7 @@ impl Cluster {
                 continue;
             };
             causes = causes | refusal.cause();
-            for message in refusal.messages(&applicant.resident, info) {
+            for message in refusal.messages(&pending_pod.pod_info, info) {
                 *counts.entry(message).or_default() += 1;
             }
         }
@@ -199,17 +200,17 @@ impl Cluster {
             return self.nominees.remove(pod.uid()).is_some();
         };
         self.nominees
-            .insert(pod.uid().to_owned(), (node.to_owned(), Resident::new(pod)));
+            .insert(pod.uid().to_owned(), (node.to_owned(), PodInfo::new(pod)));
         false
     }
 
-    /// Decides as if the nominees of at least the applicant's priority were on their nodes already.
+    /// Decides as if the nominees of at least the pending pod's priority were on their nodes already.
     pub(crate) fn with_nominees<T>(
         &mut self,
-        applicant: &Applicant<'_>,
+        pending_pod: &PendingPod<'_>,
         decide: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let own = &applicant.resident.standing;
+        let own = &pending_pod.pod_info.standing;
         let ahead = self.nominees.values().filter(|(_, nominee)| {
             nominee.standing.priority >= own.priority && nominee.standing.uid != own.uid
         });
@@ -225,38 +226,38 @@ impl Cluster {
     }
 
     /// How many pods of a subnet the nodes have that have any.
-    fn lodgers(&self, supply: &Supply) -> BTreeMap<&str, u64> {
+    fn addressed_pods(&self, supply: &Supply) -> BTreeMap<&str, u64> {
         let nodes = self.nodes.iter().map(|info| {
-            let counts = supply.namespaces.iter().map(|one| info.lodgers(one));
+            let counts = supply.namespaces.iter().map(|one| info.addressed_pods(one));
             (info.name.as_str(), counts.sum())
         });
         nodes.filter(|(_, count)| *count > 0).collect()
     }
 
-    pub(crate) fn set(&mut self, uid: &str, node: &str, resident: Resident) {
+    pub(crate) fn set(&mut self, uid: &str, node: &str, pod_info: PodInfo) {
         self.remove(uid);
         let id = self.nodes.number(node);
         self.places.insert(uid.to_owned(), id);
-        self.peers.insert(&resident.peer, id);
-        if let Some(owner) = &resident.owner {
+        self.peers.insert(&pod_info.peer, id);
+        if let Some(owner) = &pod_info.owner {
             self.owned.entry(owner.clone()).or_default().add(id, 1);
         }
         *self
             .priorities
-            .entry(resident.standing.priority)
+            .entry(pod_info.standing.priority)
             .or_default() += 1;
-        self.nodes[id].insert(uid, resident);
+        self.nodes[id].insert(uid, pod_info);
     }
 
     pub(crate) fn remove(&mut self, uid: &str) {
         let Some(id) = self.places.remove(uid) else {
             return;
         };
-        let resident = self.nodes[id]
+        let pod_info = self.nodes[id]
             .remove(uid)
             .expect("a placed pod is on its node");
-        self.peers.remove(&resident.peer, id);
-        if let Some(owner) = &resident.owner
+        self.peers.remove(&pod_info.peer, id);
+        if let Some(owner) = &pod_info.owner
             && let Some(siblings) = self.owned.get_mut(owner)
         {
             siblings.add(id, -1);
@@ -264,7 +265,7 @@ impl Cluster {
                 self.owned.remove(owner);
             }
         }
-        if let Entry::Occupied(mut count) = self.priorities.entry(resident.standing.priority) {
+        if let Entry::Occupied(mut count) = self.priorities.entry(pod_info.standing.priority) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();

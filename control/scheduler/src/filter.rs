@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, Taint};
 
 use crate::{
     host_ports,
-    node_info::{NodeInfo, Resident},
+    node_info::{NodeInfo, PodInfo},
     pod_queue::Causes,
 };
 
@@ -37,7 +37,7 @@ impl Refusal<'_> {
     }
 
     /// Only a lack of resources can have several.
-    pub(crate) fn messages(self, wanted: &Resident, info: &NodeInfo) -> Vec<String> {
+    pub(crate) fn messages(self, wanted: &PodInfo, info: &NodeInfo) -> Vec<String> {
         match self {
             Self::Plain(_, message) => vec![message.to_owned()],
             Self::Taint(Taint { key, value, .. }) => {
@@ -54,7 +54,7 @@ impl Refusal<'_> {
 }
 
 /// Runs the filters that look only at the node and its pods.
-pub(crate) fn refusal<'a>(pod: &Pod, wanted: &Resident, info: &'a NodeInfo) -> Option<Refusal<'a>> {
+pub(crate) fn refusal<'a>(pod: &Pod, wanted: &PodInfo, info: &'a NodeInfo) -> Option<Refusal<'a>> {
     let of_node = |message| Some(Refusal::Plain(Causes::NODES, message));
     let Some(node) = &info.node else {
         return of_node("node(s) were not ready");
@@ -68,7 +68,7 @@ pub(crate) fn refusal<'a>(pod: &Pod, wanted: &Resident, info: &'a NodeInfo) -> O
     if wanted.picks_nodes && !placement::allows(pod, node) {
         return of_node("node(s) didn't match Pod's node affinity/selector");
     }
-    let taken = || info.residents().flat_map(|resident| &resident.ports);
+    let taken = || info.pod_infos().flat_map(|pod_info| &pod_info.ports);
     if wanted
         .ports
         .iter()
@@ -83,7 +83,7 @@ fn is_full(info: &NodeInfo) -> bool {
     info.count() >= info.pods_max
 }
 
-fn lacking<'a>(wanted: &'a Resident, info: &'a NodeInfo) -> impl Iterator<Item = &'a str> {
+fn lacking<'a>(wanted: &'a PodInfo, info: &'a NodeInfo) -> impl Iterator<Item = &'a str> {
     let free = |name| {
         info.allocatable
             .get(name)

@@ -30,7 +30,7 @@ impl Default for SchedulerMetrics {
 }
 
 impl SchedulerMetrics {
-    pub(crate) fn note(&self, taken: Duration, is_placed: bool) {
+    pub(crate) fn record(&self, taken: Duration, is_placed: bool) {
         self.decisions.observe(taken);
         if is_placed {
             &self.placed

@@ -14,7 +14,7 @@ use crate::{
 
 /// What the scheduler remembers of a pod on a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Resident {
+pub(crate) struct PodInfo {
     pub(crate) requests: Amounts,
     pub(crate) scored: Amounts,
     pub(crate) ports: Vec<HostPort>,
@@ -24,12 +24,12 @@ pub(crate) struct Resident {
     /// The uid of its controller.
     pub(crate) owner: Option<String>,
     /// Its namespace, if it has an address of its own.
-    lodges_in: Option<String>,
+    addressed_in: Option<String>,
     pub(crate) peer: Arc<Peer>,
     pub(crate) standing: Standing,
 }
 
-impl Resident {
+impl PodInfo {
     pub(crate) fn new(pod: &Pod) -> Self {
         Self {
             requests: requests::of_pod(pod),
@@ -40,7 +40,7 @@ impl Resident {
                 .collect(),
             picks_nodes: placement::picks_nodes(pod),
             owner: any_controller(pod).map(|owner| owner.uid.clone()),
-            lodges_in: has_own_address(pod).then(|| pod.object_name().namespace),
+            addressed_in: has_own_address(pod).then(|| pod.object_name().namespace),
             peer: Arc::new(Peer::new(pod)),
             standing: Standing::of(pod),
         }
@@ -60,9 +60,9 @@ pub(crate) struct NodeInfo {
     pub(crate) allocatable: Amounts,
     pub(crate) requested: Amounts,
     pub(crate) scored: Amounts,
-    residents: HashMap<String, Resident>,
-    /// How many residents have an address of their own, by namespace.
-    lodgers: HashMap<String, u64>,
+    pod_infos: HashMap<String, PodInfo>,
+    /// How many pods have an address of their own, by namespace.
+    addressed_pods: HashMap<String, u64>,
 }
 
 impl NodeInfo {
@@ -94,41 +94,41 @@ impl NodeInfo {
         labels.get(key).map(String::as_str)
     }
 
-    pub(crate) fn insert(&mut self, uid: &str, resident: Resident) {
+    pub(crate) fn insert(&mut self, uid: &str, pod_info: PodInfo) {
         self.remove(uid);
-        self.requested.add(&resident.requests);
-        self.scored.add(&resident.scored);
-        if let Some(namespace) = &resident.lodges_in {
-            *self.lodgers.entry(namespace.clone()).or_default() += 1;
+        self.requested.add(&pod_info.requests);
+        self.scored.add(&pod_info.scored);
+        if let Some(namespace) = &pod_info.addressed_in {
+            *self.addressed_pods.entry(namespace.clone()).or_default() += 1;
         }
-        self.residents.insert(uid.to_owned(), resident);
+        self.pod_infos.insert(uid.to_owned(), pod_info);
     }
 
-    pub(crate) fn remove(&mut self, uid: &str) -> Option<Resident> {
-        let resident = self.residents.remove(uid)?;
-        self.requested.subtract(&resident.requests);
-        self.scored.subtract(&resident.scored);
-        if let Some(namespace) = &resident.lodges_in
-            && let Some(count) = self.lodgers.get_mut(namespace)
+    pub(crate) fn remove(&mut self, uid: &str) -> Option<PodInfo> {
+        let pod_info = self.pod_infos.remove(uid)?;
+        self.requested.subtract(&pod_info.requests);
+        self.scored.subtract(&pod_info.scored);
+        if let Some(namespace) = &pod_info.addressed_in
+            && let Some(count) = self.addressed_pods.get_mut(namespace)
         {
             *count -= 1;
             if *count == 0 {
-                self.lodgers.remove(namespace);
+                self.addressed_pods.remove(namespace);
             }
         }
-        Some(resident)
+        Some(pod_info)
     }
 
-    pub(crate) fn residents(&self) -> impl Iterator<Item = &Resident> {
-        self.residents.values()
+    pub(crate) fn pod_infos(&self) -> impl Iterator<Item = &PodInfo> {
+        self.pod_infos.values()
     }
 
     /// How many pods of a namespace have an address of their own here.
-    pub(crate) fn lodgers(&self, namespace: &str) -> u64 {
-        self.lodgers.get(namespace).copied().unwrap_or(0)
+    pub(crate) fn addressed_pods(&self, namespace: &str) -> u64 {
+        self.addressed_pods.get(namespace).copied().unwrap_or(0)
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.residents.len()
+        self.pod_infos.len()
     }
 }

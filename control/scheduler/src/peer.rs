@@ -17,7 +17,7 @@ pub(crate) struct Peer {
     pub(crate) is_terminating: bool,
     pub(crate) rules: Rules,
     /// Equal for pods that are alike in all of this.
-    pub(crate) likeness: String,
+    pub(crate) signature: String,
 }
 
 impl Peer {
@@ -28,9 +28,9 @@ impl Peer {
         let namespace = pod.object_name().namespace;
         let labels = pod.metadata.labels.clone().unwrap_or_default();
         let is_terminating = pod.is_terminating();
-        let likeness = serde_json::to_string(&(&namespace, &labels, is_terminating, about_pods));
+        let signature = serde_json::to_string(&(&namespace, &labels, is_terminating, about_pods));
         Self {
-            likeness: likeness.expect("API types serialise to JSON"),
+            signature: signature.expect("API types serialise to JSON"),
             rules: Rules::of(pod),
             namespace,
             labels,

@@ -25,7 +25,7 @@ pub(crate) struct Group {
 impl Peers {
     pub(crate) fn insert(&mut self, peer: &Arc<Peer>, node: NodeId) {
         let groups = self.groups.entry(peer.namespace.clone()).or_default();
-        let group = groups.entry(peer.likeness.clone()).or_insert_with(|| {
+        let group = groups.entry(peer.signature.clone()).or_insert_with(|| {
             if !peer.rules.is_empty() {
                 self.with_rules.insert(key(peer));
             }
@@ -41,12 +41,12 @@ impl Peers {
         let Some(groups) = self.groups.get_mut(&peer.namespace) else {
             return;
         };
-        let Some(group) = groups.get_mut(&peer.likeness) else {
+        let Some(group) = groups.get_mut(&peer.signature) else {
             return;
         };
         group.nodes.add(node, -1);
         if group.nodes.is_empty() {
-            groups.remove(&peer.likeness);
+            groups.remove(&peer.signature);
             self.with_rules.remove(&key(peer));
         }
         if groups.is_empty() {
@@ -62,10 +62,10 @@ impl Peers {
 
     pub(crate) fn groups_with_rules(&self) -> impl Iterator<Item = &Group> {
         let keys = self.with_rules.iter();
-        keys.filter_map(|(namespace, likeness)| self.groups.get(namespace)?.get(likeness))
+        keys.filter_map(|(namespace, signature)| self.groups.get(namespace)?.get(signature))
     }
 }
 
 fn key(peer: &Peer) -> (String, String) {
-    (peer.namespace.clone(), peer.likeness.clone())
+    (peer.namespace.clone(), peer.signature.clone())
 }

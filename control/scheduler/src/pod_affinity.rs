@@ -52,7 +52,7 @@ pub(crate) struct PodAffinity<'a> {
     near: Places<'a>,
     apart: Places<'a>,
     /// Where pods are that must not be near this one.
-    unwelcome: Places<'a>,
+    repelled_by: Places<'a>,
     /// The first of several pods that must be near each other may go anywhere.
     is_first_of_its_kind: bool,
 }
@@ -83,7 +83,7 @@ impl<'a> PodAffinity<'a> {
         for group in peers.groups_with_rules() {
             let terms = group.peer.rules.apart.iter();
             for term in terms.filter(|term| term.selects(pod, namespaces)) {
-                found.unwelcome.add(nodes, term, group, 1);
+                found.repelled_by.add(nodes, term, group, 1);
             }
         }
         found
@@ -96,7 +96,7 @@ impl<'a> PodAffinity<'a> {
             Some("node(s) didn't match pod affinity rules")
         } else if self.apart.has_any_around(info) {
             Some("node(s) didn't match pod anti-affinity rules")
-        } else if self.unwelcome.has_any_around(info) {
+        } else if self.repelled_by.has_any_around(info) {
             Some("node(s) didn't satisfy existing pods anti-affinity rules")
         } else {
             None

@@ -13,8 +13,8 @@ use k8s_openapi::api::core::v1::Pod;
 
 use self::search::Search;
 use crate::{
-    cluster::{Applicant, Cluster},
-    node_info::{NodeInfo, Resident},
+    cluster::{Cluster, PendingPod},
+    node_info::{NodeInfo, PodInfo},
 };
 
 /// The type and the reason of the condition that marks a victim.
@@ -107,23 +107,23 @@ impl Preemption {
 /// Returns `None` if the pod may not preempt, or if no node would take it. Leaves `cluster` as it was.
 pub(crate) fn plan(
     cluster: &mut Cluster,
-    applicant: &Applicant<'_>,
+    pending_pod: &PendingPod<'_>,
     budgets: &[Budget],
 ) -> Option<Preemption> {
-    let policy = applicant.pod.spec.as_ref()?.preemption_policy.as_deref();
+    let policy = pending_pod.pod.spec.as_ref()?.preemption_policy.as_deref();
     if policy != Some("PreemptLowerPriority")
-        || !cluster.has_lower(applicant.resident.standing.priority)
+        || !cluster.has_lower(pending_pod.pod_info.standing.priority)
     {
         return None;
     }
     let search = Search {
-        applicant,
+        pending_pod,
         budgets,
-        passes_all: &|cluster, info| cluster.filter(applicant)(info).is_none(),
+        passes_all: &|cluster, info| cluster.filter(pending_pod)(info).is_none(),
     };
     let nominated = cluster
-        .nominated(applicant.pod.uid())
-        .filter(|info| lower(info, applicant).any(|resident| resident.standing.is_preempted));
+        .nominated(pending_pod.pod.uid())
+        .filter(|info| lower(info, pending_pod).any(|pod_info| pod_info.standing.is_preempted));
     // Unless the node has become useless, a second set of victims would be one too many.
     if let Some(node) = nominated.map(|info| info.name.clone())
         && let Some(awaited) = search.on_node(cluster, node)
@@ -132,7 +132,7 @@ pub(crate) fn plan(
         return Some(Preemption { victims, ..awaited });
     }
     let nodes = cluster.nodes.iter();
-    let nodes = nodes.filter(|info| lower(info, applicant).next().is_some());
+    let nodes = nodes.filter(|info| lower(info, pending_pod).next().is_some());
     let nodes: Vec<String> = nodes.map(|info| info.name.clone()).collect();
     let mut candidates: Vec<Preemption> = Vec::new();
     for node in nodes {
@@ -146,11 +146,11 @@ pub(crate) fn plan(
 
 fn lower<'a>(
     info: &'a NodeInfo,
-    applicant: &Applicant<'_>,
-) -> impl Iterator<Item = &'a Resident> + use<'a> {
-    let priority = applicant.resident.standing.priority;
-    info.residents()
-        .filter(move |resident| resident.standing.priority < priority)
+    pending_pod: &PendingPod<'_>,
+) -> impl Iterator<Item = &'a PodInfo> + use<'a> {
+    let priority = pending_pod.pod_info.standing.priority;
+    info.pod_infos()
+        .filter(move |pod_info| pod_info.standing.priority < priority)
 }
 
 #[cfg(test)]
@@ -198,7 +198,7 @@ mod tests {
         let (namespaces, needs, profile) =
             (Table::default(), Default::default(), Default::default());
         let plan = state.preempt(
-            &Applicant::new(pod, None, &namespaces, &needs, &profile),
+            &PendingPod::new(pod, None, &namespaces, &needs, &profile),
             budgets,
         );
         plan.map_or_else(String::new, |plan| {

@@ -19,7 +19,7 @@ use tracing::{debug, error};
 
 use crate::{
     assignments::{self, Assignment},
-    cluster::{Applicant, Unfit},
+    cluster::{PendingPod, Unfit},
     context::Context,
     pending::{nominated_node, unplaced, wants_node},
     pod_queue::{Causes, PodQueue, Turn},
@@ -143,22 +143,23 @@ impl Scheduler {
             .of(&pod)
             .filter(|_| !self.state.is_placed(pod.uid()))?;
         let (began, supply) = (Instant::now(), Supply::of(cache, &pod));
-        let applicant = Applicant::new(&pod, supply.as_ref(), &cache.namespaces, &needs, profile);
+        let pending_pod =
+            PendingPod::new(&pod, supply.as_ref(), &cache.namespaces, &needs, profile);
         let node = self
             .state
-            .place(&applicant)
-            .map_err(|unfit| (unfit, self.preempt(&applicant, cache)));
+            .place(&pending_pod)
+            .map_err(|unfit| (unfit, self.preempt(&pending_pod, cache)));
         self.context
             .config
             .metrics
-            .note(began.elapsed(), node.is_ok());
+            .record(began.elapsed(), node.is_ok());
         Some(Decision { pod, needs, node })
     }
 
-    fn preempt(&self, applicant: &Applicant<'_>, cache: &Cache) -> Option<Preemption> {
+    fn preempt(&self, pending_pod: &PendingPod<'_>, cache: &Cache) -> Option<Preemption> {
         let (pod, plan) = (
-            applicant.pod,
-            self.state.preempt(applicant, &victims::budgets(cache)),
+            pending_pod.pod,
+            self.state.preempt(pending_pod, &victims::budgets(cache)),
         );
         // If the pod went during the search, no later change would end its reservation.
         let now = self.context.cache().pods.get(&pod.object_name()).cloned();

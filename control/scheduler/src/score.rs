@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::{
     allocation,
-    cluster::{Applicant, Cluster},
+    cluster::{Cluster, PendingPod},
     filter,
     node_info::NodeInfo,
     pod_affinity,
@@ -17,14 +17,14 @@ use crate::{
 /// so that a decision can be repeated.
 pub(crate) fn best<'a>(
     cluster: &Cluster,
-    applicant: &Applicant<'_>,
+    pending_pod: &PendingPod<'_>,
     fitting: &[&'a NodeInfo],
 ) -> Option<&'a NodeInfo> {
     let mut totals = vec![0.0; fitting.len()];
-    for (plugin, weight) in &applicant.profile.weights {
+    for (plugin, weight) in &pending_pod.profile.weights {
         for (total, score) in totals
             .iter_mut()
-            .zip(scores(*plugin, cluster, applicant, fitting))
+            .zip(scores(*plugin, cluster, pending_pod, fitting))
         {
             *total += f64::from(*weight) * score;
         }
@@ -41,16 +41,16 @@ pub(crate) fn best<'a>(
 fn scores(
     plugin: Plugin,
     cluster: &Cluster,
-    applicant: &Applicant<'_>,
+    pending_pod: &PendingPod<'_>,
     fitting: &[&NodeInfo],
 ) -> Vec<f64> {
-    let Applicant {
+    let PendingPod {
         pod,
-        resident,
+        pod_info,
         profile,
         namespaces,
         ..
-    } = applicant;
+    } = pending_pod;
     let Cluster { nodes, peers, .. } = cluster;
     let each = fitting.iter();
     match plugin {
@@ -60,10 +60,10 @@ fn scores(
         }
         Plugin::NodeAffinity => shares(each.map(|info| preference(pod, info))),
         Plugin::PodTopologySpread if spread::has_constraints(pod) => {
-            spread::scores(pod, &resident.peer, fitting, peers, nodes)
+            spread::scores(pod, &pod_info.peer, fitting, peers, nodes)
         }
         Plugin::PodTopologySpread => {
-            let siblings = resident
+            let siblings = pod_info
                 .owner
                 .as_ref()
                 .and_then(|owner| cluster.owned.get(owner));
@@ -72,15 +72,15 @@ fn scores(
             })
         }
         Plugin::InterPodAffinity => {
-            pod_affinity::scores(&resident.peer, fitting, peers, nodes, namespaces)
+            pod_affinity::scores(&pod_info.peer, fitting, peers, nodes, namespaces)
         }
         Plugin::NodeResourcesFit => each
-            .map(|info| profile.strategy.score(resident, info))
+            .map(|info| profile.strategy.score(pod_info, info))
             .collect(),
         Plugin::NodeResourcesBalancedAllocation
-            if allocation::is_needed(&profile.balanced, resident) =>
+            if allocation::is_needed(&profile.balanced, pod_info) =>
         {
-            each.map(|info| allocation::balance(&profile.balanced, resident, info))
+            each.map(|info| allocation::balance(&profile.balanced, pod_info, info))
                 .collect()
         }
         Plugin::ImageLocality => nodes.images.scores(pod, fitting, nodes.order().len()),
@@ -168,8 +168,9 @@ mod tests {
         }
         let (new, profiles) = (pod("new", &[needing("1", "1Gi")]), parse(settings).unwrap());
         let (namespaces, needs) = (Table::default(), Needs::default());
-        let applicant = Applicant::new(&new, None, &namespaces, &needs, profiles.of(&new).unwrap());
-        state.place(&applicant).unwrap()
+        let pending_pod =
+            PendingPod::new(&new, None, &namespaces, &needs, profiles.of(&new).unwrap());
+        state.place(&pending_pod).unwrap()
     }
 
     #[test]

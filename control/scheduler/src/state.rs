@@ -4,8 +4,8 @@ use fairlead_objects::{Object, pod_state};
 use k8s_openapi::api::core::v1::{Node, Pod};
 
 use crate::{
-    cluster::{Applicant, Cluster, Unfit},
-    node_info::Resident,
+    cluster::{Cluster, PendingPod, Unfit},
+    node_info::PodInfo,
     preemption::{self, Budget, Preemption},
 };
 
@@ -23,9 +23,9 @@ impl State {
     /// Counts a bound pod where it is bound.
     pub(crate) fn set_pod(&self, pod: &Pod) {
         if let Some(node) = pod_state::node(pod) {
-            let (resident, mut inner) = (Resident::new(pod), self.inner());
+            let (pod_info, mut inner) = (PodInfo::new(pod), self.inner());
             inner.nominate(pod, None);
-            inner.set(pod.uid(), node, resident);
+            inner.set(pod.uid(), node, pod_info);
         }
     }
 
@@ -44,25 +44,28 @@ impl State {
     }
 
     /// The node for a pod, which counts there from now on.
-    pub(crate) fn place(&self, applicant: &Applicant<'_>) -> Result<String, Unfit> {
+    pub(crate) fn place(&self, pending_pod: &PendingPod<'_>) -> Result<String, Unfit> {
         let mut inner = self.inner();
-        let node = inner.with_nominees(applicant, |inner| inner.best(applicant))?;
-        inner.nominate(applicant.pod, None);
-        inner.set(applicant.pod.uid(), &node, applicant.resident.clone());
+        let node = inner.with_nominees(pending_pod, |inner| inner.best(pending_pod))?;
+        inner.nominate(pending_pod.pod, None);
+        inner.set(pending_pod.pod.uid(), &node, pending_pod.pod_info.clone());
         Ok(node)
     }
 
     /// For a pod that fits nowhere: the pods that must leave so that it does. The room is reserved for it.
     pub(crate) fn preempt(
         &self,
-        applicant: &Applicant<'_>,
+        pending_pod: &PendingPod<'_>,
         budgets: &[Budget],
     ) -> Option<Preemption> {
         let mut inner = self.inner();
-        let plan = inner.with_nominees(applicant, |inner| {
-            preemption::plan(inner, applicant, budgets)
+        let plan = inner.with_nominees(pending_pod, |inner| {
+            preemption::plan(inner, pending_pod, budgets)
         });
-        inner.nominate(applicant.pod, plan.as_ref().map(|plan| plan.node.as_str()));
+        inner.nominate(
+            pending_pod.pod,
+            plan.as_ref().map(|plan| plan.node.as_str()),
+        );
         plan
     }
 

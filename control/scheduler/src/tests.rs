@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use serde_json::{Value, json};
 
 use crate::{
-    node_info::{NodeInfo, Resident},
+    node_info::{NodeInfo, PodInfo},
     nodes::Nodes,
     peers::Peers,
     pod_affinity::{self, PodAffinity},
@@ -62,12 +62,12 @@ impl World {
 
     fn run(&mut self, node: &str, pod: &Pod) {
         self.peers
-            .insert(&Resident::new(pod).peer, self.nodes.number(node));
+            .insert(&PodInfo::new(pod).peer, self.nodes.number(node));
     }
 
     /// The nodes that the rules leave a pod, and what they say of the others.
     fn judge(&self, pod: &Pod) -> (Vec<&str>, Vec<&str>) {
-        let peer = Resident::new(pod).peer;
+        let peer = PodInfo::new(pod).peer;
         let affinity = PodAffinity::new(&peer, &self.peers, &self.nodes, &self.namespaces);
         let spread = Spread::new(pod, &peer, &self.peers, &self.nodes);
         let mut left = Vec::new();
@@ -359,7 +359,7 @@ fn wishes_rank_the_nodes() {
         ),
         ("nothing", json!({}), [0.0; 4]),
     ] {
-        let peer = Resident::new(&pod("shop", &web(), spec)).peer;
+        let peer = PodInfo::new(&pod("shop", &web(), spec)).peer;
         let scores = pod_affinity::scores(
             &peer,
             &fitting,
@@ -371,7 +371,7 @@ fn wishes_rank_the_nodes() {
     }
     let spec = spread_by_zone(json!({"whenUnsatisfiable": "ScheduleAnyway"}));
     let even = pod("shop", &web(), spec);
-    let peer = Resident::new(&even).peer;
+    let peer = PodInfo::new(&even).peer;
     let scores = spread::scores(&even, &peer, &fitting, &world.peers, &world.nodes);
     assert_eq!(scores, [0.0, 0.0, 1.0, 0.0], "the empty zone first");
 }

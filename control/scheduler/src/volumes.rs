@@ -227,8 +227,8 @@ impl Needs {
             };
             let limit = usize::try_from(driver.allocatable.as_ref()?.count?).ok()?;
             let claims = info
-                .residents()
-                .flat_map(|resident| &resident.claims)
+                .pod_infos()
+                .flat_map(|pod_info| &pod_info.claims)
                 .chain(&self.claims);
             let claims: BTreeSet<_> = claims
                 .filter(|claim| self.driver(claim) == Some(name))

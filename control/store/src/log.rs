@@ -19,6 +19,7 @@
 //! file for a torn tail. A flipped bit in a length field does the same, and would silently drop
 //! every acknowledged entry behind it, in files of up to 1 GiB; hence this one.
 
+mod contents;
 mod disk;
 mod frame;
 mod recovery;
@@ -26,7 +27,6 @@ mod reseal;
 mod segment;
 mod segments;
 mod storage;
-mod tail;
 #[cfg(test)]
 mod tests;
 mod writer;

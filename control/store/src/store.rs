@@ -46,7 +46,7 @@ struct Shared {
     reads: ReadIndex,
     log: Log,
     snapshots: Arc<Snapshots>,
-    chores: AbortHandle,
+    background_tasks: AbortHandle,
     /// Held for its lock.
     _data_dir: DataDir,
 }
@@ -106,7 +106,7 @@ impl Store {
         elect_if_alone(&raft, member)
             .await
             .map_err(|e| OpenError::Consensus(e.to_string()))?;
-        let chores = tokio::spawn(futures::future::join(
+        let background_tasks = tokio::spawn(futures::future::join(
             snapshot_when_large(raft.clone(), large),
             rest_when_alone(raft.clone()),
         ));
@@ -127,7 +127,7 @@ impl Store {
             proposals: Proposals::new(),
             log: disk.log,
             snapshots: disk.snapshots,
-            chores: chores.abort_handle(),
+            background_tasks: background_tasks.abort_handle(),
             _data_dir: disk.data_dir,
         };
         Ok(Self {
@@ -239,7 +239,7 @@ impl Store {
     }
 
     async fn stop(&self) {
-        self.shared.chores.abort();
+        self.shared.background_tasks.abort();
         self.shared.consensus.shutdown().await;
         self.shared.published.close();
         let log = self.shared.log.clone();

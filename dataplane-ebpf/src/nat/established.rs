@@ -13,7 +13,7 @@ use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
 use fairlead_dataplane_common::checksum::Change;
 use fairlead_dataplane_common::{
-    Address, ClientPlace, DropReason, FRONTEND_NODE_PORT, FlowKey, NODE_SERVER,
+    Address, ClientPath, DropReason, FRONTEND_NODE_PORT, FlowKey, NODE_SERVER,
     SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_RANGES, ServiceEntry,
     protocol,
 };
@@ -179,7 +179,7 @@ fn family(ctx: &XdpContext) -> Option<Family> {
 
 /// Whether the frame, which had `tags`, came from the client's recorded location.
 #[inline(always)]
-fn is_at(ctx: &XdpContext, place: &ClientPlace, tags: Tags) -> Option<bool> {
+fn is_at(ctx: &XdpContext, place: &ClientPath, tags: Tags) -> Option<bool> {
     let ethernet: Ethernet = read!(ctx, 0, else return None);
     let (tag, inner_tag) = tags.to_place();
     let mac = ethernet.source;

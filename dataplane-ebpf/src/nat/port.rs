@@ -5,7 +5,7 @@ use aya_ebpf::cty::c_void;
 use aya_ebpf::helpers::bpf_loop;
 use core::ptr;
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
-use fairlead_dataplane_common::masquerade::{HELD, answered, asked, claim, has_ended};
+use fairlead_dataplane_common::masquerade::{HELD, after_reply, after_request, claim, has_ended};
 use fairlead_dataplane_common::{Address, DropReason, FlowKey, NatEntry, hash};
 
 use super::{Translation, translation};
@@ -265,7 +265,7 @@ pub unsafe fn record_reply(entry: *mut NatEntry, bytes: u32, tcp_flags: u8) {
     // SAFETY: the caller guarantees a valid pointer.
     unsafe {
         if tcp_flags & (Tcp::FIN | Tcp::RST) != 0 {
-            (*entry).marks = answered((*entry).marks, tcp_flags);
+            (*entry).marks = after_reply((*entry).marks, tcp_flags);
         }
         (*entry).seen_jiffies = kernel::jiffies();
         (*entry).packets += 1;
@@ -348,7 +348,7 @@ impl Translation {
             if is_own && !is_error {
                 (*entry).seen_jiffies = own.seen_jiffies;
                 (*entry).place = own.place;
-                (*entry).marks = asked((*entry).marks, self.tcp_flags as u8);
+                (*entry).marks = after_request((*entry).marks, self.tcp_flags as u8);
             }
             is_own
         }

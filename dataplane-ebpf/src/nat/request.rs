@@ -2,7 +2,7 @@
 
 use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::programs::{TcContext, XdpContext};
-use fairlead_dataplane_common::{ClientPlace, DropReason, NODE_SERVER};
+use fairlead_dataplane_common::{ClientPath, DropReason, NODE_SERVER};
 
 use super::{Translation, change, port, translation};
 use crate::encap::{self, Label};
@@ -154,7 +154,7 @@ fn record_client<F: Frame>(
     let ethernet: Ethernet = read!(frame, 0);
     let entry = &mut translation.entry;
     let (tag, inner_tag) = tags.to_place();
-    entry.place = ClientPlace {
+    entry.place = ClientPath {
         mac: ethernet.source,
         inner_tag,
         ifindex: frame.ifindex(),

@@ -10,7 +10,7 @@ use aya_ebpf::cty::c_void;
 use aya_ebpf::helpers::bpf_loop;
 use core::ptr;
 use fairlead_dataplane_common::maps::PORT_TURNS_MAX;
-use fairlead_dataplane_common::masquerade::{CLOSED, FLOW_UNANSWERED, HELD, OVER, claim};
+use fairlead_dataplane_common::masquerade::{CLOSED, FLOW_UNREPLIED, HELD, OVER, claim};
 use fairlead_dataplane_common::{Address, FlowEntry, FlowKey, PortPlan, PortTurn, hash, protocol};
 
 use super::{EMPTY, reply_key, set_port};
@@ -245,7 +245,7 @@ fn insert(search: &mut Search) -> bool {
     search.entry = FlowEntry {
         address: search.flow.source,
         port_be: search.flow.source_port_be,
-        marks: FLOW_UNANSWERED,
+        marks: FLOW_UNREPLIED,
         backend: search.flow.vpc,
         seen_jiffies: search.now,
         ..EMPTY

@@ -2,7 +2,7 @@
 
 use fairlead_dataplane_common::flow_table::FlowHead;
 use fairlead_dataplane_common::{
-    BACKEND_ACTIVE, BACKEND_EMPTY, BACKEND_SILENT, BackendEntry, ClientPlace, FLOW_CLOSING,
+    BACKEND_ACTIVE, BACKEND_EMPTY, BACKEND_SILENT, BackendEntry, ClientPath, FLOW_CLOSING,
     FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FlowKey, LUT_SLOT_MASK,
     NODE_LOCAL, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, ServiceEntry, TrackEntry, protocol,
 };
@@ -14,7 +14,7 @@ use crate::maps::BACKENDS;
 use crate::{flow_table, kernel, lookup};
 
 /// The result of looking up a flow entry.
-pub(super) enum Followed {
+pub(super) enum EntryLookup {
     /// The entry names this backend.
     To(Found),
     /// The entry's backend is gone, so the connection is lost.
@@ -72,16 +72,16 @@ fn is_doubted(entry: &TrackEntry, backend: &BackendEntry) -> bool {
 }
 
 #[inline(always)]
-pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
+pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> EntryLookup {
     let Some(entry) = flow_table::get(&query.key) else {
-        return Followed::Nowhere;
+        return EntryLookup::Nowhere;
     };
     // SAFETY: a removed entry stays readable. A race between CPUs may lose a count or a state
     // change, which the next packet repeats.
     let entry = unsafe { &mut *entry };
     if entry.flow.difference(&query.flow) != 0 {
         query.mark_collision();
-        return Followed::Nowhere;
+        return EntryLookup::Nowhere;
     }
     if entry.service != service.id {
         return forget(query);
@@ -97,7 +97,7 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
     }
     if is_doubted(entry, backend) {
         query.mark_stale();
-        return Followed::Nowhere;
+        return EntryLookup::Nowhere;
     }
     let mut begins = query.opens();
     if !query.has(QUERY_ERROR) && !is_left_to_tc(query, backend) {
@@ -109,7 +109,7 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> Followed {
     }
     let mut found = Found::plain(entry.backend_slot & LUT_SLOT_MASK, begins);
     found.0 |= u64::from(entry.nat_port_be) << Found::NAT_PORT_SHIFT;
-    Followed::To(found)
+    EntryLookup::To(found)
 }
 
 /// Whether the flow's next packets may come to [`follow_established`].
@@ -123,7 +123,7 @@ fn uses_head(query: &Query, service: &ServiceEntry) -> bool {
 /// Handles a packet whose entry names a removed backend. The entry stays until a sweep, because the
 /// reset may be lost and the next segment needs one too.
 #[inline(always)]
-fn gone(query: &mut Query) -> Followed {
+fn gone(query: &mut Query) -> EntryLookup {
     if query.has(QUERY_ERROR) || !query.is_midway() {
         return forget(query);
     }
@@ -131,19 +131,19 @@ fn gone(query: &mut Query) -> Followed {
         // The client has aborted the connection.
         flow_table::remove(query.key);
     }
-    Followed::Gone
+    EntryLookup::Gone
 }
 
 /// Removes a stale entry if the packet starts a new flow on the same ports. The new flow may be
 /// untracked, as at a settling slot, and must not follow the old entry.
 #[inline(always)]
-fn forget(query: &mut Query) -> Followed {
+fn forget(query: &mut Query) -> EntryLookup {
     if query.may_track() && !query.is_midway() {
         flow_table::remove(query.key);
     } else {
         query.mark_stale();
     }
-    Followed::Nowhere
+    EntryLookup::Nowhere
 }
 
 /// Updates an entry's state, timestamp and counters for one packet.
@@ -188,7 +188,7 @@ pub(super) fn insert(
         seen_jiffies: kernel::jiffies(),
         packets: is_counted.into(),
         bytes: if is_counted { query.bytes.into() } else { 0 },
-        place: ClientPlace::default(),
+        place: ClientPath::default(),
         flow: FlowKey::default(),
         search: 0,
     };

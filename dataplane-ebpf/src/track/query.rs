@@ -1,9 +1,9 @@
 //! The input and the result of a pick, and the per-CPU state that holds them.
 
 use fairlead_dataplane_common::{
-    DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_DATAGRAMS,
-    SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS, ServiceEntry, TrackEntry,
-    hash, protocol,
+    DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_ALL_TRACKED,
+    SERVICE_DATAGRAMS, SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_SERVERS, ServiceEntry,
+    TrackEntry, hash, protocol,
 };
 
 use crate::header::Tcp;
@@ -201,7 +201,9 @@ impl Query {
     /// Whether the flow is tracked regardless of its slot's state.
     #[inline(always)]
     pub(super) fn is_tracked(&self, service: &ServiceEntry) -> bool {
-        service.flags & SERVICE_NOTED != 0 || self.has(QUERY_POD) || self.may_be_translated(service)
+        service.flags & SERVICE_ALL_TRACKED != 0
+            || self.has(QUERY_POD)
+            || self.may_be_translated(service)
     }
 
     /// Whether the flow leaves a mark in the filter of [`recent`](crate::recent) flows.

@@ -50,7 +50,7 @@ pub async fn join(
             Err(unreachable @ (JoinError::Pin(_) | JoinError::Transport { .. })) => {
                 failure = unreachable;
             }
-            answer => return answer,
+            reply => return reply,
         }
     }
     Err(failure)

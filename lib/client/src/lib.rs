@@ -34,8 +34,8 @@ pub use line::Line;
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest answer that is read.
-const ANSWER_SIZE_MAX: usize = 256 << 20;
+/// The largest reply that is read.
+const REPLY_SIZE_MAX: usize = 256 << 20;
 
 /// Sends requests to one server; opens a connection for each.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ enum Target {
     Socket(PathBuf),
 }
 
-/// Why a request has no answer.
+/// Why a request has no reply.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The kubeconfig's server or certificates cannot be used.
@@ -68,7 +68,7 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// The connection broke, or the answer is not HTTP.
+    /// The connection broke, or the reply is not HTTP.
     #[error("the request {method} {path} failed")]
     Http {
         /// The request's method.
@@ -79,8 +79,8 @@ pub enum Error {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// No answer in time.
-    #[error("no answer to {method} {path} in {} s", REQUEST_TIMEOUT.as_secs())]
+    /// No reply in time.
+    #[error("no reply to {method} {path} in {} s", REQUEST_TIMEOUT.as_secs())]
     Timeout {
         /// The request's method.
         method: Method,
@@ -146,34 +146,34 @@ impl Client {
         }
     }
 
-    /// `GET path`, the answer as JSON.
+    /// `GET path`, the reply as JSON.
     ///
     /// # Errors
-    /// When there is no answer, or it is a refusal.
+    /// When there is no reply, or it is a refusal.
     pub async fn get(&self, path: &str) -> Result<Value, Error> {
         self.request(Method::GET, path, None).await
     }
 
-    /// `POST path` with a JSON body, the answer as JSON.
+    /// `POST path` with a JSON body, the reply as JSON.
     ///
     /// # Errors
-    /// When there is no answer, or it is a refusal.
+    /// When there is no reply, or it is a refusal.
     pub async fn post(&self, path: &str, body: &Value) -> Result<Value, Error> {
         self.request(Method::POST, path, Some(body)).await
     }
 
-    /// `PATCH path` with a merge patch (RFC 7386), the answer as JSON.
+    /// `PATCH path` with a merge patch (RFC 7386), the reply as JSON.
     ///
     /// # Errors
-    /// When there is no answer, or it is a refusal.
+    /// When there is no reply, or it is a refusal.
     pub async fn patch(&self, path: &str, patch: &Value) -> Result<Value, Error> {
         self.request(Method::PATCH, path, Some(patch)).await
     }
 
-    /// As [`post`](Self::post), but waits for the answer without a time limit.
+    /// As [`post`](Self::post), but waits for the reply without a time limit.
     ///
     /// # Errors
-    /// When there is no answer, or it is a refusal.
+    /// When there is no reply, or it is a refusal.
     pub async fn post_slow(&self, path: &str, body: &Value) -> Result<Value, Error> {
         self.exchange(Method::POST, path, Some(body)).await
     }
@@ -263,19 +263,19 @@ where
         .await
         .map_err(|error| http(error.into()))?;
     let code = response.status();
-    let answer = http_body_util::Limited::new(response.into_body(), ANSWER_SIZE_MAX)
+    let reply = http_body_util::Limited::new(response.into_body(), REPLY_SIZE_MAX)
         .collect()
         .await
         .map_err(http)?
         .to_bytes();
     if !code.is_success() {
-        return Err(refusal(code, &answer));
+        return Err(refusal(code, &reply));
     }
-    serde_json::from_slice(&answer).map_err(|error| http(error.into()))
+    serde_json::from_slice(&reply).map_err(|error| http(error.into()))
 }
 
-fn refusal(code: StatusCode, answer: &[u8]) -> Error {
-    let status: Value = serde_json::from_slice(answer).unwrap_or_default();
+fn refusal(code: StatusCode, reply: &[u8]) -> Error {
+    let status: Value = serde_json::from_slice(reply).unwrap_or_default();
     let text = |field: &str| status[field].as_str().map(str::to_owned);
     Error::Refused {
         code,
@@ -283,7 +283,7 @@ fn refusal(code: StatusCode, answer: &[u8]) -> Error {
         message: text("message").unwrap_or_else(|| {
             format!(
                 "the server answered {code}: {}",
-                String::from_utf8_lossy(answer)
+                String::from_utf8_lossy(reply)
             )
         }),
     }

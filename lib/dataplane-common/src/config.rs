@@ -28,13 +28,13 @@ pub struct Config {
     pub vxlan_port_be: u16,
     /// The share that one service may take of the capacity that other services leave free. It
     /// applies to the size of the flow table and to the rate of new entries, see
-    /// [`noting`](crate::noting). 0 means 100 %.
+    /// [`flow_limits`](crate::flow_limits). 0 means 100 %.
     pub service_share_percent: u8,
     /// `CONFIG_*`: the features in use. The programs skip the lookups for all other features.
     pub flags: u8,
-    /// The most flow entries created in one [`noting::WINDOW_NS`](crate::noting::WINDOW_NS). 0
+    /// The most flow entries created in one [`WINDOW_NS`](crate::flow_limits::WINDOW_NS). 0
     /// means no limit.
-    pub notes_per_window: u32,
+    pub entries_per_window: u32,
     /// Zero.
     pub padding: u32,
 }

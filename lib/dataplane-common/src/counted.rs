@@ -1,11 +1,11 @@
 /// Declares an enum whose numbers index an array of counters. Each line gives a variant's number,
-/// its name, and the description that users see.
+/// its name, and the description that users see. With `as NAME`, netctl prints `NAME` instead.
 macro_rules! counted {
     (
         $(#[$attribute:meta])*
         pub enum $counted:ident;
 
-        $($number:literal $name:ident $text:literal,)*
+        $($number:literal $name:ident $(as $printed:ident)? $text:literal,)*
     ) => {
         $(#[$attribute])*
         ///
@@ -24,7 +24,7 @@ macro_rules! counted {
 
             /// The name that netctl prints.
             pub const fn name(self) -> &'static str {
-                match self { $(Self::$name => stringify!($name),)* }
+                match self { $(Self::$name => [$(stringify!($printed),)? stringify!($name)][0],)* }
             }
 
             /// The explanation that netctl prints.

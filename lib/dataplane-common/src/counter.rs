@@ -4,20 +4,20 @@ counted! {
     /// A counted event other than a drop. Indexes `counters`.
     pub enum Counter;
 
-    1 FlowTableFull "flows that were not noted because the table is full, and went by the plain pick",
-    2 SecondChance "packets of connections unknown here that were passed to who had them before",
-    3 Reset "segments that nobody takes any more, and whose senders were told so by a reset",
+    1 FlowTableFull "flows not tracked because the flow table was full; the service's table picked their backend",
+    2 SecondChance "packets of unknown connections that were forwarded to a previous backend",
+    3 Reset "TCP segments that no backend takes any more, answered with a reset",
     4 NeighbourAnswered "ARP requests and neighbour solicitations for VIPs that were answered",
     5 EchoAnswered "echo requests to VIPs that were answered",
-    6 TooBigAnswered "packets too big for the way to their backend whose senders were told so",
+    6 TooBigAnswered "packets larger than the path MTU to their backend, answered with an ICMP error",
     7 Decapsulated "packets that arrived in IP in IP or GUE",
     8 MssClamped "SYN packets whose maximum segment size was lowered",
-    9 NotesTooFast "flows that were not noted because their service, or all, had begun as many in that moment as may be",
-    10 FlowShareFull "flows that were not noted because their service has its share of the table",
+    9 FlowRateExceeded as NotesTooFast "flows not tracked because their service or the node exceeded the rate of new flow entries",
+    10 FlowShareFull "flows not tracked because their service has used its share of the flow table",
     11 ProbeAnswered "probes of other nodes that were answered",
-    12 ProbeNoted "answers to this node's own probes",
+    12 ProbeReplyReceived as ProbeNoted "replies to this node's own probes",
     13 EventLost "flow events that nobody read in time",
-    14 OutOfReach "frames whose headers the driver holds where XDP does not reach them, and that TC took",
+    14 OutOfReach "frames handled by TC because the driver keeps their headers out of XDP's reach",
 }
 
 #[cfg(test)]
@@ -31,5 +31,12 @@ mod tests {
             assert_eq!(*counter as usize, index + 1, "{}", counter.name());
             assert!((*counter as u32) < maps::COUNTERS_MAX);
         }
+    }
+
+    #[test]
+    fn printed_name_may_differ_from_the_variant() {
+        assert_eq!(Counter::FlowRateExceeded.name(), "NotesTooFast");
+        assert_eq!(Counter::ProbeReplyReceived.name(), "ProbeNoted");
+        assert_eq!(Counter::Reset.name(), "Reset");
     }
 }

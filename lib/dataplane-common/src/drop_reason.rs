@@ -22,7 +22,7 @@ counted! {
     16 UnsupportedFamily "sent by a pod, in a protocol it has no address of",
     17 FamilyMismatch "for a backend that has no address of the packet's family",
     18 NoLocalBackend "passed on by another node for a backend that is not on this one",
-    19 TooBig "larger than the way to its backend takes, and of a kind that is not answered",
+    19 TooBig "larger than the path MTU to its backend, and of a kind that gets no ICMP error",
     20 ForeignError "an ICMP error that quotes no packet of a service's",
     21 SourceNotAllowed "the client's address is in none of the service's source ranges",
     22 FragmentUnknown "a later fragment of a packet whose first was not seen",
@@ -33,8 +33,8 @@ counted! {
     27 NotTranslated "a reset of a connection that is not translated here",
     28 PolicyIngress "no policy lets the sender reach it",
     29 PolicyEgress "no policy lets the sender send there",
-    30 PolicyUnknown "for or from a pod of which it is not known yet what policies say",
-    31 Congested "marked as congested on its way in a tunnel, and its ends know no such marks",
+    30 PolicyUnknown "to or from a pod whose policies are not known yet",
+    31 Congested "marked as congested (ECN) in a tunnel, but the inner packet is not ECN-capable",
 }
 
 impl DropReason {

@@ -51,6 +51,7 @@ mod counter;
 mod drop_reason;
 mod endpoint;
 mod flow;
+pub mod flow_limits;
 pub mod flow_table;
 mod frontend;
 pub mod hash;
@@ -58,7 +59,6 @@ pub mod mac;
 pub mod maps;
 pub mod masquerade;
 mod node;
-pub mod noting;
 mod observe;
 mod policy;
 pub mod probe;
@@ -96,10 +96,10 @@ pub use node::{
 };
 pub use observe::{FlowEvent, OBSERVED_AT_UPLINK, OBSERVED_FROM_POD};
 pub use policy::{
-    BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT, BlockKey, POD_SUBJECT, PolicyFlow, PolicyKey,
-    PolicyValue, RULE_DENIED, RuleKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS,
-    SUBJECT_NODE, SubjectEntry, WAY_ANYONE, WAY_CLASS, WAY_EGRESS, WAY_IDENTITY, identity_of,
-    identity_words,
+    BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT, BlockKey, POD_SUBJECT, POLICY_EGRESS,
+    POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PolicyFlow, PolicyKey, PolicyValue,
+    RULE_DENIED, RuleKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE,
+    SubjectEntry, identity_of, identity_words,
 };
 pub use probe::{Probe, ProbeEntry};
 pub use route::{
@@ -110,9 +110,9 @@ pub use service::{
     FORMERS_PER_SLOT, LEAST_LOAD_BACKENDS_MAX, LUT_EMPTY, LUT_MOVING, LUT_SETTLING, LUT_SLOT_MASK,
     LUT_STABLE, LUT_STATE_MASK, SCHEDULER_LEAST_CONNECTIONS, SCHEDULER_NEVER_QUEUE,
     SCHEDULER_SHORTEST_EXPECTED_DELAY, SCHEDULER_WEIGHTED_LEAST_CONNECTIONS, SERVICE_AFFINITY,
-    SERVICE_CLOSE, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL,
-    SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT,
-    SERVICE_NOTED, SERVICE_SCHEDULER_SHIFT, SERVICE_SERVERS, SERVICE_SLOW,
+    SERVICE_ALL_TRACKED, SERVICE_CLOSE, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL,
+    SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_SCHEDULER_SHIFT, SERVICE_SERVERS, SERVICE_SLOW,
     SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK,
     ServiceEntry,
 };
@@ -122,8 +122,8 @@ pub use stats::{
 };
 pub use tail::Tail;
 pub use track::{
-    AffinityEntry, AffinityKey, ClientPlace, ConflictEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
-    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FragmentKey, FragmentPorts, LoadEntry, NatEntry,
-    NotedEntry, SourceRangeKey, TrackEntry, UplinkEntry,
+    AffinityEntry, AffinityKey, ClientPath, ConflictEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
+    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FlowCount, FragmentKey, FragmentPorts, LoadEntry,
+    NatEntry, SourceRangeKey, TrackEntry, UplinkEntry,
 };
 pub use vpc::VPC_MASQUERADE;

@@ -102,7 +102,7 @@ names! {
     FLOWS "flows",
     /// Array of `u64`: the [filter of recent flows](crate::recent).
     RECENT "recent",
-    /// Array of [`RecentCount`](crate::recent::RecentCount), indexed like [`NOTED`].
+    /// Array of [`RecentCount`](crate::recent::RecentCount), indexed like [`FLOW_COUNTS`].
     RECENT_COUNTS "recent_counts",
     /// Hash: [`FlowKey`](crate::FlowKey) real server → node, to [`NatEntry`](crate::NatEntry).
     NAT "nat",
@@ -133,8 +133,8 @@ names! {
     TURNS "turns",
     /// Array of [`LoadEntry`](crate::LoadEntry) by backend slot.
     LOADS "loads",
-    /// Array of [`NotedEntry`](crate::NotedEntry): the total first, then one for each service slot.
-    NOTED "noted",
+    /// Array of [`FlowCount`](crate::FlowCount): the total first, then one for each service slot.
+    FLOW_COUNTS "noted",
     /// Hash: ifindex (`u32`) → [`UplinkEntry`](crate::UplinkEntry).
     UPLINKS "uplinks",
     /// Hash: ifindex (`u32`) of an uplink's port → ifindex (`u32`) of the uplink, a bond.
@@ -213,7 +213,7 @@ pub const FLOWS_MAX: u32 = 1 << 18;
 /// Translated flows. Each also has a flow entry. About 170 bytes each, 43 MiB at most.
 pub const NAT_MAX: u32 = FLOWS_MAX;
 /// Elements of `noted` and of `recent_counts`: 1 MiB each.
-pub const NOTED_MAX: u32 = SERVICES_MAX + 1;
+pub const FLOW_COUNTS_MAX: u32 = SERVICES_MAX + 1;
 /// Clients of services with session affinity. About 100 bytes each, 12 MiB.
 pub const AFFINITY_MAX: u32 = 1 << 17;
 /// Fragmented packets in transit. About 110 bytes each, 1.8 MiB.

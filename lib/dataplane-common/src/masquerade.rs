@@ -11,7 +11,7 @@
 use crate::protocol;
 
 /// In `snat_in`: no reply has arrived yet.
-pub const FLOW_UNANSWERED: u16 = 1 << 1;
+pub const FLOW_UNREPLIED: u16 = 1 << 1;
 /// In `snat_in` and `nat`: the client has sent a FIN, or the connection was reset.
 pub const FLOW_ENDED_BY_CLIENT: u16 = 1 << 2;
 /// In `snat_in` and `nat`: the server has sent a FIN, or the connection was reset.
@@ -42,7 +42,7 @@ const DATAGRAMS: u32 = 300;
 const ECHOES: u32 = 60;
 /// Seconds after which a flow was most likely a single request and its reply
 /// (`nf_conntrack_udp_timeout`).
-const QUESTION: u32 = 30;
+const SINGLE_EXCHANGE: u32 = 30;
 
 const FIN: u8 = 1;
 const SYN: u8 = 1 << 1;
@@ -53,9 +53,9 @@ const RST: u8 = 1 << 2;
 #[inline(always)]
 pub const fn claim(protocol: u8, marks: u16, quiet: u32) -> u32 {
     let (over, spare, reason) = if protocol == protocol::UDP {
-        (DATAGRAMS, QUESTION, IDLE)
+        (DATAGRAMS, SINGLE_EXCHANGE, IDLE)
     } else if protocol != protocol::TCP {
-        (ECHOES, QUESTION, IDLE)
+        (ECHOES, SINGLE_EXCHANGE, IDLE)
     } else if has_ended(marks) {
         let over = if marks & FLOW_SERVER_WAITS != 0 {
             TIME_WAIT
@@ -65,7 +65,7 @@ pub const fn claim(protocol: u8, marks: u16, quiet: u32) -> u32 {
         (over, 0, CLOSED)
     } else if marks & FLOW_ENDED != 0 {
         (FIN_WAIT, LINGER * 10, IDLE)
-    } else if marks & FLOW_UNANSWERED != 0 {
+    } else if marks & FLOW_UNREPLIED != 0 {
         (SYN_SENT, SYN_SENT / 2, IDLE)
     } else {
         (u32::MAX, ESTABLISHED, IDLE)
@@ -87,10 +87,10 @@ pub const fn has_ended(marks: u16) -> bool {
 
 /// Updates a flow's marks for a segment from the client.
 #[inline(always)]
-pub const fn asked(marks: u16, tcp_flags: u8) -> u16 {
+pub const fn after_request(marks: u16, tcp_flags: u8) -> u16 {
     if tcp_flags & SYN != 0 {
         // The client reuses the port for a new connection.
-        FLOW_UNANSWERED
+        FLOW_UNREPLIED
     } else if tcp_flags & RST != 0 {
         marks & !FLOW_SERVER_WAITS | FLOW_ENDED
     } else if tcp_flags & FIN != 0 {
@@ -102,8 +102,8 @@ pub const fn asked(marks: u16, tcp_flags: u8) -> u16 {
 
 /// Updates a flow's marks for a segment from the server.
 #[inline(always)]
-pub const fn answered(marks: u16, tcp_flags: u8) -> u16 {
-    let marks = marks & !FLOW_UNANSWERED;
+pub const fn after_reply(marks: u16, tcp_flags: u8) -> u16 {
+    let marks = marks & !FLOW_UNREPLIED;
     if tcp_flags & RST != 0 {
         marks & !FLOW_SERVER_WAITS | FLOW_ENDED
     } else if tcp_flags & FIN == 0 || marks & FLOW_ENDED_BY_SERVER != 0 {
@@ -160,8 +160,8 @@ mod tests {
     /// The marks of a connection after its client (`c`) and server (`s`) sent these segments.
     fn marks(segments: &[(char, u8)]) -> u16 {
         segments.iter().fold(0, |marks, (who, flags)| match who {
-            'c' => asked(marks, *flags),
-            _ => answered(marks, *flags),
+            'c' => after_request(marks, *flags),
+            _ => after_reply(marks, *flags),
         })
     }
 

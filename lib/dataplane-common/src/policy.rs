@@ -55,14 +55,14 @@ pub const fn identity_of(words: [u32; 2]) -> u64 {
     (words[0] as u64) << 32 | words[1] as u64
 }
 
-/// Set in [`PolicyKey::way`] if the subject begins the connection.
-pub const WAY_EGRESS: u8 = 1;
-/// In [`PolicyKey::way`]: the peer is an identity.
-pub const WAY_IDENTITY: u8 = 0;
-/// In [`PolicyKey::way`]: the peer is the class of an address.
-pub const WAY_CLASS: u8 = 2;
-/// In [`PolicyKey::way`]: any peer matches, and [`PolicyKey::peer`] is 0.
-pub const WAY_ANYONE: u8 = 4;
+/// Set in [`PolicyKey::flags`] if the subject begins the connection.
+pub const POLICY_EGRESS: u8 = 1;
+/// In [`PolicyKey::flags`]: the peer is an identity.
+pub const POLICY_PEER_IDENTITY: u8 = 0;
+/// In [`PolicyKey::flags`]: the peer is the class of an address.
+pub const POLICY_PEER_CLASS: u8 = 2;
+/// In [`PolicyKey::flags`]: any peer matches, and [`PolicyKey::peer`] is 0.
+pub const POLICY_PEER_ANY: u8 = 4;
 
 /// A permission of a subject; the key of `policies`, matched by prefix.
 #[repr(C)]
@@ -72,8 +72,8 @@ pub struct PolicyKey {
     pub subject: [u32; 2],
     /// The other end: an identity, a class, or 0.
     pub peer: [u32; 2],
-    /// `WAY_*`: the kind of peer, and the direction.
-    pub way: u8,
+    /// The kind of peer (`POLICY_PEER_*`), and the direction ([`POLICY_EGRESS`]).
+    pub flags: u8,
     /// IP protocol.
     pub protocol: u8,
     /// The connection's destination port, network order.

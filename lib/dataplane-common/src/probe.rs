@@ -15,10 +15,10 @@ pub const ETHERTYPE: u16 = 0x88b5;
 pub struct Probe {
     /// [`Probe::MAGIC`], network order.
     pub magic_be: u32,
-    /// [`Probe::REQUEST`] or [`Probe::ANSWER`], network order.
+    /// [`Probe::REQUEST`] or [`Probe::REPLY`], network order.
     pub kind_be: u16,
     /// The destination of the reply: the MAC address of the requester's uplink.
-    pub answer_to: [u8; 6],
+    pub reply_to: [u8; 6],
     /// The sending node's id, network order.
     pub from_be: u32,
     /// The receiving node's id, network order.
@@ -35,19 +35,19 @@ impl Probe {
     /// The probe is a request.
     pub const REQUEST: u16 = 1;
     /// The probe is a reply.
-    pub const ANSWER: u16 = 2;
+    pub const REPLY: u16 = 2;
 
     /// Length on the wire.
     pub const BYTES: usize = 24;
     /// Length with the Ethernet header.
     pub const FRAME_BYTES: usize = 14 + Self::BYTES;
 
-    /// Builds a request from node `from`, whose uplink has the address `answer_to`, to node `to`.
-    pub const fn request(from: u32, to: u32, answer_to: [u8; 6], nonce: u32) -> Self {
+    /// Builds a request from node `from`, whose uplink has the address `reply_to`, to node `to`.
+    pub const fn request(from: u32, to: u32, reply_to: [u8; 6], nonce: u32) -> Self {
         Self {
             magic_be: Self::MAGIC.to_be(),
             kind_be: Self::REQUEST.to_be(),
-            answer_to,
+            reply_to,
             from_be: from.to_be(),
             to_be: to.to_be(),
             nonce,
@@ -56,9 +56,9 @@ impl Probe {
 
     /// Builds the reply to this request.
     #[inline(always)]
-    pub const fn answer(self) -> Self {
+    pub const fn reply(self) -> Self {
         Self {
-            kind_be: Self::ANSWER.to_be(),
+            kind_be: Self::REPLY.to_be(),
             from_be: self.to_be,
             to_be: self.from_be,
             ..self
@@ -75,7 +75,7 @@ impl Probe {
         frame[12..14].copy_from_slice(&ETHERTYPE.to_be_bytes());
         frame[14..18].copy_from_slice(&magic.to_ne_bytes());
         frame[18..20].copy_from_slice(&kind.to_ne_bytes());
-        frame[20..26].copy_from_slice(&self.answer_to);
+        frame[20..26].copy_from_slice(&self.reply_to);
         frame[26..30].copy_from_slice(&from.to_ne_bytes());
         frame[30..34].copy_from_slice(&to.to_ne_bytes());
         frame[34..].copy_from_slice(&nonce.to_ne_bytes());
@@ -91,7 +91,7 @@ pub struct ProbeEntry {
     /// The request's nonce.
     pub nonce: u32,
     /// 1 once the reply has arrived.
-    pub is_answered: u32,
+    pub has_reply: u32,
 }
 map_struct!(ProbeEntry, 8);
 
@@ -114,9 +114,9 @@ mod tests {
     }
 
     #[test]
-    fn answer_changes_sides_and_keeps_the_number() {
+    fn reply_swaps_the_nodes_and_keeps_the_nonce() {
         let request = Probe::request(1, 2, [2; 6], 7);
-        let frame = request.answer().frame([2; 6]);
+        let frame = request.reply().frame([2; 6]);
         assert_eq!(frame[6..12], mac::of_node(2));
         assert_eq!(frame[18..20], [0, 2]);
         assert_eq!(frame[26..34], [0, 0, 0, 2, 0, 0, 0, 1]);

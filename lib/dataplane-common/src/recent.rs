@@ -88,8 +88,8 @@ const fn bit(random: u64) -> u64 {
 }
 
 /// Counts the marks of one period, so that a flood cannot fill the filter. Each count has the
-/// [limit](crate::noting::has_room) of flow entries. `recent_counts` is an array of these, indexed
-/// like [`noted`](crate::NotedEntry).
+/// [limit](crate::flow_limits::has_room) of flow entries. `recent_counts` is an array of these, indexed
+/// like [`noted`](crate::FlowCount).
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct RecentCount {

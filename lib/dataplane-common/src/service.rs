@@ -83,7 +83,7 @@ pub const SERVICE_SLOW_FOR_SOCKETS: u32 = SERVICE_SOURCE_HASH
     | SERVICE_LEAST_LOAD;
 /// Flags that make the programs track every flow, because the packet and the table alone do not
 /// determine the backend.
-pub const SERVICE_NOTED: u32 =
+pub const SERVICE_ALL_TRACKED: u32 =
     SERVICE_TRACK | SERVICE_NAT | SERVICE_AFFINITY | SERVICE_IN_TURN | SERVICE_LEAST_LOAD;
 
 /// The position in the flags of the `SCHEDULER_*` formula for [`SERVICE_LEAST_LOAD`].

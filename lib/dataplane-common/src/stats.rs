@@ -10,9 +10,9 @@ pub struct BackendStats {
     /// New connections: SYN packets, new flow entries, and connects of sockets.
     pub connections: u64,
     /// Replies of translated flows (nat). Other replies bypass the balancing node.
-    pub answers: u64,
+    pub replies: u64,
     /// Their bytes, with the Ethernet header.
-    pub answer_bytes: u64,
+    pub reply_bytes: u64,
 }
 map_struct!(BackendStats, 40);
 
@@ -23,8 +23,8 @@ impl BackendStats {
             packets: self.packets + other.packets,
             bytes: self.bytes + other.bytes,
             connections: self.connections + other.connections,
-            answers: self.answers + other.answers,
-            answer_bytes: self.answer_bytes + other.answer_bytes,
+            replies: self.replies + other.replies,
+            reply_bytes: self.reply_bytes + other.reply_bytes,
         }
     }
 }
@@ -45,9 +45,9 @@ pub struct ServiceStats {
     /// TCP segments that no backend took and that got a reset.
     pub resets: u64,
     /// Replies of translated flows.
-    pub answers: u64,
+    pub replies: u64,
     /// Their bytes, with the Ethernet header.
-    pub answer_bytes: u64,
+    pub reply_bytes: u64,
 }
 map_struct!(ServiceStats, 56);
 
@@ -60,8 +60,8 @@ impl ServiceStats {
             packets: self.packets + other.packets,
             bytes: self.bytes + other.bytes,
             connections: self.connections + other.connections,
-            answers: self.answers + other.answers,
-            answer_bytes: self.answer_bytes + other.answer_bytes,
+            replies: self.replies + other.replies,
+            reply_bytes: self.reply_bytes + other.reply_bytes,
         }
     }
 
@@ -71,8 +71,8 @@ impl ServiceStats {
             packets: self.packets + backend.packets,
             bytes: self.bytes + backend.bytes,
             connections: self.connections + backend.connections,
-            answers: self.answers + backend.answers,
-            answer_bytes: self.answer_bytes + backend.answer_bytes,
+            replies: self.replies + backend.replies,
+            reply_bytes: self.reply_bytes + backend.reply_bytes,
             ..self
         }
     }

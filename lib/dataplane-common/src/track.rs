@@ -40,7 +40,7 @@ pub struct TrackEntry {
     /// Their bytes, with the Ethernet header.
     pub bytes: u64,
     /// A copy of [`NatEntry::place`]. Zero if [`Self::nat_port_be`] is zero.
-    pub place: ClientPlace,
+    pub place: ClientPath,
     /// The flow as the client sends it. While this entry exists, another flow with the same hash
     /// stays untracked.
     pub flow: FlowKey,
@@ -53,7 +53,7 @@ map_struct!(TrackEntry, 104);
 /// The path back to the client of a translated flow, taken from the client's last packet.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct ClientPlace {
+pub struct ClientPath {
     /// The MAC address of the client or of a router.
     pub mac: [u8; 6],
     /// If the packet had two VLAN tags, the control information of the inner one (EtherType
@@ -65,7 +65,7 @@ pub struct ClientPlace {
     /// no tag.
     pub tag: u32,
 }
-map_struct!(ClientPlace, 16);
+map_struct!(ClientPath, 16);
 
 /// The translation of a real server's replies. `nat` finds it by the reply's [`FlowKey`], real
 /// server → node.
@@ -96,7 +96,7 @@ pub struct NatEntry {
     /// Their bytes, with the Ethernet header.
     pub bytes: u64,
     /// The path that replies take.
-    pub place: ClientPlace,
+    pub place: ClientPath,
 }
 map_struct!(NatEntry, 88);
 
@@ -143,23 +143,23 @@ pub struct LoadEntry {
 }
 map_struct!(LoadEntry, 16);
 
-/// Counts flow entries for the limits in [`noting`](crate::noting). `noted` is an array of these,
+/// Counts flow entries for the limits in [`flow_limits`](crate::flow_limits). `noted` is an array of these,
 /// indexed by [`Self::of_service`]. [`Self::OF_ALL`] holds the total.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct NotedEntry {
+pub struct FlowCount {
     /// Entries in the flow table. The programs increment the count, and the agent's sweep corrects it.
     pub flows: u32,
-    /// The [`noting::window`](crate::noting::window) in which the last entry was created.
+    /// The [`flow_limits::window`](crate::flow_limits::window) in which the last entry was created.
     pub window: u32,
     /// Entries created in that window.
     pub in_window: u32,
     /// Zero.
     pub padding: u32,
 }
-map_struct!(NotedEntry, 16);
+map_struct!(FlowCount, 16);
 
-impl NotedEntry {
+impl FlowCount {
     /// The index in `noted` of all services together.
     pub const OF_ALL: u32 = 0;
 

@@ -66,7 +66,7 @@ named_enum! {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Event {
-    /// The time between the event and the answer.
+    /// The time between the event and the reply.
     pub age_ms: u64,
     /// The place of the event: `from pod` or `arriving`.
     pub seen: String,

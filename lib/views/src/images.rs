@@ -34,7 +34,7 @@ pub enum Origin {
     Pulled,
 }
 
-/// The body of `POST /images`, which only an agent's socket accepts. The answer lists the affected names.
+/// The body of `POST /images`, which only an agent's socket accepts. The reply lists the affected names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Change {

@@ -1,17 +1,17 @@
 //! Views: the read-only reports that agents give about their node, and that the control plane gives
 //! about the agents.
 //!
-//! This crate owns the views' names and parameters ([`query`]), the structs of their answers (one
-//! module per topic), and the rules that combine the answers of many nodes ([`merge`]). It knows
+//! This crate owns the views' names and parameters ([`query`]), the structs of their replies (one
+//! module per topic), and the rules that combine the replies of many nodes ([`merge`]). It knows
 //! nothing about eBPF maps, HTTP or terminals.
 //!
 //! # Adding a view
 //!
-//! 1. Define the answer's struct in a module of this crate, and add an entry to `query.rs`.
-//! 2. Build the answer in `node-agent/dataplane/src/view/`. The compiler asks for the new match arm
+//! 1. Define the reply's struct in a module of this crate, and add an entry to `query.rs`.
+//! 2. Build the reply in `node-agent/dataplane/src/view/`. The compiler asks for the new match arm
 //!    in `Dataplane::view`.
-//! 3. Add a command to `netctl/src/cli.rs`, and print the answer in `netctl/src/commands/`.
-//! 4. Add an example answer to the files in `lib/views/tests/answers/`.
+//! 3. Add a command to `netctl/src/cli.rs`, and print the reply in `netctl/src/commands/`.
+//! 4. Add an example reply to the files in `lib/views/tests/answers/`.
 //!
 //! # Compatibility
 //!

@@ -1,4 +1,4 @@
-//! Combines the answers of many nodes into one.
+//! Combines the replies of many nodes into one.
 //!
 //! | views | function | result |
 //! |---|---|---|
@@ -6,10 +6,10 @@
 //! | vpcs, subnets, nat, routes | [`distinct`], [`routes`] | equal items appear once |
 //! | other lists | [`by_node`] | every item, labelled with its node |
 
-mod answers;
 mod backends;
+mod replies;
 mod services;
 
-pub use answers::{OnNode, by_node, distinct, route_lookup, routes};
 pub use backends::{BackendOnNode, Location, MergedBackend, backends};
+pub use replies::{OnNode, by_node, distinct, route_lookup, routes};
 pub use services::{MergedFrontend, MergedService, TableOnNode, services};

@@ -143,8 +143,9 @@ pub struct RouteLookup {
     /// See [`Route::origin`].
     pub origin: Option<String>,
     /// The means of transport, such as `local`, `direct`, `vxlan` or `none`.
-    pub way: String,
-    /// A sentence that explains `way`.
+    #[serde(rename = "way")]
+    pub path: String,
+    /// A sentence that explains `path`.
     pub reason: String,
     /// The largest IP packet that fits, in bytes, if the route leads to another node.
     pub mtu: Option<u32>,

@@ -1,4 +1,4 @@
-//! The list of all views that agents answer: name, parameters and type of the answer.
+//! The list of all views that agents answer: name, parameters and type of the reply.
 //!
 //! Parameters are optional text, as in a URL. The agent validates them and names a bad one.
 
@@ -13,8 +13,8 @@ use crate::{dns, drops, flows, images, network, policies, services, status, trac
 pub trait Query {
     /// The view that answers this query.
     const VIEW: View;
-    /// One node's answer.
-    type Answer: Serialize + DeserializeOwned;
+    /// One node's reply.
+    type Reply: Serialize + DeserializeOwned;
 
     /// Reads the query from a JSON object. Unknown parameters are ignored.
     fn from_params(params: &Value) -> Self;
@@ -40,7 +40,7 @@ pub trait Query {
 macro_rules! query {
     (
         $(#[$doc:meta])*
-        $query:ident: $view:ident -> $answer:ty { $($(#[$param_doc:meta])* $param:ident,)* }
+        $query:ident: $view:ident -> $reply:ty { $($(#[$param_doc:meta])* $param:ident,)* }
     ) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,7 @@ macro_rules! query {
 
         impl Query for $query {
             const VIEW: View = View::$view;
-            type Answer = $answer;
+            type Reply = $reply;
 
             fn from_params(_params: &Value) -> Self {
                 Self { $($param: param_text(_params, param_name(stringify!($param))),)* }
@@ -65,13 +65,13 @@ macro_rules! query {
 
 /// Defines a variant of [`View`] and a query struct of the same name for each entry.
 macro_rules! views {
-    ($($(#[$doc:meta])* $view:ident = $name:literal -> $answer:ty { $($params:tt)* })+) => {
+    ($($(#[$doc:meta])* $view:ident = $name:literal -> $reply:ty { $($params:tt)* })+) => {
         named_enum! {
             /// The name of a view, which is the last segment of its URL path.
             pub enum View { $($(#[$doc])* $view = $name,)+ }
         }
 
-        $(query! { $(#[$doc])* $view: $view -> $answer { $($params)* } })+
+        $(query! { $(#[$doc])* $view: $view -> $reply { $($params)* } })+
     };
 }
 

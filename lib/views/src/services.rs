@@ -245,9 +245,11 @@ pub struct Totals {
     /// Connections opened.
     pub connections: u64,
     /// Reply packets. Only replies in `nat` mode pass the balancing node.
-    pub answers: u64,
+    #[serde(rename = "answers")]
+    pub replies: u64,
     /// Their bytes, including the Ethernet header.
-    pub answer_bytes: u64,
+    #[serde(rename = "answerBytes")]
+    pub reply_bytes: u64,
 }
 
 /// Moving averages of the growth of [`Totals`].
@@ -260,10 +262,12 @@ pub struct Rates {
     pub bytes_per_second: u64,
     /// The rate of [`Totals::connections`].
     pub connections_per_second: u64,
-    /// The rate of [`Totals::answers`].
-    pub answers_per_second: u64,
-    /// The rate of [`Totals::answer_bytes`].
-    pub answer_bytes_per_second: u64,
+    /// The rate of [`Totals::replies`].
+    #[serde(rename = "answersPerSecond")]
+    pub replies_per_second: u64,
+    /// The rate of [`Totals::reply_bytes`].
+    #[serde(rename = "answerBytesPerSecond")]
+    pub reply_bytes_per_second: u64,
 }
 
 impl AddAssign for ServiceStats {
@@ -283,8 +287,8 @@ impl AddAssign for Totals {
         self.packets += other.packets;
         self.bytes += other.bytes;
         self.connections += other.connections;
-        self.answers += other.answers;
-        self.answer_bytes += other.answer_bytes;
+        self.replies += other.replies;
+        self.reply_bytes += other.reply_bytes;
     }
 }
 
@@ -293,7 +297,7 @@ impl AddAssign for Rates {
         self.packets_per_second += other.packets_per_second;
         self.bytes_per_second += other.bytes_per_second;
         self.connections_per_second += other.connections_per_second;
-        self.answers_per_second += other.answers_per_second;
-        self.answer_bytes_per_second += other.answer_bytes_per_second;
+        self.replies_per_second += other.replies_per_second;
+        self.reply_bytes_per_second += other.reply_bytes_per_second;
     }
 }

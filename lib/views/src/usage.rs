@@ -1,4 +1,4 @@
-//! The API server's requests for a node's usage, and their answers.
+//! The API server's requests for a node's usage, and their replies.
 
 use serde::{Deserialize, Serialize};
 

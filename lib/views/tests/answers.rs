@@ -1,4 +1,4 @@
-//! Reads and merges the literal answers in `answers/`, which are keyed by path.
+//! Reads and merges the literal replies in `answers/`, which are keyed by path.
 //!
 //! `node-1.json` has the current shape. `node-2.json` has the shape of agents that do not report XDP
 //! yet. Do not add keys to its existing views: it proves that older agents stay readable.
@@ -14,25 +14,25 @@ const NODES: [(&str, &str); 2] = [
     ("node-2", include_str!("answers/node-2.json")),
 ];
 
-/// Reads both nodes' answers, and asserts that each serializes back to the same text.
-fn answers<Q: Query>(params: Value) -> Vec<OnNode<Q::Answer>> {
+/// Reads both nodes' replies, and asserts that each serializes back to the same text.
+fn replies<Q: Query>(params: Value) -> Vec<OnNode<Q::Reply>> {
     let path = Q::from_params(&params).path();
-    let answers = NODES.map(|(node, file)| {
+    let replies = NODES.map(|(node, file)| {
         let text = serde_json::from_str::<Value>(file).unwrap()[&path].to_string();
-        let body: Q::Answer = serde_json::from_str(&text).expect(&path);
+        let body: Q::Reply = serde_json::from_str(&text).expect(&path);
         assert_eq!(serde_json::to_string(&body).unwrap(), text, "{node} {path}");
         OnNode {
             body,
             node: node.to_owned(),
         }
     });
-    answers.into()
+    replies.into()
 }
 
 #[test]
 fn every_answer_keeps_its_keys_order_and_nulls() {
     fn check<Q: Query>() -> View {
-        answers::<Q>(json!({}));
+        replies::<Q>(json!({}));
         Q::VIEW
     }
     let checked = [
@@ -57,13 +57,13 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Images>(),
     ];
     assert_eq!(checked, View::ALL, "a new view needs an example");
-    answers::<query::Policies>(json!({"pod": "node"}));
-    answers::<query::DnsLookup>(json!({"name": "web.shop", "type": "A", "vpc": "shop"}));
+    replies::<query::Policies>(json!({"pod": "node"}));
+    replies::<query::DnsLookup>(json!({"name": "web.shop", "type": "A", "vpc": "shop"}));
 }
 
 #[test]
 fn counters_are_summed_and_local_backends_get_a_node_name() {
-    let merged = merge::services(answers::<query::Services>(json!({})));
+    let merged = merge::services(replies::<query::Services>(json!({})));
     assert_eq!(merged.len(), 2);
     let service = &merged[1];
     assert_eq!(service.stats.totals.packets, 400 + 800);
@@ -83,7 +83,7 @@ fn counters_are_summed_and_local_backends_get_a_node_name() {
 
 #[test]
 fn frontend_in_several_vpcs_is_listed_once() {
-    let merged = merge::services(answers::<query::Services>(json!({})));
+    let merged = merge::services(replies::<query::Services>(json!({})));
     let frontends: Vec<_> = merged[1]
         .frontends
         .iter()
@@ -103,7 +103,7 @@ fn frontend_in_several_vpcs_is_listed_once() {
 
 #[test]
 fn routes_are_listed_once_with_local_ones_named() {
-    let merged = merge::routes(answers::<query::Routes>(json!({})));
+    let merged = merge::routes(replies::<query::Routes>(json!({})));
     let routes: Vec<_> = merged
         .iter()
         .map(|route| (route.prefix.as_str(), route.kind, route.node.as_deref()))

@@ -59,9 +59,9 @@ pub(crate) async fn list(source: &Source, all: bool, output: Output) -> anyhow::
 }
 
 /// Splits each reason into one row per service, and one for packets without a known service.
-fn by_service(answers: Vec<OnNode<Vec<Drops>>>, all: bool) -> Vec<DropRow> {
+fn by_service(replies: Vec<OnNode<Vec<Drops>>>, all: bool) -> Vec<DropRow> {
     let mut rows = Vec::new();
-    for OnNode { body: drops, node } in merge::by_node(answers) {
+    for OnNode { body: drops, node } in merge::by_node(replies) {
         let is_whole = drops.services.is_empty();
         let row = |service, packets, last: Option<DroppedPacket>| DropRow {
             reason: drops.reason.clone(),
@@ -165,7 +165,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     /// An encapsulated packet.
     fn packet() -> Value {
@@ -179,14 +179,14 @@ mod tests {
 
     #[test]
     fn drops_are_split_by_service_with_a_remainder() {
-        let answer = answer::<query::Drops>(json!([
+        let reply = reply::<query::Drops>(json!([
             {"reason": "NoBackend", "packets": 5, "bytes": 300, "last": null,
              "services": [{"service": "a/b", "packets": 3, "last": packet()}]},
             {"reason": "Malformed", "packets": 2, "bytes": 80, "services": [], "last": null},
             {"reason": "Spoofed", "packets": 0, "bytes": 0, "services": [], "last": null},
         ]));
         let seen = |all| -> Vec<String> {
-            by_service(vec![answer.clone()], all)
+            by_service(vec![reply.clone()], all)
                 .iter()
                 .map(|row| {
                     let row = json!(row);
@@ -220,7 +220,7 @@ mod tests {
             "interface": "eth0", "service": "a/b:http", "vpc": "shop", "length": 200,
             "frame": {"length": 2, "layers": [{"name": "cut short", "fields": {"bytes": "2"}}], "bytes": "0800"},
         });
-        let mut samples = merge::by_node(vec![answer::<query::Samples>(json!([sample]))]);
+        let mut samples = merge::by_node(vec![reply::<query::Samples>(json!([sample]))]);
         assert_eq!(
             describe(&samples.next().unwrap()),
             "\

@@ -143,7 +143,7 @@ pub(crate) async fn list(
     output: Output,
 ) -> anyhow::Result<()> {
     let rows = ask(source, filter, limit).await?;
-    print_rows(output, LIST, &rows, "No such flow is remembered.")
+    print_rows(output, LIST, &rows, "No flow entry matches.")
 }
 
 /// Repeatedly prints the flows with the most packets or bytes per second.
@@ -218,12 +218,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     fn flow(port: u16, packets: u64) -> OnNode<Flow> {
         let from = format!("192.0.2.7:{port}");
         let flows = json!([{"from": from, "packets": packets, "bytes": packets * 100}]);
-        merge::by_node(vec![answer::<query::Flows>(flows)])
+        merge::by_node(vec![reply::<query::Flows>(flows)])
             .next()
             .unwrap()
     }

@@ -40,9 +40,9 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
         service: options.service.as_deref().map(qualified),
         connections: query::yes(),
     };
-    let answers = source.view(&query).await?;
-    let nodes = answers.len();
-    let services = merge::services(answers);
+    let replies = source.view(&query).await?;
+    let nodes = replies.len();
+    let services = merge::services(replies);
     if !output.is_for_people() {
         return output::document(output, &services);
     }
@@ -158,18 +158,18 @@ fn numbers(totals: Totals, rates: Rates, options: &Options) -> String {
         add([
             totals.connections,
             totals.packets,
-            totals.answers,
+            totals.replies,
             totals.bytes,
-            totals.answer_bytes,
+            totals.reply_bytes,
         ]);
     }
     if options.rate {
         add([
             rates.connections_per_second,
             rates.packets_per_second,
-            rates.answers_per_second,
+            rates.replies_per_second,
             rates.bytes_per_second,
-            rates.answer_bytes_per_second,
+            rates.reply_bytes_per_second,
         ]);
     }
     text
@@ -193,7 +193,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     fn options(stats: bool, rate: bool) -> Options {
         Options {
@@ -236,7 +236,7 @@ mod tests {
                 "backends": [backend(3, "tun", Value::Null, "active"), backend(4, "nat", Value::Null, "active")],
             }),
         ];
-        let mut services = merge::services(vec![answer::<query::Services>(services.into())]);
+        let mut services = merge::services(vec![reply::<query::Services>(services.into())]);
         // Each backend's own node answers first.
         let local = services[0].backends[0].nodes[0].clone();
         for backend in services

@@ -58,7 +58,7 @@ const LOOKUPS: &[Column<LookupRow>] = &[
     column("NODE", |row| cell(&row.lookup.node)),
     wide("HOPS", |row| cell(&row.lookup.hops)),
     wide("FROM", |row| cell(&row.lookup.origin)),
-    column("WAY", |row| cell(&row.lookup.way)),
+    column("PATH", |row| cell(&row.lookup.path)),
     column("MTU", |row| cell(&row.lookup.mtu)),
     column("WHY", |row| cell(&row.lookup.reason)),
 ];
@@ -160,13 +160,13 @@ pub(crate) async fn route(
         address: Some(address.to_string()),
         vpc: vpc.map(str::to_owned),
     };
-    let answers = source.view(&query).await?;
-    let rows: Vec<_> = answers
+    let replies = source.view(&query).await?;
+    let rows: Vec<_> = replies
         .into_iter()
         .map(merge::route_lookup)
-        .map(|answer| LookupRow {
-            lookup: answer.body,
-            from: answer.node,
+        .map(|reply| LookupRow {
+            lookup: reply.body,
+            from: reply.node,
         })
         .collect();
     print_rows(output, LOOKUPS, &rows, "No node has answered.")
@@ -240,11 +240,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     #[test]
     fn absent_name_is_an_error_that_says_where_to_look() {
-        let rows = answer::<query::Vpcs>(json!([{"name": "shop", "vni": 7}])).body;
+        let rows = reply::<query::Vpcs>(json!([{"name": "shop", "vni": 7}])).body;
         let found = select(rows.clone(), Some("7"), matches_vpc, "VPC", "vpc");
         assert_eq!(found.unwrap(), rows);
         let error = select(rows, Some("bank"), matches_vpc, "VPC", "vpc").unwrap_err();
@@ -271,7 +271,7 @@ mod tests {
             ("gateway", "198.18.0.210", "as nodes say"),
         ] {
             let rows = json!([{"kind": kind, "name": "as nodes say", "addresses": [address]}]);
-            let mut row = answer::<query::Nat>(rows).body.remove(0);
+            let mut row = reply::<query::Nat>(rows).body.remove(0);
             name_floating(&mut row, &objects);
             assert_eq!(row.name, expected, "{kind} {address}");
         }

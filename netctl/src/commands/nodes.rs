@@ -64,9 +64,9 @@ struct NodeRow {
 /// Lists how each node reaches the others.
 pub(crate) async fn list(source: &Source, output: Output) -> anyhow::Result<()> {
     let mut rows: Vec<_> = merge::by_node(source.view(&query::Nodes {}).await?)
-        .map(|answer| NodeRow {
-            node: answer.body,
-            from: answer.node,
+        .map(|reply| NodeRow {
+            node: reply.body,
+            from: reply.node,
         })
         .collect();
     rows.sort_by(|a, b| (&a.from, &a.node.name).cmp(&(&b.from, &b.node.name)));

@@ -77,12 +77,12 @@ async fn unknown(source: &Source, options: &Options) -> anyhow::Result<Vec<Strin
     let pod = options.pod.as_deref();
     if let Some(pod) = pod.filter(|pod| pod.parse::<IpAddr>().is_err()) {
         let nodes = source.view(&query::Endpoints {}).await?;
-        let is_known = nodes.iter().any(|answer| {
-            let mut names = answer
+        let is_known = nodes.iter().any(|reply| {
+            let mut names = reply
                 .body
                 .iter()
                 .filter_map(|endpoint| endpoint.name.as_deref());
-            matches_pod(&answer.node, pod) || names.any(|name| matches_pod(name, pod))
+            matches_pod(&reply.node, pod) || names.any(|name| matches_pod(name, pod))
         });
         if !is_known {
             unknown.push(format!("pod {pod} (see `netctl endpoint ls`)"));
@@ -95,7 +95,7 @@ async fn unknown(source: &Source, options: &Options) -> anyhow::Result<Vec<Strin
             connections: None,
         };
         let nodes = source.view(&query).await?;
-        if nodes.iter().all(|answer| answer.body.is_empty()) {
+        if nodes.iter().all(|reply| reply.body.is_empty()) {
             unknown.push(format!("service {service} (see `netctl service ls`)"));
         }
     }
@@ -184,7 +184,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     #[test]
     fn event_is_a_line_with_names_and_the_reason_of_a_drop() {
@@ -193,7 +193,7 @@ mod tests {
             "from": "10.244.1.5:40112", "fromName": "web-1", "to": "10.244.9.9:80", "toName": null,
             "verdict": "dropped", "dropReason": "NoRoute",
         });
-        let mut events = merge::by_node(vec![answer::<query::Events>(json!([event]))]);
+        let mut events = merge::by_node(vec![reply::<query::Events>(json!([event]))]);
         let event = events.next().unwrap();
         let now = Duration::from_millis(52_408_120);
         assert_eq!(

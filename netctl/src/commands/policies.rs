@@ -177,7 +177,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     #[test]
     fn each_direction_ends_with_what_becomes_of_the_rest() {
@@ -188,7 +188,7 @@ mod tests {
             "isolatesIngress": true, "isolatesEgress": false, "deniedIngress": 3,
             "rules": [rule],
         });
-        let pod = answer::<query::Policies>(json!([pod])).body.remove(0);
+        let pod = reply::<query::Policies>(json!([pod])).body.remove(0);
         let told: Vec<_> = rules(&pod)
             .iter()
             .map(|row| {

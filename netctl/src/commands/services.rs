@@ -151,19 +151,19 @@ fn describe(service: MergedService, is_wide: bool) -> String {
             format!("{} ({scope}{announced})", frontend_name(frontend)),
         );
     }
-    let noted = if spec.tracked {
-        "every flow is noted"
+    let tracked = if spec.tracked {
+        "every flow is tracked"
     } else {
-        "flows are noted where slots move"
+        "flows are tracked while their slot moves"
     };
     let scheduler = spec.scheduler.as_deref().unwrap_or("unknown");
     let affinity = match spec.affinity_seconds {
         Some(seconds) => format!(", clients keep their backend for {seconds} s"),
         None => String::new(),
     };
-    line("scheduler", format!("{scheduler}, {noted}{affinity}"));
+    line("scheduler", format!("{scheduler}, {tracked}{affinity}"));
     let local = if spec.local_only {
-        ", to backends of the node that packets enter alone"
+        ", only to backends on the receiving node"
     } else {
         ""
     };
@@ -218,7 +218,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     #[test]
     fn service_shows_announcer_traffic_and_backend_modes() {
@@ -239,7 +239,7 @@ mod tests {
             "dropsByReason": {"NoBackend": 3}, "drops": 3,
             "backends": [backend(1, "local", "local", Some(1)), backend(2, "node-2", "dr", None)],
         }]);
-        let mut service = merge::services(vec![answer::<query::Services>(services)]).remove(0);
+        let mut service = merge::services(vec![reply::<query::Services>(services)]).remove(0);
         service.frontends[0].announced_by = vec!["node-2".to_owned()];
         let local = service.backends[0].nodes[0].clone();
         service.backends[1].nodes.push(local);
@@ -248,7 +248,7 @@ mod tests {
             "\
 hello/hello:http
   frontend    198.18.100.1:80/TCP (external, announced by node-2)
-  scheduler   wlc, every flow is noted
+  scheduler   wlc, every flow is tracked
   forwarding  auto
   slots       251 at node-1: 250 stable, 1 moving, 0 settling
   so far      4 connections, 40 packets, 4000 bytes

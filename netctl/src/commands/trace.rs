@@ -100,8 +100,8 @@ pub(crate) async fn run(source: &Source, packet: &Packet, output: Output) -> any
     let traces = match &packet.from_pod {
         Some(pod) => from_pod::trace(source, pod, &packet.to, packet.query()).await?,
         None => {
-            let answers = source.view(&packet.query()).await?;
-            answers.into_iter().map(|answer| answer.body).collect()
+            let replies = source.view(&packet.query()).await?;
+            replies.into_iter().map(|reply| reply.body).collect()
         }
     };
     if !output.is_for_people() {
@@ -161,7 +161,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     fn trace(node: &str, announced: bool) -> Trace {
         let trace = json!({
@@ -190,7 +190,7 @@ mod tests {
                 "frame": {"length": 1, "layers": [], "bytes": "41"},
             }],
         });
-        answer::<query::Trace>(trace).body
+        reply::<query::Trace>(trace).body
     }
 
     #[test]

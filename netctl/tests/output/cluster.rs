@@ -22,22 +22,22 @@ pub(crate) struct Cluster {
 }
 
 struct Server {
-    /// The answers by path. If none has the request's query string, the server ignores it.
-    answers: Value,
+    /// The replies by path. If none has the request's query string, the server ignores it.
+    replies: Value,
     queries: Mutex<BTreeSet<String>>,
 }
 
 impl Cluster {
     pub(crate) async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut answers: Value = serde_json::from_str(include_str!("control-plane.json")).unwrap();
+        let mut replies: Value = serde_json::from_str(include_str!("control-plane.json")).unwrap();
         for (node, file) in [("node-1", NODE_1), ("node-2", NODE_2)] {
-            for (path, answer) in serde_json::from_str::<serde_json::Map<_, _>>(file).unwrap() {
-                answers[format!("/fairlead/v1/nodes/{node}/{path}")] = answer;
+            for (path, reply) in serde_json::from_str::<serde_json::Map<_, _>>(file).unwrap() {
+                replies[format!("/fairlead/v1/nodes/{node}/{path}")] = reply;
             }
         }
         let server = Arc::new(Server {
-            answers,
+            replies,
             queries: Mutex::default(),
         });
         for node in ["node-1", "node-2"] {
@@ -45,7 +45,7 @@ impl Cluster {
             let (server, prefix) = (Arc::clone(&server), format!("/fairlead/v1/nodes/{node}"));
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
-                    server.answer(stream, &prefix).await;
+                    server.reply(stream, &prefix).await;
                 }
             });
         }
@@ -91,7 +91,7 @@ impl Server {
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                self.answer(tls.accept(stream).await.unwrap(), "").await;
+                self.reply(tls.accept(stream).await.unwrap(), "").await;
             }
         });
         Kubeconfig {
@@ -101,7 +101,7 @@ impl Server {
         }
     }
 
-    async fn answer(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, prefix: &str) {
+    async fn reply(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, prefix: &str) {
         let mut lines = BufReader::new(&mut stream).lines();
         let request = lines.next_line().await.unwrap().unwrap();
         while !lines.next_line().await.unwrap().unwrap().is_empty() {}
@@ -113,8 +113,8 @@ impl Server {
             let sorted = format!("{path}?{}", params.join("&"));
             self.queries.lock().unwrap().insert(sorted);
         }
-        let (status, body) = match self.answers.get(&target).or(self.answers.get(path)) {
-            Some(answer) => ("200 OK", answer.to_string()),
+        let (status, body) = match self.replies.get(&target).or(self.replies.get(path)) {
+            Some(reply) => ("200 OK", reply.to_string()),
             None => ("404 Not Found", String::new()),
         };
         let length = body.len();

@@ -1,4 +1,4 @@
-//! Runs the netctl binary against literal answers, and compares with the transcripts in `expected/`.
+//! Runs the netctl binary against literal replies, and compares with the transcripts in `expected/`.
 //!
 //! To add a case, add its `$ netctl …` line to a transcript and run with `UPDATE_EXPECT=1`.
 

@@ -345,8 +345,8 @@ impl Dataplane {
     }
 
     /// How often the node has given up VIPs. After that, only a whole state brings them back.
-    pub fn surrenders(&self) -> u64 {
-        self.announcer.surrenders()
+    pub fn withdrawals(&self) -> u64 {
+        self.announcer.withdrawals()
     }
 
     /// Removes the map entries of earlier states, and waits until they are gone. This also happens
@@ -429,7 +429,7 @@ impl Dataplane {
         let servers = desired.servers.keys().copied();
         let nodes = desired.other_nodes().map(|node| node.address);
         let addresses: BTreeSet<IpAddr> = nodes.chain(servers).collect();
-        self.state().retain_ways(&addresses);
+        self.state().retain_paths(&addresses);
         self.nodes.send_if_modified(|known| {
             let changed = **known != addresses;
             *known = Arc::new(addresses);

@@ -53,7 +53,7 @@ struct Decoder<'a> {
 }
 
 /// The pseudo-header of an IP payload: addresses, protocol and length.
-struct Carried {
+struct PseudoHeader {
     source: IpAddr,
     destination: IpAddr,
     protocol: u8,
@@ -190,7 +190,7 @@ impl Decoder<'_> {
         if length < 20 || fragment & 0x1fff != 0 {
             return None;
         }
-        let carried = Carried {
+        let carried = PseudoHeader {
             source: source.into(),
             destination: destination.into(),
             protocol: header[9],
@@ -219,7 +219,7 @@ impl Decoder<'_> {
             fields.push(("class", format!("0x{class:02x}")));
         }
         self.push("IPv6", at, fields);
-        let carried = Carried {
+        let carried = PseudoHeader {
             source: source.into(),
             destination: destination.into(),
             protocol: header[6],
@@ -228,7 +228,7 @@ impl Decoder<'_> {
         self.carried(at + 40, &carried, true)
     }
 
-    fn carried(&mut self, at: usize, carried: &Carried, is_whole: bool) -> Option<()> {
+    fn carried(&mut self, at: usize, carried: &PseudoHeader, is_whole: bool) -> Option<()> {
         if self.layers.len() >= LAYERS_MAX {
             return None;
         }
@@ -248,7 +248,7 @@ impl Decoder<'_> {
                     ("length", size.to_string()),
                 ];
                 self.push("IPv6 extension", at, fields);
-                let inner = Carried {
+                let inner = PseudoHeader {
                     protocol: next,
                     length: carried.length.saturating_sub(size),
                     ..*carried
@@ -260,7 +260,7 @@ impl Decoder<'_> {
     }
 
     /// RFC 8200 §4.5.
-    fn fragment(&mut self, at: usize, carried: &Carried) -> Option<()> {
+    fn fragment(&mut self, at: usize, carried: &PseudoHeader) -> Option<()> {
         let header: [u8; 8] = self.bytes(at)?;
         let place = u16::from_be_bytes([header[2], header[3]]);
         let more = if place & 1 != 0 { "+" } else { "" };
@@ -274,7 +274,7 @@ impl Decoder<'_> {
         if place & !7 != 0 {
             return None;
         }
-        let inner = Carried {
+        let inner = PseudoHeader {
             protocol: header[0],
             length: carried.length.saturating_sub(8),
             ..*carried
@@ -288,7 +288,7 @@ impl Decoder<'_> {
         &self,
         fields: &mut Vec<(&'static str, String)>,
         at: usize,
-        carried: &Carried,
+        carried: &PseudoHeader,
         is_whole: bool,
     ) {
         let Some(segment) = self.frame.get(at..at + carried.length) else {

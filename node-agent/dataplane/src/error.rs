@@ -54,7 +54,7 @@ pub enum Error {
     #[error("open a socket to the kernel")]
     Socket(#[source] std::io::Error),
     /// The kernel's count of jiffies cannot be read.
-    #[error("read the clock that programs note flows by")]
+    #[error("read the clock that programs use for flow entries")]
     Clock(#[source] std::io::Error),
     /// A sweep failed, and may have left expired flow entries.
     #[error("sweep the maps of flows")]

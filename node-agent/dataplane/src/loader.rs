@@ -42,8 +42,8 @@ pub(crate) use constants::Constants;
 pub use error::Error;
 pub use open_maps::open_object;
 pub use programs::Programs;
-pub use sizes::default_capacities;
 pub(crate) use programs::load_program;
+pub use sizes::default_capacities;
 pub(crate) use source_ports::local_ports;
 
 /// Where a node's programs are attached and everything is pinned.
@@ -106,8 +106,8 @@ impl Loaded {
         let (mut predecessor, mut source) = (None, None);
         if !own.has_links()? {
             predecessor = Folder::serving(&place.bpffs)?;
-            let kindred = Folder::kindred(&place.bpffs).filter(|folder| *folder != own);
-            source = predecessor.clone().or(kindred);
+            let compatible = Folder::compatible(&place.bpffs).filter(|folder| *folder != own);
+            source = predecessor.clone().or(compatible);
         }
         if source.is_some() {
             // Discard the pins of any earlier agent of this version that exited before taking over.

@@ -21,9 +21,9 @@ use aya::maps::{Array, HashMap, MapData, PerCpuArray, PerCpuHashMap};
 use fairlead_dataplane_common::recent::RecentCount;
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
-    ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowEntry,
-    FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry, NextHop,
-    NodeEntry, NotedEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
+    ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowCount,
+    FlowEntry, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry,
+    NextHop, NodeEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, UplinkEntry, VipPrefix,
 };
@@ -80,7 +80,7 @@ pub struct Tables {
     pub source_ranges: LpmTrie<MapData, SourceRangeKey, u32>,
     pub turns: Array<MapData, u32>,
     pub loads: Slots<LoadEntry>,
-    pub noted: Slots<NotedEntry>,
+    pub flow_counts: Slots<FlowCount>,
     pub uplinks: HashMap<MapData, u32, UplinkEntry>,
     pub ports: HashMap<MapData, u32, u32>,
     pub conflicts: HashMap<MapData, Address, ConflictEntry>,

@@ -78,11 +78,11 @@ impl MapsOnly {
             libc::IPPROTO_TCP as u8,
             frontend.1,
         );
-        let answer = state
+        let owner = state
             .desired
             .as_ref()
             .and_then(|desired| desired.frontends.get(&at));
-        let held = answer.and_then(|answer| state.observed.service(answer.service));
+        let held = owner.and_then(|owner| state.observed.service(owner.service));
         let Some((slot, _)) = held else {
             return Ok(BTreeSet::new());
         };

@@ -26,7 +26,7 @@ use ipnetwork::IpNetwork;
 use self::host_side::{Fact, Observed};
 use self::ipam::{Ipam, Lease, Subnet};
 use self::link::host_addresses;
-use self::settings::quieten_ipv6;
+use self::settings::apply_quiet_ipv6;
 use crate::kernel::netlink::{self, Link, Netlink, NextHop, Route};
 use crate::kernel::netns;
 pub use link::PodLink;
@@ -359,7 +359,7 @@ impl PodNetwork {
             .add_veth(host, pod, file.as_fd(), self.mtu)
             .await?;
         // IPv6 stays off until `raise` enables it for a pod with an IPv6 address.
-        quieten_ipv6(&names.host, false)
+        apply_quiet_ipv6(&names.host, false)
     }
 
     fn ipam(&self) -> MutexGuard<'_, Ipam> {
@@ -472,7 +472,7 @@ async fn configure_inside(
         let netlink = open_inside()?;
         let lo = find_inside(&netlink, "lo").await?;
         netlink.raise(lo.index, None).await?;
-        quieten_ipv6(POD_LINK, addresses.iter().any(IpAddr::is_ipv6))?;
+        apply_quiet_ipv6(POD_LINK, addresses.iter().any(IpAddr::is_ipv6))?;
         let link = find_inside(&netlink, POD_LINK).await?;
         for address in &addresses {
             netlink.add_address(link.index, (*address).into()).await?;

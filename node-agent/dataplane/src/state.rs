@@ -23,7 +23,7 @@ use fairlead_plan::local::drains::Drains;
 use fairlead_plan::local::host_ports::HostPorts;
 use fairlead_plan::local::source_ports::LocalPorts;
 use fairlead_plan::observed::Observed;
-use fairlead_plan::planner::{self, Moment};
+use fairlead_plan::planner::{self, PlanTime};
 use fairlead_plan::policies::{CutOff, Extent};
 use fairlead_plan::probing::Proofs;
 use fairlead_plan::sweep::Swept;
@@ -142,7 +142,7 @@ impl State {
         }
         self.settle()?;
         let now = self.now();
-        self.drains.note(&scope, &desired, now);
+        self.drains.record(&scope, &desired, now);
         let over = self.drains.over(&desired, now);
         // Only unmark backends that no longer count as drained. `progress` finds new ones.
         self.local.drained.retain(|backend| over.contains(backend));
@@ -233,27 +233,27 @@ impl State {
             Scope::Services(touched) => self.unused(touched)?,
             Scope::Everything => BTreeSet::new(),
         };
-        let moment = Moment {
+        let plan_time = PlanTime {
             now,
             swept,
             unused: Some(&unused),
         };
         let (local, observed) = (&self.local, &self.observed);
-        let plan = planner::plan(desired, &scope, local, observed, generation, moment)
+        let plan = planner::plan(desired, &scope, local, observed, generation, plan_time)
             .map_err(Error::Full)?;
         self.loaded.reserve(TableSizes::needed_by(&plan.enter))?;
         self.execute(&plan.enter)?;
         self.is_unsure = false;
         self.changed
             .extend(changed_tables(&plan.enter, &self.observed));
-        let is_noted_only = |action: &&Action| {
+        let is_bookkeeping = |action: &&Action| {
             matches!(
                 action,
                 Action::KeepTable { .. } | Action::FreeTable { .. } | Action::SetGeneration { .. }
             )
         };
         let actions = plan.enter.iter().chain(&plan.leave);
-        let count = actions.clone().count() - actions.filter(is_noted_only).count();
+        let count = actions.clone().count() - actions.filter(is_bookkeeping).count();
         if !plan.leave.is_empty() || !self.observed.level().is_empty() {
             self.serial += 1;
             self.leaving = Some(plan.leave);

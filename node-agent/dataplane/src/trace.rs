@@ -1,22 +1,22 @@
-//! Traces a packet without side effects. [`rehearsal`] runs it through the programs, [`facts`]
+//! Traces a packet without side effects. [`dry_run`] runs it through the programs, [`facts`]
 //! reads the map entries of its flow, and [`explain`] combines the two.
 
+pub mod dry_run;
 mod error;
 pub mod explain;
 pub mod facts;
 pub(crate) mod frame;
 pub mod packet;
-pub mod rehearsal;
 
 use std::path::Path;
 
 use fairlead_dataplane_common::maps;
 
+pub use self::dry_run::{DryRun, Hook, Outcome, Step, Verdict};
 pub use self::error::Error;
 use self::error::absent;
 pub use self::facts::Facts;
 pub use self::packet::Packet;
-pub use self::rehearsal::{Hook, Outcome, Rehearsal, Step, Verdict};
 use crate::maps::Tables;
 
 /// The interface that receives the packet.
@@ -64,11 +64,11 @@ pub fn trace(
     for _ in 0..ATTEMPTS {
         let before = version(live)?;
         let facts = Facts::read(live, packet.key())?;
-        let mut rehearsal = Rehearsal::load(object, pins, live, uplink.hook)?;
+        let mut dry_run = DryRun::load(object, pins, live, uplink.hook)?;
         let programs = uplink.hook.programs().iter();
-        let tags: Result<Vec<_>, _> = programs.map(|name| rehearsal.tag(name)).collect();
+        let tags: Result<Vec<_>, _> = programs.map(|name| dry_run.tag(name)).collect();
         let tags = tags?;
-        let outcome = rehearsal.run(live, &facts, &frame, uplink.ifindex, &known_nat)?;
+        let outcome = dry_run.run(live, &facts, &frame, uplink.ifindex, &known_nat)?;
         if version(live)? != before {
             continue;
         }

@@ -26,12 +26,12 @@ pub struct Target {
     /// What.
     pub probe: Probe,
     /// When, and how much it takes to be believed.
-    pub rhythm: Rhythm,
+    pub timing: Timing,
 }
 
 /// When a server is asked, and how much it takes to be believed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Rhythm {
+pub struct Timing {
     /// From one question to the next.
     pub interval: Duration,
     /// How long an answer may take; no answer by then is a failure.

@@ -1,4 +1,4 @@
-//! Asks all servers, each in its own rhythm.
+//! Checks all servers, each at its own interval.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -15,7 +15,7 @@ use tokio::{
 
 use crate::{Failure, Health, Target, Verdict};
 
-/// Questions that are open at the same time. More wait, and so does their rhythm.
+/// The most checks that run at once. Further checks wait, which lengthens their interval.
 const OPEN_MAX: usize = 256;
 
 /// Another thing is thought of a server than before.
@@ -99,7 +99,7 @@ async fn ask_on(
     open: Arc<Semaphore>,
 ) {
     // All at once would be a burst, on our side and on that of a server of many services.
-    let mut next = Instant::now() + target.rhythm.interval.mul_f64(rand::random());
+    let mut next = Instant::now() + target.timing.interval.mul_f64(rand::random());
     loop {
         sleep_until(next).await;
         let answer = {
@@ -108,13 +108,13 @@ async fn ask_on(
             };
             target
                 .probe
-                .ask(target.address, target.rhythm.timeout)
+                .ask(target.address, target.timing.timeout)
                 .await
         };
         if let Err(failure) = &answer {
             tracing::debug!(server = %target.address, %failure, "a check failed");
         }
-        if verdict.take(answer.is_ok(), &target.rhythm) {
+        if verdict.take(answer.is_ok(), &target.timing) {
             let report = Report {
                 target: target.clone(),
                 health: verdict.health(),
@@ -124,7 +124,7 @@ async fn ask_on(
                 return;
             }
         }
-        next = (next + jittered(target.rhythm.interval)).max(Instant::now());
+        next = (next + jittered(target.timing.interval)).max(Instant::now());
     }
 }
 
@@ -144,13 +144,13 @@ mod tests {
     };
 
     use super::*;
-    use crate::{Probe, Rhythm};
+    use crate::{Probe, Timing};
 
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
     const LIMIT: Duration = Duration::from_secs(30);
 
     fn target(probe: Probe) -> Target {
-        let rhythm = Rhythm {
+        let timing = Timing {
             interval: Duration::from_millis(20),
             timeout: Duration::from_secs(2),
             rise: 2,
@@ -159,7 +159,7 @@ mod tests {
         Target {
             address: HERE,
             probe,
-            rhythm,
+            timing,
         }
     }
 

@@ -1,4 +1,4 @@
-use crate::Rhythm;
+use crate::Timing;
 
 /// What is thought of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,10 +30,10 @@ impl Verdict {
     }
 
     /// Takes one more answer into account. Whether another thing is thought now.
-    pub fn take(&mut self, is_success: bool, rhythm: &Rhythm) -> bool {
+    pub fn take(&mut self, is_success: bool, timing: &Timing) -> bool {
         let (speaks_for, needed, other) = match self.health {
-            Health::Healthy => (is_success, rhythm.fall, Health::Unhealthy),
-            Health::Unhealthy => (!is_success, rhythm.rise, Health::Healthy),
+            Health::Healthy => (is_success, timing.fall, Health::Unhealthy),
+            Health::Unhealthy => (!is_success, timing.rise, Health::Healthy),
         };
         if speaks_for {
             self.against = 0;
@@ -56,7 +56,7 @@ mod tests {
 
     /// What is thought after each of the answers: `+` a success, `-` a failure; `U` up, `d` down.
     fn history(from: Health, rise: u32, fall: u32, answers: &str) -> String {
-        let rhythm = Rhythm {
+        let timing = Timing {
             interval: Duration::from_secs(1),
             timeout: Duration::from_secs(1),
             rise,
@@ -65,7 +65,7 @@ mod tests {
         let mut verdict = Verdict::new(from);
         let mut before = from;
         let letters = answers.chars().map(|answer| {
-            let changed = verdict.take(answer == '+', &rhythm);
+            let changed = verdict.take(answer == '+', &timing);
             assert_eq!(changed, verdict.health() != before, "{answers}");
             before = verdict.health();
             match before {

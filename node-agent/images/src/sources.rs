@@ -173,7 +173,7 @@ impl Sources {
             match source.resolve(name).await {
                 Ok(resolved) => return Ok(resolved),
                 Err(error) => {
-                    self.note(source, &error);
+                    self.record(source, &error);
                     failures.push(error);
                 }
             }
@@ -197,7 +197,7 @@ impl Sources {
     }
 
     /// Spares later requests a refused login, or a server that does not answer.
-    fn note(&self, failed: &Source, error: &Error) {
+    fn record(&self, failed: &Source, error: &Error) {
         match error {
             Error::Connection(_) => {
                 let server = failed.repository.server();

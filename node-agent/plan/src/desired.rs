@@ -24,7 +24,7 @@ use ipnetwork::IpNetwork;
 
 pub use changes::Changes;
 pub use field::Invalid;
-pub use network::{FloatingIp, NatGateway, Route, RouteWay, Vpc};
+pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
 pub use policy::{Block, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, Subject};
 pub use service::{Backend, Frontend, HealthCheck, HealthCheckKind, Service, Timeouts};
 
@@ -62,9 +62,9 @@ pub struct Desired {
     /// The subjects of policies, by identity.
     pub subjects: OrdMap<u64, Arc<Subject>>,
     /// The service that owns each frontend.
-    pub frontends: OrdMap<FrontendAt, Answer>,
+    pub frontends: OrdMap<FrontendAt, FrontendOwner>,
     /// Services that claim an external frontend which another service already owns.
-    contested: OrdMap<(FrontendAt, ServiceId), Answer>,
+    contested: OrdMap<(FrontendAt, ServiceId), FrontendOwner>,
     /// VIPs that are single addresses, with the number of frontends at each.
     pub vips: OrdMap<(VpcId, IpAddr), u32>,
     /// VIPs that are prefixes, with the number of frontends at each.
@@ -131,7 +131,7 @@ pub type NodePortAt = (bool, u8, u16);
 
 /// The owner of a frontend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct FrontendOwner {
     /// The service.
     pub service: ServiceId,
     /// As [`Frontend::external`].

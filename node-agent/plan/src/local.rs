@@ -42,7 +42,7 @@ pub struct Local {
     /// The MTU of the uplinks, in bytes.
     pub mtu: u32,
     /// The known paths to other nodes and real servers, by address.
-    pub ways: HashMap<IpAddr, Way>,
+    pub paths: HashMap<IpAddr, NodePath>,
     /// The targets that probes have proved reachable by dr, by node id.
     pub proved: HashMap<u32, Target>,
     /// Backends whose drain time has ended. The programs treat them as removed.
@@ -56,7 +56,7 @@ pub struct Local {
 
 /// The path to another node or a real server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct NodePath {
     /// The outgoing interface: an uplink, or a VLAN interface on an uplink.
     pub interface: u32,
     /// The route's MTU, or the uplink's if the route has none.
@@ -87,7 +87,7 @@ impl Local {
             has_one_uplink: true,
             has_ports: false,
             mtu,
-            ways: HashMap::new(),
+            paths: HashMap::new(),
             proved: HashMap::new(),
             drained: BTreeSet::new(),
             unhealthy: BTreeSet::new(),
@@ -103,12 +103,13 @@ impl Local {
     /// Builds the entry of node `id` at `address`. If the path is unknown, it is taken from the
     /// previous entry, `before`. The entry allows dr only if a probe has proved that path.
     pub fn node_entry(&self, id: u32, address: IpAddr, before: Option<&NodeEntry>) -> NodeEntry {
-        let way = self.way(address, before);
+        let path = self.path(address, before);
         let proved = self.proved.get(&id);
-        let is_proved = proved
-            .is_some_and(|target| target.interface == way.interface && Some(target.mac) == way.mac);
-        self.entry(id, address, way)
-            .with_adjacent(way.direct && is_proved)
+        let is_proved = proved.is_some_and(|target| {
+            target.interface == path.interface && Some(target.mac) == path.mac
+        });
+        self.entry(id, address, path)
+            .with_adjacent(path.direct && is_proved)
     }
 
     /// Builds the entry of the real server at `address`. Real servers do not answer probes, so a
@@ -120,18 +121,18 @@ impl Local {
         address: IpAddr,
         before: Option<&NodeEntry>,
     ) -> NodeEntry {
-        let way = self.way(address, before);
-        let mut entry = self.entry(slot, address, way).with_adjacent(way.direct);
+        let path = self.path(address, before);
+        let mut entry = self.entry(slot, address, path).with_adjacent(path.direct);
         entry.flags |= NODE_SERVER;
         entry
     }
 
-    fn way(&self, address: IpAddr, before: Option<&NodeEntry>) -> Way {
-        self.ways.get(&address).copied().unwrap_or_else(|| {
+    fn path(&self, address: IpAddr, before: Option<&NodeEntry>) -> NodePath {
+        self.paths.get(&address).copied().unwrap_or_else(|| {
             // After a restart the neighbour table has not been read yet. The previous agent's path
             // is still valid, and dropping it would take the node off the fast path.
             let before = before.filter(|entry| entry.address == address.into());
-            Way {
+            NodePath {
                 interface: before.map_or(self.uplink, |entry| entry.ifindex),
                 mtu: before.map_or(self.mtu, |entry| entry.mtu),
                 mac: before
@@ -142,16 +143,16 @@ impl Local {
         })
     }
 
-    fn entry(&self, id: u32, address: IpAddr, way: Way) -> NodeEntry {
+    fn entry(&self, id: u32, address: IpAddr, path: NodePath) -> NodeEntry {
         NodeEntry::new(
             id,
             address.into(),
             self.address.into(),
-            way.interface,
-            way.mtu,
-            way.mac,
+            path.interface,
+            path.mtu,
+            path.mac,
         )
-        .by_interface(!self.has_one_uplink || way.interface != self.uplink)
+        .by_interface(!self.has_one_uplink || path.interface != self.uplink)
     }
 
     /// Returns `config` with this node's own facts filled in.

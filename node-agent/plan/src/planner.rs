@@ -56,7 +56,7 @@ pub struct Plan {
 
 /// The time of a plan, and the knowledge about flows at that time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Moment<'a> {
+pub struct PlanTime<'a> {
     /// The time on a monotonic clock.
     pub now: Seconds,
     /// The result of the last sweep, if tables are waiting to settle.
@@ -74,13 +74,13 @@ pub fn plan(
     local: &Local,
     observed: &Observed,
     generation: Generation,
-    moment: Moment<'_>,
+    plan_time: PlanTime<'_>,
 ) -> Result<Plan, Full> {
     let mut planner = Planner {
         desired,
         local,
         observed,
-        moment,
+        plan_time,
         plan: Plan::default(),
         node_slots: HashMap::new(),
         server_slots: HashMap::new(),
@@ -129,7 +129,7 @@ struct Planner<'a> {
     desired: &'a Desired,
     local: &'a Local,
     observed: &'a Observed,
-    moment: Moment<'a>,
+    plan_time: PlanTime<'a>,
     plan: Plan,
     /// Node id → slot, for the nodes that this plan covers.
     node_slots: HashMap<u32, u32>,

@@ -15,7 +15,7 @@ const ASKED_PER_SECOND: u32 = 100;
 
 /// The time to wait for a reply before probing again. On one segment a reply takes under 1 ms, and
 /// retries cover a node that is too loaded to reply in time.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of consecutive unanswered probes after which dr is considered not to reach a node.
 const MISSES_MAX: u32 = 3;
@@ -60,12 +60,12 @@ impl fmt::Display for Reach {
             Self::Unresolved => "the node's Ethernet address is not known",
             Self::Unasked => "no probe has been answered yet",
             Self::Unanswered => {
-                "no probe has been answered: something between drops frames that are passed on"
+                "no probe has been answered: the network drops frames that are forwarded by dr"
             }
             Self::Answered(Some(seconds)) => {
                 return write!(f, "a probe was answered {seconds} s ago");
             }
-            Self::Answered(None) => "a probe was answered to the agent before this one",
+            Self::Answered(None) => "a probe was answered before the agent restarted",
         })
     }
 }
@@ -117,7 +117,7 @@ impl Proof {
             self.is_proved = false;
             self.next = asked + period;
         } else {
-            self.next = asked + PATIENCE;
+            self.next = asked + REPLY_TIMEOUT;
         }
     }
 }
@@ -163,7 +163,7 @@ impl Proofs {
     }
 
     /// Records a node's reply to its outstanding probe.
-    pub fn note_answer(&mut self, node: u32, now: Instant) {
+    pub fn record_reply(&mut self, node: u32, now: Instant) {
         let period = self.period();
         if let Some(proof) = self.nodes.get_mut(&node)
             && let Some(asked) = proof.asked.take()
@@ -180,7 +180,10 @@ impl Proofs {
         let period = self.period();
         let mut due: Vec<(Instant, u32)> = Vec::new();
         for (node, proof) in &mut self.nodes {
-            if proof.asked.is_some_and(|asked| asked + PATIENCE <= now) {
+            if proof
+                .asked
+                .is_some_and(|asked| asked + REPLY_TIMEOUT <= now)
+            {
                 proof.miss(period);
             }
             if proof.is_resolved && proof.asked.is_none() && proof.next <= now {
@@ -257,14 +260,14 @@ mod tests {
         Duration::from_millis(count)
     }
 
-    /// Simulates `end` milliseconds from `start`. A probe gets an immediate reply if `answers` is
+    /// Simulates `end` milliseconds from `start`. A probe gets an immediate reply if `replies` is
     /// true for its send time. Returns the times when [`NODE`] was probed, and the times when it
     /// gained or lost its proof.
     fn run(
         proofs: &mut Proofs,
         start: Instant,
         end: u64,
-        answers: impl Fn(u64) -> bool,
+        replies: impl Fn(u64) -> bool,
     ) -> (Vec<u64>, Vec<(u64, bool)>) {
         let (mut asked, mut turns) = (Vec::new(), Vec::new());
         let mut was_answered = false;
@@ -273,12 +276,12 @@ mod tests {
             let now = start + milliseconds(at);
             let before = proofs.proved().count() == 1;
             if was_answered && !proofs.awaited().is_empty() {
-                proofs.note_answer(NODE, now);
+                proofs.record_reply(NODE, now);
             }
             let due = proofs.take_due(now);
             if !due.is_empty() {
                 asked.push(at);
-                was_answered = answers(at);
+                was_answered = replies(at);
             }
             let is_proved = proofs.proved().count() == 1;
             if is_proved != before {
@@ -312,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn adopted_proof_holds_until_questions_go_unanswered() {
+    fn adopted_proof_holds_until_probes_go_unanswered() {
         let start = Instant::now();
         let mut proofs = Proofs::default();
         proofs.adopt(NODE, target(2), start);
@@ -328,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn proof_is_of_one_way_only_and_goes_with_it() {
+    fn proof_is_of_one_path_only_and_goes_with_it() {
         let now = Instant::now();
         let mut proofs = Proofs::default();
         proofs.adopt(NODE, target(2), now);
@@ -336,14 +339,14 @@ mod tests {
         assert_eq!(proofs.set_targets(&moved, now), [0; 0]);
         assert_eq!(proofs.proved().count(), 0);
         assert_eq!(proofs.take_due(now), [(NODE, target(9))]);
-        proofs.note_answer(NODE, now);
+        proofs.record_reply(NODE, now);
         assert_eq!(proofs.proved().count(), 1);
         assert_eq!(proofs.set_targets(&BTreeMap::new(), now), [NODE]);
         assert_eq!(proofs.proved().count(), 0);
     }
 
     #[test]
-    fn reach_says_what_the_last_questions_have_shown() {
+    fn reach_says_what_the_last_probes_have_shown() {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut proofs = Proofs::default();
@@ -353,7 +356,7 @@ mod tests {
         assert_eq!(proofs.reach(NODE, start), Reach::Unasked);
         proofs.take_due(after(1));
         assert_eq!(proofs.reach(NODE, after(1)), Reach::Unanswered);
-        proofs.note_answer(NODE, after(1));
+        proofs.record_reply(NODE, after(1));
         assert_eq!(proofs.reach(NODE, after(4)), Reach::Answered(Some(3)));
     }
 
@@ -368,7 +371,7 @@ mod tests {
         // Long enough for the faster first round and four more.
         while at < start + Duration::from_secs(170) {
             for node in proofs.awaited() {
-                proofs.note_answer(node, at);
+                proofs.record_reply(node, at);
             }
             let due = proofs.take_due(at);
             most = most.max(due.len());
@@ -380,9 +383,6 @@ mod tests {
         assert!(most <= ASKED_PER_TURN, "{most} at once");
         assert_eq!(asked.len() as u32, NODES);
         let total: u32 = asked.values().sum();
-        assert!(
-            (4 * NODES..=6 * NODES).contains(&total),
-            "{total} questions"
-        );
+        assert!((4 * NODES..=6 * NODES).contains(&total), "{total} probes");
     }
 }

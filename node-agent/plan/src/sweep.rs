@@ -89,7 +89,7 @@ pub struct Swept {
     /// The number of removed flow entries.
     pub removed: usize,
     /// The number of remaining entries per service. Services without entries are omitted.
-    pub noted: HashMap<ServiceId, u32>,
+    pub tracked: HashMap<ServiceId, u32>,
     /// The number of open connections per backend, if its scheduler counts them. Backends without
     /// connections are omitted.
     pub connections: HashMap<BackendId, u32>,
@@ -127,7 +127,7 @@ impl Swept {
                 .or_default() += 1;
         }
         let service = ServiceId(entry.service);
-        *self.noted.entry(service).or_default() += 1;
+        *self.tracked.entry(service).or_default() += 1;
         if let Some(flags) = rules.waiting.get(&service)
             && let Some(hashes) = self.hashes.get_mut(&service)
         {

@@ -23,8 +23,8 @@ use fairlead_runtime::{
 use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
 use fairlead_usage::Recorder;
-use futures::future::BoxFuture;
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};

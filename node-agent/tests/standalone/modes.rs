@@ -1,4 +1,4 @@
-//! Every way to the servers on the wire: dr, tun by IP in IP and GUE over both families, and nat; TCP
+//! Every forwarding mode on the wire: dr, tun by IP in IP and GUE over both families, and nat; TCP
 //! and datagrams of both families.
 
 use std::io::ErrorKind;
@@ -13,9 +13,9 @@ use crate::server::Serving;
 use crate::site::{BALANCER, CLIENT, Family, PATIENCE, SERVERS, Site, skip};
 use crate::tunnel::Tunnels;
 
-/// A way to the servers, at a port of the VIPs of its own.
+/// A forwarding mode. Each has its own port on the VIPs.
 #[derive(Clone, Copy, Debug)]
-struct Way {
+struct Mode {
     port: u16,
     forwarding: &'static str,
     tunnel: &'static str,
@@ -26,22 +26,22 @@ struct Way {
 /// Bytes of a line that takes many packets as large as they may be.
 const LINE: usize = 100_000;
 
-const WAYS: [Way; 6] = [
-    way(80, "dr", "ipip", None),
-    way(81, "tun", "ipip", Some(Family::V4)),
-    way(82, "tun", "gue", Some(Family::V4)),
-    way(83, "tun", "ipip", Some(Family::V6)),
-    way(84, "tun", "gue", Some(Family::V6)),
-    way(85, "nat", "ipip", None),
+const MODES: [Mode; 6] = [
+    mode(80, "dr", "ipip", None),
+    mode(81, "tun", "ipip", Some(Family::V4)),
+    mode(82, "tun", "gue", Some(Family::V4)),
+    mode(83, "tun", "ipip", Some(Family::V6)),
+    mode(84, "tun", "gue", Some(Family::V6)),
+    mode(85, "nat", "ipip", None),
 ];
 
-const fn way(
+const fn mode(
     port: u16,
     forwarding: &'static str,
     tunnel: &'static str,
     servers: Option<Family>,
-) -> Way {
-    Way {
+) -> Mode {
+    Mode {
         port,
         forwarding,
         tunnel,
@@ -49,7 +49,7 @@ const fn way(
     }
 }
 
-impl Way {
+impl Mode {
     fn is_nat(&self) -> bool {
         self.forwarding == "nat"
     }
@@ -59,7 +59,7 @@ impl Way {
         family.host(if self.is_nat() { BALANCER } else { CLIENT })
     }
 
-    /// The services of this way: one for each protocol and family of VIPs.
+    /// The services of this mode: one for each protocol and family of VIPs.
     fn services(&self, segment: u8, weights: [u16; 2]) -> String {
         let mut text = String::new();
         for protocol in ["tcp", "udp"] {
@@ -86,20 +86,20 @@ impl Way {
     }
 }
 
-/// Lets the servers serve every way of `ways` over TCP and UDP.
-fn serve(site: &Site, ways: &[Way]) -> Vec<Serving> {
-    let ports: Vec<u16> = ways.iter().map(|way| way.port).collect();
+/// Lets the servers serve every mode of `modes` over TCP and UDP.
+fn serve(site: &Site, modes: &[Mode]) -> Vec<Serving> {
+    let ports: Vec<u16> = modes.iter().map(|mode| mode.port).collect();
     let servings = site.servers.iter().flat_map(|server| {
-        let places: Vec<SocketAddr> = ways
+        let places: Vec<SocketAddr> = modes
             .iter()
-            .flat_map(|way| {
+            .flat_map(|mode| {
                 Family::BOTH.map(|family| {
-                    let at = if way.is_nat() {
+                    let at = if mode.is_nat() {
                         server.address(family)
                     } else {
                         family.vip()
                     };
-                    (at, way.port).into()
+                    (at, mode.port).into()
                 })
             })
             .collect();
@@ -108,13 +108,14 @@ fn serve(site: &Site, ways: &[Way]) -> Vec<Serving> {
     servings.collect()
 }
 
-fn all(ways: &[Way], segment: u8, weights: [u16; 2]) -> String {
-    ways.iter()
-        .map(|way| way.services(segment, weights))
+fn all(modes: &[Mode], segment: u8, weights: [u16; 2]) -> String {
+    modes
+        .iter()
+        .map(|mode| mode.services(segment, weights))
         .collect()
 }
 
-/// Asks until there is an answer, as a client does that has to learn what fits the way, or whose
+/// Asks until there is an answer, as a client does that has to learn the path MTU, or whose
 /// neighbours are not known yet.
 fn ask(site: &Site, to: SocketAddr, data: &[u8]) -> (String, IpAddr) {
     let flow = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
@@ -129,30 +130,30 @@ fn ask(site: &Site, to: SocketAddr, data: &[u8]) -> (String, IpAddr) {
     })
 }
 
-/// Checks a way in one family: TCP with more than fits any buffer, and a datagram of several fragments.
-fn check(site: &Site, way: &Way, family: Family) {
-    let to = (family.vip(), way.port).into();
+/// Checks a mode in one family: TCP with more than fits any buffer, and a datagram of several fragments.
+fn check(site: &Site, mode: &Mode, family: Family) {
+    let to = (family.vip(), mode.port).into();
     site.wait_for_answer_at(to);
     let mut answered = std::collections::BTreeSet::new();
     for attempt in 0..32 {
         let conversation = site.connect_to(to);
         let mut conversation =
-            conversation.unwrap_or_else(|error| panic!("{way:?}, {family:?}: {error}"));
-        assert_eq!(conversation.seen_as, way.seen_as(family), "{way:?}");
+            conversation.unwrap_or_else(|error| panic!("{mode:?}, {family:?}: {error}"));
+        assert_eq!(conversation.seen_as, mode.seen_as(family), "{mode:?}");
         if attempt < 2 {
             let exchanged = conversation.exchange(LINE);
             exchanged.unwrap_or_else(|error| {
-                panic!("{way:?}, {family:?}: {error}; {}", site.view("drops"))
+                panic!("{mode:?}, {family:?}: {error}; {}", site.view("drops"))
             });
         }
         answered.insert(conversation.server);
     }
-    assert_eq!(answered.len(), 2, "{way:?}, {family:?}");
+    assert_eq!(answered.len(), 2, "{mode:?}, {family:?}");
     let data: Vec<u8> = (0..4_000_u32).map(|byte| (byte % 251) as u8 + 1).collect();
     for data in [&data[..5], &data] {
         let (server, seen_as) = ask(site, to, data);
         assert!(answered.contains(&server), "{server}");
-        assert_eq!(seen_as, way.seen_as(family), "{way:?}");
+        assert_eq!(seen_as, mode.seen_as(family), "{mode:?}");
     }
 }
 
@@ -164,35 +165,35 @@ fn end_tunnels(site: &Site) -> [Tunnels; 2] {
 }
 
 #[test]
-fn every_way_carries_connections_and_datagrams_of_both_families() {
+fn every_mode_carries_connections_and_datagrams_of_both_families() {
     if skip() {
         return;
     }
     let mut site = crate::site();
     let _tunnels = end_tunnels(&site);
-    let _serving = serve(&site, &WAYS);
-    site.write(&all(&WAYS, 0, [1, 1]));
+    let _serving = serve(&site, &MODES);
+    site.write(&all(&MODES, 0, [1, 1]));
     site.start_and_wait();
-    for way in &WAYS {
+    for mode in &MODES {
         for family in Family::BOTH {
-            check(&site, way, family);
+            check(&site, mode, family);
         }
     }
 }
 
 #[test]
-fn connections_and_flows_of_every_way_outlive_reloads_and_restarts() {
+fn flows_of_every_mode_outlive_reloads_and_restarts() {
     if skip() {
         return;
     }
     let mut site = crate::site();
     let _tunnels = end_tunnels(&site);
-    let ways = [WAYS[0], WAYS[1], WAYS[4], WAYS[5]];
-    let _serving = serve(&site, &ways);
-    site.write(&all(&ways, 0, [1, 1]));
+    let modes = [MODES[0], MODES[1], MODES[4], MODES[5]];
+    let _serving = serve(&site, &modes);
+    site.write(&all(&modes, 0, [1, 1]));
     site.start_and_wait();
-    let places = ways.iter().flat_map(|way| {
-        Family::BOTH.map(|family| -> SocketAddr { (family.vip(), way.port).into() })
+    let places = modes.iter().flat_map(|mode| {
+        Family::BOTH.map(|family| -> SocketAddr { (family.vip(), mode.port).into() })
     });
     let places: Vec<SocketAddr> = places.collect();
     for place in &places {
@@ -201,7 +202,7 @@ fn connections_and_flows_of_every_way_outlive_reloads_and_restarts() {
     }
     let load = Load::start(&site, places.clone(), places);
     for weights in [[3, 1], [1, 3], [1, 0], [1, 1]] {
-        site.reload(&all(&ways, 0, weights));
+        site.reload(&all(&modes, 0, weights));
     }
     site.stop(Signal::SIGKILL);
     site.start_and_wait();
@@ -214,12 +215,12 @@ fn servers_behind_another_interface_are_reached_by_nat() {
         return;
     }
     let mut site = Site::with_servers_behind();
-    let way = WAYS[5];
-    let _serving = serve(&site, &[way]);
-    site.write(&way.services(1, [1, 1]));
+    let mode = MODES[5];
+    let _serving = serve(&site, &[mode]);
+    site.write(&mode.services(1, [1, 1]));
     site.start_and_wait();
     for family in Family::BOTH {
-        check(&site, &way, family);
+        check(&site, &mode, family);
     }
 }
 
@@ -229,12 +230,12 @@ fn server_may_be_a_client_of_itself_by_nat() {
         return;
     }
     let mut site = Site::new();
-    let way = WAYS[5];
-    let _serving = serve(&site, &[way]);
-    site.write(&way.services(0, [1, 0]));
+    let mode = MODES[5];
+    let _serving = serve(&site, &[mode]);
+    site.write(&mode.services(0, [1, 0]));
     site.start_and_wait();
     for family in Family::BOTH {
-        let to = (family.vip(), way.port).into();
+        let to = (family.vip(), mode.port).into();
         site.wait_for_answer_at(to);
         let server = &site.servers[0];
         let own = server.host.run(|| {
@@ -243,7 +244,7 @@ fn server_may_be_a_client_of_itself_by_nat() {
             Ok::<_, std::io::Error>((own.server, own.seen_as))
         });
         let name = format!("server {}", SERVERS[0]);
-        assert_eq!(own.unwrap().unwrap(), (name, way.seen_as(family)));
+        assert_eq!(own.unwrap().unwrap(), (name, mode.seen_as(family)));
     }
 }
 
@@ -253,11 +254,11 @@ fn errors_reach_clients_and_servers_through_nat() {
         return;
     }
     let mut site = Site::new();
-    let way = WAYS[5];
-    site.write(&way.services(0, [1, 0]));
+    let mode = MODES[5];
+    site.write(&mode.services(0, [1, 0]));
     site.start_and_wait();
     for family in Family::BOTH {
-        let to: SocketAddr = (family.vip(), way.port).into();
+        let to: SocketAddr = (family.vip(), mode.port).into();
         // Nobody listens: the server's kernel says so, and the client hears it of the VIP.
         let flow = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
         let refused = Deadline::after(PATIENCE).until("a refusal", || {
@@ -268,7 +269,7 @@ fn errors_reach_clients_and_servers_through_nat() {
 
         // And the other way round: the client has gone before the server answers.
         let server = &site.servers[0];
-        let place = (server.address(family), way.port);
+        let place = (server.address(family), mode.port);
         let socket = server.host.run(|| UdpSocket::bind(place)).unwrap().unwrap();
         socket
             .set_read_timeout(Some(Duration::from_secs(10)))
@@ -276,7 +277,7 @@ fn errors_reach_clients_and_servers_through_nat() {
         flow.ask(b"x").expect_err("the socket does not answer");
         drop(flow);
         let (_, client) = socket.recv_from(&mut [0; 100]).unwrap();
-        assert_eq!(client.ip(), way.seen_as(family));
+        assert_eq!(client.ip(), mode.seen_as(family));
         socket.connect(client).unwrap();
         socket.send(b"too late").unwrap();
         let heard = socket.recv(&mut [0; 100]).unwrap_err();
@@ -290,11 +291,11 @@ fn flow_that_finds_no_port_is_refused_and_counted_and_those_that_have_one_go_on(
         return;
     }
     let mut site = Site::new();
-    let way = WAYS[5];
-    let _serving = serve(&site, &[way]);
-    site.write(&way.services(0, [1, 0]));
+    let mode = MODES[5];
+    let _serving = serve(&site, &[mode]);
+    site.write(&mode.services(0, [1, 0]));
     site.start_and_wait();
-    let to: SocketAddr = (Family::V4.vip(), way.port).into();
+    let to: SocketAddr = (Family::V4.vip(), mode.port).into();
     ask(&site, to, b"hello");
     let kept = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
     kept.ask(b"hello").unwrap();

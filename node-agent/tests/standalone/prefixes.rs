@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use crate::site::{BALANCER, CLIENT, Family, SERVERS, skip};
 use crate::tunnel::Tunnels;
 
-/// The ways to the servers, each at a port of its own.
-const WAYS: [(u16, &str); 3] = [(80, "dr"), (81, "tun"), (82, "nat")];
+/// The forwarding modes, each at a port of its own.
+const MODES: [(u16, &str); 3] = [(80, "dr"), (81, "tun"), (82, "nat")];
 /// Where an address of the prefix has a service of its own.
 const SINGLE: u16 = 83;
 
@@ -39,7 +39,7 @@ fn service(family: Family, vip: &str, port: u16, forwarding: &str, weights: [u16
 }
 
 #[test]
-fn every_address_of_a_prefix_is_balanced_by_every_way() {
+fn every_address_of_a_prefix_is_balanced_in_every_mode() {
     if skip() {
         return;
     }
@@ -55,7 +55,7 @@ fn every_address_of_a_prefix_is_balanced_by_every_way() {
             let here = format!("route add local {prefix} dev lo");
             server.host.ip(&here).unwrap();
         }
-        for (port, forwarding) in WAYS {
+        for (port, forwarding) in MODES {
             services += &service(family, prefix, port, forwarding, [1, 1]);
         }
         let [.., single] = inside(family).map(|address| address.to_string());
@@ -69,7 +69,7 @@ fn every_address_of_a_prefix_is_balanced_by_every_way() {
     site.start_and_wait();
 
     for family in Family::BOTH {
-        for (port, forwarding) in WAYS {
+        for (port, forwarding) in MODES {
             for address in inside(family) {
                 let to: SocketAddr = (address, port).into();
                 site.wait_for_answer_at(to);

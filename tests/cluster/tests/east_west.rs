@@ -116,20 +116,20 @@ fn networks(cluster: &mut Cluster) -> Result<()> {
         &netctl(cluster, "endpoint ls")?,
         &[address, name(&other)?, "node-2"],
     )?;
-    let ways = netctl_json(cluster, &format!("route show {address}"))?;
-    let way = |from: &str| {
-        let mut ways = ways.as_array().into_iter().flatten();
-        let found = ways.find(|way| way["from"] == from);
-        found.map(|way| [&way["node"], &way["way"]].map(Clone::clone))
+    let paths = netctl_json(cluster, &format!("route show {address}"))?;
+    let path = |from: &str| {
+        let mut paths = paths.as_array().into_iter().flatten();
+        let found = paths.find(|path| path["from"] == from);
+        found.map(|path| [&path["node"], &path["way"]].map(Clone::clone))
     };
     ensure!(
-        way("node-2") == Some([Value::Null, "local".into()]),
-        "{ways:#}"
+        path("node-2") == Some([Value::Null, "local".into()]),
+        "{paths:#}"
     );
-    let [node, mode] = way("node-1").context("node-1 has not answered")?;
+    let [node, mode] = path("node-1").context("node-1 has not answered")?;
     ensure!(
         node == "node-2" && (mode == "direct" || mode == "vxlan"),
-        "{ways:#}"
+        "{paths:#}"
     );
     Ok(())
 }

@@ -4,8 +4,8 @@ use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::flow_table::WAYS;
 use fairlead_dataplane_common::{
     Address, BACKEND_ACTIVE, BackendEntry, CONFIG_VIP_PREFIXES, Config, DropReason, DropSample,
-    DropSampleKey, FORMERS_PER_SLOT, FRONTEND_ADDRESS, FRONTEND_EXTERNAL, FlowKey, FrontendKey,
-    NotedEntry, RouteKey, ServiceDropKey, ServiceEntry, SourceRangeKey, TrackEntry, VipPrefix,
+    DropSampleKey, FORMERS_PER_SLOT, FRONTEND_ADDRESS, FRONTEND_EXTERNAL, FlowCount, FlowKey,
+    FrontendKey, RouteKey, ServiceDropKey, ServiceEntry, SourceRangeKey, TrackEntry, VipPrefix,
     hash, mac,
 };
 
@@ -174,14 +174,14 @@ impl World {
 
     /// What is noted of a flow.
     pub fn flow(&self, flow: &FlowKey) -> Option<TrackEntry> {
-        let noted = self.tables.flows.get(key_of(flow));
-        noted
-            .expect("read a note")
-            .filter(|noted| noted.flow == *flow)
+        let entry = self.tables.flows.get(key_of(flow));
+        entry
+            .expect("read a flow entry")
+            .filter(|entry| entry.flow == *flow)
     }
 
     /// Notes another flow, which a backend in `slot` has, as if it had the same hash as `flow`.
-    pub fn note_another(&mut self, flow: &FlowKey, slot: u32) {
+    pub fn track_another(&mut self, flow: &FlowKey, slot: u32) {
         let entry = TrackEntry {
             backend: self.backend(slot).id,
             backend_slot: slot,
@@ -192,7 +192,7 @@ impl World {
             ..TrackEntry::default()
         };
         let written = self.tables.flows.insert(key_of(flow), entry);
-        written.expect("write a note");
+        written.expect("write a flow entry");
     }
 
     /// Fills the bucket of `flow` with the entries of other flows, and returns their keys.
@@ -202,31 +202,35 @@ impl World {
         let others: Vec<u64> = (1..=u64::from(WAYS)).map(|n| key ^ n << 12).collect();
         for other in &others {
             let written = self.tables.flows.insert(*other, TrackEntry::default());
-            written.expect("write a note");
+            written.expect("write a flow entry");
         }
         others
     }
 
-    /// Forgets what is noted of a flow, or [of another](Self::note_another) with its hash.
+    /// Forgets what is noted of a flow, or [of another](Self::track_another) with its hash.
     ///
     /// # Panics
     /// If nothing is.
     pub fn forget(&mut self, flow: &FlowKey) {
         let removed = self.tables.flows.remove_if(key_of(flow), |_| true);
-        assert!(removed.expect("remove a note"), "it was noted");
+        assert!(removed.expect("remove a flow entry"), "it was tracked");
     }
 
     /// How many flows are noted.
     pub fn flows(&self) -> usize {
-        self.tables.flows.all().expect("read the notes").len()
+        self.tables
+            .flows
+            .all()
+            .expect("read the flow entries")
+            .len()
     }
 
     /// Limits how many flows are noted: in a moment, and as the percentage of what others leave that one
     /// service may have. 0: no limit.
-    pub fn limit_notes(&mut self, per_window: u32, share_percent: u8) {
+    pub fn limit_tracking(&mut self, per_window: u32, share_percent: u8) {
         let config = self.tables.config.get(&0, 0).expect("read config");
         let config = Config {
-            notes_per_window: per_window,
+            entries_per_window: per_window,
             service_share_percent: share_percent,
             ..config
         };
@@ -234,14 +238,17 @@ impl World {
     }
 
     /// What is counted of the notes of the service in `slot`.
-    pub fn noted_entry(&self, slot: u32) -> NotedEntry {
-        let index = NotedEntry::of_service(slot);
-        self.tables.noted.get(index).expect("read what is noted")
+    pub fn flow_count(&self, slot: u32) -> FlowCount {
+        let index = FlowCount::of_service(slot);
+        self.tables
+            .flow_counts
+            .get(index)
+            .expect("read the flow counts")
     }
 
     /// How many flows of the service in `slot` are counted as noted.
-    pub fn noted(&self, slot: u32) -> u32 {
-        self.noted_entry(slot).flows
+    pub fn tracked(&self, slot: u32) -> u32 {
+        self.flow_count(slot).flows
     }
 
     /// Packets of the service in `slot` that were dropped for `reason`.

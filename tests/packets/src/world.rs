@@ -188,7 +188,7 @@ impl World {
         frame: &[u8],
     ) -> Outcome {
         let before = self.drops();
-        let noted = self.counter(Counter::ProbeNoted);
+        let received = self.counter(Counter::ProbeReplyReceived);
         let mut out = vec![0; frame.len() + 256];
         let options = TestRunOptions {
             data_in: Some(frame),
@@ -215,7 +215,7 @@ impl World {
             .filter(|reason| after[*reason as usize] != before[*reason as usize])
             .collect();
         let verdict = match (result.return_value, is_xdp) {
-            (1, true) if self.counter(Counter::ProbeNoted) > noted => Verdict::TakenIn,
+            (1, true) if self.counter(Counter::ProbeReplyReceived) > received => Verdict::TakenIn,
             (4, false) => Verdict::TakenIn,
             (1, true) | (2, false) => Verdict::Drop(*moved.first().expect("drops are counted")),
             (2, true) | (0, false) => Verdict::Pass,
@@ -425,7 +425,7 @@ impl World {
             node_address: NODE_1.into(),
             other_address: NODE_1.into(),
             padding: 0,
-            notes_per_window: 0,
+            entries_per_window: 0,
             pod_prefix: Ipv4Addr::new(10, 244, 1, 0).into(),
             pod_mask: Address::mask(96 + 24),
             node_id: 1,

@@ -42,7 +42,7 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
         for port in 1001..1009 {
             assert_eq!(named(&mut world, client, port), first, "{client:?}");
         }
-        let entry = world.tables.affinity.get(&key, 0).expect("it is noted");
+        let entry = world.tables.affinity.get(&key, 0).expect("it is recorded");
         assert_eq!((entry.backend, entry.backend_slot), (100 + first, first));
 
         // The table names another for all now: what was noted goes before it.
@@ -53,14 +53,14 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
         };
         world.change(slot, &changed);
         let got = named(&mut world, client, 2000);
-        assert_eq!(got, first, "{client:?}: still noted");
+        assert_eq!(got, first, "{client:?}: still recorded");
 
         world.set_state(first, BACKEND_DRAINING);
         let got = named(&mut world, client, 2001);
-        assert_eq!(got, other, "{client:?}: the noted one is leaving");
+        assert_eq!(got, other, "{client:?}: the recorded one is leaving");
         world.set_state(first, BACKEND_ACTIVE);
 
-        let noted = AffinityEntry {
+        let remembered = AffinityEntry {
             backend: 100 + first,
             backend_slot: first,
             ..entry
@@ -68,7 +68,7 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
         world
             .tables
             .affinity
-            .insert(key, noted, 0)
+            .insert(key, remembered, 0)
             .expect("write the entry");
         assert_eq!(named(&mut world, client, 2002), first);
         let short = Service {
@@ -82,15 +82,15 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
 }
 
 #[test]
-fn note_lasts_as_many_seconds_as_the_service_says() {
+fn affinity_lasts_as_many_seconds_as_the_service_says() {
     /// Backends of node 2: who was noted, and who the table names.
-    const NOTED: u32 = 20;
+    const REMEMBERED: u32 = 20;
     const NAMED: u32 = 21;
     const SECOND_NS: u64 = 1_000_000_000;
     let Some(mut world) = World::open() else {
         return;
     };
-    world.add_backend(NOTED, 1);
+    world.add_backend(REMEMBERED, 1);
     world.add_backend(NAMED, 1);
     let service = |affinity_seconds| Service {
         protocol: protocol::TCP,
@@ -106,14 +106,14 @@ fn note_lasts_as_many_seconds_as_the_service_says() {
             client: client.address(),
             service: slot + 1,
         };
-        for (port, seconds, expected) in [(1000, 60, NAMED), (1002, 62, NOTED)] {
+        for (port, seconds, expected) in [(1000, 60, NAMED), (1002, 62, REMEMBERED)] {
             // What this one notes tells the time.
             named(&mut world, client, port);
-            let now = world.tables.affinity.get(&key, 0).expect("it is noted");
+            let now = world.tables.affinity.get(&key, 0).expect("it is recorded");
             let entry = AffinityEntry {
                 seen_ns: now.seen_ns.checked_sub(61 * SECOND_NS).expect("it is past"),
-                backend: 100 + NOTED,
-                backend_slot: NOTED,
+                backend: 100 + REMEMBERED,
+                backend_slot: REMEMBERED,
             };
             world
                 .tables

@@ -221,7 +221,7 @@ fn solicitation_that_a_host_would_discard_is_left_to_the_stack() {
 }
 
 #[test]
-fn somebody_else_who_announces_a_vip_is_noted() {
+fn another_host_that_announces_a_vip_is_recorded() {
     let Some(mut world) = world() else { return };
     let option = [&[2, 1][..], &ASKER_MAC].concat();
     let own = [&[2, 1][..], &OWN_MAC].concat();
@@ -245,12 +245,12 @@ fn somebody_else_who_announces_a_vip_is_noted() {
         arp(REQUEST, ASKER_MAC, VIP, CLIENT),
     ] {
         assert_passes(&mut world, &frame);
-        let conflict = world.conflict(VIP.into()).expect("noted");
+        let conflict = world.conflict(VIP.into()).expect("recorded");
         assert_eq!(conflict.mac, ASKER_MAC);
         assert_ne!(conflict.seen_jiffies, 0);
     }
     assert_passes(&mut world, &advertisement(&option));
-    let conflict = world.conflict(VIP_V6.into()).expect("noted");
+    let conflict = world.conflict(VIP_V6.into()).expect("recorded");
     assert_eq!(conflict.mac, ASKER_MAC);
     assert_eq!(world.counter(Counter::NeighbourAnswered), 0);
 }

@@ -2,7 +2,7 @@
 
 use fairlead_dataplane_common::recent::{Mark, RecentCount};
 use fairlead_dataplane_common::{
-    BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_SILENT, Counter, LUT_MOVING, LUT_SETTLING, NotedEntry,
+    BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_SILENT, Counter, FlowCount, LUT_MOVING, LUT_SETTLING,
     SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_SOURCE_HASH, protocol,
 };
 use packet_tests::{CAPACITIES, Client, Service, Verdict, World};
@@ -156,12 +156,16 @@ fn flows_without_room_for_an_entry_keep_their_backends() {
     };
     send(&mut world, 1);
     world.change(slot, &service(&[NEW | LUT_MOVING]));
-    world.limit_notes(0, 75);
-    let full = NotedEntry {
+    world.limit_tracking(0, 75);
+    let full = FlowCount {
         flows: CAPACITIES.flows,
-        ..NotedEntry::default()
+        ..FlowCount::default()
     };
-    world.tables.noted.set(NotedEntry::OF_ALL, full).unwrap();
+    world
+        .tables
+        .flow_counts
+        .set(FlowCount::OF_ALL, full)
+        .unwrap();
     let picks = [1, 2, 1, 2].map(|port| send(&mut world, port));
     assert_eq!(picks, [OLD, NEW, OLD, NEW].map(Some));
     assert_eq!(world.flows(), 0);
@@ -177,8 +181,8 @@ fn flood_takes_only_its_share_of_the_filter() {
         ..service(table)
     };
     let slot = world.add(&other(&[OLD]));
-    world.limit_notes(0, 50);
-    let counts = |world: &World| world.tables.recent_counts.get(&NotedEntry::OF_ALL, 0);
+    world.limit_tracking(0, 50);
+    let counts = |world: &World| world.tables.recent_counts.get(&FlowCount::OF_ALL, 0);
     // A new period resets the counts, so the flood is repeated if one began meanwhile.
     let refused = (0..2).find_map(|round| {
         send(&mut world, 1 + round);
@@ -191,10 +195,10 @@ fn flood_takes_only_its_share_of_the_filter() {
         let before = world.counter(Counter::FlowShareFull);
         let written = &mut world.tables.recent_counts;
         written
-            .set(NotedEntry::OF_ALL, RecentCount { new, ..none }, 0)
+            .set(FlowCount::OF_ALL, RecentCount { new, ..none }, 0)
             .unwrap();
         written
-            .set(NotedEntry::of_service(flooded), none, 0)
+            .set(FlowCount::of_service(flooded), none, 0)
             .unwrap();
         for port in 0..100 {
             assert_eq!(send(&mut world, 1_000 * (1 + round) + port), Some(OLD));

@@ -67,7 +67,7 @@ fn assert_flows_follow_their_entries(capacity: u32) {
     let [first, second, third]: [Vec<u32>; 3] = [SYN, ACK, ACK].map(&mut round);
     assert!(first.chunks(2).all(|pair| pair == [OLD, NEW]));
     assert!(first == second && first == third);
-    assert_eq!(world.noted(slot) as usize, PORTS.len());
+    assert_eq!(world.tracked(slot) as usize, PORTS.len());
     let entries = world.tables.flows.all().unwrap();
     assert_eq!(entries.len(), PORTS.len());
     for (_, entry) in entries {

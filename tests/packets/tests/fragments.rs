@@ -140,7 +140,11 @@ fn fragments_of_a_pods_own_traffic_are_left_as_they_are() {
     let whole = frame_v6::udp((POD_1_V6, 9), (CLIENT_V6, 9), &data());
     let fragments = split_v6(&whole, 7);
     assert_eq!(run(&mut world, POD, &fragments, Verdict::Pass), fragments);
-    assert_eq!(world.tables.fragments.keys().count(), 0, "nothing to note");
+    assert_eq!(
+        world.tables.fragments.keys().count(),
+        0,
+        "nothing to record"
+    );
 }
 
 #[test]
@@ -154,8 +158,8 @@ fn fragments_are_masqueraded_and_their_answers_come_back() {
     assert_eq!((node, to), (NODE_1, (OUTSIDE, 53)));
     frame::assert_checksums(&joined);
 
-    let answer = frame::udp((OUTSIDE, 53), (NODE_1, port), &data());
-    let joined = join(&run(&mut world, IN, &split(&answer, 8), Verdict::Redirect));
+    let reply = frame::udp((OUTSIDE, 53), (NODE_1, port), &data());
+    let joined = join(&run(&mut world, IN, &split(&reply, 8), Verdict::Redirect));
     assert_eq!(frame::ends(&joined), ((OUTSIDE, 53), (POD_1, 5000)));
     frame::assert_checksums(&joined);
 
@@ -222,7 +226,11 @@ fn fragments_that_no_service_is_for_get_their_verdict() {
         &closed[..1],
         Verdict::Drop(DropReason::UnknownPort),
     );
-    assert_eq!(world.tables.fragments.keys().count(), 0, "nothing to note");
+    assert_eq!(
+        world.tables.fragments.keys().count(),
+        0,
+        "nothing to record"
+    );
 
     let node = split(&frame::udp((CLIENT, 1), (NODE_1, 53), &data()), 7);
     let node_v6 = split_v6(&frame_v6::udp((CLIENT_V6, 1), (CLIENT_V6, 53), &data()), 7);
@@ -243,7 +251,7 @@ fn fragments_that_no_service_is_for_get_their_verdict() {
 }
 
 #[test]
-fn more_packets_than_are_noted_cost_the_oldest_their_later_fragments_and_nobody_else() {
+fn full_fragment_table_costs_only_the_oldest_packets() {
     let Some(mut world) = World::open() else {
         return;
     };

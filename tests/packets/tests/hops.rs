@@ -56,10 +56,10 @@ fn gateway_takes_what_pods_send_out_and_nothing_else() {
         lead_everything(&mut world, ROUTE_GATEWAY, hop);
         let asked = [(VIP, 81), (NODE_1, NODE_PORT)];
         for (number, to) in (0..).zip(asked) {
-            let question = tcp((CLIENT, 40_000 + number), to, SYN, b"");
-            assert_eq!(world.run(IN, &question).verdict, Redirect, "{to:?}");
+            let request = tcp((CLIENT, 40_000 + number), to, SYN, b"");
+            assert_eq!(world.run(IN, &request).verdict, Redirect, "{to:?}");
         }
-        let answer = |number: u16| tcp((POD_1, 8080), (CLIENT, 40_000 + number), ACK, b"data");
+        let reply = |number: u16| tcp((POD_1, 8080), (CLIENT, 40_000 + number), ACK, b"data");
         let out = if hop.is_some() {
             Redirect
         } else {
@@ -72,11 +72,11 @@ fn gateway_takes_what_pods_send_out_and_nothing_else() {
                 udp((POD_1, 5000), (NODE_1, 53), b"?"),
                 Pass,
             ),
-            ("a pod answers in the VIP's name", FROM_POD, answer(0), Pass),
+            ("a pod answers in the VIP's name", FROM_POD, reply(0), Pass),
             (
                 "a pod answers in the node's name",
                 FROM_POD,
-                answer(1),
+                reply(1),
                 Redirect,
             ),
             (

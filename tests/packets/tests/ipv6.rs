@@ -250,13 +250,13 @@ fn client_of_a_vip_is_translated_to_the_local_pod_and_the_answer_back() {
             54,
         ),
     ];
-    for (description, request, answer, port) in flows {
+    for (description, request, reply, port) in flows {
         let outcome = world.run(IN, &request);
         assert_eq!(outcome.verdict, Verdict::Redirect, "{description}");
         assert_eq!(ends(&outcome.frame), (client, pod), "{description}");
         assert_checksums(&outcome.frame);
 
-        let outcome = world.run(POD, &answer);
+        let outcome = world.run(POD, &reply);
         assert_eq!(outcome.verdict, Verdict::Pass, "{description}");
         assert_eq!(
             ends(&outcome.frame),
@@ -452,8 +452,8 @@ fn node_is_met_at_both_its_addresses_and_masquerades_as_the_one_of_ipv4() {
     assert_eq!(outcome.verdict, Verdict::Pass);
     let ((source, port), _) = frame::ends(&outcome.frame);
     assert_eq!(source, NODE_1);
-    let answer = frame::tcp((CLIENT, 443), (NODE_1, port), SYN | ACK, b"");
-    let outcome = world.run(IN, &answer);
+    let reply = frame::tcp((CLIENT, 443), (NODE_1, port), SYN | ACK, b"");
+    let outcome = world.run(IN, &reply);
     assert_eq!(outcome.verdict, Verdict::Redirect);
     assert_eq!(frame::ends(&outcome.frame).1, (POD_1, 5000));
 }

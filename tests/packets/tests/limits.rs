@@ -1,7 +1,7 @@
 //! What a flood may take: at stable slots nothing, elsewhere no more than leaves room for others.
 
 use fairlead_dataplane_common::{
-    Counter, DropReason, FLOW_ESTABLISHED, LUT_MOVING, NotedEntry, SERVICE_NAT, SERVICE_TRACK,
+    Counter, DropReason, FLOW_ESTABLISHED, FlowCount, LUT_MOVING, SERVICE_NAT, SERVICE_TRACK,
     protocol,
 };
 use packet_tests::frame::{ACK, SYN};
@@ -40,7 +40,7 @@ fn flood(world: &mut World, port: u16) {
     for number in 0..FLOOD {
         for client in Client::ALL {
             let outcome = world.run(XDP, &client.tcp(1024 + number, port, SYN));
-            assert_eq!(outcome.named(), Some(100 + NEW), "noted or not");
+            assert_eq!(outcome.named(), Some(100 + NEW), "tracked or not");
         }
     }
 }
@@ -48,12 +48,12 @@ fn flood(world: &mut World, port: u16) {
 /// Says that other services' flows leave `room` in the table.
 fn leave_room(world: &mut World, room: u32) {
     let flows = CAPACITIES.flows - room;
-    let entry = NotedEntry {
+    let entry = FlowCount {
         flows,
-        ..NotedEntry::default()
+        ..FlowCount::default()
     };
-    let written = world.tables.noted.set(NotedEntry::OF_ALL, entry);
-    written.expect("write what is noted");
+    let written = world.tables.flow_counts.set(FlowCount::OF_ALL, entry);
+    written.expect("write the flow counts");
 }
 
 #[test]
@@ -61,11 +61,11 @@ fn flood_at_a_stable_slot_writes_nothing_and_touches_no_limit() {
     let Some((mut world, slots)) = world(0) else {
         return;
     };
-    world.limit_notes(10, 50);
+    world.limit_tracking(10, 50);
     flood(&mut world, FLOODED);
     assert_eq!(world.flows(), 0);
-    assert_eq!(world.noted(slots[0]), 0);
-    assert_eq!(world.counter(Counter::NotesTooFast), 0);
+    assert_eq!(world.tracked(slots[0]), 0);
+    assert_eq!(world.counter(Counter::FlowRateExceeded), 0);
 }
 
 #[test]
@@ -73,13 +73,13 @@ fn flooded_service_fills_its_share_of_the_table_and_no_more() {
     let Some((mut world, [flooded, other])) = world(SERVICE_TRACK) else {
         return;
     };
-    world.limit_notes(0, 75);
+    world.limit_tracking(0, 75);
     leave_room(&mut world, 1_000);
     let known = Client::V4.tcp(80, FLOODED, SYN);
     world.run(XDP, &known);
     flood(&mut world, FLOODED);
     assert_eq!(world.flows(), 750);
-    assert_eq!(world.noted(flooded), 750);
+    assert_eq!(world.tracked(flooded), 750);
     let refused = 1 + 2 * u64::from(FLOOD) - 750;
     assert_eq!(world.counter(Counter::FlowShareFull), refused);
 
@@ -91,7 +91,7 @@ fn flooded_service_fills_its_share_of_the_table_and_no_more() {
             assert_eq!(entry.map(|entry| entry.backend), Some(100 + NEW));
         }
     }
-    assert_eq!(world.noted(other), 4);
+    assert_eq!(world.tracked(other), 4);
     assert_eq!(world.counter(Counter::FlowShareFull), refused);
 
     // Nor has the flooded one lost what it had.
@@ -101,11 +101,11 @@ fn flooded_service_fills_its_share_of_the_table_and_no_more() {
 }
 
 #[test]
-fn established_flows_follow_their_notes_through_a_flood_and_a_change_of_the_table() {
+fn tracked_flows_survive_a_flood_and_a_change_of_the_table() {
     let Some((mut world, [flooded, _])) = world(SERVICE_TRACK) else {
         return;
     };
-    world.limit_notes(0, 50);
+    world.limit_tracking(0, 50);
     leave_room(&mut world, 100);
     let service = |table| Service {
         protocol: protocol::TCP,
@@ -130,21 +130,21 @@ fn established_flows_follow_their_notes_through_a_flood_and_a_change_of_the_tabl
 }
 
 #[test]
-fn notes_of_a_moment_are_limited_and_none_of_another_services() {
+fn rate_limit_on_entries_spares_other_services() {
     const PER_WINDOW: u32 = 200;
     let Some((mut world, [flooded, other])) = world(SERVICE_TRACK) else {
         return;
     };
-    world.limit_notes(PER_WINDOW, 75);
+    world.limit_tracking(PER_WINDOW, 75);
     // A flood takes longer than a window lasts: only what each of them let in can be told, and by
     // whom it was refused.
     flood(&mut world, FLOODED);
     let packets = 2 * u64::from(FLOOD);
-    let noted = u64::from(world.noted(flooded));
-    assert_eq!(world.flows() as u64, noted);
-    assert_eq!(world.counter(Counter::NotesTooFast), packets - noted);
-    assert!(noted >= u64::from(PER_WINDOW) * 3 / 4, "{noted}");
-    let entry = world.noted_entry(flooded);
+    let tracked = u64::from(world.tracked(flooded));
+    assert_eq!(world.flows() as u64, tracked);
+    assert_eq!(world.counter(Counter::FlowRateExceeded), packets - tracked);
+    assert!(tracked >= u64::from(PER_WINDOW) * 3 / 4, "{tracked}");
+    let entry = world.flow_count(flooded);
     assert!(entry.in_window <= PER_WINDOW * 3 / 4, "{entry:?}");
 
     for client in Client::ALL {
@@ -152,7 +152,7 @@ fn notes_of_a_moment_are_limited_and_none_of_another_services() {
         let entry = world.flow(&client.flow(protocol::TCP, 1, OTHER));
         assert!(entry.is_some(), "{client:?}");
     }
-    assert_eq!(world.noted(other), 2);
+    assert_eq!(world.tracked(other), 2);
 }
 
 #[test]
@@ -162,8 +162,8 @@ fn limits_of_zero_are_none() {
     };
     leave_room(&mut world, 0);
     flood(&mut world, FLOODED);
-    assert_eq!(world.noted(flooded), 2 * u32::from(FLOOD));
-    for counter in [Counter::NotesTooFast, Counter::FlowShareFull] {
+    assert_eq!(world.tracked(flooded), 2 * u32::from(FLOOD));
+    for counter in [Counter::FlowRateExceeded, Counter::FlowShareFull] {
         assert_eq!(world.counter(counter), 0);
     }
 }
@@ -181,7 +181,7 @@ fn moving_slot_beyond_the_limit_sends_all_to_the_base_as_with_a_full_table() {
         ..Service::default()
     };
     world.change(flooded, &moving);
-    world.limit_notes(0, 50);
+    world.limit_tracking(0, 50);
     leave_room(&mut world, 4);
     let backends = [1, 2, 3, 4].map(|port| {
         let outcome = world.run(XDP, &Client::V4.tcp(port, FLOODED, SYN));
@@ -200,7 +200,7 @@ fn flood_of_a_translated_service_takes_no_entries_of_nat_beyond_its_share() {
     let Some((mut world, [flooded, other])) = world(SERVICE_NAT | SERVICE_TRACK) else {
         return;
     };
-    world.limit_notes(0, 50);
+    world.limit_tracking(0, 50);
     leave_room(&mut world, 40);
     let mut dropped = 0;
     for port in 1024..1124 {
@@ -211,11 +211,11 @@ fn flood_of_a_translated_service_takes_no_entries_of_nat_beyond_its_share() {
             assert_eq!(outcome.verdict, Verdict::Transmit);
         }
     }
-    assert_eq!((world.noted(flooded), dropped), (20, 80));
+    assert_eq!((world.tracked(flooded), dropped), (20, 80));
     assert_eq!(world.tables.nat.keys().count(), 20);
     let outcome = world.run(XDP, &Client::V4.tcp(1, OTHER, SYN));
     assert_eq!(
-        (outcome.verdict, world.noted(other)),
+        (outcome.verdict, world.tracked(other)),
         (Verdict::Transmit, 1)
     );
 }

@@ -22,7 +22,7 @@ mod options;
 mod pod;
 mod policies;
 mod policy;
-mod prefix_ways;
+mod prefix_forwarding;
 mod prefixes;
 mod probe;
 mod random;

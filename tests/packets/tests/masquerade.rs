@@ -46,9 +46,9 @@ fn leave(world: &mut World, from: (Ipv4Addr, u16), flags: u8) -> Option<u16> {
 }
 
 /// Whom an answer to one of the node's ports reaches.
-fn answer(world: &mut World, port: u16, flags: u8) -> Option<(Ipv4Addr, u16)> {
-    let answer = tcp((OUTSIDE, 443), (NODE_1, port), flags, b"");
-    let (action, frame) = world.run_quickly(IN, &answer);
+fn reply(world: &mut World, port: u16, flags: u8) -> Option<(Ipv4Addr, u16)> {
+    let reply = tcp((OUTSIDE, 443), (NODE_1, port), flags, b"");
+    let (action, frame) = world.run_quickly(IN, &reply);
     (action == REDIRECT).then(|| ends(&frame).1)
 }
 
@@ -61,13 +61,13 @@ fn two_hundred_thousand_connections_in_a_row_find_a_port() {
         let from = (pod(number), 1_024 + (number / 16) as u16);
         let port = leave(&mut world, from, SYN);
         let port = port.unwrap_or_else(|| panic!("connection {number} is refused"));
-        answer(&mut world, port, SYN | ACK);
+        reply(&mut world, port, SYN | ACK);
         // Either side may be the first to end it.
         if number % 2 == 0 {
             assert_eq!(leave(&mut world, from, FIN | ACK), Some(port));
-            answer(&mut world, port, FIN | ACK);
+            reply(&mut world, port, FIN | ACK);
         } else {
-            answer(&mut world, port, FIN | ACK);
+            reply(&mut world, port, FIN | ACK);
             assert_eq!(leave(&mut world, from, FIN | ACK), Some(port));
         }
     }
@@ -92,7 +92,7 @@ fn thirty_thousand_connections_at_once_have_ports_of_their_own() {
         assert!(is_free && *port != protocol::VXLAN_PORT, "port {port}");
     }
     for (from, port) in held {
-        assert_eq!(answer(&mut world, port, SYN | ACK), Some(from));
+        assert_eq!(reply(&mut world, port, SYN | ACK), Some(from));
     }
     // Elsewhere all of them are free.
     let (_, frame) = world.run_quickly(OUT, &tcp((POD_1, 1_024), (OUTSIDE, 444), SYN, b""));
@@ -106,7 +106,7 @@ fn flood_of_a_pod_ends_no_connection_that_goes_on() {
     };
     let from = (POD_1, 5_000);
     let port = leave(&mut world, from, SYN).expect("a port");
-    answer(&mut world, port, SYN | ACK);
+    reply(&mut world, port, SYN | ACK);
     leave(&mut world, from, ACK);
     for number in 0..300_000_u32 {
         let to = (
@@ -115,7 +115,7 @@ fn flood_of_a_pod_ends_no_connection_that_goes_on() {
         );
         world.run_blindly(OUT, &tcp((pod(1), 6_000), to, SYN, b""));
     }
-    assert_eq!(answer(&mut world, port, ACK), Some(from));
+    assert_eq!(reply(&mut world, port, ACK), Some(from));
     assert_eq!(leave(&mut world, from, ACK), Some(port));
 }
 
@@ -151,7 +151,7 @@ fn idle_connection_keeps_its_port_until_nobody_else_has_one_to_give() {
     });
     let open = |world: &mut World, pod_port: u16| {
         let port = leave(world, (POD_1, pod_port), SYN)?;
-        answer(world, port, SYN | ACK);
+        reply(world, port, SYN | ACK);
         Some(port)
     };
     let idle = open(&mut world, 1).expect("a port");
@@ -165,7 +165,7 @@ fn idle_connection_keeps_its_port_until_nobody_else_has_one_to_give() {
 
     // Who has ended makes room before who is idle does.
     age(&mut world, 1_000);
-    answer(&mut world, busy[0], RST);
+    reply(&mut world, busy[0], RST);
     assert_eq!(open(&mut world, 5), Some(busy[0]));
     let last = open(&mut world, 6).expect("the port of an idle connection");
     assert!(last == idle || last == busy[1]);
@@ -177,7 +177,7 @@ fn idle_connection_keeps_its_port_until_nobody_else_has_one_to_give() {
     };
     let now = leave(&mut world, (POD_1, pod_port), ACK);
     assert_ne!(now, Some(before));
-    assert_eq!(answer(&mut world, last, ACK), Some((POD_1, 6)));
+    assert_eq!(reply(&mut world, last, ACK), Some((POD_1, 6)));
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn port_that_a_translated_flow_has_is_not_given_and_the_reverse() {
     };
     world.tables.port_plan.set(0, plan, 0).unwrap();
     for port in 10_000..10_050_u16 {
-        let answer = FlowKey {
+        let reply = FlowKey {
             source: OUTSIDE.into(),
             destination: NODE_1.into(),
             source_port_be: 443_u16.to_be(),
@@ -224,14 +224,14 @@ fn port_that_a_translated_flow_has_is_not_given_and_the_reverse() {
             protocol: protocol::TCP,
             ..FlowKey::default()
         };
-        let taken = world.tables.nat.insert(answer, NatEntry::default(), 0);
+        let taken = world.tables.nat.insert(reply, NatEntry::default(), 0);
         taken.unwrap();
     }
     // Half of the free ones: the search is random, and may miss the very last.
     for pod_port in 1..=25 {
         let port = leave(&mut world, (POD_1, pod_port), SYN).expect("a port");
         assert!((10_050..10_100).contains(&port), "port {port}");
-        assert_eq!(answer(&mut world, port, SYN | ACK), Some((POD_1, pod_port)));
+        assert_eq!(reply(&mut world, port, SYN | ACK), Some((POD_1, pod_port)));
     }
 }
 
@@ -270,7 +270,7 @@ fn connection_of_a_version_without_marks_goes_on() {
     tables.snat_in.insert(back, entry(pod, 5_000), 0).unwrap();
     // The host may have widened its own range since.
     set_ports(&mut world, "10000 65535", "");
-    assert_eq!(answer(&mut world, port, ACK), Some((POD_1, 5_000)));
+    assert_eq!(reply(&mut world, port, ACK), Some((POD_1, 5_000)));
     assert_eq!(leave(&mut world, (POD_1, 5_000), ACK), Some(port));
 }
 

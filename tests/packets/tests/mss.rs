@@ -52,7 +52,7 @@ fn world(mtu: Option<u32>) -> Option<World> {
     Some(world)
 }
 
-fn answer(flags: u8, options: &[u8]) -> Vec<u8> {
+fn reply(flags: u8, options: &[u8]) -> Vec<u8> {
     frame::tcp_with_options((POD_1, 8080), (CLIENT, 40_000), flags, options)
 }
 
@@ -71,7 +71,7 @@ fn larger_segment_size_is_lowered_wherever_it_stands() {
             continue;
         }
         let expected = &arrangements(FITS)[index].1;
-        let outcome = world.run(POD, &answer(SYN | ACK, options));
+        let outcome = world.run(POD, &reply(SYN | ACK, options));
         assert_eq!(outcome.frame[54..], expected[..], "{description}");
         assert_eq!(frame::ends(&outcome.frame).0, (VIP, 81));
         frame::assert_checksums(&outcome.frame);
@@ -91,7 +91,7 @@ fn segment_size_that_fits_is_left_as_it_is() {
         return;
     };
     for value in [0, 536, FITS] {
-        let outcome = world.run(POD, &answer(SYN | ACK, &size(value)));
+        let outcome = world.run(POD, &reply(SYN | ACK, &size(value)));
         assert_eq!(outcome.frame[54..], size(value));
         frame::assert_checksums(&outcome.frame);
     }
@@ -137,7 +137,7 @@ fn what_is_no_announcement_is_left_as_it_is() {
         ),
     ];
     for (description, flags, options) in cases {
-        let outcome = world.run(POD, &answer(flags, &options));
+        let outcome = world.run(POD, &reply(flags, &options));
         assert_eq!(outcome.verdict, Verdict::Pass, "{description}");
         assert_eq!(outcome.frame[54..], options[..], "{description}");
         frame::assert_checksums(&outcome.frame);
@@ -148,7 +148,7 @@ fn what_is_no_announcement_is_left_as_it_is() {
 #[test]
 fn unknown_mtu_and_traffic_of_the_pods_own_change_nothing() {
     let Some(mut world) = world(None) else { return };
-    let outcome = world.run(POD, &answer(SYN | ACK, &size(8960)));
+    let outcome = world.run(POD, &reply(SYN | ACK, &size(8960)));
     assert_eq!(outcome.frame[54..], size(8960));
     world.set_uplink(1500);
     let own = frame::tcp_with_options((POD_1, 9), (CLIENT, 9), SYN, &size(8960));

@@ -93,12 +93,12 @@ impl Site {
     }
 
     /// A segment from the client's port 40000 to the VIP.
-    fn question(&self) -> Vec<u8> {
+    fn request(&self) -> Vec<u8> {
         dual::tcp(self.client(40_000), self.vip(), ACK, b"data")
     }
 
     /// As the server sends it to a port of the node.
-    fn answer(&self, port: u16) -> Vec<u8> {
+    fn reply(&self, port: u16) -> Vec<u8> {
         from_server(dual::tcp(self.server(), self.node(port), ACK, b"answer"))
     }
 
@@ -128,8 +128,8 @@ impl Site {
 
     /// The port that a packet from this port of the client leaves by.
     fn leaves_by(&self, world: &mut World, client_port: u16) -> u16 {
-        let question = dual::tcp(self.client(client_port), self.vip(), ACK, b"data");
-        let outcome = world.run(XDP, &question);
+        let request = dual::tcp(self.client(client_port), self.vip(), ACK, b"data");
+        let outcome = world.run(XDP, &request);
         assert_eq!(outcome.verdict, Verdict::Transmit);
         let (from, to) = dual::ends(&outcome.frame);
         assert_eq!((from.ip(), to), (self.node, self.server()));
@@ -188,8 +188,8 @@ fn both_directions_are_translated_in_xdp() {
     ];
     for site in SITES {
         for (description, make) in makers {
-            let question = make(site.client(40_000), site.vip());
-            let outcome = world.run(XDP, &question);
+            let request = make(site.client(40_000), site.vip());
+            let outcome = world.run(XDP, &request);
             assert_eq!(outcome.verdict, Verdict::Transmit, "{description}");
             let out = &outcome.frame;
             assert_eq!(out[..6], SERVER_MAC, "{description}");
@@ -197,19 +197,19 @@ fn both_directions_are_translated_in_xdp() {
             let (from, to) = dual::ends(out);
             assert_eq!((from.ip(), to), (site.node, site.server()), "{description}");
             assert!((NAT_PORT_MIN..=NAT_PORT_MAX).contains(&from.port()));
-            assert_eq!(dual::hops(out), dual::hops(&question) - 1);
+            assert_eq!(dual::hops(out), dual::hops(&request) - 1);
             dual::assert_checksums(out);
-            assert_eq!(out.len(), question.len(), "{description}");
-            assert_eq!(world.run(XDP, &question).frame, *out, "the same port again");
+            assert_eq!(out.len(), request.len(), "{description}");
+            assert_eq!(world.run(XDP, &request).frame, *out, "the same port again");
 
-            let answer = from_server(make(site.server(), from));
-            let outcome = world.run(XDP, &answer);
+            let reply = from_server(make(site.server(), from));
+            let outcome = world.run(XDP, &reply);
             assert_eq!(outcome.verdict, Verdict::Transmit, "{description}");
             let out = &outcome.frame;
             assert_eq!(out[..6], ROUTER_MAC, "to where the client's came from");
             assert_eq!(out[6..12], OWN_MAC);
             assert_eq!(dual::ends(out), (site.vip(), site.client(40_000)));
-            assert_eq!(dual::hops(out), dual::hops(&answer) - 1);
+            assert_eq!(dual::hops(out), dual::hops(&reply) - 1);
             dual::assert_checksums(out);
         }
     }
@@ -221,20 +221,20 @@ fn answers_are_counted_for_the_backend_that_gave_them() {
         return;
     };
     for site in SITES {
-        let answer = site.answer(site.leaves_by(&mut world, 40_000));
+        let reply = site.reply(site.leaves_by(&mut world, 40_000));
         for hook in [XDP, IN, XDP] {
-            world.run(hook, &answer);
+            world.run(hook, &reply);
         }
         let counted = world.backend_stats(site.slot);
-        let bytes = 3 * answer.len() as u64;
-        assert_eq!((counted.answers, counted.answer_bytes), (3, bytes));
+        let bytes = 3 * reply.len() as u64;
+        assert_eq!((counted.replies, counted.reply_bytes), (3, bytes));
         assert_eq!(counted.packets, 1, "what the client sent");
 
         // Another may have the slot by now.
         let backend = world.backend(site.slot);
         let other = BackendEntry { id: 999, ..backend };
         world.set_backend(site.slot, other);
-        world.run(XDP, &answer);
+        world.run(XDP, &reply);
         assert_eq!(world.backend_stats(site.slot), counted);
     }
 }
@@ -246,13 +246,13 @@ fn server_may_be_a_client_of_its_own_service() {
     };
     for site in SITES {
         let own = (site.server, 40_000).into();
-        let question = from_server(dual::tcp(own, site.vip(), SYN, b""));
-        let out = world.run(XDP, &question);
+        let request = from_server(dual::tcp(own, site.vip(), SYN, b""));
+        let out = world.run(XDP, &request);
         assert_eq!(out.verdict, Verdict::Transmit);
         assert_eq!(out.frame[..6], SERVER_MAC);
         let (from, to) = dual::ends(&out.frame);
         assert_eq!((from.ip(), to), (site.node, site.server()));
-        let out = world.run(XDP, &site.answer(from.port()));
+        let out = world.run(XDP, &site.reply(from.port()));
         assert_eq!(out.frame[..6], SERVER_MAC);
         assert_eq!(dual::ends(&out.frame), (site.vip(), own));
         dual::assert_checksums(&out.frame);
@@ -263,19 +263,19 @@ fn server_may_be_a_client_of_its_own_service() {
 fn what_xdp_cannot_send_is_translated_by_tc() {
     let Some(mut world) = world(None) else { return };
     for site in SITES {
-        let question = site.question();
-        assert_eq!(world.run(XDP, &question).verdict, Verdict::Pass);
-        let outcome = world.run(IN, &question);
+        let request = site.request();
+        assert_eq!(world.run(XDP, &request).verdict, Verdict::Pass);
+        let outcome = world.run(IN, &request);
         assert_eq!(outcome.verdict, Verdict::Redirect);
         let (from, to) = dual::ends(&outcome.frame);
         assert_eq!((from.ip(), to), (site.node, site.server()));
-        assert_eq!(dual::hops(&outcome.frame), dual::hops(&question) - 1);
+        assert_eq!(dual::hops(&outcome.frame), dual::hops(&request) - 1);
         dual::assert_checksums(&outcome.frame);
 
-        let answer = site.answer(from.port());
-        let translated = world.run(XDP, &answer);
+        let reply = site.reply(from.port());
+        let translated = world.run(XDP, &reply);
         assert_eq!(translated.verdict, Verdict::Transmit);
-        let outcome = world.run(IN, &answer);
+        let outcome = world.run(IN, &reply);
         assert_eq!(outcome.verdict, Verdict::Redirect);
         assert_eq!(outcome.frame, translated.frame);
         assert_eq!(
@@ -307,8 +307,8 @@ fn pod_on_another_node_gets_the_translated_packet_encapsulated() {
         dual::assert_checksums(inner);
 
         let encapsulated = |frame: &[u8]| frame::vxlan(NODE_2, NODE_1, 0, mac::of_node(1), frame);
-        let answer = dual::tcp(pod, node, ACK, b"answer");
-        let outcome = world.run(IN, &encapsulated(&answer));
+        let reply = dual::tcp(pod, node, ACK, b"answer");
+        let outcome = world.run(IN, &encapsulated(&reply));
         assert_eq!(outcome.verdict, Verdict::Redirect);
         assert_eq!(dual::ends(&outcome.frame), (vip, client));
         dual::assert_checksums(&outcome.frame);
@@ -335,9 +335,9 @@ fn pod_here_is_delivered_to_without_nat() {
     let Some(mut world) = world(None) else { return };
     for site in SITES {
         let vip = (site.vip, LOCAL).into();
-        let question = dual::tcp(site.client(40_000), vip, ACK, b"data");
-        assert_eq!(world.run(XDP, &question).verdict, Verdict::Pass);
-        let outcome = world.run(IN, &question);
+        let request = dual::tcp(site.client(40_000), vip, ACK, b"data");
+        assert_eq!(world.run(XDP, &request).verdict, Verdict::Pass);
+        let outcome = world.run(IN, &request);
         assert_eq!(outcome.verdict, Verdict::Redirect);
         let ends = (site.client(40_000), (site.pod, 8080).into());
         assert_eq!(dual::ends(&outcome.frame), ends);
@@ -369,8 +369,8 @@ fn fragments_are_translated_in_both_directions() {
                     IpAddr::V6(_) => fragments::join_v6(&parts),
                 }
             };
-            let question = dual::udp(site.client(40_000), site.vip(), &data);
-            let out = pass(&question, 7);
+            let request = dual::udp(site.client(40_000), site.vip(), &data);
+            let out = pass(&request, 7);
             let (node, server) = dual::ends(&out);
             assert_eq!((node.ip(), server), (site.node, site.server()));
             dual::assert_checksums(&out);
@@ -394,8 +394,8 @@ fn segment_size_is_lowered_in_both_directions() {
             assert_eq!(announced(&out), option(fits), "{program}");
             dual::assert_checksums(&out);
             let (node, server) = dual::ends(&out);
-            let answer = dual::tcp_with_options(server, node, SYN | ACK, &option(8960));
-            let out = world.run(program, &answer).frame;
+            let reply = dual::tcp_with_options(server, node, SYN | ACK, &option(8960));
+            let out = world.run(program, &reply).frame;
             assert_eq!(announced(&out), option(fits), "{program}");
             dual::assert_checksums(&out);
         }
@@ -409,7 +409,7 @@ fn packet_at_the_end_of_its_hops_is_dropped() {
         return;
     };
     for site in SITES {
-        let mut last = site.question();
+        let mut last = site.request();
         dual::set_hops(&mut last, 1);
         for program in [XDP, IN] {
             let outcome = world.run(program, &last);
@@ -428,7 +428,7 @@ fn node_without_an_address_of_the_family_translates_nothing_of_it() {
     let written = world.tables.config.set(0, config, 0);
     written.expect("write config");
     for program in [XDP, IN] {
-        let outcome = world.run(program, &V6.question());
+        let outcome = world.run(program, &V6.request());
         assert_eq!(outcome.verdict, Verdict::Drop(DropReason::FamilyMismatch));
     }
 }

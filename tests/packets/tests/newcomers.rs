@@ -29,7 +29,7 @@ fn datagram(client: Client, port: u16) -> Vec<u8> {
 }
 
 /// The direction in which the pod answers.
-fn answer(client: Client, protocol: u8, port: u16) -> FlowKey {
+fn reply(client: Client, protocol: u8, port: u16) -> FlowKey {
     let pod = match client {
         Client::V4 => POD_1.into(),
         Client::V6 => POD_1_V6.into(),
@@ -88,7 +88,7 @@ fn pod_takes_a_connection_with_its_first_segment_that_is_neither_syn_nor_reset()
         return;
     };
     for client in Client::ALL {
-        let flow = |port| answer(client, protocol::TCP, port);
+        let flow = |port| reply(client, protocol::TCP, port);
         for (port, flags) in [(1, SYN | ACK), (2, RST), (3, RST | ACK)] {
             deliver(&mut world, &client.tcp(port, TCP, SYN));
             assert_answers(&mut world, client, &segment(client, port, flags), TCP, port);
@@ -107,12 +107,12 @@ fn pod_takes_a_connection_with_its_first_segment_that_is_neither_syn_nor_reset()
 }
 
 #[test]
-fn pod_takes_datagrams_that_are_more_than_a_question_and_its_answer() {
+fn pod_accepts_a_udp_flow_longer_than_one_exchange() {
     let Some(mut world) = World::open() else {
         return;
     };
     for client in Client::ALL {
-        let flow = answer(client, protocol::UDP, 7);
+        let flow = reply(client, protocol::UDP, 7);
         for is_last in [false, true] {
             deliver(&mut world, &client.udp(7, UDP));
             assert!(!is_taken(&world, &flow), "{client:?}");

@@ -39,11 +39,11 @@ fn packet_for_a_node_port_is_translated_for_a_server_and_its_answer_back() {
             assert_eq!(*port.get_or_insert(from), from, "the flow keeps its port");
             assert_checksums(&outcome.frame);
         }
-        assert_eq!(world.flows(), 1, "the flow is noted");
+        assert_eq!(world.flows(), 1, "the flow is tracked");
 
         let port = port.expect("a port");
-        let answer = tcp((SERVER, 9000), (NODE_1, port), ACK, b"answer");
-        let outcome = world.run(XDP, &answer);
+        let reply = tcp((SERVER, 9000), (NODE_1, port), ACK, b"answer");
+        let outcome = world.run(XDP, &reply);
         assert_eq!(outcome.verdict, Verdict::Transmit);
         assert_eq!(outcome.frame[..6], ROUTER_MAC);
         assert_eq!(ends(&outcome.frame), ((NODE_1, NODE_PORT), client));
@@ -84,12 +84,12 @@ fn pod_that_asks_its_own_node_at_a_node_port_is_balanced() {
     assert_eq!(home.verdict, Verdict::Redirect);
     let ((asker, port), backend) = ends(&home.frame);
     assert_eq!(backend, (POD_1, 8080), "it is its own backend");
-    let answer = tcp((POD_1, 8080), (asker, port), SYN | ACK, b"");
-    let answer = world.run("tc_from_pod", &answer);
-    assert_eq!(answer.verdict, Verdict::Redirect);
+    let reply = tcp((POD_1, 8080), (asker, port), SYN | ACK, b"");
+    let reply = world.run("tc_from_pod", &reply);
+    assert_eq!(reply.verdict, Verdict::Redirect);
     let expected = ((NODE_1, NODE_PORT + 1), (POD_1, 5000));
     assert_eq!(
-        ends(&answer.frame),
+        ends(&reply.frame),
         expected,
         "and is answered by whom it asked"
     );
@@ -114,10 +114,10 @@ fn pod_that_asks_another_node_at_a_node_port_is_balanced_where_it_is() {
     let ((asker, port), backend) = ends(&home.frame);
     assert_eq!(backend, (POD_1, 8080), "it is its own backend");
     assert_eq!(asker, NODE_2, "and sees whom it has asked");
-    let answer = tcp((POD_1, 8080), (asker, port), SYN | ACK, b"");
-    let answer = world.run("tc_from_pod", &answer);
-    assert_eq!(answer.verdict, Verdict::Redirect);
-    assert_eq!(ends(&answer.frame), ((NODE_2, NODE_PORT), (POD_1, 5000)));
+    let reply = tcp((POD_1, 8080), (asker, port), SYN | ACK, b"");
+    let reply = world.run("tc_from_pod", &reply);
+    assert_eq!(reply.verdict, Verdict::Redirect);
+    assert_eq!(ends(&reply.frame), ((NODE_2, NODE_PORT), (POD_1, 5000)));
     // What only this node has is for the other to look for.
     let sent = world.run("tc_from_pod", &from_pod(NODE_PORT + 1));
     assert_eq!(sent.verdict, Verdict::Redirect);
@@ -140,11 +140,11 @@ fn pod_of_another_node_is_answered_at_a_port_of_this_one() {
     assert_eq!(delivered.verdict, Verdict::Redirect);
     assert_eq!(ends(&delivered.frame), ((POD_2, 5000), (POD_1, 8080)));
     assert_checksums(&delivered.frame);
-    let answer = tcp((POD_1, 8080), (POD_2, 5000), SYN | ACK, b"");
-    let answer = world.run("tc_from_pod", &answer);
-    assert_eq!(answer.verdict, Verdict::Redirect);
+    let reply = tcp((POD_1, 8080), (POD_2, 5000), SYN | ACK, b"");
+    let reply = world.run("tc_from_pod", &reply);
+    assert_eq!(reply.verdict, Verdict::Redirect);
     let expected = ((NODE_1, NODE_PORT), (POD_2, 5000));
-    assert_eq!(ends(&answer.frame[OVERHEAD..]), expected);
+    assert_eq!(ends(&reply.frame[OVERHEAD..]), expected);
     // Other ports are the node's own business.
     let mut other = tcp((POD_2, 5000), (NODE_1, 22), SYN, b"");
     other[6..12].copy_from_slice(&mac::of_pods(2, 0).unwrap());
@@ -163,8 +163,8 @@ fn pod_that_left_in_its_nodes_name_is_answered_by_a_pod_beside_it() {
     let delivered = world.run("tc_uplink_in", &left.frame);
     assert_eq!(delivered.verdict, Verdict::Redirect);
     assert_eq!(ends(&delivered.frame), ((NODE_1, port), (POD_1, 8080)));
-    let answer = tcp((POD_1, 8080), (NODE_1, port), SYN | ACK, b"");
-    let answer = world.run("tc_from_pod", &answer);
-    assert_eq!(answer.verdict, Verdict::Redirect);
-    assert_eq!(ends(&answer.frame), ((VIP, 81), (POD_1, 5000)));
+    let reply = tcp((POD_1, 8080), (NODE_1, port), SYN | ACK, b"");
+    let reply = world.run("tc_from_pod", &reply);
+    assert_eq!(reply.verdict, Verdict::Redirect);
+    assert_eq!(ends(&reply.frame), ((VIP, 81), (POD_1, 5000)));
 }

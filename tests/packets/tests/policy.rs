@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::{
-    Address, CONFIG_NODE_SUBJECT, Config, DropReason, EndpointKey, POD_SUBJECT, PolicyKey,
-    SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, WAY_ANYONE,
-    WAY_CLASS, WAY_EGRESS, WAY_IDENTITY, identity_words, mac, protocol,
+    Address, CONFIG_NODE_SUBJECT, Config, DropReason, EndpointKey, POD_SUBJECT, POLICY_EGRESS,
+    POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PolicyKey, SUBJECT_ISOLATED_EGRESS,
+    SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, identity_words, mac, protocol,
 };
 use packet_tests::fragments::split;
 use packet_tests::frame::{ACK, SYN, echo, icmp_error, tcp, udp, vxlan};
@@ -71,11 +71,11 @@ fn flag(world: &mut World) {
 }
 
 /// A rule for TCP at a port, or for everything.
-fn rule(way: u8, peer: u64, port: Option<u16>) -> Key<PolicyKey> {
+fn rule(flags: u8, peer: u64, port: Option<u16>) -> Key<PolicyKey> {
     let key = PolicyKey {
         subject: identity_words(SUBJECT),
         peer: identity_words(peer),
-        way,
+        flags,
         protocol: if port.is_some() { protocol::TCP } else { 0 },
         port_be: port.unwrap_or(0).to_be(),
     };
@@ -108,15 +108,15 @@ fn isolated_pod_gets_what_rules_allow_and_answers_to_what_it_asked() {
         return;
     };
     isolate(&mut world, SUBJECT_ISOLATED_INGRESS, 1);
-    let question = tcp((POD_2, 5000), (POD_1, 8080), SYN, b"");
+    let request = tcp((POD_2, 5000), (POD_1, 8080), SYN, b"");
     let asked = tcp((POD_1, 6000), (POD_2, 80), SYN, b"");
     let answered = tcp((POD_2, 80), (POD_1, 6000), SYN | ACK, b"");
     let datagram = udp((POD_1, 6000), (POD_2, 53), b"?");
-    let answer = udp((POD_2, 53), (POD_1, 6000), b"!");
+    let reply = udp((POD_2, 53), (POD_1, 6000), b"!");
     check(
         &mut world,
         &[
-            ("from a pod", IN, from_pod_2(&question), Drop(PolicyIngress)),
+            ("from a pod", IN, from_pod_2(&request), Drop(PolicyIngress)),
             (
                 "from outside",
                 IN,
@@ -132,13 +132,13 @@ fn isolated_pod_gets_what_rules_allow_and_answers_to_what_it_asked() {
             (
                 "what was not asked for",
                 IN,
-                from_pod_2(&answer),
+                from_pod_2(&reply),
                 Drop(PolicyIngress),
             ),
             ("it may ask", FROM_POD, asked, Redirect),
             ("and is answered", IN, from_pod_2(&answered), Redirect),
             ("in datagrams", FROM_POD, datagram, Redirect),
-            ("as well", IN, from_pod_2(&answer), Redirect),
+            ("as well", IN, from_pod_2(&reply), Redirect),
             ("its own ping", FROM_POD, echo(8, POD_1, POD_2, 9), Redirect),
             (
                 "comes back",
@@ -148,13 +148,13 @@ fn isolated_pod_gets_what_rules_allow_and_answers_to_what_it_asked() {
             ),
         ],
     );
-    allow(&mut world, &rule(WAY_IDENTITY, PEER, Some(8080)));
-    allow(&mut world, &rule(WAY_CLASS, CLASS, Some(8080)));
+    allow(&mut world, &rule(POLICY_PEER_IDENTITY, PEER, Some(8080)));
+    allow(&mut world, &rule(POLICY_PEER_CLASS, CLASS, Some(8080)));
     let elsewhere = tcp((POD_2, 5000), (POD_1, 8081), SYN, b"");
     check(
         &mut world,
         &[
-            ("an identity", IN, from_pod_2(&question), Redirect),
+            ("an identity", IN, from_pod_2(&request), Redirect),
             (
                 "its other ports",
                 IN,
@@ -175,7 +175,7 @@ fn isolated_pod_gets_what_rules_allow_and_answers_to_what_it_asked() {
             ),
         ],
     );
-    allow(&mut world, &rule(WAY_ANYONE, 0, None));
+    allow(&mut world, &rule(POLICY_PEER_ANY, 0, None));
     check(
         &mut world,
         &[("anyone, anywhere", IN, from_pod_2(&elsewhere), Redirect)],
@@ -190,8 +190,8 @@ fn isolated_pod_sends_what_rules_allow_and_answers() {
     isolate(&mut world, SUBJECT_ISOLATED_EGRESS, 1);
     let outside = tcp((POD_1, 1), (CLIENT, 443), SYN, b"");
     let to_pod = |port| tcp((POD_1, 2), (POD_2, port), SYN, b"");
-    let answer = tcp((POD_1, 8080), (POD_2, 5000), SYN | ACK, b"");
-    let question = tcp((POD_2, 5000), (POD_1, 8080), SYN, b"");
+    let reply = tcp((POD_1, 8080), (POD_2, 5000), SYN | ACK, b"");
+    let request = tcp((POD_2, 5000), (POD_1, 8080), SYN, b"");
     check(
         &mut world,
         &[
@@ -209,13 +209,16 @@ fn isolated_pod_sends_what_rules_allow_and_answers() {
                 tcp((POD_1, 1), (NODE_2, 53), SYN, b""),
                 Drop(PolicyEgress),
             ),
-            ("it is asked", IN, from_pod_2(&question), Redirect),
-            ("and answers", FROM_POD, answer, Redirect),
+            ("it is asked", IN, from_pod_2(&request), Redirect),
+            ("and answers", FROM_POD, reply, Redirect),
         ],
     );
-    allow(&mut world, &rule(WAY_EGRESS | WAY_IDENTITY, PEER, Some(80)));
+    allow(
+        &mut world,
+        &rule(POLICY_EGRESS | POLICY_PEER_IDENTITY, PEER, Some(80)),
+    );
     // The other direction's rules are none of this one's.
-    allow(&mut world, &rule(WAY_CLASS, CLASS, None));
+    allow(&mut world, &rule(POLICY_PEER_CLASS, CLASS, None));
     check(
         &mut world,
         &[
@@ -242,8 +245,11 @@ fn ipv6_is_held_to_the_same_rules() {
             ("received", IN, received.clone(), Drop(PolicyIngress)),
         ],
     );
-    allow(&mut world, &rule(WAY_EGRESS | WAY_IDENTITY, PEER, Some(80)));
-    allow(&mut world, &rule(WAY_ANYONE, 0, Some(8080)));
+    allow(
+        &mut world,
+        &rule(POLICY_EGRESS | POLICY_PEER_IDENTITY, PEER, Some(80)),
+    );
+    allow(&mut world, &rule(POLICY_PEER_ANY, 0, Some(8080)));
     check(
         &mut world,
         &[
@@ -259,10 +265,10 @@ fn change_of_a_policy_is_met_by_the_next_packet_of_a_connection() {
         return;
     };
     isolate(&mut world, SUBJECT_ISOLATED_INGRESS, 1);
-    let rule = rule(WAY_IDENTITY, PEER, Some(8080));
+    let rule = rule(POLICY_PEER_IDENTITY, PEER, Some(8080));
     allow(&mut world, &rule);
     let packet = |flags| from_pod_2(&tcp((POD_2, 5000), (POD_1, 8080), flags, b""));
-    let answer = tcp((POD_1, 8080), (POD_2, 5000), ACK, b"data");
+    let reply = tcp((POD_1, 8080), (POD_2, 5000), ACK, b"data");
     let asked = tcp((POD_1, 6000), (POD_2, 80), SYN, b"");
     let answered = from_pod_2(&tcp((POD_2, 80), (POD_1, 6000), ACK, b""));
     check(
@@ -270,7 +276,7 @@ fn change_of_a_policy_is_met_by_the_next_packet_of_a_connection() {
         &[
             ("it begins", IN, packet(SYN), Redirect),
             ("goes on", IN, packet(ACK), Redirect),
-            ("both ways", FROM_POD, answer.clone(), Redirect),
+            ("both ways", FROM_POD, reply.clone(), Redirect),
             ("another", FROM_POD, asked, Redirect),
         ],
     );
@@ -282,7 +288,7 @@ fn change_of_a_policy_is_met_by_the_next_packet_of_a_connection() {
             (
                 "the pod's own",
                 FROM_POD,
-                answer.clone(),
+                reply.clone(),
                 Drop(PolicyIngress),
             ),
             ("and the client's", IN, packet(ACK), Drop(PolicyIngress)),
@@ -290,7 +296,7 @@ fn change_of_a_policy_is_met_by_the_next_packet_of_a_connection() {
         ],
     );
     allow(&mut world, &rule);
-    check(&mut world, &[("allowed again", FROM_POD, answer, Redirect)]);
+    check(&mut world, &[("allowed again", FROM_POD, reply, Redirect)]);
 }
 
 #[test]
@@ -315,7 +321,7 @@ fn errors_and_fragments_go_with_the_flow_they_belong_to() {
         &mut world,
         &[("of a flow", IN, from_pod_2(&about(6000)), Redirect)],
     );
-    allow(&mut world, &rule(WAY_IDENTITY, PEER, None));
+    allow(&mut world, &rule(POLICY_PEER_IDENTITY, PEER, None));
     let data = vec![7; 3_000];
     for (source, verdict) in [(POD_2, Redirect), (CLIENT, Drop(PolicyIngress))] {
         let fragments = split(&udp((source, 5000), (POD_1, 53), &data), 9);
@@ -407,7 +413,7 @@ fn node_itself_is_held_to_its_own_policies_and_other_nodes_are_not() {
         .config
         .set(0, Config { flags, ..config }, 0)
         .unwrap();
-    allow(&mut world, &rule(WAY_ANYONE, 0, Some(6443)));
+    allow(&mut world, &rule(POLICY_PEER_ANY, 0, Some(6443)));
     let mut arp = to(22);
     arp[12..14].copy_from_slice(&[8, 6]);
     check(

@@ -201,7 +201,7 @@ fn pods_and_their_clients_know_the_address_that_was_asked_for() {
             let outcome = world.run(IN, &packet);
             assert_eq!(outcome.verdict, Verdict::Redirect, "{to}");
             assert_eq!(ends(&outcome.frame, is_v4), [(client, from), (pod, 8080)]);
-            let answer = match (pod, client) {
+            let reply = match (pod, client) {
                 (IpAddr::V4(pod), IpAddr::V4(client)) => {
                     frame::tcp((pod, 8080), (client, from), SYN | ACK, b"")
                 }
@@ -210,7 +210,7 @@ fn pods_and_their_clients_know_the_address_that_was_asked_for() {
                 }
                 _ => unreachable!("both are of one family"),
             };
-            let outcome = world.run("tc_from_pod", &answer);
+            let outcome = world.run("tc_from_pod", &reply);
             let expected = [(to, LOCAL_PORT), (client, from)];
             assert_eq!(ends(&outcome.frame, is_v4), expected);
             if is_v4 {

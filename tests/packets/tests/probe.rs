@@ -23,8 +23,8 @@ fn request() -> Probe {
 }
 
 /// What [`OTHER`] answers this node.
-fn answer() -> Probe {
-    Probe::request(OWN, OTHER, OWN_MAC, NONCE).answer()
+fn reply() -> Probe {
+    Probe::request(OWN, OTHER, OWN_MAC, NONCE).reply()
 }
 
 /// The frame with tags, and filled up as cards do (IEEE 802.3 §4.2.3.3).
@@ -39,14 +39,14 @@ fn world() -> Option<World> {
     let mut world = World::open()?;
     let entry = ProbeEntry {
         nonce: NONCE,
-        is_answered: 0,
+        has_reply: 0,
     };
     world.tables.probes.insert(OTHER, entry, 0).unwrap();
     Some(world)
 }
 
-fn is_answered(world: &World) -> bool {
-    world.tables.probes.get(&OTHER, 0).unwrap().is_answered == 1
+fn has_reply(world: &World) -> bool {
+    world.tables.probes.get(&OTHER, 0).unwrap().has_reply == 1
 }
 
 #[test]
@@ -55,24 +55,24 @@ fn request_is_answered_by_a_frame_with_this_nodes_mark() {
     for tags in TAGS {
         let outcome = world.run(XDP, &sent(&request().frame(OWN_MAC), tags));
         assert_eq!(outcome.verdict, Verdict::Transmit, "{tags:x?}");
-        let expected = request().answer().frame(NODE_2_MAC);
+        let expected = request().reply().frame(NODE_2_MAC);
         assert_eq!(expected[6..12], mac::of_node(OWN));
         assert_eq!(outcome.frame, sent(&expected, tags), "{tags:x?}");
     }
     let whole = world.run(XDP, &request().frame(OWN_MAC));
     assert_eq!(whole.verdict, Verdict::Transmit, "that is not filled up");
     assert_eq!(world.counter(Counter::ProbeAnswered), 4);
-    assert!(!is_answered(&world));
+    assert!(!has_reply(&world));
 }
 
 #[test]
-fn answer_to_the_last_question_is_noted_and_goes_no_further() {
+fn reply_to_the_last_probe_is_recorded_and_consumed() {
     for tags in TAGS {
         let Some(mut world) = world() else { return };
-        let outcome = world.run(XDP, &sent(&answer().frame(OWN_MAC), tags));
+        let outcome = world.run(XDP, &sent(&reply().frame(OWN_MAC), tags));
         assert_eq!(outcome.verdict, Verdict::TakenIn, "{tags:x?}");
-        assert!(is_answered(&world), "{tags:x?}");
-        assert_eq!(world.counter(Counter::ProbeNoted), 1);
+        assert!(has_reply(&world), "{tags:x?}");
+        assert_eq!(world.counter(Counter::ProbeReplyReceived), 1);
     }
 }
 
@@ -80,13 +80,13 @@ fn answer_to_the_last_question_is_noted_and_goes_no_further() {
 fn what_is_no_probe_for_this_node_passes_as_it_is() {
     let Some(mut world) = world() else { return };
     let request = request();
-    let answer = answer();
+    let reply = reply();
     let with_source = |frame: &[u8], source: [u8; 6]| {
         let mut frame = frame.to_vec();
         frame[6..12].copy_from_slice(&source);
         frame
     };
-    let (asked, answered) = (request.frame(OWN_MAC), answer.frame(OWN_MAC));
+    let (asked, answered) = (request.frame(OWN_MAC), reply.frame(OWN_MAC));
     let group = [0x01, 0, 0x5e, 0, 0, 1];
     let magic_be = (Probe::MAGIC + 1).to_be();
     let cases = [
@@ -134,7 +134,7 @@ fn what_is_no_probe_for_this_node_passes_as_it_is() {
             "an answer to an earlier question",
             Probe {
                 nonce: NONCE - 1,
-                ..answer
+                ..reply
             }
             .frame(OWN_MAC)
             .to_vec(),
@@ -142,14 +142,14 @@ fn what_is_no_probe_for_this_node_passes_as_it_is() {
         (
             "an answer of a node that was not asked",
             Probe::request(OWN, STRANGER, OWN_MAC, NONCE)
-                .answer()
+                .reply()
                 .frame(OWN_MAC)
                 .to_vec(),
         ),
         (
             "an answer to another node",
             Probe::request(STRANGER, OTHER, OWN_MAC, NONCE)
-                .answer()
+                .reply()
                 .frame(OWN_MAC)
                 .to_vec(),
         ),
@@ -170,7 +170,7 @@ fn what_is_no_probe_for_this_node_passes_as_it_is() {
             assert_eq!(outcome.frame, tagged, "{description}, tags {tags:x?}");
         }
     }
-    assert!(!is_answered(&world));
+    assert!(!has_reply(&world));
     assert_eq!(world.counter(Counter::ProbeAnswered), 0);
-    assert_eq!(world.counter(Counter::ProbeNoted), 0);
+    assert_eq!(world.counter(Counter::ProbeReplyReceived), 0);
 }

@@ -118,7 +118,7 @@ fn run(hook: &Hook) {
             });
             *fates.entry((name, fate)).or_default() += 1;
             if fate == Fate::Translated {
-                generator.answer(output);
+                generator.reply(output);
             }
             if fate == Fate::Unwrapped && *name == "xdp_ingress" {
                 let inner = output.to_vec();

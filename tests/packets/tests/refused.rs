@@ -46,17 +46,17 @@ fn assert_told(world: &World, service: u32, reason: DropReason, frame: &[u8], wh
 
 #[test]
 fn frame_without_room_for_outer_headers_is_dropped_and_told() {
-    let ways = [
+    let modes = [
         ("VXLAN", 2, 0),
         ("IP in IP", SERVER, 0),
         ("GUE", SERVER, SERVICE_GUE),
     ];
-    for (way, backend, flags) in ways {
+    for (mode, backend, flags) in modes {
         for client in Client::ALL {
             let Some((mut world, service)) = world(backend, flags) else {
                 return;
             };
-            let what = format!("{way}, {client:?}");
+            let what = format!("{mode}, {client:?}");
             let frame = client.tcp(40_000, 7000, ACK);
             let outcome = world.run_without_headroom(XDP, &frame);
             let verdict = Verdict::Drop(EncapsulationFailed);
@@ -100,17 +100,17 @@ fn frame_without_room_for_the_answer_that_it_is_too_big_is_dropped_and_told() {
 
 #[test]
 fn packet_that_takes_no_outer_headers_is_dropped_and_told() {
-    let ways = [
+    let modes = [
         ("VXLAN", 3, 0),
         ("IP in IP", UNRESOLVED, 0),
         ("GUE", UNRESOLVED, SERVICE_GUE),
     ];
-    for (way, backend, flags) in ways {
+    for (mode, backend, flags) in modes {
         for client in Client::ALL {
             let Some((mut world, service)) = world(backend, flags) else {
                 return;
             };
-            let what = format!("{way}, {client:?}");
+            let what = format!("{mode}, {client:?}");
             let frame = client.tcp(40_000, 7000, ACK);
             let outcome = world.run_segmented(IN, &frame);
             let verdict = Verdict::Drop(EncapsulationFailed);

@@ -67,7 +67,7 @@ fn assert_reset(reset: &[u8], sent: &[u8], client: Client, what: &str) {
     }
     // RFC 9293 §3.10.7.1: the sequence number is the one that was acknowledged, or else zero.
     let flags = sent[transport + 13];
-    let (sequence, answer) = if flags & ACK != 0 {
+    let (sequence, reply) = if flags & ACK != 0 {
         (word(sent, transport + 8), RST)
     } else {
         (0, RST | ACK)
@@ -75,7 +75,7 @@ fn assert_reset(reset: &[u8], sent: &[u8], client: Client, what: &str) {
     assert_eq!(word(reset, transport + 4), sequence, "{what}");
     assert_eq!(
         reset[transport + 12..transport + 14],
-        [0x50, answer],
+        [0x50, reply],
         "{what}"
     );
     // What is acknowledged is all that was sent, and a SYN or a FIN counts as a byte.
@@ -157,7 +157,7 @@ fn client_of_a_service_without_backends_gets_a_reset() {
         let stats = world.service_stats(slot);
         assert_eq!((stats.resets, stats.drops), (16, 4), "{description}");
     }
-    assert_eq!(world.flows(), 0, "nothing is noted of what nobody takes");
+    assert_eq!(world.flows(), 0, "nothing is tracked of what nobody takes");
     assert_eq!(world.counter(Counter::Reset), 5 * 16);
 }
 

@@ -247,6 +247,6 @@ fn source_and_destination_hashes_look_at_one_address_only() {
                 assert_eq!(spread.len(), 2, "VIPs differ: {spread:?}");
             }
         }
-        assert_eq!(world.flows(), 0, "neither needs to note anything");
+        assert_eq!(world.flows(), 0, "neither needs to track anything");
     }
 }

@@ -128,14 +128,14 @@ fn nodes_are_asked_one_after_the_other_and_then_the_client_is_told() {
         // A guess.
         let first = world.run(IN, &ack);
         assert_eq!(goes_to(&first), (NODE_2, Some(100 + SECOND_TOO), here));
-        let noted = world.flow(&flow).expect("noted");
-        assert_eq!(noted.flags, FLOW_GUESSED);
+        let tracked = world.flow(&flow).expect("tracked");
+        assert_eq!(tracked.flags, FLOW_GUESSED);
 
         // Of node 2 it was one of two: all of them have been asked. Node 3 is next.
         let back = |node, id, named| sent(&ack, node, named, mac::of_sent_back(id));
         let second = world.run(IN, &back(NODE_2, 2, SECOND_TOO));
         assert_eq!(goes_to(&second), (NODE_3, Some(100 + THIRD), here));
-        assert_eq!(world.flow(&flow).expect("noted").backend, 100 + THIRD);
+        assert_eq!(world.flow(&flow).expect("tracked").backend, 100 + THIRD);
         // What was on its way then, and all that follows, goes there at once.
         let late = world.run(IN, &back(NODE_2, 2, SECOND_TOO));
         assert_eq!(goes_to(&late), (NODE_3, Some(100 + THIRD), here));
@@ -187,7 +187,7 @@ fn connection_of_a_pod_of_the_balancing_node_is_found_on_the_way_round() {
     let found = world.run(IN, &sent(&ack, NODE_3, THIRD, mac::of_sent_back(3)));
     assert_eq!(ends(&found.frame).1, (POD_1, 8080));
     let next = world.run(IN, &ack);
-    assert_eq!(ends(&next.frame).1, (POD_1, 8080), "it is noted");
+    assert_eq!(ends(&next.frame).1, (POD_1, 8080), "it is tracked");
 }
 
 #[test]

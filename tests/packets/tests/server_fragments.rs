@@ -21,7 +21,7 @@ const SERVER_MAC: [u8; 6] = [0x02, 0, 0, 0, 0, 200];
 const PORT: u16 = 7000;
 
 /// How servers get packets: a name, the service's flags, and the bytes before each.
-const WAYS: [(&str, u32, usize); 3] = [
+const MODES: [(&str, u32, usize); 3] = [
     ("dr", SERVICE_DR, 0),
     ("IP in IP", 0, 20),
     ("GUE", SERVICE_GUE, 28),
@@ -95,7 +95,7 @@ fn assert_outer(out: &[u8], fragment: &[u8], flags: u32, overhead: usize) {
 
 #[test]
 fn fragments_go_to_one_server_each_in_headers_of_its_own() {
-    for (way, flags, overhead) in WAYS {
+    for (mode, flags, overhead) in MODES {
         let Some(mut world) = world(true, flags) else {
             return;
         };
@@ -107,7 +107,7 @@ fn fragments_go_to_one_server_each_in_headers_of_its_own() {
                     .iter()
                     .map(|fragment| {
                         let outcome = world.run(XDP, fragment);
-                        assert_eq!(outcome.verdict, Verdict::Transmit, "{way}, {family}");
+                        assert_eq!(outcome.verdict, Verdict::Transmit, "{mode}, {family}");
                         outcome.frame
                     })
                     .collect();
@@ -117,7 +117,7 @@ fn fragments_go_to_one_server_each_in_headers_of_its_own() {
                     .map(|(out, fragment)| sent_by_xdp(out, fragment, flags, overhead))
                     .collect();
                 of_all.dedup();
-                assert_eq!(of_all.len(), 1, "{way}, {family}: to one server");
+                assert_eq!(of_all.len(), 1, "{mode}, {family}: to one server");
                 if flags & SERVICE_GUE != 0 {
                     let ports = outs.iter().map(|out| &out[34..36]);
                     assert!(
@@ -129,26 +129,26 @@ fn fragments_go_to_one_server_each_in_headers_of_its_own() {
             }
         }
         for server in SERVERS {
-            assert!(servers.contains(&server.octets()[3]), "{way}: {servers:?}");
+            assert!(servers.contains(&server.octets()[3]), "{mode}: {servers:?}");
         }
     }
 }
 
 #[test]
 fn fragments_for_a_server_whose_neighbour_is_not_known_go_by_the_stack() {
-    for (way, flags, overhead) in WAYS {
+    for (mode, flags, overhead) in MODES {
         let Some(mut world) = world(false, flags) else {
             return;
         };
         for (family, fragments) in datagrams(40_000) {
             for fragment in &fragments {
                 let outcome = world.run(XDP, fragment);
-                assert_eq!(outcome.verdict, Verdict::Pass, "{way}, {family}");
+                assert_eq!(outcome.verdict, Verdict::Pass, "{mode}, {family}");
                 assert_eq!(outcome.frame, *fragment);
                 let outcome = world.run(IN, fragment);
-                assert_eq!(outcome.verdict, Verdict::Redirect, "{way}, {family}");
+                assert_eq!(outcome.verdict, Verdict::Redirect, "{mode}, {family}");
                 if overhead == 0 {
-                    assert_eq!(outcome.frame, *fragment, "{way}, {family}");
+                    assert_eq!(outcome.frame, *fragment, "{mode}, {family}");
                 } else {
                     assert_outer(&outcome.frame, fragment, flags, overhead);
                 }
@@ -159,7 +159,7 @@ fn fragments_for_a_server_whose_neighbour_is_not_known_go_by_the_stack() {
 
 #[test]
 fn later_fragment_for_a_server_without_its_first_is_dropped() {
-    for (way, flags, _) in WAYS {
+    for (mode, flags, _) in MODES {
         let Some(mut world) = world(true, flags) else {
             return;
         };
@@ -167,7 +167,7 @@ fn later_fragment_for_a_server_without_its_first_is_dropped() {
             for program in [XDP, IN] {
                 let outcome = world.run(program, &fragments[1]);
                 let verdict = Verdict::Drop(DropReason::FragmentUnknown);
-                assert_eq!(outcome.verdict, verdict, "{way}, {family}");
+                assert_eq!(outcome.verdict, verdict, "{mode}, {family}");
             }
         }
     }

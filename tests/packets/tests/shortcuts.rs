@@ -57,12 +57,12 @@ fn every_packet_of_a_flow_becomes_what_it_becomes_as_the_only_one() {
         let Some(mut world) = world(is_adjacent) else {
             return;
         };
-        let ways = [
+        let paths = [
             ("to a neighbour", FROM_POD, OWN, NEIGHBOUR),
             ("to another node", FROM_POD, OWN, FAR),
             ("from another node", IN, FAR, OWN),
         ];
-        for (way, program, from, to) in ways {
+        for (path, program, from, to) in paths {
             for (from, to) in pairs(from, to) {
                 let packets = [
                     ("data", dual::tcp(from, to, ACK, b"data")),
@@ -93,7 +93,10 @@ fn every_packet_of_a_flow_becomes_what_it_becomes_as_the_only_one() {
                     };
                     world.run(program, &other);
                     let next = world.run(program, &packet);
-                    assert_eq!(alone, next, "{what} {way}, {from}, adjacent: {is_adjacent}");
+                    assert_eq!(
+                        alone, next,
+                        "{what} {path}, {from}, adjacent: {is_adjacent}"
+                    );
                 }
             }
         }
@@ -109,7 +112,7 @@ fn flow_goes_by_what_the_maps_said_until_the_agent_has_changed_them() {
         ("to a neighbour", FROM_POD, OWN, NEIGHBOUR),
         ("from another node", IN, FAR, OWN),
     ];
-    for (way, program, from, to) in cases {
+    for (path, program, from, to) in cases {
         for (from, to) in pairs(from, to) {
             let packet = dual::tcp(from, to, ACK, b"data");
             let packet = if program == IN {
@@ -124,10 +127,10 @@ fn flow_goes_by_what_the_maps_said_until_the_agent_has_changed_them() {
             };
             world.tables.endpoints.remove(&pod).unwrap();
             let verdict = world.run(program, &packet).verdict;
-            assert_eq!(verdict, Verdict::Redirect, "{way}: nothing was looked up");
+            assert_eq!(verdict, Verdict::Redirect, "{path}: nothing was looked up");
             world.tables.change(|_| Ok(())).unwrap();
             let verdict = world.run(program, &packet).verdict;
-            assert_ne!(verdict, Verdict::Redirect, "{way}: the pod is gone");
+            assert_ne!(verdict, Verdict::Redirect, "{path}: the pod is gone");
         }
     }
 }

@@ -254,9 +254,9 @@ fn tcp_socket_speaks_with_the_server_it_was_given() {
         let (mut server, _) = listener.accept().unwrap();
         server.write_all(b"hello").unwrap();
         drop(server);
-        let mut answer = String::new();
-        client.read_to_string(&mut answer).unwrap();
-        assert_eq!(answer, "hello", "{name}");
+        let mut reply = String::new();
+        client.read_to_string(&mut reply).unwrap();
+        assert_eq!(reply, "hello", "{name}");
     }
 }
 
@@ -499,12 +499,20 @@ fn client_with_affinity_keeps_its_server_while_that_is_fresh_and_takes_connectio
         let other = first % SERVERS + 1;
         service.table = std::slice::from_ref(&other);
         sockets.serve(&service);
-        assert_eq!(sockets.connect(name).unwrap(), first, "{name}: still noted");
+        assert_eq!(
+            sockets.connect(name).unwrap(),
+            first,
+            "{name}: still recorded"
+        );
         sockets.change_server(first, BACKEND_DRAINING, NODE_LOCAL);
         let got = sockets.connect(name).unwrap();
-        assert_eq!(got, other, "{name}: the noted one drains");
+        assert_eq!(got, other, "{name}: the recorded one drains");
         sockets.change_server(first, BACKEND_ACTIVE, NODE_LOCAL);
-        assert_eq!(sockets.connect(name).unwrap(), other, "{name}: noted anew");
+        assert_eq!(
+            sockets.connect(name).unwrap(),
+            other,
+            "{name}: recorded anew"
+        );
         service.table = std::slice::from_ref(&first);
         service.affinity_seconds = 0;
         sockets.serve(&service);

@@ -252,7 +252,7 @@ fn explanation_tells_each_decision_and_its_reason() {
     has(&sentences, "verdict", "sent to the backend");
 
     let (sentences, _) = told("198.18.100.1:91", "ack");
-    has(&sentences, "verdict", "by the interface it came in by");
+    has(&sentences, "verdict", "through the ingress interface");
 
     let (sentences, _) = told("198.18.100.1:81", "syn");
     has(&sentences, "backend", "10.244.1.10:8080, here");
@@ -261,12 +261,24 @@ fn explanation_tells_each_decision_and_its_reason() {
         "forwarding",
         "local: the backend is on this node",
     );
-    has(&sentences, "reply", "would leave as from 198.18.100.1:81");
+    has(
+        &sentences,
+        "reply",
+        "would leave with the source 198.18.100.1:81",
+    );
 
     let (sentences, trace) = told("198.18.100.1:84", "syn");
     has(&sentences, "slot", "the service has no backend");
-    has(&sentences, "counts", "Reset: segments that nobody takes");
-    has(&sentences, "verdict", "answered, by the interface");
+    has(
+        &sentences,
+        "counts",
+        "Reset: TCP segments that no backend takes",
+    );
+    has(
+        &sentences,
+        "verdict",
+        "answered through the ingress interface",
+    );
     assert_eq!(trace.outcome.verdict(), traces::Verdict::Transmit);
     let (sentences, trace) = told("198.18.100.1:84", "rst");
     has(&sentences, "verdict", "dropped, NoBackend");
@@ -307,7 +319,7 @@ fn what_a_vip_answers_itself_is_told_as_answered() {
             let counted = format!("{}: {}", counter.name(), counter.description());
             for (subject, text) in [
                 ("counts", counted.as_str()),
-                ("verdict", "answered, by the interface it came in by"),
+                ("verdict", "answered through the ingress interface"),
             ] {
                 let sentence = (subject.to_owned(), text.to_owned());
                 assert!(told.contains(&sentence), "{params}: {told:#?}");
@@ -354,7 +366,10 @@ fn contents(tables: &Tables) -> Vec<(&'static str, u64)> {
         ("affinity", of_entries(&tables.affinity)),
         ("fragments", of_entries(&tables.fragments)),
         ("uplinks", of_entries(&tables.uplinks)),
-        ("noted", of(&tables.noted.read(0, large(maps::NOTED_MAX)))),
+        (
+            "noted",
+            of(&tables.flow_counts.read(0, large(maps::FLOW_COUNTS_MAX))),
+        ),
         ("turns", of(&tables.turns.iter().collect::<Vec<_>>())),
         (
             "loads",
@@ -409,7 +424,7 @@ fn of_counters<V: Pod + Debug>(map: &PerCpuArray<MapData, V>, count: u32) -> u64
 }
 
 #[test]
-fn ways_to_a_backend_are_told_with_what_they_leave_behind() {
+fn forwarding_modes_are_told_with_the_entries_they_create() {
     /// A real server of the segment, one behind a router, a pod of node 2, and one of this node.
     const NEAR: u32 = 21;
     const FAR: u32 = 22;
@@ -475,13 +490,13 @@ fn ways_to_a_backend_are_told_with_what_they_leave_behind() {
         (
             "198.18.100.1:7000",
             &[
-                ("service", "every flow is noted"),
-                ("flow", "not noted; would be, as opening"),
+                ("service", "every flow is tracked"),
+                ("flow", "not tracked; would be tracked as opening"),
                 ("forwarding", "nat: the service asks for nat"),
-                ("nat", "answers 198.18.0.200:9000 > 198.18.0.101:"),
+                ("nat", "replies 198.18.0.200:9000 > 198.18.0.101:"),
                 (
                     "nat",
-                    "would go to 198.18.1.10:40000 as from 198.18.100.1:7000",
+                    "would go to 198.18.1.10:40000 with the source 198.18.100.1:7000",
                 ),
             ],
         ),
@@ -569,7 +584,7 @@ fn ways_to_a_backend_are_told_with_what_they_leave_behind() {
 }
 
 #[test]
-fn trace_of_a_noted_flow_takes_no_turn_and_then_follows_the_note() {
+fn trace_takes_no_turn_and_follows_the_flow_entry() {
     let Some((mut world, pins)) = world() else {
         return;
     };
@@ -583,8 +598,8 @@ fn trace_of_a_noted_flow_takes_no_turn_and_then_follows_the_note() {
     let first = trace(&world, &pins, &params);
     let again = trace(&world, &pins, &params);
     assert_eq!(first.facts.turn, again.facts.turn, "a trace took a turn");
-    let given = first.outcome.flow.expect("a note").backend;
-    assert_eq!(again.outcome.flow.expect("a note").backend, given);
+    let given = first.outcome.flow.expect("a flow entry").backend;
+    assert_eq!(again.outcome.flow.expect("a flow entry").backend, given);
     let told = sentences(&world, &first);
     let says = |told: &[(String, String)], text: &str| {
         assert!(
@@ -592,14 +607,17 @@ fn trace_of_a_noted_flow_takes_no_turn_and_then_follows_the_note() {
             "{text}: {told:#?}"
         );
     };
-    says(&told, "not noted; would be, as opening");
+    says(&told, "not tracked; would be tracked as opening");
     says(&told, "it was its turn");
 
     world.run("xdp_ingress", &first.frame);
-    let noted = trace(&world, &pins, &params);
-    assert_eq!(noted.facts.flow.expect("a note").backend, given);
-    let told = sentences(&world, &noted);
-    says(&told, &format!("noted as opening for backend {given} with"));
+    let tracked = trace(&world, &pins, &params);
+    assert_eq!(tracked.facts.flow.expect("a flow entry").backend, given);
+    let told = sentences(&world, &tracked);
+    says(
+        &told,
+        &format!("tracked as opening for backend {given} with"),
+    );
     says(&told, "the flow's entry says so");
 }
 
@@ -616,13 +634,13 @@ fn trace_at_a_moving_slot_tells_new_connections_from_old_ones() {
         ..Service::default()
     });
     for (flags, backend, reason) in [
-        ("syn", 102, "this is who has it now"),
-        ("ack", 103, "belongs to who had it before"),
+        ("syn", 102, "this is its current owner"),
+        ("ack", 103, "belongs to its previous owner"),
     ] {
         let params = json!({"from": "198.18.1.10:42000", "to": "198.18.100.1:93", "flags": flags});
         let trace = trace(&world, &pins, &params);
         assert_eq!(
-            trace.outcome.flow.expect("a note").backend,
+            trace.outcome.flow.expect("a flow entry").backend,
             backend,
             "{flags}"
         );

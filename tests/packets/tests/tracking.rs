@@ -199,7 +199,7 @@ fn guess_is_made_anew_when_its_node_falls_silent_and_what_was_seen_to_begin_stay
 }
 
 #[test]
-fn settling_slot_honours_entries_and_notes_nothing() {
+fn settling_slot_honours_entries_and_creates_none() {
     let Some((mut world, slot)) = world(LUT_MOVING) else {
         return;
     };
@@ -246,13 +246,13 @@ fn connection_begun_at_a_settling_slot_knows_nothing_of_the_one_that_had_its_por
 }
 
 #[test]
-fn flow_whose_hash_is_anothers_goes_without_a_note() {
+fn flow_with_a_colliding_hash_stays_untracked() {
     let Some((mut world, _)) = world(LUT_MOVING) else {
         return;
     };
     for client in Client::ALL {
         let flow = client.flow(protocol::TCP, 1, 90);
-        world.note_another(&flow, OLD);
+        world.track_another(&flow, OLD);
         for hook in [XDP, IN] {
             // All of them to the base, as where there is no room.
             for flags in [SYN, ACK, ACK | FIN, RST] {
@@ -263,8 +263,8 @@ fn flow_whose_hash_is_anothers_goes_without_a_note() {
         assert_eq!(world.flow(&flow), None);
         world.forget(&flow);
         world.run(XDP, &client.tcp(1, 90, SYN));
-        let noted = world.flow(&flow).expect("noted");
-        assert_eq!(noted.backend_slot, NEW);
+        let tracked = world.flow(&flow).expect("tracked");
+        assert_eq!(tracked.backend_slot, NEW);
     }
 }
 
@@ -302,7 +302,7 @@ fn tracked_flow_survives_a_change_of_the_table() {
         }
     }
     let entry = world.flow(&Client::V4.flow(protocol::UDP, 1, 90));
-    let entry = entry.expect("datagrams are noted");
+    let entry = entry.expect("datagrams are tracked");
     assert_eq!((entry.state, entry.packets), (FLOW_DATAGRAMS, 2));
     // TCP and UDP, both families: one flow each to the old one, one to the new one.
     assert_eq!(world.backend_stats(OLD).connections, 4);
@@ -359,7 +359,7 @@ fn full_table_degrades_to_a_pick_that_stays_the_same() {
         for flags in [SYN, ACK, ACK | FIN] {
             let outcome = world.run(XDP, &client.tcp(7, 90, flags));
             assert_eq!(outcome.verdict, Verdict::Transmit);
-            assert_eq!(outcome.named(), Some(100 + OLD), "where unnoted ones go");
+            assert_eq!(outcome.named(), Some(100 + OLD), "where untracked ones go");
         }
         assert!(world.flow(&client.flow(protocol::TCP, 7, 90)).is_none());
     }
@@ -367,7 +367,7 @@ fn full_table_degrades_to_a_pick_that_stays_the_same() {
 }
 
 #[test]
-fn what_was_noted_before_the_table_was_full_keeps_its_backend() {
+fn tracked_flow_keeps_its_backend_when_the_table_fills() {
     let Some((mut world, moving)) = world(LUT_MOVING) else {
         return;
     };
@@ -419,7 +419,7 @@ fn what_was_noted_before_the_table_was_full_keeps_its_backend() {
         assert!(world.flow(&client.flow(protocol::TCP, 7, 90)).is_some());
     }
     assert_eq!(world.counter(Counter::FlowTableFull), 0, "nothing is new");
-    assert_eq!(world.noted(moving), 2);
+    assert_eq!(world.tracked(moving), 2);
 }
 
 #[test]

@@ -141,7 +141,7 @@ fn client_of_a_vip_is_translated_to_the_local_pod_and_the_answer_back() {
             54,
         ),
     ];
-    for (description, request, answer, port) in flows {
+    for (description, request, reply, port) in flows {
         let outcome = world.run(IN, &request);
         assert_eq!(outcome.verdict, Verdict::Redirect, "{description}");
         assert_eq!(
@@ -156,7 +156,7 @@ fn client_of_a_vip_is_translated_to_the_local_pod_and_the_answer_back() {
         );
         assert_checksums(&outcome.frame);
 
-        let outcome = world.run("tc_from_pod", &answer);
+        let outcome = world.run("tc_from_pod", &reply);
         assert_eq!(outcome.verdict, Verdict::Pass, "{description}");
         assert_eq!(
             ends(&outcome.frame),
@@ -492,7 +492,7 @@ fn answer_that_was_forgotten_is_remembered_by_the_next_packet_sent() {
     };
     let request = tcp((POD_1, 5000), (OUTSIDE, 443), ACK, b"x");
     let port = ends(&world.run(OUT, &request).frame).0.1;
-    let answer = tcp((OUTSIDE, 443), (NODE_1, port), ACK, b"y");
+    let reply = tcp((OUTSIDE, 443), (NODE_1, port), ACK, b"y");
     let keys: Vec<_> = world
         .tables
         .snat_in
@@ -502,9 +502,9 @@ fn answer_that_was_forgotten_is_remembered_by_the_next_packet_sent() {
     for key in keys {
         world.tables.snat_in.remove(&key).unwrap();
     }
-    assert_eq!(world.run(IN, &answer).verdict, Verdict::Pass);
+    assert_eq!(world.run(IN, &reply).verdict, Verdict::Pass);
     world.run(OUT, &request);
-    assert_eq!(world.run(IN, &answer).verdict, Verdict::Redirect);
+    assert_eq!(world.run(IN, &reply).verdict, Verdict::Redirect);
 }
 
 #[test]

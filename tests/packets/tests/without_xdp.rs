@@ -40,7 +40,7 @@ fn solicitation() -> Vec<u8> {
 
 #[test]
 fn tc_answers_and_passes_on_what_xdp_would() {
-    let questions = [
+    let requests = [
         ("ARP for a VIP", arp(REQUEST, ASKER_MAC, CLIENT, VIP)),
         ("a neighbour solicitation for a VIP", solicitation()),
         ("an echo request for a VIP", frame::echo(8, CLIENT, VIP, 7)),
@@ -64,10 +64,10 @@ fn tc_answers_and_passes_on_what_xdp_would() {
     ];
     let Some(mut by_xdp) = world() else { return };
     let Some(mut by_tc) = world() else { return };
-    for (description, question) in questions {
-        let expected = by_xdp.run(XDP, &question);
+    for (description, request) in requests {
+        let expected = by_xdp.run(XDP, &request);
         assert_eq!(expected.verdict, Verdict::Transmit, "{description}");
-        let outcome = by_tc.run(TC, &question);
+        let outcome = by_tc.run(TC, &request);
         assert_eq!(outcome.verdict, Verdict::Redirect, "{description}");
         assert_eq!(outcome.frame, expected.frame, "{description}");
         for counter in Counter::ALL {
@@ -82,12 +82,12 @@ fn tc_takes_in_the_answer_to_this_nodes_probe() {
     let Some(mut world) = world() else { return };
     let entry = ProbeEntry {
         nonce: 9,
-        is_answered: 0,
+        has_reply: 0,
     };
     world.tables.probes.insert(2, entry, 0).unwrap();
-    let answer = Probe::request(1, 2, OWN_MAC, 9).answer().frame(OWN_MAC);
-    assert_eq!(world.run(TC, &answer).verdict, Verdict::TakenIn);
-    assert_eq!(world.tables.probes.get(&2, 0).unwrap().is_answered, 1);
+    let reply = Probe::request(1, 2, OWN_MAC, 9).reply().frame(OWN_MAC);
+    assert_eq!(world.run(TC, &reply).verdict, Verdict::TakenIn);
+    assert_eq!(world.tables.probes.get(&2, 0).unwrap().has_reply, 1);
 }
 
 #[test]

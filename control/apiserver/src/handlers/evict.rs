@@ -65,24 +65,24 @@ pub(crate) async fn evict(
         .range(&prefix, None)
         .map(|entry| response::decode(&entry.value))
         .collect::<Result<_, _>>()?;
-    let payer = budget::payer(&pod, &budgets)?;
-    if let Some(payer) = payer {
-        let payer = Subject {
+    let charged_budget = budget::charged_budget(&pod, &budgets)?;
+    if let Some(charged_budget) = charged_budget {
+        let charged_budget = Subject {
             resource: &POD_DISRUPTION_BUDGET,
-            name: metadata::name(payer),
+            name: metadata::name(charged_budget),
             ..subject
         };
         let spend = |current: &Value, _: &_| {
             budget::spend(current, subject.name, Timestamp::now()).map(proposal)
         };
-        write::modify(api, &payer, Part::AnyUncounted, options, spend).await?;
+        write::modify(api, &charged_budget, Part::AnyUncounted, options, spend).await?;
     }
     write::modify(api, &subject, Part::AnyUncounted, options, |current, _| {
         if metadata::text(current, "uid") != metadata::text(&pod, "uid") {
             return Err(subject.modified());
         }
         // A pod that was free to go may have become ready since.
-        match (payer, budget::payer(current, &budgets)?) {
+        match (charged_budget, budget::charged_budget(current, &budgets)?) {
             (None, Some(budget)) => Err(budget::not_processed(budget)),
             _ => Ok(proposal(disrupted(current.clone(), Timestamp::now()))),
         }

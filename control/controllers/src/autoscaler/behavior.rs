@@ -26,18 +26,18 @@ pub(super) struct History {
 }
 
 /// Why the replicas are not those that were proposed: the reason and the message of a condition.
-pub(super) type Restraint = (&'static str, &'static str);
+pub(super) type LimitReason = (&'static str, &'static str);
 
 /// What becomes of a proposal.
 #[derive(Debug, PartialEq)]
 pub(super) struct Verdict {
     pub(super) replicas: i32,
-    pub(super) stabilized: Option<Restraint>,
-    pub(super) limited: Option<Restraint>,
+    pub(super) stabilized: Option<LimitReason>,
+    pub(super) limited: Option<LimitReason>,
 }
 
 impl History {
-    pub(super) fn note_change(&mut self, step: i32, now: Timestamp) {
+    pub(super) fn record_change(&mut self, step: i32, now: Timestamp) {
         self.changes.push((now, step));
     }
 
@@ -205,7 +205,7 @@ mod tests {
         let steps = proposals.iter().zip(0..).map(|(proposed, turn)| {
             let now = after(now(), 15 * turn);
             let replicas = history.judge(&spec, current, *proposed, now).replicas;
-            history.note_change(replicas - current, now);
+            history.record_change(replicas - current, now);
             current = replicas;
             replicas
         });

@@ -186,7 +186,7 @@ impl Plan {
         }
         self.events
             .push(planned_event(EventType::Normal, "SuccessfulRescale", told));
-        history.note_change(
+        history.record_change(
             replicas - self.status.current_replicas.unwrap_or(0),
             self.now,
         );

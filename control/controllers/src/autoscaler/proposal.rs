@@ -186,8 +186,8 @@ impl<'a> Source<'a> {
         basis: &Basis<'_>,
     ) -> Result<(i32, MetricValueStatus), String> {
         let aim = match (self, target.average_utilization) {
-            (Self::Resource { .. }, Some(percent)) => Aim::Percent(percent.into()),
-            _ => Aim::Mean(
+            (Self::Resource { .. }, Some(percent)) => PodsTarget::Percent(percent.into()),
+            _ => PodsTarget::Mean(
                 millis(target.average_value.as_ref()).ok_or("the target has no averageValue")?,
             ),
         };
@@ -200,7 +200,7 @@ impl<'a> Source<'a> {
                     Self::Resource {
                         name, container, ..
                     },
-                    Aim::Percent(_),
+                    PodsTarget::Percent(_),
                 ) => request(pod, name, container)?,
                 _ => 0,
             };
@@ -219,11 +219,11 @@ impl<'a> Source<'a> {
                 "did not receive metrics for targeted pods (pods might be unready)".to_owned(),
             );
         }
-        if matches!(aim, Aim::Percent(_)) && measured.requests == 0 {
+        if matches!(aim, PodsTarget::Percent(_)) && measured.requests == 0 {
             return Err("the pods request none of the resource".to_owned());
         }
         let current = MetricValueStatus {
-            average_utilization: matches!(aim, Aim::Percent(_))
+            average_utilization: matches!(aim, PodsTarget::Percent(_))
                 .then(|| measured.percent().try_into().unwrap_or(i32::MAX)),
             average_value: Some(quantity(measured.mean())),
             value: None,
@@ -234,7 +234,7 @@ impl<'a> Source<'a> {
 
 /// The target of a metric of pods.
 #[derive(Clone, Copy)]
-enum Aim {
+enum PodsTarget {
     /// Of the requests.
     Percent(i128),
     /// In thousandths.
@@ -276,7 +276,7 @@ impl Sum {
     }
 }
 
-impl Aim {
+impl PodsTarget {
     fn ratio(self, sum: Sum) -> f64 {
         match self {
             Self::Percent(percent) => sum.percent() as f64 / percent as f64,

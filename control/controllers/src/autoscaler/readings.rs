@@ -104,15 +104,15 @@ impl<T: DeserializeOwned> Answers<T> {
 }
 
 impl Readers {
-    pub(super) fn asker<'a>(
+    pub(super) fn metric_reader<'a>(
         &'a self,
         context: &'a Context,
         cache: &'a Cache,
         namespace: &'a str,
         selector: &'a str,
         pods: &'a [&'a Pod],
-    ) -> Asker<'a> {
-        Asker {
+    ) -> MetricReader<'a> {
+        MetricReader {
             readers: self,
             context,
             cache,
@@ -124,7 +124,7 @@ impl Readers {
 }
 
 /// Reads metrics for one autoscaler, whose target selects `pods` by `selector`.
-pub(super) struct Asker<'a> {
+pub(super) struct MetricReader<'a> {
     readers: &'a Readers,
     context: &'a Context,
     cache: &'a Cache,
@@ -133,7 +133,7 @@ pub(super) struct Asker<'a> {
     pods: &'a [&'a Pod],
 }
 
-impl Asker<'_> {
+impl MetricReader<'_> {
     pub(super) async fn read(&self, metric: &MetricSpec) -> Result<Reading, String> {
         match Source::of(metric)? {
             Source::Resource {

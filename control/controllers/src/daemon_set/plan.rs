@@ -134,7 +134,7 @@ pub(super) fn plan(set: &DaemonSet, cache: &Cache, back_off: &mut BackOff, now: 
     planner.count(&slots);
     let pace = planner.pace();
     for slot in &slots {
-        planner.tend(slot, pace, back_off);
+        planner.plan_node(slot, pace, back_off);
     }
     planner.roll(&slots, pace);
     planner.plan.create.truncate(BURST);
@@ -214,7 +214,7 @@ impl Planner<'_> {
     }
 
     /// Gives a node the pod that it lacks, and removes those that have ended or are too many.
-    fn tend(&mut self, slot: &Slot<'_>, pace: Pace, back_off: &mut BackOff) {
+    fn plan_node(&mut self, slot: &Slot<'_>, pace: Pace, back_off: &mut BackOff) {
         if slot.fit == Fit::Unwanted {
             return self.delete(slot.pods.iter().copied());
         }

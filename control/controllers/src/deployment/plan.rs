@@ -52,7 +52,7 @@ pub(super) fn plan(deployment: &Deployment, observed: &Observed, now: Timestamp)
             again: None,
         };
     }
-    status::note_pause(deployment, noted.status.get_or_insert_default(), now);
+    status::record_pause(deployment, noted.status.get_or_insert_default(), now);
 
     let is_paused = status::is_paused(deployment);
     let is_resize = is_scaling(&sets);
@@ -173,13 +173,13 @@ fn revise(
             set.annotations.extend(annotations);
             set.min_ready_seconds = deployment.spec.min_ready_seconds;
             let name = set.name().to_owned();
-            status::note_set(deployment, status, false, &name, now);
+            status::record_set(deployment, status, false, &name, now);
         }
         None if create => {
             let mut set = Set::new(make(deployment, status.collision_count, newest), true);
             set.size = 0;
             let name = set.name().to_owned();
-            status::note_set(deployment, status, true, &name, now);
+            status::record_set(deployment, status, true, &name, now);
             sets.all.push(set);
             sets.new = Some(sets.all.len() - 1);
         }

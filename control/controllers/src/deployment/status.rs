@@ -123,7 +123,7 @@ pub(super) fn progress(
 }
 
 /// Notes that the new ReplicaSet cannot be created.
-pub(super) fn note_refusal(
+pub(super) fn record_refusal(
     deployment: &Deployment,
     status: &mut DeploymentStatus,
     message: &str,
@@ -135,7 +135,7 @@ pub(super) fn note_refusal(
 }
 
 /// Notes that a rollout was paused or resumed, so that the pause does not count as a stall.
-pub(super) fn note_pause(deployment: &Deployment, status: &mut DeploymentStatus, now: Timestamp) {
+pub(super) fn record_pause(deployment: &Deployment, status: &mut DeploymentStatus, now: Timestamp) {
     if deadline(deployment).is_none() {
         return;
     }
@@ -168,7 +168,7 @@ pub(super) fn note_pause(deployment: &Deployment, status: &mut DeploymentStatus,
 }
 
 /// Notes that the set of the current template was made or found.
-pub(super) fn note_set(
+pub(super) fn record_set(
     deployment: &Deployment,
     status: &mut DeploymentStatus,
     is_new: bool,

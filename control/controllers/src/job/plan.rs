@@ -119,7 +119,7 @@ impl Planner<'_> {
                 .filter(|pod| pods::is_tracked(pod))
                 .collect();
         } else {
-            self.note_suspension();
+            self.record_suspension();
             self.scale();
         }
         self.ledger.write(self.spec, &mut self.status);
@@ -288,7 +288,7 @@ impl Planner<'_> {
     }
 
     /// The deadline counts from the last resumption.
-    fn note_suspension(&mut self) {
+    fn record_suspension(&mut self) {
         let is_suspended = self.is_suspended();
         if is_suspended == self.condition("Suspended").is_some() {
             return;

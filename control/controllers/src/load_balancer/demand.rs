@@ -10,7 +10,7 @@ pub(super) const CONDITION: &str = "net.fairlead.io/AddressAllocated";
 
 /// Why a Service has not all the addresses it wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lack {
+pub(super) struct Shortfall {
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
@@ -119,7 +119,7 @@ pub(super) fn is_lacking(service: &Service) -> bool {
 }
 
 /// Whether it says why.
-pub(super) fn is_told(service: &Service, lack: &Lack) -> bool {
+pub(super) fn is_told(service: &Service, shortfall: &Shortfall) -> bool {
     condition(service)
-        .is_some_and(|said| said.reason == lack.reason && said.message == lack.message)
+        .is_some_and(|said| said.reason == shortfall.reason && said.message == shortfall.message)
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     demand::{
-        Family, Lack, families, ingress, is_balanced, is_lacking, is_load_balancer, is_told,
+        Family, Shortfall, families, ingress, is_balanced, is_lacking, is_load_balancer, is_told,
         prefers, requested,
     },
     sharing::Terms,
@@ -95,10 +95,13 @@ pub(super) enum Action {
         service: ObjectName,
         addresses: Vec<IpAddr>,
         taken: Vec<(IpAddr, Allocation)>,
-        lack: Option<Lack>,
+        shortfall: Option<Shortfall>,
     },
     /// Tells the Service that it gets none, and why.
-    Refuse { service: ObjectName, lack: Lack },
+    Refuse {
+        service: ObjectName,
+        shortfall: Shortfall,
+    },
     /// Takes the addresses off a Service that no longer wants any.
     Clear { service: ObjectName },
     /// Frees an address.
@@ -250,7 +253,7 @@ fn settle<'a>(
 ) -> Option<Action> {
     let mut addresses = Vec::new();
     let mut new = Vec::new();
-    let mut lack = None;
+    let mut shortfall = None;
     for family in families(service) {
         let address = match kept.iter().find(|kept| family.has(**kept)) {
             Some(kept) => Ok(*kept),
@@ -263,25 +266,25 @@ fn settle<'a>(
                 }
                 addresses.push(address);
             }
-            Err(why) => lack = lack.or(Some(why)),
+            Err(why) => shortfall = shortfall.or(Some(why)),
         }
     }
     if prefers(service) && !addresses.is_empty() {
-        lack = None;
+        shortfall = None;
     }
     let name = service.object_name();
-    match lack {
+    match shortfall {
         None if new.is_empty() && ingress(service) == addresses && !is_lacking(service) => None,
-        Some(ref lack) if ingress(service) == addresses && is_told(service, lack) => None,
-        Some(lack) if addresses.is_empty() => Some(Action::Refuse {
+        Some(ref shortfall) if ingress(service) == addresses && is_told(service, shortfall) => None,
+        Some(shortfall) if addresses.is_empty() => Some(Action::Refuse {
             service: name,
-            lack,
+            shortfall,
         }),
-        lack => Some(Action::Assign {
+        shortfall => Some(Action::Assign {
             service: name,
             addresses,
             taken: new,
-            lack,
+            shortfall,
         }),
     }
 }
@@ -291,27 +294,27 @@ fn choose(
     family: Family,
     taken: &Taken<'_>,
     pools: &[IpNetwork],
-) -> Result<IpAddr, Lack> {
-    let lack = |reason, message| Lack { reason, message };
+) -> Result<IpAddr, Shortfall> {
+    let shortfall = |reason, message| Shortfall { reason, message };
     let wanted = families(service);
     if let Some(asked) = requested(service) {
         let Ok(address) = asked.parse::<IpAddr>() else {
-            return Err(lack(
+            return Err(shortfall(
                 "InvalidAddress",
                 format!("{asked:?} is not an address"),
             ));
         };
         if !wanted.iter().any(|family| family.has(address)) {
             let message = format!("{address} is of none of the service's families");
-            return Err(lack("InvalidAddress", message));
+            return Err(shortfall("InvalidAddress", message));
         }
         if family.has(address) {
             if !pools.iter().any(|pool| is_usable(pool, address)) {
                 let message = format!("{address} is in no address pool");
-                return Err(lack("AddressNotInPool", message));
+                return Err(shortfall("AddressNotInPool", message));
             }
             if let Some(message) = taken.obstacle(address, service) {
-                return Err(lack("AddressInUse", message));
+                return Err(shortfall("AddressInUse", message));
             }
             return Ok(address);
         }
@@ -337,7 +340,7 @@ fn choose(
             } else {
                 format!("no {kind}address is free in the pools")
             };
-            lack("PoolExhausted", message)
+            shortfall("PoolExhausted", message)
         })
 }
 

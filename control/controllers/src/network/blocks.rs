@@ -18,7 +18,7 @@ use crate::pod_cidr::ranges;
 
 /// A pod that has an address of the subnet, or is to get one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lodger {
+pub(super) struct SubnetPod {
     pub(super) pod: ObjectName,
     /// Those it has said it has.
     pub(super) addresses: Vec<IpAddr>,
@@ -28,7 +28,7 @@ pub(super) struct Lodger {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Demand {
     /// The pods of each node.
-    pub(super) lodgers: BTreeMap<String, Vec<Lodger>>,
+    pub(super) subnet_pods: BTreeMap<String, Vec<SubnetPod>>,
     /// The nodes there are.
     pub(super) nodes: BTreeSet<String>,
 }
@@ -51,8 +51,8 @@ pub(super) struct Division {
 }
 
 impl Demand {
-    fn of(&self, node: &str) -> &[Lodger] {
-        self.lodgers.get(node).map_or(&[], Vec::as_slice)
+    fn of(&self, node: &str) -> &[SubnetPod] {
+        self.subnet_pods.get(node).map_or(&[], Vec::as_slice)
     }
 }
 
@@ -66,12 +66,12 @@ pub(super) fn divide(range: IpNetwork, prefix: u8, held: &[Part], demand: &Deman
     let mut free = ranges(range, prefix).filter(|part| !taken.contains(part));
     let mut left_out = BTreeMap::new();
     let mut in_want = 0_usize;
-    for (node, lodgers) in &demand.lodgers {
+    for (node, subnet_pods) in &demand.subnet_pods {
         if !demand.nodes.contains(node) {
             continue;
         }
         let mut room = room(&parts, node);
-        while room < count(lodgers) {
+        while room < count(subnet_pods) {
             let Some(range) = free.next() else { break };
             parts.push(Part {
                 range,
@@ -80,12 +80,13 @@ pub(super) fn divide(range: IpNetwork, prefix: u8, held: &[Part], demand: &Deman
             });
             room += pod_addresses(range);
         }
-        let missing = usize::try_from(count(lodgers).saturating_sub(room)).unwrap_or(usize::MAX);
+        let missing =
+            usize::try_from(count(subnet_pods).saturating_sub(room)).unwrap_or(usize::MAX);
         if missing > 0 {
             in_want += 1;
-            let waiting = lodgers.iter().rev().filter(|one| !has_any(one, range));
+            let waiting = subnet_pods.iter().rev().filter(|one| !has_any(one, range));
             let waiting = waiting.take(missing);
-            left_out.extend(waiting.map(|lodger| (lodger.pod.clone(), node.clone())));
+            left_out.extend(waiting.map(|subnet_pod| (subnet_pod.pod.clone(), node.clone())));
         }
     }
     let releasing = parts.iter().filter(|part| part.releasing).count();
@@ -100,8 +101,11 @@ pub(super) fn divide(range: IpNetwork, prefix: u8, held: &[Part], demand: &Deman
 
 /// What becomes of a part before anybody gets more; `None`: it is free.
 fn keep(part: &Part, held: &[Part], demand: &Demand) -> Option<Part> {
-    let lodgers = demand.of(&part.node);
-    if lodgers.iter().any(|lodger| has_any(lodger, part.range)) {
+    let subnet_pods = demand.of(&part.node);
+    if subnet_pods
+        .iter()
+        .any(|subnet_pod| has_any(subnet_pod, part.range))
+    {
         return Some(Part {
             releasing: false,
             ..part.clone()
@@ -113,8 +117,8 @@ fn keep(part: &Part, held: &[Part], demand: &Demand) -> Option<Part> {
     if !part.releasing {
         return Some(part.clone());
     }
-    let are_all_known = lodgers.iter().all(|one| is_told(one, part.range));
-    let is_missed = room(held, &part.node) < count(lodgers);
+    let are_all_known = subnet_pods.iter().all(|one| is_informed(one, part.range));
+    let is_missed = room(held, &part.node) < count(subnet_pods);
     (!are_all_known || is_missed).then(|| Part {
         releasing: !is_missed,
         ..part.clone()
@@ -123,10 +127,12 @@ fn keep(part: &Part, held: &[Part], demand: &Demand) -> Option<Part> {
 
 /// Whether a node would do without a part, and nobody can have an address of it that is not known yet.
 fn is_spare(part: &Part, parts: &[Part], demand: &Demand) -> bool {
-    let lodgers = demand.of(&part.node);
-    let is_free = |lodger: &Lodger| !has_any(lodger, part.range) && is_told(lodger, part.range);
+    let subnet_pods = demand.of(&part.node);
+    let is_free = |subnet_pod: &SubnetPod| {
+        !has_any(subnet_pod, part.range) && is_informed(subnet_pod, part.range)
+    };
     let others = room(parts, &part.node).saturating_sub(pod_addresses(part.range));
-    !part.releasing && others >= count(lodgers) && lodgers.iter().all(is_free)
+    !part.releasing && others >= count(subnet_pods) && subnet_pods.iter().all(is_free)
 }
 
 /// How many pods have room in what a node has.
@@ -137,18 +143,18 @@ fn room(parts: &[Part], node: &str) -> u64 {
     own.map(|part| pod_addresses(part.range)).sum()
 }
 
-fn has_any(lodger: &Lodger, range: IpNetwork) -> bool {
-    lodger.addresses.iter().any(|one| range.contains(*one))
+fn has_any(subnet_pod: &SubnetPod, range: IpNetwork) -> bool {
+    subnet_pod.addresses.iter().any(|one| range.contains(*one))
 }
 
 /// Whether a pod has said which address of the range's family it has.
-fn is_told(lodger: &Lodger, range: IpNetwork) -> bool {
-    let mut addresses = lodger.addresses.iter();
+fn is_informed(subnet_pod: &SubnetPod, range: IpNetwork) -> bool {
+    let mut addresses = subnet_pod.addresses.iter();
     addresses.any(|address| address.is_ipv4() == range.is_ipv4())
 }
 
-fn count(lodgers: &[Lodger]) -> u64 {
-    u64::try_from(lodgers.len()).unwrap_or(u64::MAX)
+fn count(subnet_pods: &[SubnetPod]) -> u64 {
+    u64::try_from(subnet_pods.len()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -188,7 +194,7 @@ mod tests {
             let (node, pods) = word.split_once(':').unwrap();
             let name = node.trim_matches(['(', ')']).to_owned();
             let pods = pods.split(',').filter(|pod| !pod.is_empty());
-            let lodger = |(index, octet): (usize, &str)| Lodger {
+            let subnet_pod = |(index, octet): (usize, &str)| SubnetPod {
                 pod: ObjectName::new("shop", format!("{name}{index}")),
                 addresses: octet
                     .parse()
@@ -196,11 +202,11 @@ mod tests {
                     .into_iter()
                     .collect(),
             };
-            let lodgers = pods.enumerate().map(lodger).collect();
+            let subnet_pods = pods.enumerate().map(subnet_pod).collect();
             if name == node {
                 demand.nodes.insert(name.clone());
             }
-            demand.lodgers.insert(name, lodgers);
+            demand.subnet_pods.insert(name, subnet_pods);
         }
         demand
     }

@@ -14,7 +14,7 @@ use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
-    blocks::{Demand, Lodger, Part, divide},
+    blocks::{Demand, Part, SubnetPod, divide},
     conditions::{Finding, set},
     pace::Pace,
 };
@@ -147,8 +147,8 @@ fn demand(cache: &Cache, subnet: &Subnet) -> Demand {
     };
     for namespace in own {
         for pod in cache.pods.in_namespace(&namespace) {
-            if let Some((node, lodger)) = lodger(pod) {
-                demand.lodgers.entry(node).or_default().push(lodger);
+            if let Some((node, subnet_pod)) = subnet_pod(pod) {
+                demand.subnet_pods.entry(node).or_default().push(subnet_pod);
             }
         }
     }
@@ -156,13 +156,13 @@ fn demand(cache: &Cache, subnet: &Subnet) -> Demand {
 }
 
 /// A pod that has ended keeps its address until it is deleted.
-fn lodger(pod: &Pod) -> Option<(String, Lodger)> {
+fn subnet_pod(pod: &Pod) -> Option<(String, SubnetPod)> {
     let node = pod_state::node(pod)?.to_owned();
-    let lodger = Lodger {
+    let subnet_pod = SubnetPod {
         pod: pod.object_name(),
         addresses: addresses_of(pod),
     };
-    has_own_address(pod).then_some((node, lodger))
+    has_own_address(pod).then_some((node, subnet_pod))
 }
 
 /// What there is of a subnet from now on, and the pods for which there is no address, with their nodes.
@@ -185,7 +185,7 @@ fn plan(subnet: &Subnet, demand: &Demand) -> (SubnetStatus, BTreeMap<ObjectName,
         left_out.extend(division.left_out);
         total = total.min(room(range, prefix));
     }
-    let used = demand.lodgers.values().map(Vec::len).sum::<usize>();
+    let used = demand.subnet_pods.values().map(Vec::len).sum::<usize>();
     status.addresses = SubnetAddresses {
         used: u64::try_from(used).unwrap_or(u64::MAX),
         total,
@@ -245,12 +245,12 @@ mod tests {
             "spec": {"vpc": "shop", "cidrs": ["10.0.0.0/29", "fd00::/64"], "blockPrefixes": {"ipv4": 30}},
         }))
         .unwrap();
-        let lodger = |index| Lodger {
+        let subnet_pod = |index| SubnetPod {
             pod: ObjectName::new("shop", format!("web-{index}")),
             addresses: Vec::new(),
         };
         let demand = Demand {
-            lodgers: [("n1".to_owned(), (0..pods).map(lodger).collect())].into(),
+            subnet_pods: [("n1".to_owned(), (0..pods).map(subnet_pod).collect())].into(),
             nodes: ["n1".to_owned()].into(),
         };
         let (status, left_out) = plan(&subnet, &demand);

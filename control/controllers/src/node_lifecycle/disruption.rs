@@ -60,13 +60,13 @@ impl Count {
 
 /// How many nodes are ready. In an outage every node asks, so it follows changes instead of counting anew.
 #[derive(Default)]
-pub(super) struct Census {
+pub(super) struct ReadyCounts {
     counted: Table<Node>,
     everywhere: Count,
     zones: HashMap<Zone, Count>,
 }
 
-impl Census {
+impl ReadyCounts {
     pub(super) fn follow(&mut self, nodes: &Table<Node>) {
         let before = std::mem::replace(&mut self.counted, nodes.clone());
         for (_, then, now) in nodes.since(&before) {
@@ -98,10 +98,10 @@ pub(super) enum Pods {
 }
 
 /// Judges a node that is not ready among all nodes.
-pub(super) fn plan(node: &Node, census: &Census, rates: &EvictionRates) -> Pods {
-    let here = census.zones.get(&Zone::of(node));
+pub(super) fn plan(node: &Node, ready_counts: &ReadyCounts, rates: &EvictionRates) -> Pods {
+    let here = ready_counts.zones.get(&Zone::of(node));
     let here = here.copied().unwrap_or_default();
-    if census.everywhere.is_all_down() {
+    if ready_counts.everywhere.is_all_down() {
         return Pods::Stay;
     }
     // A whole zone may lose its power; the others are there to take its pods.
@@ -184,14 +184,14 @@ mod tests {
         ready.chain(not_ready).collect()
     }
 
-    /// Replaces all nodes that the census knows.
-    fn recount(census: &mut Census, nodes: &[Node]) {
+    /// Replaces all nodes in the counts.
+    fn recount(ready_counts: &mut ReadyCounts, nodes: &[Node]) {
         let mut table = Table::default();
         for (number, node) in nodes.iter().enumerate() {
             let name = ObjectName::cluster(number.to_string());
             table.set(name, Some(node.clone().into()));
         }
-        census.follow(&table);
+        ready_counts.follow(&table);
     }
 
     fn every(seconds: u64) -> Pods {
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn pods_leave_by_how_much_of_the_zone_is_down() {
-        let mut census = Census::default();
+        let mut ready_counts = ReadyCounts::default();
         // (zone a: ready, not ready; zone b likewise; what becomes of the pods of one in a)
         for (a, b, expected) in [
             ((0, 1), (0, 0), Pods::Stay),
@@ -225,8 +225,8 @@ mod tests {
             ((9, 1), (1, 9), every(10)),
         ] {
             let all = [nodes("a", a.0, a.1), nodes("b", b.0, b.1)].concat();
-            recount(&mut census, &all);
-            let found = plan(&node("a", false), &census, &EvictionRates::default());
+            recount(&mut ready_counts, &all);
+            let found = plan(&node("a", false), &ready_counts, &EvictionRates::default());
             assert_eq!(found, expected, "a: {a:?}, b: {b:?}");
         }
     }
@@ -239,10 +239,10 @@ mod tests {
         let mut all = nodes("a", 3, 1);
         all.extend(std::iter::repeat_n(edge.clone(), 20));
         let rates = EvictionRates::default();
-        let mut census = Census::default();
+        let mut ready_counts = ReadyCounts::default();
         for nodes in [&all[..], &all[all.len() - 1..]] {
-            recount(&mut census, nodes);
-            assert_eq!(plan(&edge, &census, &rates), every(10));
+            recount(&mut ready_counts, nodes);
+            assert_eq!(plan(&edge, &ready_counts, &rates), every(10));
         }
     }
 

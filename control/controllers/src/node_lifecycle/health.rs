@@ -27,7 +27,7 @@ pub(super) enum Health {
 
 /// What becomes of the taint by which pods leave a node that is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Leaving {
+pub(super) enum TaintChange {
     /// It is set.
     Begins,
     /// It stays as it is, there or not.
@@ -63,11 +63,11 @@ pub(super) fn is_left(node: &Node) -> bool {
 }
 
 /// Brings conditions and taints in line with a node's health. Taints of others stay.
-pub(super) fn apply(node: &mut Node, health: Health, leaving: Leaving, now: Timestamp) {
+pub(super) fn apply(node: &mut Node, health: Health, leaving: TaintChange, now: Timestamp) {
     let is_left = match leaving {
-        Leaving::Begins => true,
-        Leaving::Unchanged => is_left(node),
-        Leaving::Ends => false,
+        TaintChange::Begins => true,
+        TaintChange::Unchanged => is_left(node),
+        TaintChange::Ends => false,
     };
     if health == Health::Unreachable {
         let status = node.status.get_or_insert_default();
@@ -183,7 +183,12 @@ mod tests {
                 health,
                 "{ready} {is_lease_over}"
             );
-            apply(&mut node, health, Leaving::Begins, Timestamp::UNIX_EPOCH);
+            apply(
+                &mut node,
+                health,
+                TaintChange::Begins,
+                Timestamp::UNIX_EPOCH,
+            );
             let expected: Vec<_> = expected
                 .into_iter()
                 .flat_map(|key| {
@@ -203,7 +208,7 @@ mod tests {
         apply(
             &mut node,
             Health::Unreachable,
-            Leaving::Begins,
+            TaintChange::Begins,
             Timestamp::UNIX_EPOCH,
         );
         let status = node.status.as_ref().unwrap().conditions.as_ref().unwrap()[0]
@@ -213,7 +218,7 @@ mod tests {
         apply(
             &mut node,
             Health::Ready,
-            Leaving::Unchanged,
+            TaintChange::Unchanged,
             Timestamp::UNIX_EPOCH,
         );
         assert_eq!(taints(&node), []);
@@ -231,20 +236,24 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         let steps = [
-            (Health::NotReady, Leaving::Unchanged, &["NoSchedule"][..]),
             (
                 Health::NotReady,
-                Leaving::Begins,
+                TaintChange::Unchanged,
+                &["NoSchedule"][..],
+            ),
+            (
+                Health::NotReady,
+                TaintChange::Begins,
                 &["NoSchedule", "NoExecute"],
             ),
             // Whoever was told stays told, whatever keeps the node from being ready.
             (
                 Health::Unreachable,
-                Leaving::Unchanged,
+                TaintChange::Unchanged,
                 &["NoSchedule", "NoExecute"],
             ),
-            (Health::Unreachable, Leaving::Ends, &["NoSchedule"]),
-            (Health::Ready, Leaving::Unchanged, &[]),
+            (Health::Unreachable, TaintChange::Ends, &["NoSchedule"]),
+            (Health::Ready, TaintChange::Unchanged, &[]),
         ];
         for (health, leaving, effects) in steps {
             assert_eq!(apply(health, leaving), effects, "{health:?} {leaving:?}");

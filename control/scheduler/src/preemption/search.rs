@@ -5,17 +5,17 @@
 
 use super::{Budget, Preemption, lower};
 use crate::{
-    cluster::{Applicant, Cluster},
+    cluster::{Cluster, PendingPod},
     filter,
-    node_info::{NodeInfo, Resident},
+    node_info::{NodeInfo, PodInfo},
 };
 
 /// A pod that may leave, and whether a budget protects it.
-type Candidate<'a> = (&'a Resident, bool);
+type Candidate<'a> = (&'a PodInfo, bool);
 
 /// What stays the same from node to node.
 pub(super) struct Search<'a> {
-    pub(super) applicant: &'a Applicant<'a>,
+    pub(super) pending_pod: &'a PendingPod<'a>,
     pub(super) budgets: &'a [Budget],
     /// Runs all filters.
     pub(super) passes_all: &'a dyn Fn(&Cluster, &NodeInfo) -> bool,
@@ -30,7 +30,7 @@ impl Search<'_> {
         if !self.passes_own(&emptied) {
             return None;
         }
-        let mut removed: Vec<Resident> = lower(info, self.applicant).cloned().collect();
+        let mut removed: Vec<PodInfo> = lower(info, self.pending_pod).cloned().collect();
         removed.sort_by(|one, other| one.standing.rank().cmp(&other.standing.rank()));
         let victims = self.victims(
             cluster,
@@ -51,15 +51,15 @@ impl Search<'_> {
                 violations,
             }
         });
-        for resident in removed {
-            cluster.set(&resident.standing.uid.clone(), &node, resident);
+        for pod_info in removed {
+            cluster.set(&pod_info.standing.uid.clone(), &node, pod_info);
         }
         found
     }
 
     /// Whether the filters pass that look only at the node and its pods.
     fn passes_own(&self, info: &NodeInfo) -> bool {
-        filter::refusal(self.applicant.pod, &self.applicant.resident, info).is_none()
+        filter::refusal(self.pending_pod.pod, &self.pending_pod.pod_info, info).is_none()
     }
 
     fn victims<'r>(
@@ -93,12 +93,12 @@ impl Search<'_> {
 }
 
 fn take_off(cluster: &mut Cluster, candidates: &[Candidate<'_>]) {
-    for (resident, _) in candidates {
-        cluster.remove(&resident.standing.uid);
+    for (pod_info, _) in candidates {
+        cluster.remove(&pod_info.standing.uid);
     }
 }
 
-/// Puts back each candidate with which the applicant still `fits`, and returns the others.
+/// Puts back each candidate with which the pending pod still `fits`, and returns the others.
 fn reprieve<'r>(
     cluster: &mut Cluster,
     node: &str,
@@ -106,22 +106,22 @@ fn reprieve<'r>(
     fits: impl Fn(&Cluster) -> bool,
 ) -> Vec<Candidate<'r>> {
     let mut victims = Vec::new();
-    for &(resident, is_protected) in candidates {
-        cluster.set(&resident.standing.uid, node, resident.clone());
+    for &(pod_info, is_protected) in candidates {
+        cluster.set(&pod_info.standing.uid, node, pod_info.clone());
         if !fits(cluster) {
-            cluster.remove(&resident.standing.uid);
-            victims.push((resident, is_protected));
+            cluster.remove(&pod_info.standing.uid);
+            victims.push((pod_info, is_protected));
         }
     }
     victims
 }
 
 /// The pods that a budget protects come first, and those that are leaving anyway come last.
-fn in_order_of_reprieve<'a>(residents: &'a [Resident], budgets: &[Budget]) -> Vec<Candidate<'a>> {
+fn in_order_of_reprieve<'a>(pod_infos: &'a [PodInfo], budgets: &[Budget]) -> Vec<Candidate<'a>> {
     let mut left: Vec<i64> = budgets.iter().map(|budget| budget.allowed).collect();
     let mut ordered = Vec::new();
-    for resident in residents {
-        let peer = &resident.peer;
+    for pod_info in pod_infos {
+        let peer = &pod_info.peer;
         let mut is_protected = false;
         for (budget, left) in budgets.iter().zip(&mut left) {
             if !peer.is_terminating
@@ -132,9 +132,9 @@ fn in_order_of_reprieve<'a>(residents: &'a [Resident], budgets: &[Budget]) -> Ve
                 is_protected |= *left < 0;
             }
         }
-        ordered.push((resident, is_protected));
+        ordered.push((pod_info, is_protected));
     }
-    ordered.sort_by_key(|(resident, is_protected)| (!is_protected, resident.peer.is_terminating));
+    ordered.sort_by_key(|(pod_info, is_protected)| (!is_protected, pod_info.peer.is_terminating));
     ordered
 }
 
@@ -169,19 +169,19 @@ mod tests {
                 cluster.set(
                     &name,
                     "n1",
-                    Resident::new(&pod(&name, &[sized(priority, 1)])),
+                    PodInfo::new(&pod(&name, &[sized(priority, 1)])),
                 );
             }
             let (urgent, namespaces, builds) =
                 (pod("urgent", &patches), Table::default(), Cell::new(0));
             let (needs, profile) = Default::default();
-            let applicant = Applicant::new(&urgent, None, &namespaces, &needs, &profile);
+            let pending_pod = PendingPod::new(&urgent, None, &namespaces, &needs, &profile);
             let search = Search {
-                applicant: &applicant,
+                pending_pod: &pending_pod,
                 budgets: &[],
                 passes_all: &|cluster, info| {
                     builds.set(builds.get() + 1);
-                    cluster.filter(&applicant)(info).is_none()
+                    cluster.filter(&pending_pod)(info).is_none()
                 },
             };
             let found = search.on_node(&mut cluster, "n1".to_owned());

@@ -15,7 +15,7 @@ impl State {
             Needs::of(pod, cache),
             Profile::default(),
         );
-        self.place(&Applicant::new(
+        self.place(&PendingPod::new(
             pod,
             supply.as_ref(),
             &cache.namespaces,

@@ -4,11 +4,11 @@ use tracing::warn;
 
 use super::{
     Record,
+    contents::LogContents,
     disk::Step,
     frame::{self, Found},
     segment::{MAGIC, Segment, header},
-    segments::{Carry, Last, Segments},
-    tail::Tail,
+    segments::{Last, SegmentPreamble, Segments},
 };
 use crate::{Keys, OpenError, codec, encryption::Seal};
 
@@ -17,7 +17,7 @@ pub(super) fn read(
     dir: &Path,
     segment_bytes: u64,
     keys: &Keys,
-) -> Result<(Tail, Segments, Vec<Step>), OpenError> {
+) -> Result<(LogContents, Segments, Vec<Step>), OpenError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
         move |source| OpenError::Io { path, source }
@@ -28,15 +28,15 @@ pub(super) fn read(
     }
 
     let first = found.first().map(|segment| segment.path.clone());
-    let mut tail = Tail::default();
-    let mut carry = Carry::default();
+    let mut contents = LogContents::default();
+    let mut preamble = SegmentPreamble::default();
     let mut full = Vec::new();
     let mut last = None;
     let mut found = found.into_iter().peekable();
     while let Some(mut segment) = found.next() {
         let is_last = found.peek().is_none();
         let bytes = fs::read(&segment.path).map_err(failed(&segment.path))?;
-        let mut own = Carry::default();
+        let mut own = SegmentPreamble::default();
         let seal = keys.seal_of(&segment.path, &bytes)?;
         let end = replay(
             &mut segment,
@@ -44,8 +44,8 @@ pub(super) fn read(
             seal.as_ref(),
             is_last,
             &mut |record| {
-                tail.apply(record);
-                carry.take(record);
+                contents.apply(record);
+                preamble.take(record);
                 own.take(record);
             },
         )?;
@@ -65,15 +65,15 @@ pub(super) fn read(
             seal,
         });
     }
-    if let (Some(index), Some(path)) = (tail.gap(), first) {
+    if let (Some(index), Some(path)) = (contents.gap(), first) {
         return Err(OpenError::DamagedLog {
             path,
             offset: 0,
             reason: format!("entry {index} is missing from the log"),
         });
     }
-    let (segments, steps) = Segments::resume(dir, full, last, carry, segment_bytes, keys);
-    Ok((tail, segments, steps))
+    let (segments, steps) = Segments::resume(dir, full, last, preamble, segment_bytes, keys);
+    Ok((contents, segments, steps))
 }
 
 /// Hands out a segment's records; returns where its good part ends, 0 if it has none.

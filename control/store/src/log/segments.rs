@@ -29,7 +29,7 @@ pub(super) struct Segments {
     end: u64,
     /// Size at which the current segment is full.
     segment_bytes: u64,
-    carry: Carry,
+    preamble: SegmentPreamble,
     keys: Keys,
     /// The current segment's cipher, if the segment is encrypted.
     seal: Option<Seal>,
@@ -37,7 +37,7 @@ pub(super) struct Segments {
 
 /// What a new segment repeats, so that the ones before it can go.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Carry {
+pub(super) struct SegmentPreamble {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
@@ -52,18 +52,18 @@ pub(super) struct Last {
     /// Bytes behind that.
     pub(super) torn: u64,
     /// What it says itself of what segments repeat.
-    pub(super) own: Carry,
+    pub(super) own: SegmentPreamble,
     pub(super) seal: Option<Seal>,
 }
 
 impl Segments {
-    /// Goes on with what was found, where all segments together say `carry`. The steps mend what a
+    /// Goes on with what was found, where all segments together say `preamble`. The steps mend what a
     /// crash left; nothing else may be written before them.
     pub(super) fn resume(
         dir: &Path,
         full: Vec<Segment>,
         last: Option<Last>,
-        carry: Carry,
+        preamble: SegmentPreamble,
         segment_bytes: u64,
         keys: &Keys,
     ) -> (Self, Vec<Step>) {
@@ -73,7 +73,7 @@ impl Segments {
             current: Segment::at(dir, 1),
             end: 0,
             segment_bytes,
-            carry,
+            preamble,
             keys: keys.clone(),
             seal: None,
         };
@@ -94,8 +94,8 @@ impl Segments {
             steps.extend([Step::Cut(last.end), Step::Sync]);
         }
         // Versions before this one made a segment first and repeated these in it afterwards.
-        if last.own != segments.carry {
-            let carried = segments.carry.records();
+        if last.own != segments.preamble {
+            let carried = segments.preamble.records();
             let frame = segments.frame(&carried);
             steps.extend([Step::Append(frame), Step::Sync]);
         }
@@ -133,7 +133,7 @@ impl Segments {
         self.seal = self.keys.new_seal();
         let mut bytes = header(self.seal.as_ref()).to_vec();
         self.end = bytes.len() as u64;
-        let carried = self.carry.records();
+        let carried = self.preamble.records();
         for records in [&carried[..], records] {
             if !records.is_empty() {
                 bytes.append(&mut self.frame(records));
@@ -156,7 +156,7 @@ impl Segments {
         let mut payload = Vec::new();
         for record in records {
             payload = codec::encode_onto(record, payload);
-            self.carry.take(record);
+            self.preamble.take(record);
             if let Record::Entry(entry) = record {
                 self.current.last_index = self.current.last_index.max(Some(entry.log_id.index));
             }
@@ -176,7 +176,7 @@ impl Segments {
     /// Removes full segments all of whose entries are purged, oldest first and without a gap: a
     /// later one may hold the record that truncated an earlier one's entries.
     fn remove_purged(&mut self) -> Vec<Step> {
-        let purged = self.carry.purged.map(|purged| purged.index);
+        let purged = self.preamble.purged.map(|purged| purged.index);
         let gone = self
             .full
             .iter()
@@ -194,7 +194,7 @@ impl Segments {
     }
 }
 
-impl Carry {
+impl SegmentPreamble {
     /// Takes in the next record.
     pub(super) fn take(&mut self, record: &Record) {
         match record {

@@ -18,10 +18,10 @@ use tokio::sync::oneshot;
 
 use super::{
     Record,
+    contents::LogContents,
     disk::Disk,
     recovery,
     reseal::reseal,
-    tail::Tail,
     writer::{Done, Job, Writer},
 };
 use crate::{
@@ -35,7 +35,7 @@ const MESSAGE_BYTES: usize = 2 << 20;
 /// The log as openraft uses it, to write and to read. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
-    tail: Arc<RwLock<Tail>>,
+    contents: Arc<RwLock<LogContents>>,
     writer: Arc<WriterThread>,
 }
 
@@ -54,13 +54,13 @@ impl Log {
             source,
         };
         fs::create_dir_all(dir).map_err(failed)?;
-        let (tail, segments, disk) = loop {
-            let (tail, segments, mending) = recovery::read(dir, segment_bytes, keys)?;
+        let (contents, segments, disk) = loop {
+            let (contents, segments, mending) = recovery::read(dir, segment_bytes, keys)?;
             let mut disk = Disk::of(dir);
             disk.perform(&mending).map_err(failed)?;
             // Rewriting moves the frames, so the log is read once more.
             if !reseal(dir, keys)? {
-                break (tail, segments, disk);
+                break (contents, segments, disk);
             }
         };
         let writer = Writer::new(segments, disk);
@@ -74,20 +74,20 @@ impl Log {
             thread: Mutex::new(Some(thread)),
         };
         Ok(Self {
-            tail: Arc::new(RwLock::new(tail)),
+            contents: Arc::new(RwLock::new(contents)),
             writer: Arc::new(writer),
         })
     }
 
     /// The last entry that is only in a snapshot.
     pub(crate) fn purged(&self) -> Option<LogId> {
-        self.tail().purged
+        self.contents().purged
     }
 
     /// Whether this member never voted and never had an entry.
     pub(crate) fn is_pristine(&self) -> bool {
-        let tail = self.tail();
-        tail.vote.is_none() && tail.last().is_none()
+        let contents = self.contents();
+        contents.vote.is_none() && contents.last().is_none()
     }
 
     /// Writes what is left and stops; the log can then be opened again.
@@ -95,14 +95,19 @@ impl Log {
         self.writer.stop();
     }
 
-    fn tail(&self) -> RwLockReadGuard<'_, Tail> {
-        self.tail.read().expect("nobody panics with the lock held")
+    fn contents(&self) -> RwLockReadGuard<'_, LogContents> {
+        self.contents
+            .read()
+            .expect("nobody panics with the lock held")
     }
 
     /// Shows records to readers at once, and queues them for the disk.
     fn put(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
-        let mut tail = self.tail.write().expect("nobody panics with the lock held");
-        records.iter().for_each(|record| tail.apply(record));
+        let mut contents = self
+            .contents
+            .write()
+            .expect("nobody panics with the lock held");
+        records.iter().for_each(|record| contents.apply(record));
         // Under the lock, so that the disk sees the order that readers see.
         self.writer.send(Job { records, done })
     }
@@ -150,15 +155,15 @@ impl RaftLogReader<TypeConfig> for Log {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<LogEntry>> {
-        Ok(self.tail().range(range))
+        Ok(self.contents().range(range))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        Ok(self.tail().range_up_to(start, end, MESSAGE_BYTES))
+        Ok(self.contents().range_up_to(start, end, MESSAGE_BYTES))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.tail().vote)
+        Ok(self.contents().vote)
     }
 }
 
@@ -166,10 +171,10 @@ impl RaftLogStorage<TypeConfig> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let tail = self.tail();
+        let contents = self.contents();
         Ok(LogState {
-            last_purged_log_id: tail.purged,
-            last_log_id: tail.last(),
+            last_purged_log_id: contents.purged,
+            last_log_id: contents.last(),
         })
     }
 
@@ -189,7 +194,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.tail().committed)
+        Ok(self.contents().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>

@@ -109,7 +109,7 @@ impl Batch {
     }
 
     fn add(&mut self, job: Job) -> usize {
-        let bytes = job.records.iter().map(super::tail::record_size).sum();
+        let bytes = job.records.iter().map(super::contents::record_size).sum();
         self.records.extend(job.records);
         if !matches!(job.done, Done::Nobody) {
             self.waiting.push(job.done);

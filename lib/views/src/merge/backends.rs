@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
-use super::answers::{OnNode, by_node, resolve_local};
+use super::replies::{OnNode, by_node, resolve_local};
 use crate::services::{Backend, BackendState, Mode, Owner, Rates, ServiceBackend, Totals};
 
-/// One backend across all nodes. Counters are sums; the other fields come from the first answer.
+/// One backend across all nodes. Counters are sums; the other fields come from the first reply.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergedBackend {
     /// The cluster-wide id.
@@ -82,9 +82,9 @@ pub struct BackendOnNode {
 }
 
 /// Lists each backend once, sorted by service name and id.
-pub fn backends(answers: Vec<OnNode<Vec<ServiceBackend>>>) -> Vec<MergedBackend> {
+pub fn backends(replies: Vec<OnNode<Vec<ServiceBackend>>>) -> Vec<MergedBackend> {
     let mut merged: BTreeMap<_, MergedBackend> = BTreeMap::new();
-    for OnNode { body, node } in by_node(answers) {
+    for OnNode { body, node } in by_node(replies) {
         let ServiceBackend { backend, owner } = body;
         merged
             .entry((owner.service.clone(), backend.id))

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::answers::{OnNode, by_node};
 use super::backends::MergedBackend;
+use super::replies::{OnNode, by_node};
 use crate::services::{Backend, Frontend, Scope, Service, ServiceSpec, ServiceStats, SlotCounts};
 use crate::values::NameOrNumber;
 
@@ -13,7 +13,7 @@ use crate::values::NameOrNumber;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MergedService {
-    /// The identity and settings, from the first answer.
+    /// The identity and settings, from the first reply.
     #[serde(flatten)]
     pub spec: ServiceSpec,
     /// The frontends of all nodes. A node port appears once per node address.
@@ -57,9 +57,9 @@ pub struct TableOnNode {
 }
 
 /// Lists each service once, sorted by name and id.
-pub fn services(answers: Vec<OnNode<Vec<Service>>>) -> Vec<MergedService> {
+pub fn services(replies: Vec<OnNode<Vec<Service>>>) -> Vec<MergedService> {
     let mut merged = BTreeMap::new();
-    for OnNode { body, node } in by_node(answers) {
+    for OnNode { body, node } in by_node(replies) {
         let key = (body.spec.name.clone(), body.spec.id);
         let service = merged.entry(key).or_insert_with(|| MergedService {
             spec: body.spec,

@@ -248,7 +248,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::examples::answer;
+    use crate::examples::reply;
 
     /// A pod in the VPC `shop`.
     fn tenant(addresses: &[&str]) -> Pod {
@@ -289,7 +289,7 @@ mod tests {
             endpoint("bank/web", 3, "bank"),
             endpoint("shop/web", 7, "shop")
         ]);
-        let endpoints = answer::<query::Endpoints>(endpoints).body;
+        let endpoints = reply::<query::Endpoints>(endpoints).body;
         assert_eq!(vpc_of(&endpoints, "shop/web"), tenant(&[]).vpc);
         assert_eq!(vpc_of(&endpoints, "shop/other"), None);
     }
@@ -301,7 +301,7 @@ mod tests {
             json!({"id": id, "frontends": [frontend]})
         };
         let services = json!([service(1, "10.96.0.5"), service(2, "fd00:b::5")]);
-        let services = answer::<query::Services>(services).body;
+        let services = reply::<query::Services>(services).body;
         let found = |vni, address, port| {
             answering(&services, vni, address, port).map(|service| service.spec.id)
         };

@@ -11,7 +11,7 @@ use crate::kernel::netns;
 use crate::{Error, pod_network};
 
 /// The timeout for connecting within this machine.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Dataplane {
     /// Whether this node's pods reach `at`, an address of the node. Only the host's firewall can
@@ -32,5 +32,8 @@ impl Dataplane {
 }
 
 async fn is_answered(at: SocketAddr) -> bool {
-    matches!(timeout(PATIENCE, TcpStream::connect(at)).await, Ok(Ok(_)))
+    matches!(
+        timeout(CONNECT_TIMEOUT, TcpStream::connect(at)).await,
+        Ok(Ok(_))
+    )
 }

@@ -372,7 +372,7 @@ fn link_that_was_lost_comes_back_with_the_same_address() {
 }
 
 #[test]
-fn way_to_a_node_is_resolved_and_follows_its_address() {
+fn path_to_a_node_is_resolved_and_follows_its_address() {
     let Some(fixture) = Fixture::new() else {
         return;
     };

@@ -75,36 +75,36 @@ impl Dataplane {
         let state = || lock(&self.state);
         let count = |is_wanted: bool| is_wanted.then(|| flows::connections(tables)).transpose();
         match View::from_name(name).ok_or_else(unknown)? {
-            View::Services => answer(params, |query: &query::Services| {
+            View::Services => reply(params, |query: &query::Services| {
                 let (connections, rates) = (count(query.connections.is_some())?, self.rates());
                 services::services(&state(), &rates, connections.as_ref(), query)
             }),
-            View::Backends => answer(params, |query: &query::Backends| {
+            View::Backends => reply(params, |query: &query::Backends| {
                 let (connections, rates) = (count(query.connections.is_some())?, self.rates());
                 services::backends(&state(), &rates, connections.as_ref(), query)
             }),
-            View::Flows => answer(params, |query| {
+            View::Flows => reply(params, |query| {
                 let gathered = flows::Gathered::read(tables, query)?;
                 Ok(flows::flows(&state(), clock, gathered, query))
             }),
-            View::Drops => answer(params, |_: &query::Drops| drops::drops(&state(), clock)),
-            View::Samples => answer(params, |query| drops::samples(&state(), clock, query)),
-            View::Counters => answer(params, |_: &query::Counters| drops::counters(&state())),
-            View::Routes => answer(params, |query| network::routes(&state(), query)),
-            View::Route => answer(params, |query| route::route(&state(), query)),
-            View::Vpcs => answer(params, |_: &query::Vpcs| Ok(vpcs::vpcs(&state()))),
-            View::Subnets => answer(params, |_: &query::Subnets| Ok(vpcs::subnets(&state()))),
-            View::Nat => answer(params, |_: &query::Nat| Ok(vpcs::nat(&state()))),
-            View::Nodes => answer(params, |_: &query::Nodes| Ok(network::nodes(&state()))),
-            View::Endpoints => answer(params, |_: &query::Endpoints| network::endpoints(&state())),
-            View::Policies => answer(params, |query| {
+            View::Drops => reply(params, |_: &query::Drops| drops::drops(&state(), clock)),
+            View::Samples => reply(params, |query| drops::samples(&state(), clock, query)),
+            View::Counters => reply(params, |_: &query::Counters| drops::counters(&state())),
+            View::Routes => reply(params, |query| network::routes(&state(), query)),
+            View::Route => reply(params, |query| route::route(&state(), query)),
+            View::Vpcs => reply(params, |_: &query::Vpcs| Ok(vpcs::vpcs(&state()))),
+            View::Subnets => reply(params, |_: &query::Subnets| Ok(vpcs::subnets(&state()))),
+            View::Nat => reply(params, |_: &query::Nat| Ok(vpcs::nat(&state()))),
+            View::Nodes => reply(params, |_: &query::Nodes| Ok(network::nodes(&state()))),
+            View::Endpoints => reply(params, |_: &query::Endpoints| network::endpoints(&state())),
+            View::Policies => reply(params, |query| {
                 Ok(policies::policies(&state(), node_name, query))
             }),
-            View::Status => answer(params, |_: &query::Status| {
+            View::Status => reply(params, |_: &query::Status| {
                 status::status(&state(), node_name, self.attachments())
             }),
-            View::Trace => answer(params, |query| self.trace(query)),
-            View::Events => answer(params, |query| self.events(query)),
+            View::Trace => reply(params, |query| self.trace(query)),
+            View::Events => reply(params, |query| self.events(query)),
             // Other parts of the agent answer these views. A standalone balancer lacks them.
             View::Dns | View::Images => Err(unknown()),
         }
@@ -229,10 +229,10 @@ impl Dataplane {
     }
 }
 
-/// Parses a query, builds its answer, and serializes it after `build` has released the lock.
-fn answer<Q: Query>(
+/// Parses a query, builds its reply, and serializes it after `build` has released the lock.
+fn reply<Q: Query>(
     params: &Value,
-    build: impl FnOnce(&Q) -> Result<Q::Answer, Error>,
+    build: impl FnOnce(&Q) -> Result<Q::Reply, Error>,
 ) -> Result<Value, Error> {
-    build(&Q::from_params(params)).map(|answer| json!(answer))
+    build(&Q::from_params(params)).map(|reply| json!(reply))
 }

@@ -4,11 +4,11 @@ use std::net::Ipv6Addr;
 
 use fairlead_dataplane_common::{checksum, protocol};
 
-use super::{Carried, Decoder, protocol_name, verdict};
+use super::{Decoder, PseudoHeader, protocol_name, verdict};
 
 impl Decoder<'_> {
     /// RFC 9293 §3.1.
-    pub(super) fn tcp(&mut self, at: usize, carried: &Carried, is_whole: bool) -> Option<()> {
+    pub(super) fn tcp(&mut self, at: usize, carried: &PseudoHeader, is_whole: bool) -> Option<()> {
         const FLAGS: [&str; 8] = ["FIN", "SYN", "RST", "PSH", "ACK", "URG", "ECE", "CWR"];
         let header: [u8; 20] = self.bytes(at)?;
         let word = |index: usize| u16::from_be_bytes([header[index], header[index + 1]]);
@@ -54,7 +54,7 @@ impl Decoder<'_> {
     }
 
     /// RFC 768. Also decodes VXLAN and GUE payloads.
-    pub(super) fn udp(&mut self, at: usize, carried: &Carried, is_whole: bool) -> Option<()> {
+    pub(super) fn udp(&mut self, at: usize, carried: &PseudoHeader, is_whole: bool) -> Option<()> {
         let header: [u8; 8] = self.bytes(at)?;
         let word = |index: usize| u16::from_be_bytes([header[index], header[index + 1]]);
         let mut fields = vec![
@@ -114,7 +114,7 @@ impl Decoder<'_> {
     }
 
     /// RFC 792.
-    pub(super) fn icmp(&mut self, at: usize, carried: &Carried, is_whole: bool) -> Option<()> {
+    pub(super) fn icmp(&mut self, at: usize, carried: &PseudoHeader, is_whole: bool) -> Option<()> {
         let header: [u8; 8] = self.bytes(at)?;
         let (kind, code) = (header[0], header[1]);
         let rest = [4, 6].map(|i: usize| u16::from_be_bytes([header[i], header[i + 1]]));
@@ -147,7 +147,12 @@ impl Decoder<'_> {
     }
 
     /// RFC 4443, and neighbour discovery (RFC 4861).
-    pub(super) fn icmpv6(&mut self, at: usize, carried: &Carried, is_whole: bool) -> Option<()> {
+    pub(super) fn icmpv6(
+        &mut self,
+        at: usize,
+        carried: &PseudoHeader,
+        is_whole: bool,
+    ) -> Option<()> {
         let header: [u8; 8] = self.bytes(at)?;
         let (kind, code) = (header[0], header[1]);
         let rest = [4, 6].map(|i: usize| u16::from_be_bytes([header[i], header[i + 1]]));

@@ -360,7 +360,7 @@ impl Links {
     /// Records, in the pin directory, that the interface must not run XDP.
     pub fn give_up_xdp(&self, ifindex: u32) -> Result<(), Error> {
         let path = self.mark_of(ifindex);
-        fs::create_dir_all(&path).map_err(of("note the end of", &path))
+        fs::create_dir_all(&path).map_err(of("record the end of", &path))
     }
 
     fn mark_of(&self, ifindex: u32) -> PathBuf {

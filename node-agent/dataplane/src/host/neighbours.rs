@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_plan::Mac;
-use fairlead_plan::local::Way;
+use fairlead_plan::local::NodePath;
 use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
@@ -38,7 +38,7 @@ pub(crate) type Wanted = watch::Receiver<Arc<BTreeSet<IpAddr>>>;
 pub(crate) async fn follow(
     netlink: Netlink,
     mut wanted: Wanted,
-    found: impl Fn(IpAddr, Way) + Send,
+    found: impl Fn(IpAddr, NodePath) + Send,
 ) -> std::io::Result<()> {
     let mut changes = netlink::neighbour_changes()?;
     let mut monitor = Monitor::open()?;
@@ -58,7 +58,7 @@ pub(crate) async fn follow(
             _ = refresh.tick() => true,
             () = sleep_until(looked + PAUSE), if is_changed => true,
             changes = monitor.next() => {
-                is_changed |= changes?.iter().any(may_change_ways);
+                is_changed |= changes?.iter().any(may_change_paths);
                 continue;
             }
             change = changes.next() => {
@@ -83,7 +83,7 @@ pub(crate) async fn follow(
             (Ok(fresh), Ok(table)) => (fresh, table),
             (Err(error), _) | (_, Err(error)) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::warn!(error, "looking up ways failed");
+                tracing::warn!(error, "looking up paths failed");
                 routes = Routes::default();
                 continue;
             }
@@ -103,7 +103,7 @@ pub(crate) async fn follow(
     }
 }
 
-fn may_change_ways(change: &Change) -> bool {
+fn may_change_paths(change: &Change) -> bool {
     match change {
         Change::Link | Change::Address | Change::Route | Change::Anything => true,
         // Another socket reports neighbours in detail. The agent's own routes lead only to pods.
@@ -157,16 +157,16 @@ fn tell(
     behind: &BTreeMap<IpAddr, u32>,
     hop: &NextHop,
     mac: Option<Mac>,
-    found: &impl Fn(IpAddr, Way),
+    found: &impl Fn(IpAddr, NodePath),
 ) {
     for (address, mtu) in behind {
-        let way = Way {
+        let path = NodePath {
             interface: hop.interface,
             mtu: *mtu,
             mac,
             direct: hop.address == *address,
         };
-        found(*address, way);
+        found(*address, path);
     }
 }
 

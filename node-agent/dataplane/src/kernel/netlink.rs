@@ -72,20 +72,20 @@ impl Netlink {
     async fn list(
         &self,
         handle: &Handle,
-        question: RouteNetlinkMessage,
+        message: RouteNetlinkMessage,
     ) -> Result<Vec<RouteNetlinkMessage>, rtnetlink::Error> {
         let _turn = self.listing.lock().await;
         let mut listings = 0;
         loop {
             listings += 1;
-            let mut request = NetlinkMessage::from(question.clone());
+            let mut request = NetlinkMessage::from(message.clone());
             request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
-            let mut answers = handle.clone().request(request)?;
+            let mut replies = handle.clone().request(request)?;
             let mut listed = Vec::new();
             let mut is_whole = true;
-            while let Some(answer) = answers.next().await {
-                is_whole &= answer.header.flags & NLM_F_DUMP_INTR == 0;
-                match answer.payload {
+            while let Some(reply) = replies.next().await {
+                is_whole &= reply.header.flags & NLM_F_DUMP_INTR == 0;
+                match reply.payload {
                     NetlinkPayload::InnerMessage(message) => listed.push(message),
                     // The kernel has not yet finished a cancelled caller's dump.
                     NetlinkPayload::Error(error)

@@ -37,7 +37,7 @@ impl Requests {
         let mut bytes = vec![0; request.buffer_len()];
         request.serialize(&mut bytes);
         self.0.send(&bytes, 0)?;
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         loop {
             let (part, _) = self.0.recv_from_full()?;
             let mut rest = &part[..];
@@ -46,14 +46,14 @@ impl Requests {
                 // Skip messages that fail to parse: no caller needs those kinds.
                 let message = NetlinkMessage::<RouteNetlinkMessage>::deserialize(&rest[..length]);
                 match message.map(|message| message.payload) {
-                    Ok(NetlinkPayload::Done(_)) => return Ok(answers),
+                    Ok(NetlinkPayload::Done(_)) => return Ok(replies),
                     Ok(NetlinkPayload::Error(error)) => {
                         return match error.code {
-                            None => Ok(answers),
+                            None => Ok(replies),
                             Some(_) => Err(error.to_io()),
                         };
                     }
-                    Ok(NetlinkPayload::InnerMessage(answer)) => answers.push(answer),
+                    Ok(NetlinkPayload::InnerMessage(reply)) => replies.push(reply),
                     _ => {}
                 }
                 rest = &rest[length.next_multiple_of(4).min(rest.len())..];

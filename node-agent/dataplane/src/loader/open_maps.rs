@@ -169,7 +169,7 @@ impl Tables {
             source_ranges: open(ebpf, maps::SOURCE_RANGES, maps::SOURCE_RANGES_MAX)?,
             turns: open(ebpf, maps::TURNS, ANY_SIZE)?,
             loads: Slots::take(ebpf, maps::LOADS, ANY_SIZE)?,
-            noted: Slots::take(ebpf, maps::NOTED, ANY_SIZE)?,
+            flow_counts: Slots::take(ebpf, maps::FLOW_COUNTS, ANY_SIZE)?,
             uplinks: open(ebpf, maps::UPLINKS, maps::UPLINKS_MAX)?,
             ports: open(ebpf, maps::PORTS, maps::PORTS_MAX)?,
             conflicts: open(ebpf, maps::CONFLICTS, maps::CONFLICTS_MAX)?,

@@ -105,7 +105,7 @@ pub(super) fn growing(tables: TableSizes) -> [(&'static str, u32); 9] {
         (maps::SERVICE_STATS, tables.services),
         (maps::TURNS, tables.services),
         // These two begin with the total of all services.
-        (maps::NOTED, tables.services + 1),
+        (maps::FLOW_COUNTS, tables.services + 1),
         (maps::RECENT_COUNTS, tables.services + 1),
     ]
 }

@@ -10,7 +10,7 @@
 //!   to.
 //!
 //! A folder with links always has complete maps. A folder without links is not serving. It is
-//! removed, unless nothing serves and it is [kindred](Folder::kindred). Downgrades work like
+//! removed, unless nothing serves and it is [compatible](Folder::compatible). Downgrades work like
 //! upgrades.
 
 use std::fs;
@@ -69,10 +69,10 @@ impl Folder {
         Ok(None)
     }
 
-    /// The folder of the newest of [`KINDRED_VERSIONS`] that has maps. This version's programs can
+    /// The folder of the newest of [`COMPATIBLE_VERSIONS`] that has maps. This version's programs can
     /// serve by them at once.
-    pub(crate) fn kindred(bpffs: &Path) -> Option<Self> {
-        let folders = KINDRED_VERSIONS.map(|version| Self::new(bpffs, version));
+    pub(crate) fn compatible(bpffs: &Path) -> Option<Self> {
+        let folders = COMPATIBLE_VERSIONS.map(|version| Self::new(bpffs, version));
         folders.into_iter().find(|folder| folder.maps().exists())
     }
 
@@ -185,7 +185,7 @@ const SHARED: [(&str, Needs); 40] = [
     (maps::DROP_SAMPLES, ServiceSlots),
     (maps::SERVICE_DROPS, ServiceSlots),
     (maps::SERVICE_STATS, ServiceSlots),
-    (maps::NOTED, ServiceSlots),
+    (maps::FLOW_COUNTS, ServiceSlots),
     (maps::RECENT_COUNTS, ServiceSlots),
     (maps::TURNS, ServiceSlots),
 ];
@@ -207,7 +207,7 @@ const DERIVED: [&str; 11] = [
 ];
 
 /// The earlier versions whose [`DERIVED`] maps mean the same as this version's, newest first.
-const KINDRED_VERSIONS: [u32; 2] = [9, 8];
+const COMPATIBLE_VERSIONS: [u32; 2] = [9, 8];
 
 /// The LUT of schema version 8, with one slot in each value. [`Lut`] reads it too.
 const PADDED_LUT: Layout = Layout {

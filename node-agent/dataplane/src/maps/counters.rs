@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use aya::Pod;
 use aya::maps::{MapData, PerCpuArray, PerCpuValues};
 use fairlead_dataplane_common::{
-    BackendStats, DropReason, DropSampleKey, LoadEntry, NotedEntry, ServiceDropKey, ServiceStats,
+    BackendStats, DropReason, DropSampleKey, FlowCount, LoadEntry, ServiceDropKey, ServiceStats,
     maps as names,
 };
 use fairlead_plan::entries::Load;
@@ -29,23 +29,23 @@ impl Tables {
     }
 
     /// Sets the counts of flow entries: the total, and each service's by its slot.
-    pub fn set_noted(
+    pub fn set_flow_counts(
         &mut self,
         of_all: usize,
         by_service: &HashMap<u32, u32>,
     ) -> Result<(), Error> {
-        let held = self.noted.read(0, names::NOTED_MAX as usize);
-        let held = held.map_err(Error::of("read", names::NOTED))?;
+        let held = self.flow_counts.read(0, names::FLOW_COUNTS_MAX as usize);
+        let held = held.map_err(Error::of("read", names::FLOW_COUNTS))?;
         let of_services = by_service
             .iter()
-            .map(|(slot, flows)| (NotedEntry::of_service(*slot), *flows));
+            .map(|(slot, flows)| (FlowCount::of_service(*slot), *flows));
         let of_all = u32::try_from(of_all).unwrap_or(u32::MAX);
-        for (index, flows) in of_services.chain([(NotedEntry::OF_ALL, of_all)]) {
+        for (index, flows) in of_services.chain([(FlowCount::OF_ALL, of_all)]) {
             let before = held.get(index as usize).copied().unwrap_or_default();
             if before.flows != flows {
                 // This overwrites concurrent increments; the next sweep corrects the count.
-                let entry = NotedEntry { flows, ..before };
-                write(&mut self.noted, names::NOTED, index, &[entry])?;
+                let entry = FlowCount { flows, ..before };
+                write(&mut self.flow_counts, names::FLOW_COUNTS, index, &[entry])?;
             }
         }
         Ok(())

@@ -9,18 +9,18 @@ use super::error::Error;
 
 impl Tables {
     /// Registers a probe, so that the programs record the node's reply if it carries `nonce`.
-    pub fn await_answer(&mut self, node: u32, nonce: u32) -> Result<(), Error> {
+    pub fn await_reply(&mut self, node: u32, nonce: u32) -> Result<(), Error> {
         let entry = ProbeEntry {
             nonce,
-            is_answered: 0,
+            has_reply: 0,
         };
         insert(&mut self.probes, names::PROBES, node, entry)
     }
 
     /// Whether a node has replied to its latest probe.
-    pub fn is_probe_answered(&self, node: u32) -> Result<bool, Error> {
+    pub fn has_probe_reply(&self, node: u32) -> Result<bool, Error> {
         match self.probes.get(&node, 0) {
-            Ok(entry) => Ok(entry.is_answered != 0),
+            Ok(entry) => Ok(entry.has_reply != 0),
             Err(MapError::KeyNotFound) => Ok(false),
             Err(error) => Err(Error::of("read", names::PROBES)(error)),
         }

@@ -27,7 +27,7 @@ const REMOVALS_MAX: usize = 1 << 16;
 
 impl SweptMaps {
     /// Whether a flow has a flow entry.
-    fn is_noted(&self, rules: &Rules, flow: &FlowKey) -> io::Result<bool> {
+    fn is_tracked(&self, rules: &Rules, flow: &FlowKey) -> io::Result<bool> {
         let entry = self.flows.get(hash::wide(&rules.desired.seed, flow))?;
         Ok(entry.is_some_and(|entry| entry.flow == *flow))
     }
@@ -91,8 +91,11 @@ impl Translations {
         let mut removed = 0;
         for (flow, (key, seen)) in &self.by_flow {
             let age = Duration::from_secs(jiffies.age(*seen, now).into());
-            if removed < REMOVALS_MAX && age >= Timeouts::OPENING && !maps.is_noted(rules, flow)? {
-                remove_unless_noted(maps, rules, flow, key, *seen)?;
+            if removed < REMOVALS_MAX
+                && age >= Timeouts::OPENING
+                && !maps.is_tracked(rules, flow)?
+            {
+                remove_unless_tracked(maps, rules, flow, key, *seen)?;
                 removed += 1;
             }
         }
@@ -102,7 +105,7 @@ impl Translations {
 
 /// Removes the `nat` entry of `flow`, but restores it if the flow is tracked afterwards. A
 /// restarted flow may just have reused the entry, and the programs would not check for it again.
-fn remove_unless_noted(
+fn remove_unless_tracked(
     maps: &SweptMaps,
     rules: &Rules,
     flow: &FlowKey,
@@ -117,7 +120,7 @@ fn remove_unless_noted(
         return Ok(());
     };
     maps.nat.remove(key)?;
-    if maps.is_noted(rules, flow)? {
+    if maps.is_tracked(rules, flow)? {
         maps.nat.add(key, &entry)?;
     }
     Ok(())

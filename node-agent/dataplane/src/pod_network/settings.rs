@@ -29,7 +29,7 @@ pub(super) fn quiet_ipv6(has_ipv6: bool) -> [(&'static str, &'static str); 7] {
 }
 
 /// Applies [`quiet_ipv6`] to a link.
-pub(super) fn quieten_ipv6(link: &str, has_ipv6: bool) -> Result<(), Error> {
+pub(super) fn apply_quiet_ipv6(link: &str, has_ipv6: bool) -> Result<(), Error> {
     for (name, value) in quiet_ipv6(has_ipv6) {
         set_if_present(&format!("ipv6/conf/{link}/{name}"), value)?;
     }

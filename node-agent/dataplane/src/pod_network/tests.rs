@@ -200,11 +200,11 @@ fn namespace_made_anew_gets_a_link_anew() {
 }
 
 #[test]
-fn way_to_a_neighbour_is_found_and_followed() {
+fn path_to_a_neighbour_is_found_and_followed() {
     use std::collections::BTreeSet;
     use std::sync::Arc;
 
-    use fairlead_plan::local::Way;
+    use fairlead_plan::local::NodePath;
 
     use crate::host::neighbours;
 
@@ -233,19 +233,19 @@ fn way_to_a_neighbour_is_found_and_followed() {
             // One node on the segment, and one behind a gateway.
             let nodes: [IpAddr; 2] = [[198, 18, 0, 102].into(), [198, 18, 1, 7].into()];
             let (wanted, receiver) = tokio::sync::watch::channel(Arc::new(BTreeSet::from(nodes)));
-            let (sender, mut found) = tokio::sync::mpsc::unbounded_channel::<(IpAddr, Way)>();
+            let (sender, mut found) = tokio::sync::mpsc::unbounded_channel::<(IpAddr, NodePath)>();
             let follow =
-                neighbours::follow(Netlink::open().unwrap(), receiver, move |node, way| {
-                    let _ = sender.send((node, way));
+                neighbours::follow(Netlink::open().unwrap(), receiver, move |node, path| {
+                    let _ = sender.send((node, path));
                 });
             let follow = tokio::spawn(follow);
             let mut wait_for = async |mac: Mac| {
                 let mut waiting = BTreeSet::from(nodes);
                 while !waiting.is_empty() {
                     let next = tokio::time::timeout(Duration::from_secs(30), found.recv()).await;
-                    let (node, way) = next.expect("a way within the deadline").unwrap();
-                    assert_eq!(way.mtu, 1500);
-                    if way.mac == Some(mac) {
+                    let (node, path) = next.expect("a path within the deadline").unwrap();
+                    assert_eq!(path.mtu, 1500);
+                    if path.mac == Some(mac) {
                         waiting.remove(&node);
                     }
                 }

@@ -9,7 +9,7 @@ use fairlead_plan::Mac;
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::{Desired, Scope};
 use fairlead_plan::entries::SourceRange;
-use fairlead_plan::local::Way;
+use fairlead_plan::local::NodePath;
 use fairlead_plan::local::source_ports::SourcePorts;
 use fairlead_types::ServiceId;
 use ipnetwork::IpNetwork;
@@ -39,8 +39,8 @@ impl State {
 
     /// Records the path to another node or a real server, and writes it to the maps. Returns
     /// whether the path changed.
-    pub(crate) fn set_way(&mut self, to: IpAddr, way: Way) -> Result<bool, Error> {
-        if self.local.ways.insert(to, way) == Some(way) {
+    pub(crate) fn set_path(&mut self, to: IpAddr, path: NodePath) -> Result<bool, Error> {
+        if self.local.paths.insert(to, path) == Some(path) {
             return Ok(false);
         }
         let address = to.into();
@@ -64,7 +64,7 @@ impl State {
             }
         }
         if !actions.is_empty() {
-            tracing::info!(%to, resolved = way.mac.is_some(), "way changed");
+            tracing::info!(%to, resolved = path.mac.is_some(), "path changed");
         }
         self.execute(&actions)?;
         Ok(true)
@@ -109,8 +109,8 @@ impl State {
     }
 
     /// Forgets the paths to all addresses outside `wanted`.
-    pub(crate) fn retain_ways(&mut self, wanted: &BTreeSet<IpAddr>) {
-        self.local.ways.retain(|to, _| wanted.contains(to));
+    pub(crate) fn retain_paths(&mut self, wanted: &BTreeSet<IpAddr>) {
+        self.local.paths.retain(|to, _| wanted.contains(to));
     }
 
     /// Writes this node's own facts where they differ from what the last agent wrote.

@@ -120,12 +120,12 @@ impl State {
             Some((name, *why))
         });
         let cut_off: BTreeMap<_, _> = named.collect();
-        let is_noted_only =
+        let is_bookkeeping =
             |action: &policies::Action| matches!(action, policies::Action::Settle { .. });
         let count = plan
             .actions
             .iter()
-            .filter(|one| !is_noted_only(one))
+            .filter(|one| !is_bookkeeping(one))
             .count();
         let actions: Vec<Action> = plan.actions.into_iter().map(Action::Policy).collect();
         self.execute(&actions)?;

@@ -15,7 +15,7 @@ use crate::Error;
 /// One round of probes.
 pub(crate) struct Round {
     /// The frames to send, each with its interface's index.
-    pub(crate) questions: Vec<(u32, Vec<u8>)>,
+    pub(crate) probes: Vec<(u32, Vec<u8>)>,
     /// The time until the next round.
     pub(crate) pause: Duration,
 }
@@ -43,37 +43,37 @@ impl State {
     /// Collects probe replies, writes the results to the maps, and returns the probes now due.
     pub(crate) fn probe(&mut self, now: Instant) -> Result<Round, Error> {
         for node in self.proofs.awaited() {
-            if self.loaded.tables.is_probe_answered(node)? {
-                self.proofs.note_answer(node, now);
+            if self.loaded.tables.has_probe_reply(node)? {
+                self.proofs.record_reply(node, now);
             }
         }
         let targets = self.targets();
         for gone in self.proofs.set_targets(&targets, now) {
             self.loaded.tables.forget_probe(gone)?;
         }
-        let mut questions = Vec::new();
+        let mut probes = Vec::new();
         for (node, target) in self.proofs.take_due(now) {
             let Some(uplink) = self.uplinks.get(&target.interface) else {
                 continue;
             };
             self.asked += 1;
             let nonce = self.nonces.hash_one(self.asked) as u32;
-            self.loaded.tables.await_answer(node, nonce)?;
+            self.loaded.tables.await_reply(node, nonce)?;
             let own = self.observed.config.node_id;
             let frame = Probe::request(own, node, uplink.mac, nonce).frame(target.mac);
-            questions.push((target.interface, frame.to_vec()));
+            probes.push((target.interface, frame.to_vec()));
         }
         self.write_proofs()?;
         let pause = self.proofs.pause(now);
-        Ok(Round { questions, pause })
+        Ok(Round { probes, pause })
     }
 
     /// Whether dr reaches the node of `entry`, and why.
     pub(crate) fn reach(&self, entry: &NodeEntry) -> Reach {
-        match self.local.ways.get(&IpAddr::from(entry.address)) {
-            Some(way) if !way.direct => Reach::Routed,
-            Some(way) if !self.uplinks.contains_key(&way.interface) => Reach::NoUplink,
-            Some(way) if way.mac.is_none() => Reach::Unresolved,
+        match self.local.paths.get(&IpAddr::from(entry.address)) {
+            Some(path) if !path.direct => Reach::Routed,
+            Some(path) if !self.uplinks.contains_key(&path.interface) => Reach::NoUplink,
+            Some(path) if path.mac.is_none() => Reach::Unresolved,
             Some(_) | None => self.proofs.reach(entry.id, Instant::now()),
         }
     }
@@ -86,11 +86,11 @@ impl State {
             return targets;
         }
         for entry in self.observed.nodes.values().filter(|entry| is_node(entry)) {
-            match self.local.ways.get(&IpAddr::from(entry.address)) {
-                Some(way) if !way.direct || !self.uplinks.contains_key(&way.interface) => {}
-                Some(way) => {
-                    let interface = way.interface;
-                    let target = way.mac.map(|mac| Target { interface, mac });
+            match self.local.paths.get(&IpAddr::from(entry.address)) {
+                Some(path) if !path.direct || !self.uplinks.contains_key(&path.interface) => {}
+                Some(path) => {
+                    let interface = path.interface;
+                    let target = path.mac.map(|mac| Target { interface, mac });
                     targets.insert(entry.id, target);
                 }
                 None => {

@@ -102,12 +102,12 @@ impl State {
             }
         }
         let active = self.observed.services(self.observed.active());
-        let noted = active.iter().map(|(slot, entry)| {
-            let counted = swept.noted.get(&ServiceId(entry.id));
+        let counts = active.iter().map(|(slot, entry)| {
+            let counted = swept.tracked.get(&ServiceId(entry.id));
             (slot, counted.copied().unwrap_or(0))
         });
-        let noted = noted.collect();
-        self.loaded.tables.set_noted(swept.flows, &noted)?;
+        let counts = counts.collect();
+        self.loaded.tables.set_flow_counts(swept.flows, &counts)?;
         let actions = self.progress(Some(&swept));
         self.connections = swept.connections;
         actions

@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use self::groups::Groups;
-use self::own::OwnWay;
+use self::own::VipNeighbours;
 use self::turns::Turns;
 use crate::Error;
 use crate::kernel::netlink::Netlink;
@@ -53,7 +53,7 @@ struct Wanted {
     /// the entries.
     losses: u64,
     /// Counts how often VIPs were given up.
-    surrenders: u64,
+    withdrawals: u64,
 }
 
 /// Announces VIPs until dropped.
@@ -83,7 +83,12 @@ impl Announcer {
         Self {
             wanted,
             is_in_session,
-            announcing: tokio::spawn(announce(socket, groups, OwnWay::new(netlink), followed)),
+            announcing: tokio::spawn(announce(
+                socket,
+                groups,
+                VipNeighbours::new(netlink),
+                followed,
+            )),
             claims: tokio::spawn(claims),
         }
     }
@@ -99,15 +104,15 @@ impl Announcer {
     }
 
     /// Rechecks the neighbour entries through which the node's own processes reach its VIPs.
-    pub(crate) fn restore_own_way(&self) {
+    pub(crate) fn restore_vip_neighbours(&self) {
         if !self.wanted.borrow().vips.is_empty() {
             change(&self.wanted, |wanted| wanted.losses += 1);
         }
     }
 
     /// How often the node has given up VIPs.
-    pub(crate) fn surrenders(&self) -> u64 {
-        self.wanted.borrow().surrenders
+    pub(crate) fn withdrawals(&self) -> u64 {
+        self.wanted.borrow().withdrawals
     }
 
     /// Sets whether the VIP assignments are known to be current. If so, the node defends a VIP that
@@ -131,7 +136,7 @@ fn change(wanted: &watch::Sender<Arc<Wanted>>, change: impl FnOnce(&mut Wanted))
 async fn announce(
     socket: PacketSocket,
     mut groups: Option<Groups>,
-    mut own: OwnWay,
+    mut own: VipNeighbours,
     mut wanted: watch::Receiver<Arc<Wanted>>,
 ) {
     let mut turns = Turns::default();
@@ -209,7 +214,7 @@ async fn heed_claims(
             Ok(heeded) => heeded,
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::error!(error, "others' claims to VIPs could not be heeded");
+                tracing::error!(error, "other hosts' claims to VIPs could not be processed");
                 continue;
             }
         };
@@ -219,7 +224,7 @@ async fn heed_claims(
         if !is_in_session {
             change(&wanted, |wanted| {
                 wanted.vips = announced;
-                wanted.surrenders += 1;
+                wanted.withdrawals += 1;
             });
         } else if defence.is_none() {
             defence = Some(Instant::now() + DEFENCE_DELAY);

@@ -62,19 +62,19 @@ pub(crate) async fn follow_neighbours(
     state: Arc<Mutex<State>>,
     to_probe: Arc<Notify>,
 ) {
-    let followed = neighbours::follow(netlink, wanted, |node, way| {
-        let written = lock(&state).set_way(node, way);
+    let followed = neighbours::follow(netlink, wanted, |node, path| {
+        let written = lock(&state).set_path(node, path);
         match written {
             Ok(true) => to_probe.notify_one(),
             Ok(false) => {}
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::error!(%node, error, "the way to a node could not be written");
+                tracing::error!(%node, error, "the path to a node could not be written");
             }
         }
     });
     if let Err(error) = followed.await {
         // Packets still flow: XDP keeps using known paths, and passes other packets up to TC.
-        tracing::error!(%error, "ways to other nodes are not followed any more");
+        tracing::error!(%error, "paths to other nodes are not followed any more");
     }
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use fairlead_dataplane_common::Counter;
 use tokio::time::MissedTickBehavior;
 
-use self::pulse::{Pulse, Sign, Step};
+use self::pulse::{Observation, Pulse, Step};
 use crate::hooks::xdp::Reason;
 use crate::host::neighbours::Probe;
 use crate::kernel::netlink::{Neighbour, Netlink};
@@ -87,8 +87,8 @@ pub(crate) async fn keep(netlink: Netlink, state: Arc<Mutex<State>>) {
         };
         let mut left = Vec::new();
         for (&ifindex, pulse) in &mut pulses {
-            let sign = listen(&netlink, &probe, &table, ifindex).await;
-            let step = pulse.feel(Instant::now(), sign);
+            let observation = listen(&netlink, &probe, &table, ifindex).await;
+            let step = pulse.observe(Instant::now(), observation);
             if step != Step::Rest {
                 follow(&state, ifindex, step).await;
             }
@@ -102,7 +102,12 @@ pub(crate) async fn keep(netlink: Netlink, state: Arc<Mutex<State>>) {
 
 /// Checks whether any neighbour on an uplink was confirmed recently. If not, probes some so that
 /// the next check sees their replies.
-async fn listen(netlink: &Netlink, probe: &Probe, table: &[Neighbour], ifindex: u32) -> Sign {
+async fn listen(
+    netlink: &Netlink,
+    probe: &Probe,
+    table: &[Neighbour],
+    ifindex: u32,
+) -> Observation {
     let is_there = |one: &&Neighbour| one.hop.interface == ifindex && !one.is_fixed;
     let mut there: Vec<&Neighbour> = table.iter().filter(is_there).collect();
     there.sort_by_key(|one| one.heard_ago);
@@ -110,7 +115,7 @@ async fn listen(netlink: &Netlink, probe: &Probe, table: &[Neighbour], ifindex: 
         .first()
         .is_some_and(|one| one.mac.is_some() && one.heard_ago <= RECENTLY)
     {
-        return Sign::Heard;
+        return Observation::Heard;
     }
     let known = there.iter().filter(|one| one.mac.is_some());
     for neighbour in known.take(ASKED_MAX) {
@@ -121,9 +126,9 @@ async fn listen(netlink: &Netlink, probe: &Probe, table: &[Neighbour], ifindex: 
         }
     }
     if ask_gateways(netlink, probe, table, ifindex).await || !there.is_empty() {
-        Sign::Silent
+        Observation::Silent
     } else {
-        Sign::Alone
+        Observation::Alone
     }
 }
 

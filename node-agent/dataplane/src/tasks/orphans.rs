@@ -28,7 +28,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// The minimum pause between scans. One scan handles all changes made during the pause.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The number of consecutive retransmissions after which the peer counts as dead: about 1.5 s.
-const IN_VAIN: u8 = 2;
+const RETRANSMISSIONS_MAX: u8 = 2;
 
 /// Aborts orphaned sockets until dropped.
 pub(crate) struct Orphans(JoinHandle<()>);
@@ -82,14 +82,14 @@ async fn keep_ending(state: Arc<Mutex<State>>) {
 /// namespaces with connections that were left open.
 fn end_all(state: &Mutex<State>, among: Option<&Namespaces>) -> io::Result<Namespaces> {
     let origins = lock(state).loaded.tables.swept.origins.clone();
-    let mut noted = Vec::new();
+    let mut sockets = Vec::new();
     origins.for_each_batch(|batch| {
-        noted.extend(batch.iter().map(|(key, origin)| (*key, origin.backend)));
+        sockets.extend(batch.iter().map(|(key, origin)| (*key, origin.backend)));
     })?;
     let orphans: HashSet<SocketKey> = {
         let state = lock(state);
         let is_gone = |backend: &u32| !state.observed.backend_ids.contains_key(backend);
-        let gone = noted.iter().filter(|(_, backend)| is_gone(backend));
+        let gone = sockets.iter().filter(|(_, backend)| is_gone(backend));
         gone.map(|(key, _)| *key).collect()
     };
     if orphans.is_empty() {
@@ -148,7 +148,7 @@ fn end_in_one(namespace: &File, orphans: &HashSet<SocketKey>) -> io::Result<Vec<
             if !orphans.contains(&socket.key) {
                 continue;
             }
-            if of == protocol::TCP && socket.retransmissions < IN_VAIN {
+            if of == protocol::TCP && socket.retransmissions < RETRANSMISSIONS_MAX {
                 going_on.push(socket.key);
             } else {
                 diag.destroy(&socket)?;

@@ -29,7 +29,7 @@ pub(crate) async fn keep_proving(
         let round = with_state(Arc::clone(&state), |state| state.probe(Instant::now()));
         let pause = match round.await {
             Ok(round) => {
-                send(&socket, &round.questions);
+                send(&socket, &round.probes);
                 round.pause
             }
             Err(error) => {
@@ -43,8 +43,8 @@ pub(crate) async fn keep_proving(
     }
 }
 
-fn send(socket: &PacketSocket, questions: &[(u32, Vec<u8>)]) {
-    for (interface, frame) in questions {
+fn send(socket: &PacketSocket, probes: &[(u32, Vec<u8>)]) {
+    for (interface, frame) in probes {
         if let Err(error) = socket.send(*interface, frame) {
             // This counts as a lost probe.
             tracing::debug!(interface, %error, "a probe could not be sent");

@@ -30,7 +30,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The time that a fault must last before it is reported. This hides transient faults.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The handles and configuration of the upkeep task.
 pub(crate) struct Upkeep {
@@ -54,7 +54,7 @@ impl Upkeep {
         let mut next = Instant::now();
         let mut found: Option<(String, Instant)> = None;
         loop {
-            let told_at = found.as_ref().map(|(_, since)| *since + PATIENCE);
+            let told_at = found.as_ref().map(|(_, since)| *since + REPORT_DELAY);
             let is_told = found.is_some() && *self.trouble.borrow() == text(&found);
             let until = match told_at {
                 Some(at) if !is_told => next.min(at),
@@ -75,7 +75,7 @@ impl Upkeep {
             };
             let lasts = found
                 .as_ref()
-                .filter(|(_, since)| since.elapsed() >= PATIENCE);
+                .filter(|(_, since)| since.elapsed() >= REPORT_DELAY);
             self.tell(lasts.map(|(text, _)| text.clone()));
             // Notifications queue in the socket meanwhile.
             sleep_until(begun + PAUSE).await;
@@ -95,7 +95,7 @@ impl Upkeep {
                 Change::NeighbourGone(_) => {
                     // Uplink neighbours expire all the time, so recheck only the agent's own
                     // entries.
-                    self.announcer.restore_own_way();
+                    self.announcer.restore_vip_neighbours();
                     false
                 }
                 Change::Link | Change::Address | Change::OwnRoute => true,
@@ -107,7 +107,7 @@ impl Upkeep {
 
     /// Restores missing configuration, and describes any fault that remains.
     async fn look(&self) -> Option<String> {
-        self.announcer.restore_own_way();
+        self.announcer.restore_vip_neighbours();
         let mut failures = BTreeMap::new();
         let pods;
         {

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use crate::maps::EventMaps;
 
 /// A reader expires after this long without a request.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of events buffered for readers, which each poll at their own pace.
 const EVENTS_MAX: usize = 20_000;
 /// The idle time after which a connectionless flow counts as new.
@@ -151,13 +151,13 @@ async fn expire(watch: Arc<Mutex<Watch>>) {
         }
         watch
             .readers
-            .retain(|_, reader| reader.asked.elapsed() < PATIENCE);
+            .retain(|_, reader| reader.asked.elapsed() < READER_TIMEOUT);
         if !watch.readers.is_empty() {
             watch.drain();
             continue;
         }
         if let Err(error) = watch.set_share(0) {
-            tracing::error!(%error, "programs still tell of flows, though nobody observes");
+            tracing::error!(%error, "programs still report flows, though nobody observes");
         }
         watch.drain();
         watch.ring = None;

@@ -38,9 +38,9 @@ pub struct Rate {
     /// Bytes.
     pub bytes: u64,
     /// Reply packets.
-    pub answers: u64,
+    pub replies: u64,
     /// Reply bytes.
-    pub answer_bytes: u64,
+    pub reply_bytes: u64,
 }
 
 impl Rate {
@@ -51,8 +51,8 @@ impl Rate {
             requests: self.requests + other.requests,
             packets: self.packets + other.packets,
             bytes: self.bytes + other.bytes,
-            answers: self.answers + other.answers,
-            answer_bytes: self.answer_bytes + other.answer_bytes,
+            replies: self.replies + other.replies,
+            reply_bytes: self.reply_bytes + other.reply_bytes,
         }
     }
 }
@@ -84,8 +84,8 @@ impl Estimator {
             counters.connections.saturating_sub(last.connections) << (COUNT_BITS - 1),
             counters.packets.saturating_sub(last.packets) << (COUNT_BITS - 1),
             counters.bytes.saturating_sub(last.bytes) << (BYTE_BITS - 1),
-            counters.answers.saturating_sub(last.answers) << (COUNT_BITS - 1),
-            counters.answer_bytes.saturating_sub(last.answer_bytes) << (BYTE_BITS - 1),
+            counters.replies.saturating_sub(last.replies) << (COUNT_BITS - 1),
+            counters.reply_bytes.saturating_sub(last.reply_bytes) << (BYTE_BITS - 1),
         ];
         for (average, rate) in self.averages.iter_mut().zip(grown) {
             let difference = rate as i64 - *average as i64;
@@ -95,15 +95,15 @@ impl Estimator {
 
     /// The rates, rounded to whole numbers.
     pub fn rate(&self) -> Rate {
-        let [requests, connections, packets, bytes, answers, answer_bytes] = self.averages;
+        let [requests, connections, packets, bytes, replies, reply_bytes] = self.averages;
         let rounded = |average: u64, bits: u32| (average + (1 << (bits - 1)) - 1) >> bits;
         Rate {
             connections: rounded(connections, COUNT_BITS),
             requests: rounded(requests, COUNT_BITS),
             packets: rounded(packets, COUNT_BITS),
             bytes: rounded(bytes, BYTE_BITS),
-            answers: rounded(answers, COUNT_BITS),
-            answer_bytes: rounded(answer_bytes, BYTE_BITS),
+            replies: rounded(replies, COUNT_BITS),
+            reply_bytes: rounded(reply_bytes, BYTE_BITS),
         }
     }
 }
@@ -149,8 +149,8 @@ mod tests {
             packets,
             bytes,
             connections,
-            answers: packets,
-            answer_bytes: bytes,
+            replies: packets,
+            reply_bytes: bytes,
         };
         let requests = connections * 4;
         Counted { stats, requests }
@@ -184,7 +184,7 @@ mod tests {
             (12, 50, 125)
         );
         assert_eq!(rate.bytes, 187_500);
-        assert_eq!((rate.answers, rate.answer_bytes), (125, 187_500));
+        assert_eq!((rate.replies, rate.reply_bytes), (125, 187_500));
         for _ in 0..80 {
             estimator.sample(counters(100, 1_000, 1_500_000));
         }

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use fairlead_dataplane_common::{
     Address, BACKEND_SERVER, BackendEntry, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_ESTABLISHED,
     FLOW_GUESSED, FLOW_OPENING, FRONTEND_HERE, FRONTEND_TRANSLATED, NODE_LOCAL, SERVICE_AFFINITY,
-    SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_IN_TURN, SERVICE_LEAST_LOAD,
-    SERVICE_NOTED, SERVICE_SOURCE_HASH, TrackEntry, mac, protocol,
+    SERVICE_ALL_TRACKED, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_IN_TURN,
+    SERVICE_LEAST_LOAD, SERVICE_SOURCE_HASH, TrackEntry, mac, protocol,
 };
 use fairlead_plan::desired::range_text;
 use fairlead_plan::entries::range_of_key;
@@ -192,8 +192,8 @@ impl Explanation<'_> {
         let name = self.service_name(service.id);
         let scheduler = scheduler_flags::describe(service.flags);
         let mut text = format!("{name}, scheduler {scheduler}");
-        if service.flags & SERVICE_NOTED != 0 {
-            text.push_str(", every flow is noted");
+        if service.flags & SERVICE_ALL_TRACKED != 0 {
+            text.push_str(", every flow is tracked");
         }
         if service.flags & SERVICE_AFFINITY != 0 {
             text.push_str(&format!(
@@ -214,7 +214,7 @@ impl Explanation<'_> {
             id: service.id,
             name: self.names.service(service.id),
             scheduler: scheduler.to_string(),
-            tracked: service.flags & SERVICE_NOTED != 0,
+            tracked: service.flags & SERVICE_ALL_TRACKED != 0,
             local_only: service.flags & SERVICE_EXTERNAL_LOCAL != 0,
             source_allowed: self.facts().is_source_allowed,
         })
@@ -275,14 +275,17 @@ impl Explanation<'_> {
         let (before, after) = (self.facts().flow, self.trace.outcome.flow);
         match (before, after) {
             (None, None) if self.facts().service.is_some() => {
-                lines.add("flow", "not noted, and would not be by this packet");
+                lines.add(
+                    "flow",
+                    "not tracked, and this packet would create no flow entry",
+                );
             }
             (None, None) => {}
             (None, Some(entry)) => lines.add(
                 "flow",
-                format!("not noted; would be, as {}", flow_state(&entry)),
+                format!("not tracked; would be tracked as {}", flow_state(&entry)),
             ),
-            (Some(_), None) => lines.add("flow", "noted; the entry would be removed"),
+            (Some(_), None) => lines.add("flow", "tracked; the entry would be removed"),
             (Some(before), Some(after)) => {
                 let (old, new) = (flow_state(&before), flow_state(&after));
                 let change = if old == new {
@@ -291,7 +294,7 @@ impl Explanation<'_> {
                     format!("; would be {new}")
                 };
                 let text = format!(
-                    "noted as {old} for {} with {} packets{change}",
+                    "tracked as {old} for {} with {} packets{change}",
                     self.backend_name(before.backend),
                     before.packets,
                 );
@@ -354,10 +357,10 @@ impl Explanation<'_> {
         }
         match table_slot.state {
             SlotState::Moving if table_slot.base == Some(slot) => {
-                "the slot is moving, and a connection that is not noted belongs to who had it before"
+                "the slot is moving, and an untracked connection belongs to its previous owner"
             }
-            SlotState::Moving => "the slot is moving, and this is who has it now",
-            SlotState::Settling => "the flow is not noted, and this is who has the slot now",
+            SlotState::Moving => "the slot is moving, and this is its current owner",
+            SlotState::Settling => "the flow is not tracked, and this is the slot's current owner",
             SlotState::Stable if table_slot.current == slot => "the slot says so",
             SlotState::Stable => "another backend of the service that is here",
         }

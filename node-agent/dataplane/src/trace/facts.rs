@@ -112,7 +112,7 @@ impl Facts {
     }
 
     /// The key that the packet's flow has in the flow table.
-    pub(super) fn noted_by(&self) -> u64 {
+    pub(super) fn flow_key(&self) -> u64 {
         hash::wide(&self.config.seed, &self.key)
     }
 

@@ -104,8 +104,8 @@ fn service_at(state: &State, event: &FlowEvent, to: SocketAddr) -> Option<String
     };
     let asked = desired.frontends.get(&at(VpcId(event.flow.vpc)));
     let asked = asked.or_else(|| desired.frontends.get(&at(DEFAULT_NETWORK)));
-    if let Some(answer) = asked {
-        return Some(desired.services.get(&answer.service)?.name.clone());
+    if let Some(owner) = asked {
+        return Some(desired.services.get(&owner.service)?.name.clone());
     }
     let mut services = desired.services.values();
     let reached = services.find(|service| {

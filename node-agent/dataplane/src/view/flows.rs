@@ -91,7 +91,7 @@ impl Gathered {
             let found = tables.service_flows(FLOWS_MAX)?;
             found
                 .iter()
-                .for_each(|(key, entry)| add(answered(key, entry)));
+                .for_each(|(key, entry)| add(of_reply_entry(key, entry)));
         }
         if wanted(FlowKind::Nat) {
             let found = tables.translated_flows(FLOWS_MAX)?;
@@ -178,7 +178,7 @@ fn tracked(key: &FlowKey, entry: &TrackEntry) -> Flow {
 }
 
 /// Converts an entry whose key is the pod's reply. The view shows the client's direction.
-fn answered(key: &FlowKey, entry: &FlowEntry) -> Flow {
+fn of_reply_entry(key: &FlowKey, entry: &FlowEntry) -> Flow {
     Flow {
         from: socket(key.destination, key.destination_port_be),
         to: socket(entry.address, entry.port_be),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use fairlead_dataplane_common::{NODE_SERVER, NodeEntry, SERVICE_DATAGRAMS, SERVICE_NOTED};
+use fairlead_dataplane_common::{NODE_SERVER, NodeEntry, SERVICE_ALL_TRACKED, SERVICE_DATAGRAMS};
 use fairlead_plan::probing::Reach;
 use fairlead_types::balancing::Forwarding;
 use fairlead_views::services::Mode;
@@ -29,9 +29,9 @@ pub(super) fn choose_mode(
             return (Mode::Tun, reach.to_string().into());
         }
         Forwarding::Auto if is_outside => (Mode::Dr, "the server is on the same segment"),
-        Forwarding::Auto | Forwarding::Dr if flags & SERVICE_NOTED != 0 && !is_outside => (
+        Forwarding::Auto | Forwarding::Dr if flags & SERVICE_ALL_TRACKED != 0 && !is_outside => (
             Mode::Tun,
-            "every flow is noted, so packets have to name their backend",
+            "every flow is tracked, so packets have to name their backend",
         ),
         Forwarding::Auto | Forwarding::Dr if flags & SERVICE_DATAGRAMS != 0 && !is_outside => {
             (Mode::Tun, "datagrams have to name their backend")
@@ -82,7 +82,7 @@ mod tests {
             assert_eq!(chosen.0, mode, "{asked}, {node:?}: {}", chosen.1);
         }
         // Another node cannot repeat these picks. A real server does not pick at all.
-        for flags in [SERVICE_NOTED, SERVICE_DATAGRAMS] {
+        for flags in [SERVICE_ALL_TRACKED, SERVICE_DATAGRAMS] {
             let mode = |node: NodeEntry| {
                 choose_mode(Forwarding::Dr, flags, Some((&node, Reach::Answered(None)))).0
             };
@@ -104,14 +104,14 @@ mod tests {
             (
                 Reach::Answered(None),
                 true,
-                "a probe was answered to the agent before this one",
+                "a probe was answered before the agent restarted",
             ),
             (Reach::Routed, false, "the node is behind a router"),
             (Reach::Unasked, false, "no probe has been answered yet"),
             (
                 Reach::Unanswered,
                 false,
-                "no probe has been answered: something between drops frames that are passed on",
+                "no probe has been answered: the network drops frames that are forwarded by dr",
             ),
         ];
         for (reach, takes_frames, reason) in cases {

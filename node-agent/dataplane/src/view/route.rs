@@ -6,7 +6,7 @@ use fairlead_dataplane_common::{
     Address, NODE_LOCAL, NodeEntry, ROUTE_GATEWAY, ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_NODE_HOST,
     ROUTE_OUTSIDE, ROUTE_PODS, ROUTE_SERVICES, RouteEntry, mac, protocol,
 };
-use fairlead_plan::desired::RouteWay;
+use fairlead_plan::desired::RouteTarget;
 use fairlead_plan::entries::Prefix;
 use fairlead_types::VpcId;
 use fairlead_views::network::{RouteKind, RouteLookup};
@@ -19,7 +19,7 @@ use crate::state::State;
 
 /// The means by which packets reach a destination.
 #[derive(Default)]
-struct Way {
+struct Path {
     /// One word, such as `local`, `direct` or `vxlan`.
     mode: &'static str,
     /// A sentence that explains `mode`.
@@ -42,8 +42,8 @@ pub(crate) fn route(state: &State, query: &query::Route) -> Result<RouteLookup, 
 /// Looks up `address` for a pod in `vpc`.
 pub(super) fn describe(state: &State, vpc: VpcId, address: IpAddr) -> RouteLookup {
     let found = longest(state, vpc, address.into());
-    let way = match &found {
-        Some(found) => way(state, vpc, address, found),
+    let path = match &found {
+        Some(found) => path(state, vpc, address, found),
         None => leave(state, vpc),
     };
     let prefix = found.as_ref().map(|(prefix, _)| prefix);
@@ -61,9 +61,9 @@ pub(super) fn describe(state: &State, vpc: VpcId, address: IpAddr) -> RouteLooku
         node: elsewhere.and_then(|entry| node_of(state, entry)),
         hops: hops.map(|hop| IpAddr::from(hop.address)).collect(),
         origin: prefix.and_then(|prefix| origin(state, prefix)),
-        way: way.mode.to_owned(),
-        reason: way.reason,
-        mtu: way.mtu,
+        path: path.mode.to_owned(),
+        reason: path.reason,
+        mtu: path.mtu,
     }
 }
 
@@ -77,8 +77,13 @@ fn longest(state: &State, vpc: VpcId, address: Address) -> Option<(Prefix, Route
     around.max_by_key(|(prefix, _)| prefix.bits)
 }
 
-fn way(state: &State, vpc: VpcId, address: IpAddr, (prefix, entry): &(Prefix, RouteEntry)) -> Way {
-    let said = |mode, reason: &str| Way {
+fn path(
+    state: &State,
+    vpc: VpcId,
+    address: IpAddr,
+    (prefix, entry): &(Prefix, RouteEntry),
+) -> Path {
+    let said = |mode, reason: &str| Path {
         mode,
         reason: reason.to_owned(),
         mtu: None,
@@ -130,8 +135,8 @@ fn way(state: &State, vpc: VpcId, address: IpAddr, (prefix, entry): &(Prefix, Ro
             said("next hop", &format!("each flow goes by one of: {hops}"))
         }
         ROUTE_GATEWAY => {
-            let name = match desired_way(state, prefix) {
-                Some(RouteWay::NatGateway(name)) => format!(" {name}"),
+            let name = match desired_target(state, prefix) {
+                Some(RouteTarget::NatGateway(name)) => format!(" {name}"),
                 _ => String::new(),
             };
             let hops = state.observed.hops_of(entry);
@@ -146,9 +151,9 @@ fn way(state: &State, vpc: VpcId, address: IpAddr, (prefix, entry): &(Prefix, Ro
 }
 
 /// Returns the route's target in the desired state.
-fn desired_way<'a>(state: &'a State, prefix: &Prefix) -> Option<&'a RouteWay> {
+fn desired_target<'a>(state: &'a State, prefix: &Prefix) -> Option<&'a RouteTarget> {
     let routes = &state.desired.as_ref()?.routes;
-    Some(&routes.get(&prefix.range())?.way)
+    Some(&routes.get(&prefix.range())?.target)
 }
 
 /// Explains why a route has no usable target.
@@ -156,8 +161,8 @@ fn nowhere(state: &State, prefix: &Prefix) -> String {
     /// The prefix of the origin of a user's VpcRoute.
     const WRITTEN: &str = "vpcroute/";
     let origin = origin(state, prefix).unwrap_or_default();
-    match desired_way(state, prefix) {
-        Some(RouteWay::NatGateway(name)) => {
+    match desired_target(state, prefix) {
+        Some(RouteTarget::NatGateway(name)) => {
             let desired = state.desired.as_ref();
             let gateway = desired.and_then(|desired| desired.nat_gateways.get(name));
             match gateway {
@@ -170,19 +175,19 @@ fn nowhere(state: &State, prefix: &Prefix) -> String {
                 None => format!("there is no NAT gateway {name}"),
             }
         }
-        Some(RouteWay::NextHops(hops)) => {
+        Some(RouteTarget::NextHops(hops)) => {
             let hops: Vec<String> = hops.iter().map(ToString::to_string).collect();
             format!("no node has the next hop {}", hops.join(", "))
         }
         // The control plane sends a blackhole in both cases.
-        Some(RouteWay::Blackhole) if origin.starts_with(WRITTEN) => {
+        Some(RouteTarget::Blackhole) if origin.starts_with(WRITTEN) => {
             "no next hop is ready, or it is a blackhole".to_owned()
         }
         _ => "the range is the cluster's, and no node has this part of it".to_owned(),
     }
 }
 
-fn to_node(state: &State, vpc: u32, node: &NodeEntry) -> Way {
+fn to_node(state: &State, vpc: u32, node: &NodeEntry) -> Path {
     let reach = state.reach(node).to_string();
     if !node.takes_frames() {
         return encapsulated(node, reach);
@@ -191,20 +196,20 @@ fn to_node(state: &State, vpc: u32, node: &NodeEntry) -> Way {
         let reason = "the numbers of this node and of the VPC do not fit a frame's source";
         return encapsulated(node, reason.to_owned());
     }
-    Way {
+    Path {
         mode: "direct",
         reason: reach,
         mtu: Some(node.mtu),
     }
 }
 
-fn encapsulated(node: &NodeEntry, reason: String) -> Way {
+fn encapsulated(node: &NodeEntry, reason: String) -> Path {
     let overhead = if node.is_v4() {
         protocol::VXLAN_OVERHEAD_V4
     } else {
         protocol::VXLAN_OVERHEAD_V6
     };
-    Way {
+    Path {
         mode: "vxlan",
         reason,
         mtu: Some(node.mtu.saturating_sub(overhead)),
@@ -212,7 +217,7 @@ fn encapsulated(node: &NodeEntry, reason: String) -> Way {
 }
 
 /// Explains the path of packets that match no route.
-fn leave(state: &State, vpc: VpcId) -> Way {
+fn leave(state: &State, vpc: VpcId) -> Path {
     let known = state
         .desired
         .as_ref()
@@ -228,7 +233,7 @@ fn leave(state: &State, vpc: VpcId) -> Way {
             "the VPC does not masquerade, and has no route to it",
         )
     };
-    Way {
+    Path {
         mode,
         reason: reason.to_owned(),
         mtu: None,
@@ -243,6 +248,6 @@ fn services_at(state: &State, vpc: VpcId, address: IpAddr) -> Vec<String> {
     let first = (vpc, address.into(), 0, 0);
     let at = desired.frontends.range(first..);
     let at = at.take_while(|((of, range, ..), _)| (*of, *range) == (vpc, address.into()));
-    at.filter_map(|(_, answer)| Some(desired.services.get(&answer.service)?.name.clone()))
+    at.filter_map(|(_, owner)| Some(desired.services.get(&owner.service)?.name.clone()))
         .collect()
 }

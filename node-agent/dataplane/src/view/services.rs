@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use fairlead_dataplane_common::{
     Address, BACKEND_SERVER, FRONTEND_ANNOUNCED, LUT_EMPTY, LUT_SLOT_MASK, NODE_LOCAL,
-    SERVICE_AFFINITY, SERVICE_EXTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NOTED, ServiceEntry,
+    SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_EXTERNAL_LOCAL, SERVICE_LEAST_LOAD,
+    ServiceEntry,
 };
 use fairlead_plan::desired::{Service, range_text};
 use fairlead_plan::entries::{range_of_key, table_of};
@@ -58,7 +59,7 @@ pub(crate) fn services(
                 name: described.map(|service| service.name.clone()),
                 scheduler: described.map(|service| service.scheduler.name().to_owned()),
                 forwarding: described.map(|service| service.forwarding.to_string()),
-                tracked: entry.flags & SERVICE_NOTED != 0,
+                tracked: entry.flags & SERVICE_ALL_TRACKED != 0,
                 affinity_seconds: (entry.flags & SERVICE_AFFINITY != 0)
                     .then_some(entry.affinity_seconds),
                 local_only: entry.flags & SERVICE_EXTERNAL_LOCAL != 0,
@@ -79,8 +80,8 @@ pub(crate) fn services(
                     packets: stats.packets,
                     bytes: stats.bytes,
                     connections: stats.connections,
-                    answers: stats.answers,
-                    answer_bytes: stats.answer_bytes,
+                    replies: stats.replies,
+                    reply_bytes: stats.reply_bytes,
                 },
                 drops: stats.drops,
                 resets: stats.resets,
@@ -230,8 +231,8 @@ fn backends_of(
 ) -> Result<Vec<Backend>, Error> {
     let described = description(state, service);
     // Unless every flow is tracked, the count would be too low, so the view omits it.
-    let is_noted = service.flags & SERVICE_NOTED != 0;
-    let connections = connections.filter(|_| is_noted);
+    let is_tracked = service.flags & SERVICE_ALL_TRACKED != 0;
+    let connections = connections.filter(|_| is_tracked);
     // Nodes exchange connection counts only for schedulers that compare loads.
     let is_compared = service.flags & SERVICE_LEAST_LOAD != 0;
     let mut rows = Vec::with_capacity(held.backends.len());
@@ -272,8 +273,8 @@ fn backends_of(
                     packets: stats.packets,
                     bytes: stats.bytes,
                     connections: stats.connections,
-                    answers: stats.answers,
-                    answer_bytes: stats.answer_bytes,
+                    replies: stats.replies,
+                    reply_bytes: stats.reply_bytes,
                 },
                 rates: per_second(rate),
                 active_connections: active,
@@ -316,7 +317,7 @@ fn per_second(rate: Rate) -> services::Rates {
         packets_per_second: rate.packets,
         bytes_per_second: rate.bytes,
         connections_per_second: rate.connections,
-        answers_per_second: rate.answers,
-        answer_bytes_per_second: rate.answer_bytes,
+        replies_per_second: rate.replies,
+        reply_bytes_per_second: rate.reply_bytes,
     }
 }

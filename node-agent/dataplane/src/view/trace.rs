@@ -86,5 +86,8 @@ fn route_line(route: &RouteLookup) -> Line {
         (Some(prefix), Some(node), RouteKind::Node) => format!("{prefix}, {node} itself"),
         (Some(prefix), Some(node), kind) => format!("{prefix}, {kind} of {node}"),
     };
-    Line::new("route", format!("{to}: {}, as {}", route.way, route.reason))
+    Line::new(
+        "route",
+        format!("{to}: {}, as {}", route.path, route.reason),
+    )
 }

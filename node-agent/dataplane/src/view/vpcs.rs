@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, RouteWay};
+use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, RouteTarget};
 use fairlead_types::VpcId;
 use fairlead_views::network::{Block, Nat, NatKind, Subnet, Vpc};
 use ipnetwork::IpNetwork;
@@ -108,17 +108,17 @@ fn subnets_of(desired: &Desired) -> BTreeMap<(VpcId, String), Ranges> {
             continue;
         };
         let subnet = subnets.entry((*vpc, name.to_owned())).or_default();
-        match &route.way {
+        match &route.target {
             // A blackhole covers the whole subnet, and the blocks' longer prefixes override it.
-            RouteWay::Blackhole => subnet.cidrs.push(*range),
-            RouteWay::Node(node) => {
+            RouteTarget::Blackhole => subnet.cidrs.push(*range),
+            RouteTarget::Node(node) => {
                 let block = Block {
                     cidr: range.to_string(),
                     node: node.as_str().to_owned(),
                 };
                 subnet.blocks.push(block);
             }
-            RouteWay::Peer(_) | RouteWay::NextHops(_) | RouteWay::NatGateway(_) => {}
+            RouteTarget::Peer(_) | RouteTarget::NextHops(_) | RouteTarget::NatGateway(_) => {}
         }
     }
     subnets

@@ -184,7 +184,7 @@ fn nodes_pass_frames_on_while_nothing_between_them_drops_foreign_sources() {
         "{reason}"
     );
     check_vips(&nodes, &client);
-    assert!(segment.guarded() >= 3, "the questions were dropped");
+    assert!(segment.guarded() >= 3, "the probes were dropped");
 
     segment.guard_ports(false);
     nodes[0].until_passed_on(true);

@@ -10,12 +10,12 @@ use crate::traffic::{arrives_whole, ask, echo_datagrams, exchange, measure_datag
 use crate::{CLIENT, skip};
 
 /// The path MTU between the nodes. The pods' MTU is 1450.
-const WAY: u32 = 1_400;
+const PATH_MTU: u32 = 1_400;
 /// The largest inner packet that fits after encapsulation.
-const FITS: u32 = WAY - 50;
+const FITS: u32 = PATH_MTU - 50;
 
 #[test]
-fn pods_learn_what_fits_the_way_to_another_node() {
+fn pods_learn_the_path_mtu_to_another_node() {
     if skip() {
         return;
     }
@@ -26,7 +26,7 @@ fn pods_learn_what_fits_the_way_to_another_node() {
     segment.guard_ports(true);
     for (node, other) in nodes.iter().zip([102, 101]) {
         let other = V4.host(other);
-        let route = format!("route add {other}/32 dev eth0 mtu {WAY}");
+        let route = format!("route add {other}/32 dev eth0 mtu {PATH_MTU}");
         node.host.ip(&route).unwrap();
     }
     for (number, node) in (1..).zip(&nodes) {
@@ -96,13 +96,16 @@ fn packets_that_may_not_be_cut_arrive_at_every_size_that_fits_and_at_no_other() 
         .iter()
         .for_each(|node| drop(node.until_passed_on(false)));
     // The smallest path just fits IPv6's minimum MTU.
-    for way in [JUMBO, 4_000, 1_500, 1_280 + OVERHEAD] {
+    for path_mtu in [JUMBO, 4_000, 1_500, 1_280 + OVERHEAD] {
         for (node, other) in nodes.iter().zip([102, 101]) {
-            let route = format!("route replace {}/32 dev eth0 mtu {way}", V4.host(other));
+            let route = format!(
+                "route replace {}/32 dev eth0 mtu {path_mtu}",
+                V4.host(other)
+            );
             node.host.ip(&route).unwrap();
-            node.until_way_takes(way);
+            node.until_path_mtu_is(path_mtu);
         }
-        sweep(&pods[0], way - OVERHEAD);
+        sweep(&pods[0], path_mtu - OVERHEAD);
     }
 }
 

@@ -146,14 +146,14 @@ impl Node {
     }
 
     /// Runs the agent until it has learned that the path to the other node has this MTU.
-    pub(crate) fn until_way_takes(&self, mtu: u32) {
+    pub(crate) fn until_path_mtu_is(&self, mtu: u32) {
         self.agent(async |config| {
             let dataplane = Dataplane::open(config).await.unwrap();
             let whole = Arc::new(Changes::whole(state(self.underlay)));
             dataplane.apply(whole, Generation(1)).await.unwrap();
             let known = async || dataplane.view("nodes", &json!({})).unwrap()[0]["mtu"] == mtu;
             let deadline = Deadline::seconds(30);
-            deadline.until_async("the way's MTU", known).await.unwrap();
+            deadline.until_async("the path MTU", known).await.unwrap();
         });
     }
 

@@ -196,12 +196,12 @@ fn hear_at(from: &NetNsHandle, to: SocketAddr, patience: Duration) -> io::Result
     let heard = from.run(|| {
         let mut stream = TcpStream::connect_timeout(&to, patience)?;
         stream.set_read_timeout(Some(patience))?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply)?;
+        Ok(reply)
     });
-    heard.unwrap().map(|answer: String| {
-        let (name, client) = answer.split_once(' ').unwrap();
+    heard.unwrap().map(|reply: String| {
+        let (name, client) = reply.split_once(' ').unwrap();
         (name.to_owned(), address(client))
     })
 }
@@ -249,7 +249,7 @@ fn outside(number: u8, family: Family) -> IpAddr {
 }
 
 /// Adds every path into, out of and between VPCs: floating IP, VIP, NAT gateway, peering, next hop.
-fn with_ways() -> DataplaneState {
+fn with_routes() -> DataplaneState {
     let mut state = with_tenants();
     let (gateway, floating) = (1, 2);
     for family in Family::BOTH {
@@ -328,12 +328,12 @@ fn service(family: Family) -> Service {
 }
 
 #[test]
-fn tenants_have_ways_out_in_and_to_each_other_where_the_state_says_so() {
+fn tenants_have_routes_out_in_and_to_each_other() {
     if skip() {
         return;
     }
     let mut tenants = Tenants::new();
-    tenants.apply(&with_ways());
+    tenants.apply(&with_routes());
     for (number, node) in (1..).zip(&tenants.nodes) {
         speak(&node.host, &format!("node-{number}"));
     }
@@ -341,7 +341,7 @@ fn tenants_have_ways_out_in_and_to_each_other_where_the_state_says_so() {
     // The agent adds the node's own neighbour entries in the background, so wait for them.
     tenants.nodes[0].agent(async |config| {
         let dataplane = Dataplane::open(config).await.unwrap();
-        let whole = Arc::new(Changes::whole(with_ways()));
+        let whole = Arc::new(Changes::whole(with_routes()));
         let generation = Generation(tenants.generation);
         dataplane.apply(whole, generation).await.unwrap();
         let is_told = async || {

@@ -36,12 +36,12 @@ pub(crate) fn ask(
         let to = SocketAddr::from((to, port));
         let mut stream = TcpStream::connect_timeout(&to, Duration::from_secs(5))?;
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply)?;
+        Ok(reply)
     });
-    asked.unwrap().map(|answer: String| {
-        let words: Vec<&str> = answer.split(' ').collect();
+    asked.unwrap().map(|reply: String| {
+        let words: Vec<&str> = reply.split(' ').collect();
         let [server, client, payload] = words[..] else {
             panic!("an answer of {} words", words.len());
         };
@@ -88,12 +88,12 @@ pub(crate) fn arrives_whole(from: &NetNsHandle, to: SocketAddr, length: usize) -
     let patience = Some(Duration::from_secs(1));
     socket.set_read_timeout(patience).unwrap();
     let data = vec![7; length - headers];
-    let mut answer = [0; 16];
+    let mut reply = [0; 16];
     let told = Deadline::seconds(30).wait_for("an answer or an error", || {
-        let heard = socket.send(&data).and_then(|_| socket.recv(&mut answer));
+        let heard = socket.send(&data).and_then(|_| socket.recv(&mut reply));
         Ok(match heard {
             Ok(heard) => {
-                assert_eq!(answer[..heard], *data.len().to_string().as_bytes());
+                assert_eq!(reply[..heard], *data.len().to_string().as_bytes());
                 Some(true)
             }
             Err(error) if error.raw_os_error() == Some(libc::EMSGSIZE) => Some(false),
@@ -114,13 +114,13 @@ pub(crate) fn exchange(from: &NetNsHandle, to: SocketAddr, data: &[u8]) -> (IpAd
     socket.connect(to).unwrap();
     let patience = Some(Duration::from_secs(1));
     socket.set_read_timeout(patience).unwrap();
-    let mut answer = vec![0; 1 << 16];
+    let mut reply = vec![0; 1 << 16];
     let asked = Deadline::seconds(30).wait_for("an answer", || {
-        let heard = socket.send(data).and_then(|_| socket.recv(&mut answer));
+        let heard = socket.send(data).and_then(|_| socket.recv(&mut reply));
         Ok(heard.ok())
     });
-    let answer = &answer[..asked.unwrap()];
-    let (greeting, rest) = answer.split_at(answer.len() - data.len());
+    let reply = &reply[..asked.unwrap()];
+    let (greeting, rest) = reply.split_at(reply.len() - data.len());
     assert_eq!(rest, data);
     let words: Vec<&str> = std::str::from_utf8(greeting).unwrap().split(' ').collect();
     (address(words[0]), address(words[1]))
@@ -138,10 +138,10 @@ pub(crate) fn echo(on: &NetNsHandle) {
 
 fn answer_lines(stream: TcpStream) {
     let own = stream.local_addr().unwrap().ip().to_canonical();
-    let mut answers = stream.try_clone().unwrap();
+    let mut replies = stream.try_clone().unwrap();
     // An error means that the client has disconnected.
     for _ in BufReader::new(stream).lines().map_while(Result::ok) {
-        if writeln!(answers, "{own}").is_err() {
+        if writeln!(replies, "{own}").is_err() {
             return;
         }
     }
@@ -176,9 +176,9 @@ impl Kept {
     /// Sends a request, and returns the address of the pod that replies.
     pub(crate) fn ask(&mut self) -> std::io::Result<IpAddr> {
         writeln!(self.stream.get_mut(), "who?")?;
-        let mut answer = String::new();
-        self.stream.read_line(&mut answer)?;
-        let answer = answer.trim().parse();
-        answer.map_err(|_| std::io::ErrorKind::UnexpectedEof.into())
+        let mut reply = String::new();
+        self.stream.read_line(&mut reply)?;
+        let reply = reply.trim().parse();
+        reply.map_err(|_| std::io::ErrorKind::UnexpectedEof.into())
     }
 }

@@ -13,7 +13,7 @@ use ipnetwork::IpNetwork;
 use super::changes::Changes;
 use super::field::{address, invalid, network, nonzero, port, vpc};
 use super::{
-    DEFAULT_NETWORK, Desired, Endpoint, FloatingIp, Invalid, NatGateway, Node, Route, RouteWay,
+    DEFAULT_NETWORK, Desired, Endpoint, FloatingIp, Invalid, NatGateway, Node, Route, RouteTarget,
     Scope, Service, Subject, Touched, Vpc, count_down, count_up,
 };
 
@@ -172,16 +172,16 @@ impl Desired {
             Some(sent) => {
                 // Without any route, a shorter prefix could lead packets past a firewall.
                 let route = checked.unwrap_or_else(|| Route {
-                    way: RouteWay::Blackhole,
+                    target: RouteTarget::Blackhole,
                     origin: sent.origin.clone(),
                 });
-                self.count_way(key.0, &route.way, true);
+                self.count_target(key.0, &route.target, true);
                 self.routes.insert(key, route)
             }
             None => self.routes.remove(&key),
         };
         if let Some(previous) = &previous {
-            self.count_way(key.0, &previous.way, false);
+            self.count_target(key.0, &previous.target, false);
         }
         match (previous, route) {
             (None, Some(_)) => count_up(&mut self.networks, key.0),
@@ -192,17 +192,17 @@ impl Desired {
     }
 
     /// Updates the counts of next hops and peerings for an added (`is_new`) or removed route.
-    fn count_way(&mut self, vpc: VpcId, way: &RouteWay, is_new: bool) {
+    fn count_target(&mut self, vpc: VpcId, target: &RouteTarget, is_new: bool) {
         let count = if is_new { count_up } else { count_down };
-        match way {
-            RouteWay::NextHops(addresses) => {
+        match target {
+            RouteTarget::NextHops(addresses) => {
                 for address in addresses {
                     count(&mut self.hops, (vpc, *address));
                 }
             }
-            RouteWay::Peer(_) if is_new => self.peered += 1,
-            RouteWay::Peer(_) => self.peered -= 1,
-            RouteWay::Node(_) | RouteWay::Blackhole | RouteWay::NatGateway(_) => {}
+            RouteTarget::Peer(_) if is_new => self.peered += 1,
+            RouteTarget::Peer(_) => self.peered -= 1,
+            RouteTarget::Node(_) | RouteTarget::Blackhole | RouteTarget::NatGateway(_) => {}
         }
     }
 

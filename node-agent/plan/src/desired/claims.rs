@@ -7,8 +7,8 @@ use fairlead_types::ServiceId;
 
 use super::field::invalid;
 use super::{
-    Answer, Desired, Frontend, FrontendAt, Invalid, Service, count_down, count_up, range_text,
-    single,
+    Desired, Frontend, FrontendAt, FrontendOwner, Invalid, Service, count_down, count_up,
+    range_text, single,
 };
 
 impl Desired {
@@ -67,11 +67,11 @@ impl Desired {
             count_up(&mut self.networks, vpc);
         }
         for (place, frontend) in service.places().zip(&service.frontends) {
-            let answer = Answer {
+            let owner = FrontendOwner {
                 service: id,
                 external: frontend.external,
             };
-            self.claim_frontend(place, answer);
+            self.claim_frontend(place, owner);
             if frontend.external {
                 match single(frontend.address) {
                     Some(address) => count_up(&mut self.vips, (frontend.vpc, address)),
@@ -93,25 +93,25 @@ impl Desired {
 
     /// Different services may share an external address and port: the lowest id owns the frontend,
     /// and the next takes over when the owner is removed.
-    fn claim_frontend(&mut self, place: FrontendAt, answer: Answer) {
-        let Some(held) = self.frontends.insert(place, answer) else {
+    fn claim_frontend(&mut self, place: FrontendAt, owner: FrontendOwner) {
+        let Some(held) = self.frontends.insert(place, owner) else {
             return;
         };
-        let (first, other) = if held.service < answer.service {
-            (held, answer)
+        let (first, other) = if held.service < owner.service {
+            (held, owner)
         } else {
-            (answer, held)
+            (owner, held)
         };
         self.frontends.insert(place, first);
         self.contested.insert((place, other.service), other);
     }
 
     /// The services that wait for an external frontend, the next owner first.
-    fn waiting_for(&self, place: FrontendAt) -> impl Iterator<Item = Answer> {
+    fn waiting_for(&self, place: FrontendAt) -> impl Iterator<Item = FrontendOwner> {
         let waiting = self.contested.range((place, ServiceId(0))..);
         waiting
             .take_while(move |((at, _), _)| *at == place)
-            .map(|(_, answer)| *answer)
+            .map(|(_, owner)| *owner)
     }
 
     fn release_frontend(&mut self, place: FrontendAt, id: ServiceId) {

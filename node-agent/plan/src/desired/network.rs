@@ -25,14 +25,14 @@ pub struct Vpc {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     /// The route's target.
-    pub way: RouteWay,
+    pub target: RouteTarget,
     /// The object that created the route, as shown to users: "subnet/web".
     pub origin: String,
 }
 
 /// The target of a route.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RouteWay {
+pub enum RouteTarget {
     /// To the pods of a node.
     Node(NodeName),
     /// To a peered VPC, whose routes then apply.
@@ -84,29 +84,29 @@ impl Vpc {
 
 impl Route {
     pub(super) fn check(at: &str, sent: &proto::Route) -> Result<Self, Invalid> {
-        let mut ways = Vec::new();
+        let mut targets = Vec::new();
         if !sent.node.is_empty() {
-            ways.push(RouteWay::Node(NodeName::new(&sent.node)));
+            targets.push(RouteTarget::Node(NodeName::new(&sent.node)));
         }
         if let Some(peer) = sent.peer_vpc {
-            ways.push(RouteWay::Peer(vpc(&format!("{at}.peer"), peer)?));
+            targets.push(RouteTarget::Peer(vpc(&format!("{at}.peer"), peer)?));
         }
         if !sent.next_hops.is_empty() {
-            ways.push(RouteWay::NextHops(addresses(
+            targets.push(RouteTarget::NextHops(addresses(
                 &format!("{at}.next_hops"),
                 &sent.next_hops,
             )?));
         }
         if !sent.nat_gateway.is_empty() {
-            ways.push(RouteWay::NatGateway(sent.nat_gateway.clone()));
+            targets.push(RouteTarget::NatGateway(sent.nat_gateway.clone()));
         }
         if sent.blackhole {
-            ways.push(RouteWay::Blackhole);
+            targets.push(RouteTarget::Blackhole);
         }
-        let way = ways.pop();
-        match way.filter(|_| ways.is_empty()) {
-            Some(way) => Ok(Self {
-                way,
+        let target = targets.pop();
+        match target.filter(|_| targets.is_empty()) {
+            Some(target) => Ok(Self {
+                target,
                 origin: sent.origin.clone(),
             }),
             None => Err(invalid(

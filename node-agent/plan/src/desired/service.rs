@@ -176,11 +176,11 @@ impl Service {
     /// Whether nodes search all backends for the owner of an unknown connection, because no table
     /// determines it. A nat connection cannot be recovered, because its nat port is unknown.
     pub fn is_searched(&self) -> bool {
-        let is_noted = self.is_always_tracked
+        let is_tracked = self.is_always_tracked
             || self.affinity.is_some()
             || self.scheduler.is_in_turn()
             || self.scheduler.counts_connections();
-        is_noted && self.protocol == protocol::TCP && self.forwarding != Forwarding::Nat
+        is_tracked && self.protocol == protocol::TCP && self.forwarding != Forwarding::Nat
     }
 
     /// Whether any backend has topology hints.

@@ -102,8 +102,8 @@ fn frontend_and_backends_change_hands_in_one_change() {
     let (after, _) = before
         .advance(&changes(&[(1, None), (7, Some(heir))]), &own())
         .unwrap();
-    let answers: BTreeSet<ServiceId> = after.frontends.values().map(|a| a.service).collect();
-    assert_eq!(answers, [2, 7].map(ServiceId).into_iter().collect());
+    let owners: BTreeSet<ServiceId> = after.frontends.values().map(|a| a.service).collect();
+    assert_eq!(owners, [2, 7].map(ServiceId).into_iter().collect());
     assert_eq!(after.backends[&BackendId(11)], ServiceId(7));
 }
 
@@ -140,10 +140,10 @@ fn what_another_service_has_is_refused() {
 fn external_address_of_two_services_is_the_firsts_until_it_goes() {
     let vip = |id| service(id, "twin", [10, 96, 1, id as u8], Some([203, 0, 113, 9]));
     let before = check(&state()).unwrap();
-    let answers = |state: &Desired| {
+    let owners = |state: &Desired| {
         let mut held = state.frontends.iter();
         let held = held.find(|((_, at, ..), _)| at.ip() == IpAddr::from([203, 0, 113, 9]));
-        held.map(|(_, answer)| answer.service.0)
+        held.map(|(_, owner)| owner.service.0)
     };
     let mut state = before;
     for (changed, expected) in [
@@ -155,7 +155,7 @@ fn external_address_of_two_services_is_the_firsts_until_it_goes() {
         (vec![(9, None)], None),
     ] {
         state = state.advance(&changes(&changed), &own()).unwrap().0;
-        assert_eq!(answers(&state), expected, "after {changed:?}");
+        assert_eq!(owners(&state), expected, "after {changed:?}");
     }
     assert!(state.contested.is_empty());
 }

@@ -16,7 +16,7 @@ pub struct Drains {
 impl Drains {
     /// Records which backends in `scope` are draining in `desired`. A restart of the agent restarts
     /// all drain times.
-    pub fn note(&mut self, scope: &Scope, desired: &Desired, now: Seconds) {
+    pub fn record(&mut self, scope: &Scope, desired: &Desired, now: Seconds) {
         let everything: BTreeSet<BackendId>;
         let concerned = match scope {
             Scope::Services(touched) => &touched.backends,
@@ -80,15 +80,15 @@ mod tests {
         let desired = check(state.clone());
         let touched = Scope::Services(desired.touching([ServiceId(1), ServiceId(2)]));
         let mut drains = Drains::default();
-        drains.note(&touched, &desired, 100);
-        drains.note(&touched, &desired, 110);
+        drains.record(&touched, &desired, 100);
+        drains.record(&touched, &desired, 110);
         assert!(drains.over(&desired, 130).is_empty());
         assert_eq!(drains.over(&desired, 131), [BackendId(11)].into());
         assert_eq!(drains.over(&desired, 9_000), [BackendId(11)].into());
 
         state.services[0].backends[0].state = BackendState::Active.into();
         let desired = check(state);
-        drains.note(&Scope::Everything, &desired, 120);
+        drains.record(&Scope::Everything, &desired, 120);
         assert!(drains.over(&desired, 9_000).is_empty());
     }
 }

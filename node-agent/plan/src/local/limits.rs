@@ -1,13 +1,13 @@
 //! Limits on the resources that flow tracking may use.
 
-use fairlead_dataplane_common::{Config, noting};
+use fairlead_dataplane_common::{Config, flow_limits};
 
 /// A node's limits on new flow entries. They apply to services that track every flow, and to moving
 /// slots. A flow over a limit is counted, and handled as if the flow table were full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlowLimits {
     /// The most new flow entries per second; 0 for no limit.
-    pub notes_per_second: u32,
+    pub entries_per_second: u32,
     /// One service's share, as a percentage of whatever the other services leave. It applies to
     /// both the space in the flow table and the rate. 100 reserves nothing for the others.
     pub service_share_percent: u8,
@@ -18,7 +18,7 @@ impl Default for FlowLimits {
     /// leaves a quarter of the table free.
     fn default() -> Self {
         Self {
-            notes_per_second: 100_000,
+            entries_per_second: 100_000,
             service_share_percent: 75,
         }
     }
@@ -28,9 +28,9 @@ impl FlowLimits {
     /// Returns `config` with these limits filled in.
     pub(crate) fn in_config(self, config: Config) -> Config {
         Config {
-            notes_per_window: match self.notes_per_second {
+            entries_per_window: match self.entries_per_second {
                 0 => 0,
-                notes => noting::per_window(notes),
+                entries => flow_limits::per_window(entries),
             },
             service_share_percent: self.service_share_percent,
             ..config

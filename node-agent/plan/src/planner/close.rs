@@ -9,7 +9,7 @@ use crate::desired::{Backend, Service};
 
 /// The backends that get the connections opened on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Close {
+pub(super) enum PreferredBackends {
     /// All backends, without preference.
     All,
     /// These backends. The service's table serves only this node's connections, so it omits the
@@ -23,12 +23,12 @@ pub(super) enum Close {
 impl Planner<'_> {
     /// Follows kube-proxy: hints apply only if every backend that takes new connections has them,
     /// and at least one is close to this node. Node hints take precedence over zone hints.
-    pub(super) fn close(&self, service: &Service) -> Close {
+    pub(super) fn close(&self, service: &Service) -> PreferredBackends {
         let Some((name, node)) = self.desired.own() else {
-            return Close::All;
+            return PreferredBackends::All;
         };
         if service.internal_local || !service.prefers_close() {
-            return Close::All;
+            return PreferredBackends::All;
         }
         let is_taking = |(id, backend): &(&BackendId, &Backend)| {
             self.is_picked(**id, backend) && !self.desired.is_silent(backend)
@@ -52,15 +52,15 @@ impl Planner<'_> {
         match of_node().or_else(of_zone) {
             Some(close) if close.len() < taking().count() => {
                 if !service.is_external() || service.external_local {
-                    Close::Alone(close)
+                    PreferredBackends::Alone(close)
                 } else if service.forwarding.may_pass_on() {
                     // dr needs the local list for this node's own backends.
-                    Close::All
+                    PreferredBackends::All
                 } else {
-                    Close::Listed(close)
+                    PreferredBackends::Listed(close)
                 }
             }
-            _ => Close::All,
+            _ => PreferredBackends::All,
         }
     }
 }

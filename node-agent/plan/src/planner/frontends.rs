@@ -90,11 +90,11 @@ impl Planner<'_> {
         // The node's own addresses are shared with the host's processes.
         let is_own = vpc == DEFAULT_NETWORK && single(range).is_some_and(|own| self.is_own(own));
         let (service, flags) = match self.desired.frontends.get(&place) {
-            Some(answer) if answer.external && is_own => {
-                (answer.service, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT)
+            Some(owner) if owner.external && is_own => {
+                (owner.service, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT)
             }
-            Some(answer) if answer.external => (answer.service, FRONTEND_EXTERNAL),
-            Some(answer) => (answer.service, FRONTEND_CLUSTER),
+            Some(owner) if owner.external => (owner.service, FRONTEND_EXTERNAL),
+            Some(owner) => (owner.service, FRONTEND_CLUSTER),
             None if is_own => {
                 let node_port = (range.is_ipv4(), protocol, port);
                 let service = *self.desired.node_ports.get(&node_port)?;

@@ -128,9 +128,9 @@ mod tests {
     use super::*;
     use crate::desired::{Changes, Desired, Scope};
     use crate::examples::{own, service, state};
-    use crate::local::{Local, Way};
+    use crate::local::{Local, NodePath};
     use crate::observed::Observed;
-    use crate::planner::{Moment, plan};
+    use crate::planner::{PlanTime, plan};
 
     const SERVER: [u8; 4] = [198, 18, 0, 21];
     const OTHER: [u8; 4] = [198, 18, 0, 22];
@@ -171,8 +171,8 @@ mod tests {
 
         fn bring(&mut self, scope: &Scope, local: &Local) -> Vec<Action> {
             let generation = Generation(1);
-            let (observed, moment) = (&self.observed, Moment::default());
-            let plan = plan(&self.desired, scope, local, observed, generation, moment).unwrap();
+            let (observed, plan_time) = (&self.observed, PlanTime::default());
+            let plan = plan(&self.desired, scope, local, observed, generation, plan_time).unwrap();
             let actions: Vec<Action> = plan.enter.into_iter().chain(plan.leave).collect();
             for action in &actions {
                 self.observed.record(action);
@@ -219,16 +219,16 @@ mod tests {
     }
 
     #[test]
-    fn server_keeps_its_slot_and_what_is_known_of_its_way() {
+    fn server_keeps_its_slot_and_its_known_path() {
         let mut agent = Agent::default();
         let mut local = local();
-        let way = Way {
+        let path = NodePath {
             interface: 7,
             mtu: 1400,
             mac: Some([2, 0, 0, 0, 0, 21]),
             direct: true,
         };
-        local.ways.insert(SERVER.into(), way);
+        local.paths.insert(SERVER.into(), path);
         agent.apply(&Changes::whole(state()), &local);
         agent.apply(&services([(8, Some(served_by(8, &[SERVER])))]), &local);
         let entry = agent.server(SERVER).unwrap();
@@ -236,7 +236,7 @@ mod tests {
         assert_eq!((entry.flags & known, entry.mtu), (known, 1400));
         assert_eq!(entry.mac, [2, 0, 0, 0, 0, 21]);
         // As after a restart: the neighbour table has not been read yet.
-        local.ways.clear();
+        local.paths.clear();
         assert!(agent.bring(&Scope::Everything, &local).is_empty());
     }
 
@@ -255,20 +255,20 @@ mod tests {
             let mut agent = Agent::default();
             let mut local = local();
             local.has_one_uplink = has_one_uplink;
-            let way = Way {
+            let path = NodePath {
                 interface,
                 mtu: 1500,
                 mac: Some([2, 0, 0, 0, 0, 21]),
                 direct: true,
             };
-            local.ways.insert(SERVER.into(), way);
+            local.paths.insert(SERVER.into(), path);
             agent.apply(&Changes::whole(state()), &local);
             agent.apply(&services([(8, Some(served_by(8, &[SERVER])))]), &local);
             let entry = agent.server(SERVER).unwrap();
             let taken = [UPLINK, VLAN].map(|from| entry.takes_from(|| from));
-            assert_eq!(taken, sends, "{way:?}");
-            let unresolved = Way { mac: None, ..way };
-            local.ways.insert(SERVER.into(), unresolved);
+            assert_eq!(taken, sends, "{path:?}");
+            let unresolved = NodePath { mac: None, ..path };
+            local.paths.insert(SERVER.into(), unresolved);
             agent.bring(&Scope::Everything, &local);
             assert!(!agent.server(SERVER).unwrap().takes_from(|| interface));
         }

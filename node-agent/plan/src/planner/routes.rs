@@ -14,7 +14,7 @@ use ipnetwork::IpNetwork;
 use super::Planner;
 use crate::action::Action;
 use crate::capacity::Full;
-use crate::desired::{DEFAULT_NETWORK, RouteWay};
+use crate::desired::{DEFAULT_NETWORK, RouteTarget};
 use crate::entries::Prefix;
 
 /// A desired route: either a finished entry of `routes`, or a route kind with next hops that still
@@ -63,13 +63,13 @@ impl Planner<'_> {
         let mut routers = BTreeSet::new();
         for (&(vpc, range), route) in &desired.routes {
             // The programs do only one lookup, so copy the peer's routes within this range.
-            if let RouteWay::Peer(peer) = &route.way {
+            if let RouteTarget::Peer(peer) = &route.target {
                 for (held, entry) in self.ranges_of(*peer) {
                     if is_inside(held, range) {
                         wanted.insert(Prefix::new(vpc.0, held), Wanted::Entry(entry));
                     }
                 }
-            } else if let Some(hops) = self.by_hops((vpc, range), &route.way, &mut routers) {
+            } else if let Some(hops) = self.by_hops((vpc, range), &route.target, &mut routers) {
                 wanted.insert(Prefix::new(vpc.0, range), hops);
             }
         }
@@ -105,12 +105,12 @@ impl Planner<'_> {
                 left.extend(hops.map(|hop| (vpc, hop.address)));
             }
             let route = self.desired.routes.get(&(vpc, range));
-            let way = route.and_then(|route| {
-                self.by_hops((vpc, range), &route.way, &mut routers)
-                    .or_else(|| self.by_node(vpc, &route.way).map(Wanted::Entry))
+            let target = route.and_then(|route| {
+                self.by_hops((vpc, range), &route.target, &mut routers)
+                    .or_else(|| self.by_node(vpc, &route.target).map(Wanted::Entry))
             });
-            match way {
-                Some(way) => drop(wanted.insert(prefix, way)),
+            match target {
+                Some(target) => drop(wanted.insert(prefix, target)),
                 None if self.observed.routes.contains_key(&prefix) => gone.push(prefix),
                 None => {}
             }
@@ -142,16 +142,16 @@ impl Planner<'_> {
     fn by_hops(
         &self,
         (vpc, range): (VpcId, IpNetwork),
-        way: &RouteWay,
+        target: &RouteTarget,
         routers: &mut BTreeSet<(u32, Address)>,
     ) -> Option<Wanted> {
-        match way {
+        match target {
             // The nodes share the default VPC, and a blackhole for its pods must not cut them off.
-            RouteWay::Blackhole if vpc == DEFAULT_NETWORK => {
+            RouteTarget::Blackhole if vpc == DEFAULT_NETWORK => {
                 Some(Wanted::Hops(ROUTE_NEXT_HOPS, Vec::new()))
             }
-            RouteWay::Node(_) | RouteWay::Blackhole | RouteWay::Peer(_) => None,
-            RouteWay::NextHops(addresses) => {
+            RouteTarget::Node(_) | RouteTarget::Blackhole | RouteTarget::Peer(_) => None,
+            RouteTarget::NextHops(addresses) => {
                 let hops = addresses.iter();
                 let hops = hops.filter_map(|address| self.next_hop(vpc, *address));
                 let hops: Vec<NextHop> = hops.collect();
@@ -159,7 +159,7 @@ impl Planner<'_> {
                 routers.extend(inside.map(|hop| (vpc.0, hop.address)));
                 Some(Wanted::Hops(ROUTE_NEXT_HOPS, hops))
             }
-            RouteWay::NatGateway(name) => {
+            RouteTarget::NatGateway(name) => {
                 let hops = self.gateway(name, range.is_ipv4());
                 Some(Wanted::Hops(ROUTE_GATEWAY, hops))
             }
@@ -167,17 +167,17 @@ impl Planner<'_> {
     }
 
     /// The entry for a route to a node's pods or for a blackhole, if it needs one.
-    fn by_node(&self, vpc: VpcId, way: &RouteWay) -> Option<RouteEntry> {
+    fn by_node(&self, vpc: VpcId, target: &RouteTarget) -> Option<RouteEntry> {
         let to = |kind, node| RouteEntry {
             kind,
             node,
             vpc: vpc.0,
             count: 0,
         };
-        match way {
+        match target {
             // A node that has a range but no address yet cannot be routed to. Its pods are
             // unreachable, like the unassigned parts of the cluster's ranges.
-            RouteWay::Node(name) => match self.desired.nodes.get(name) {
+            RouteTarget::Node(name) => match self.desired.nodes.get(name) {
                 Some(node) if node.id != self.desired.node_id => {
                     Some(to(ROUTE_PODS, self.node_slot(node)))
                 }
@@ -187,9 +187,9 @@ impl Planner<'_> {
                 None if vpc == DEFAULT_NETWORK => None,
                 None => Some(to(ROUTE_UNREACHABLE, 0)),
             },
-            RouteWay::Blackhole if vpc == DEFAULT_NETWORK => None,
-            RouteWay::Blackhole => Some(to(ROUTE_UNREACHABLE, 0)),
-            RouteWay::Peer(_) | RouteWay::NextHops(_) | RouteWay::NatGateway(_) => None,
+            RouteTarget::Blackhole if vpc == DEFAULT_NETWORK => None,
+            RouteTarget::Blackhole => Some(to(ROUTE_UNREACHABLE, 0)),
+            RouteTarget::Peer(_) | RouteTarget::NextHops(_) | RouteTarget::NatGateway(_) => None,
         }
     }
 
@@ -248,7 +248,7 @@ impl Planner<'_> {
             ranges.extend(cluster.map(|&range| (range, to(ROUTE_UNREACHABLE, 0))));
         }
         for (range, route) in self.desired.routes_of(vpc) {
-            let entry = self.by_node(vpc, &route.way);
+            let entry = self.by_node(vpc, &route.target);
             ranges.extend(entry.map(|entry| (range, entry)));
         }
         if vpc == DEFAULT_NETWORK {
@@ -288,7 +288,7 @@ impl Planner<'_> {
                 return Some(entry(ROUTE_LOCAL));
             }
             let route = self.desired.routes.get(&(vpc, range));
-            let by_route = route.and_then(|route| self.by_node(vpc, &route.way));
+            let by_route = route.and_then(|route| self.by_node(vpc, &route.target));
             let is_clusters = is_default && self.desired.cluster_ranges.contains(&range);
             by_route.or_else(|| is_clusters.then(|| entry(ROUTE_UNREACHABLE)))
         })

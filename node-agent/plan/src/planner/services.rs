@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::mem;
 
 use fairlead_dataplane_common::{
-    FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_CLOSE, SERVICE_DATAGRAMS,
-    SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_IN_TURN,
-    SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_NOTED, SERVICE_SERVERS,
+    FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_CLOSE,
+    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
+    SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_SERVERS,
     SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, hash, maps, protocol,
     recent,
 };
@@ -14,7 +14,7 @@ use fairlead_types::balancing::{Forwarding, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
 
 use super::Planner;
-use super::close::Close;
+use super::close::PreferredBackends;
 use crate::action::Action;
 use crate::capacity::Full;
 use crate::desired::{Backend, Place, Service};
@@ -44,7 +44,7 @@ struct Held<'a> {
 impl Held<'_> {
     /// Whether the service tracked every flow, and stops doing so with the new `flags`.
     fn is_freed(&self, flags: u32) -> bool {
-        self.entry.flags & SERVICE_NOTED != 0 && flags & SERVICE_NOTED == 0
+        self.entry.flags & SERVICE_ALL_TRACKED != 0 && flags & SERVICE_ALL_TRACKED == 0
     }
 }
 
@@ -115,7 +115,7 @@ impl Planner<'_> {
             };
             let close = self.close(service);
             let mut flags = flags(service);
-            if matches!(close, Close::Listed(_)) {
+            if matches!(close, PreferredBackends::Listed(_)) {
                 flags |= SERVICE_INTERNAL_LOCAL | SERVICE_CLOSE;
             }
             let before = before.map(|(_, entry)| entry);
@@ -141,7 +141,7 @@ impl Planner<'_> {
         service: &Service,
         flags: u32,
         before: Option<&ServiceEntry>,
-        close: &Close,
+        close: &PreferredBackends,
     ) -> Result<Placed, Full> {
         let recipe = self.recipe(service, close);
         let held = before.and_then(|entry| self.held(slot, entry));
@@ -240,9 +240,9 @@ impl Planner<'_> {
             return Moving::stable(mem::take(table));
         };
         let lives = self.live_slots(service);
-        let mut previous = held.content.packet_table(held.entry, self.moment.now);
+        let mut previous = held.content.packet_table(held.entry, self.plan_time.now);
         if self
-            .moment
+            .plan_time
             .unused
             .is_some_and(|unused| unused.contains(&id))
         {
@@ -262,15 +262,15 @@ impl Planner<'_> {
         let is_freed = held.is_freed(flags);
         if is_comparable {
             let previous = if is_freed {
-                previous.with_all_noted()
+                previous.with_all_tracked()
             } else {
                 previous
             };
-            return previous.replace(table, |slot| lives.contains(&slot), self.moment.now);
+            return previous.replace(table, |slot| lives.contains(&slot), self.plan_time.now);
         }
         let stable = Moving::stable(mem::take(table));
         if is_freed {
-            stable.with_all_noted()
+            stable.with_all_tracked()
         } else {
             stable
         }
@@ -278,12 +278,12 @@ impl Planner<'_> {
 
     /// Advances the slot states to the current time.
     fn after_time(&self, table: Moving, id: ServiceId, service: &Service, flags: u32) -> Moving {
-        let mut table = table.pass_time(self.moment.now, service.window());
+        let mut table = table.pass_time(self.plan_time.now, service.window());
         if service.protocol == protocol::UDP {
             // Only second chances read them, and datagrams get none.
             table = table.without_formers();
         }
-        if flags & SERVICE_NOTED != 0 {
+        if flags & SERVICE_ALL_TRACKED != 0 {
             // The programs look up flow entries whatever the slot's state.
             return table.settle(|_| false);
         }
@@ -316,34 +316,34 @@ impl Planner<'_> {
     /// Makes settling slots stable if the last sweep found no flow entry for them.
     fn settle(&self, table: Moving, id: ServiceId) -> Moving {
         let Some(hashes) = self
-            .moment
+            .plan_time
             .swept
             .and_then(|swept| swept.hashes_since(id, table.written()))
         else {
             return table;
         };
         let length = table.elements().len();
-        let mut is_noted = vec![false; length];
+        let mut is_tracked = vec![false; length];
         for hash in hashes {
-            if let Some(slot) = is_noted.get_mut(hash::reduce(*hash, length as u32) as usize) {
+            if let Some(slot) = is_tracked.get_mut(hash::reduce(*hash, length as u32) as usize) {
                 *slot = true;
             }
         }
-        table.settle(|slot| is_noted[slot as usize])
+        table.settle(|slot| is_tracked[slot as usize])
     }
 
     /// Collects the input for building the service's tables.
-    fn recipe(&self, service: &Service, close: &Close) -> Recipe {
+    fn recipe(&self, service: &Service, close: &PreferredBackends) -> Recipe {
         let is_here = |backend: &Backend| matches!(self.desired.place(backend), Place::Here);
         let picked = || {
             let backends = service.backends.iter();
             backends.filter(|(id, backend)| {
                 let is_wanted = match close {
                     // With `external_local`, packets from outside need the local backends too.
-                    Close::Alone(close) => {
+                    PreferredBackends::Alone(close) => {
                         close.contains(id) || service.external_local && is_here(backend)
                     }
-                    Close::Listed(_) | Close::All => true,
+                    PreferredBackends::Listed(_) | PreferredBackends::All => true,
                 };
                 is_wanted && self.is_picked(**id, backend)
             })
@@ -356,7 +356,7 @@ impl Planner<'_> {
         let all_are_here = || picked().all(|(_, backend)| is_here(backend));
         let local = if service.external_local {
             LocalList::Full
-        } else if matches!(close, Close::Listed(_))
+        } else if matches!(close, PreferredBackends::Listed(_))
             || service.internal_local && (some_are_here() || stand_ins().next().is_some())
             // If all backends or none are local, dr needs no separate list.
             || service.forwarding.may_pass_on() && service.is_external() && some_are_here() && !all_are_here()
@@ -376,8 +376,10 @@ impl Planner<'_> {
             },
             slot: self.backend_slots[&id],
             is_here: match close {
-                Close::Listed(close) => close.contains(&id),
-                Close::Alone(_) | Close::All => local != LocalList::Absent && is_here(backend),
+                PreferredBackends::Listed(close) => close.contains(&id),
+                PreferredBackends::Alone(_) | PreferredBackends::All => {
+                    local != LocalList::Absent && is_here(backend)
+                }
             },
             is_silent: self.desired.is_silent(backend),
         };
@@ -455,7 +457,7 @@ fn flags(service: &Service) -> u32 {
     ];
     let chosen = conditional.into_iter().filter(|(holds, _)| *holds);
     let flags = chosen.fold(scheduler, |flags, (_, flag)| flags | flag);
-    if flags & SERVICE_NOTED != 0 {
+    if flags & SERVICE_ALL_TRACKED != 0 {
         flags | SERVICE_TRACK
     } else if is_udp {
         flags | SERVICE_DATAGRAMS

@@ -23,7 +23,7 @@ use super::*;
 use crate::desired::Changes;
 use crate::entries::Prefix;
 use crate::examples::{backend, own, service, state};
-use crate::local::Way;
+use crate::local::NodePath;
 use crate::observed::Content;
 use crate::tables::moving;
 
@@ -148,8 +148,8 @@ fn actions(
     generation: u64,
 ) -> Vec<Action> {
     let generation = Generation(generation);
-    let moment = Moment::default();
-    let plan = plan(desired, scope, local, &maps.observed, generation, moment).unwrap();
+    let plan_time = PlanTime::default();
+    let plan = plan(desired, scope, local, &maps.observed, generation, plan_time).unwrap();
     let mut after = maps.observed.clone();
     let mut actions = plan.enter;
     actions.extend(plan.leave);
@@ -166,18 +166,18 @@ fn at_rest(maps: &Maps, desired: &Desired) -> Maps {
         observed: maps.observed.clone(),
         lut: maps.lut.clone(),
     };
-    let noted: Vec<(ServiceId, &[u32])> = desired
+    let tracked: Vec<(ServiceId, &[u32])> = desired
         .services
         .keys()
         .map(|id| (*id, [].as_slice()))
         .collect();
     for now in [100_000, 200_000] {
-        let swept = Swept::of(now, &noted);
+        let swept = Swept::of(now, &tracked);
         let swept = Some(&swept);
-        let moment = Moment {
+        let plan_time = PlanTime {
             now,
             swept,
-            ..Moment::default()
+            ..PlanTime::default()
         };
         let (scope, generation) = (&Scope::Everything, rested.observed.generation);
         let plan = plan(
@@ -186,7 +186,7 @@ fn at_rest(maps: &Maps, desired: &Desired) -> Maps {
             &local(),
             &rested.observed,
             generation,
-            moment,
+            plan_time,
         )
         .unwrap();
         for action in plan.enter.iter().chain(&plan.leave) {

@@ -8,7 +8,7 @@ use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
 use super::Held;
-use crate::desired::{Desired, RouteWay};
+use crate::desired::{Desired, RouteTarget};
 
 /// The identities after the plan: the map's content, overlaid with the changes.
 pub(super) struct Identities<'a> {
@@ -72,7 +72,7 @@ fn seen_by_peers(
 ) -> BTreeMap<(u32, Address), u64> {
     let mut peers: BTreeMap<u32, Vec<(u32, IpNetwork)>> = BTreeMap::new();
     for ((vpc, range), route) in &desired.routes {
-        if let RouteWay::Peer(of) = route.way {
+        if let RouteTarget::Peer(of) = route.target {
             peers.entry(of.0).or_default().push((vpc.0, *range));
         }
     }

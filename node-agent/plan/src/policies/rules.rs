@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 
 use fairlead_dataplane_common::{
-    PolicyKey, WAY_ANYONE, WAY_CLASS, WAY_EGRESS, WAY_IDENTITY, identity_words,
+    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PolicyKey,
+    identity_words,
 };
 
 use super::RulePrefix;
@@ -23,7 +24,7 @@ pub(super) fn prefixes(
                 let key = PolicyKey {
                     subject: identity_words(identity),
                     peer: identity_words(peer),
-                    way: kind | if rule.is_egress { WAY_EGRESS } else { 0 },
+                    flags: kind | if rule.is_egress { POLICY_EGRESS } else { 0 },
                     protocol,
                     port_be: port.to_be(),
                 };
@@ -36,12 +37,14 @@ pub(super) fn prefixes(
 
 fn peers(rule: &Rule, classes: &Classes) -> Vec<(u8, u64)> {
     match &rule.peers {
-        Peers::Anyone => vec![(WAY_ANYONE, 0)],
+        Peers::Anyone => vec![(POLICY_PEER_ANY, 0)],
         Peers::Some { identities, blocks } => {
-            let identities = identities.iter().map(|identity| (WAY_IDENTITY, *identity));
+            let identities = identities
+                .iter()
+                .map(|identity| (POLICY_PEER_IDENTITY, *identity));
             let blocks = blocks.iter().flat_map(|block| classes.in_block(block));
             identities
-                .chain(blocks.map(|class| (WAY_CLASS, *class)))
+                .chain(blocks.map(|class| (POLICY_PEER_CLASS, *class)))
                 .collect()
         }
     }

@@ -1,7 +1,7 @@
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    WAY_ANYONE, WAY_CLASS, WAY_EGRESS, WAY_IDENTITY, identity_of, protocol,
+    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, identity_of, protocol,
 };
 use fairlead_proto::node as proto;
 
@@ -92,11 +92,11 @@ fn allows(held: &Held, peer: &str, (protocol, port): (u8, u16)) -> bool {
     let blocks = held.blocks.iter().filter(|(prefix, _)| covers(prefix));
     let class = blocks.min_by_key(|((bits, _), _)| *bits);
     let peers = [
-        Some((WAY_ANYONE, 0)),
+        Some((POLICY_PEER_ANY, 0)),
         held.identities
             .get(&(0, address))
-            .map(|identity| (WAY_IDENTITY, *identity)),
-        class.map(|(_, class)| (WAY_CLASS, *class)),
+            .map(|identity| (POLICY_PEER_IDENTITY, *identity)),
+        class.map(|(_, class)| (POLICY_PEER_CLASS, *class)),
     ];
     let none = BTreeMap::new();
     let rules = held.rules.get(&identity_of(subject.identity));
@@ -110,8 +110,8 @@ fn allows(held: &Held, peer: &str, (protocol, port): (u8, u16)) -> bool {
                 key.protocol == protocol && u16::from_be(key.port_be) >> free == port >> free
             }
         };
-        let peer = (key.way & !WAY_EGRESS, identity_of(key.peer));
-        is_port && key.way & WAY_EGRESS == 0 && peers.contains(&Some(peer))
+        let peer = (key.flags & !POLICY_EGRESS, identity_of(key.peer));
+        is_port && key.flags & POLICY_EGRESS == 0 && peers.contains(&Some(peer))
     })
 }
 
@@ -149,7 +149,7 @@ fn rule(peers: &[u64], blocks: &[(&str, &[&str])], ports: &[(u8, u32, u32)]) -> 
 }
 
 /// A peer, the protocol and port that it connects to, and the expected verdict.
-type Answer = (&'static str, (u8, u16), bool);
+type Case = (&'static str, (u8, u16), bool);
 
 const TCP: u8 = protocol::TCP;
 const UDP: u8 = protocol::UDP;
@@ -161,7 +161,7 @@ fn maps_say_what_rules_say() {
         ..rule(&[], &[], &[(TCP, 80, 80)])
     };
     let (client, stranger, outside) = ("10.244.2.2", "10.244.3.2", "203.0.113.9");
-    let cases: [(Vec<proto::PolicyRule>, &[Answer]); 7] = [
+    let cases: [(Vec<proto::PolicyRule>, &[Case]); 7] = [
         (vec![], &[(client, (TCP, 80), false)]),
         (
             vec![anyone],

@@ -48,7 +48,7 @@ use fairlead_dataplane_common::{
     LUT_EMPTY, LUT_MOVING, LUT_SETTLING, LUT_SLOT_MASK, LUT_STABLE, LUT_STATE_MASK, hash,
 };
 
-use self::formers::Formers;
+use self::formers::FormerOwners;
 
 /// Seconds on a monotonic clock.
 pub type Seconds = u32;
@@ -64,7 +64,7 @@ pub struct Moving {
     /// The time when each moving slot got its current owner. Empty while no slot is moving.
     since: Vec<Seconds>,
     /// The owners between the base table and the current table.
-    formers: Formers,
+    formers: FormerOwners,
     /// The time when the table was last replaced, or slots last began to settle.
     written: Seconds,
 }
@@ -93,7 +93,7 @@ impl Moving {
             since: vec![now; elements.len()],
             elements,
             base,
-            formers: Formers::found(formers, now),
+            formers: FormerOwners::found(formers, now),
             written: now,
         };
         found.drop_idle_base();
@@ -152,7 +152,7 @@ impl Moving {
     /// Makes all stable slots settling, for a service that stops tracking every flow. The programs
     /// then still follow the existing flow entries.
     #[must_use]
-    pub fn with_all_noted(mut self) -> Self {
+    pub fn with_all_tracked(mut self) -> Self {
         for element in &mut self.elements {
             if state_of(*element) == LUT_STABLE {
                 *element = slot_of(*element) | LUT_SETTLING;
@@ -200,7 +200,7 @@ impl Moving {
             elements: Vec::with_capacity(table.len()),
             base: Vec::new(),
             since: vec![now; table.len()],
-            formers: Formers::default(),
+            formers: FormerOwners::default(),
             written: now,
         };
         for (index, &backend) in (0..length).zip(table) {
@@ -239,7 +239,12 @@ impl Moving {
     }
 
     /// The former owners after `table` replaces the current table. `next` holds the new base table.
-    fn formers_before(&self, next: &Self, table: &[u32], lives: impl Fn(u32) -> bool) -> Formers {
+    fn formers_before(
+        &self,
+        next: &Self,
+        table: &[u32],
+        lives: impl Fn(u32) -> bool,
+    ) -> FormerOwners {
         let mut before: Vec<u32> = self.slots().collect();
         let is_aligned = next.base.len() == before.len();
         for (index, owner) in before.iter_mut().enumerate() {
@@ -281,11 +286,11 @@ impl Moving {
         self
     }
 
-    /// Makes each settling slot stable, unless `is_noted` reports a flow entry for its index.
+    /// Makes each settling slot stable, unless `is_tracked` reports a flow entry for its index.
     #[must_use]
-    pub fn settle(mut self, is_noted: impl Fn(u32) -> bool) -> Self {
+    pub fn settle(mut self, is_tracked: impl Fn(u32) -> bool) -> Self {
         for (index, element) in (0..).zip(&mut self.elements) {
-            if state_of(*element) == LUT_SETTLING && !is_noted(index) {
+            if state_of(*element) == LUT_SETTLING && !is_tracked(index) {
                 *element = slot_of(*element) | LUT_STABLE;
             }
         }
@@ -295,7 +300,7 @@ impl Moving {
     /// Drops the former owners, to save space in the LUT.
     #[must_use]
     pub fn without_formers(mut self) -> Self {
-        self.formers = Formers::default();
+        self.formers = FormerOwners::default();
         self
     }
 

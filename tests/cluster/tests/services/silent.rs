@@ -53,7 +53,7 @@ pub(crate) fn connections_go_on(cluster: &mut Cluster) -> Result<()> {
             connections.push(connection);
         }
     }
-    cluster.wait_for(Deadline::seconds(60), "notes to be forgotten", || {
+    cluster.wait_for(Deadline::seconds(60), "flow entries to expire", || {
         let flows = netctl_json(
             cluster,
             &format!("flow ls --kind tracked --client {CLIENT}"),

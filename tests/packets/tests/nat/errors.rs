@@ -8,7 +8,7 @@ fn check_errors(world: &mut World, program: &'static str, site: Site) {
         XDP => Verdict::Transmit,
         _ => Verdict::Redirect,
     };
-    let outcome = world.run(program, &site.question());
+    let outcome = world.run(program, &site.request());
     assert_eq!(outcome.verdict, sent);
     let (node, server) = dual::ends(&outcome.frame);
     let (client, vip) = (site.client(40_000), site.vip());

@@ -10,9 +10,9 @@ use super::*;
 
 /// The slot of the service that a site's flow is for.
 fn service(world: &World, site: &Site) -> u32 {
-    let noted = world.flow(&site.flow(40_000)).expect("noted");
+    let tracked = world.flow(&site.flow(40_000)).expect("tracked");
     // Its id is one more.
-    noted.service - 1
+    tracked.service - 1
 }
 
 #[test]
@@ -24,13 +24,13 @@ fn answers_follow_a_client_that_is_behind_another_router() {
     for site in SITES {
         let port = site.leaves_by(&mut world, 40_000);
         for router in [OTHER_ROUTER, ROUTER_MAC, OTHER_ROUTER] {
-            let mut question = site.question();
-            question[6..12].copy_from_slice(&router);
+            let mut request = site.request();
+            request[6..12].copy_from_slice(&router);
             for _ in 0..2 {
-                let outcome = world.run(XDP, &question);
+                let outcome = world.run(XDP, &request);
                 assert_eq!(outcome.verdict, Verdict::Transmit);
                 assert_eq!(dual::ends(&outcome.frame), (site.node(port), site.server()));
-                let outcome = world.run(XDP, &site.answer(port));
+                let outcome = world.run(XDP, &site.reply(port));
                 assert_eq!(outcome.frame[..6], router);
             }
         }
@@ -38,7 +38,7 @@ fn answers_follow_a_client_that_is_behind_another_router() {
 }
 
 #[test]
-fn questions_are_counted_in_flows_and_answers_in_nat() {
+fn requests_are_counted_in_flows_and_replies_in_nat() {
     let Some(mut world) = world(Some(SERVER_MAC)) else {
         return;
     };
@@ -52,22 +52,22 @@ fn questions_are_counted_in_flows_and_answers_in_nat() {
             (4, ACK | FIN, FLOW_CLOSING),
             (5, ACK, FLOW_CLOSING),
         ] {
-            let question = dual::tcp(client, vip, flags, b"");
-            let outcome = world.run(XDP, &question);
+            let request = dual::tcp(client, vip, flags, b"");
+            let outcome = world.run(XDP, &request);
             assert_eq!(outcome.verdict, Verdict::Transmit);
             port = dual::ends(&outcome.frame).0.port();
-            let noted = world.flow(&site.flow(40_000)).expect("noted");
-            assert_eq!((noted.packets, noted.state), (number, state));
-            assert_eq!(noted.bytes, number * question.len() as u64);
+            let tracked = world.flow(&site.flow(40_000)).expect("tracked");
+            assert_eq!((tracked.packets, tracked.state), (number, state));
+            assert_eq!(tracked.bytes, number * request.len() as u64);
         }
         let stats = world.backend_stats(site.slot);
         assert_eq!((stats.packets, stats.connections), (5, 1));
-        let answer = site.answer(port);
+        let reply = site.reply(port);
         for number in 1..4 {
-            assert_eq!(world.run(XDP, &answer).verdict, Verdict::Transmit);
+            assert_eq!(world.run(XDP, &reply).verdict, Verdict::Transmit);
             let entry = world.tables.nat.get(&site.key(port), 0).expect("entered");
             assert_eq!(entry.packets, number);
-            assert_eq!(entry.bytes, number * answer.len() as u64);
+            assert_eq!(entry.bytes, number * reply.len() as u64);
         }
     }
 }
@@ -81,7 +81,7 @@ fn flow_is_refused_to_clients_that_may_not_use_the_service_any_more() {
         site.leaves_by(&mut world, 40_000);
         let slot = service(&world, &site);
         world.set_flags(slot, SERVICE_SOURCE_RANGES);
-        let outcome = world.run(XDP, &site.question());
+        let outcome = world.run(XDP, &site.request());
         let refused = Verdict::Drop(DropReason::SourceNotAllowed);
         assert_eq!(outcome.verdict, refused);
     }
@@ -97,10 +97,10 @@ fn flow_is_not_translated_when_its_service_is_not_any_more() {
         let slot = service(&world, &site);
         world.set_flags(slot, SERVICE_TRACK);
         world.clear_flags(slot, SERVICE_NAT);
-        let question = site.question();
-        let outcome = world.run(XDP, &question);
+        let request = site.request();
+        let outcome = world.run(XDP, &request);
         assert_eq!(outcome.verdict, Verdict::Transmit);
-        assert!(outcome.frame.len() > question.len(), "it is encapsulated");
+        assert!(outcome.frame.len() > request.len(), "it is encapsulated");
         assert_eq!(outcome.frame[outcome.frame.len() - 4..], *b"data");
     }
 }
@@ -120,7 +120,7 @@ fn flow_ends_with_its_backend_and_not_before() {
             (BACKEND_EMPTY, (vip, client)),
         ] {
             world.set_state(site.slot, state);
-            let outcome = world.run(XDP, &site.question());
+            let outcome = world.run(XDP, &site.request());
             assert_eq!(outcome.verdict, Verdict::Transmit);
             assert_eq!(dual::ends(&outcome.frame), ends, "state {state}");
         }
@@ -129,16 +129,16 @@ fn flow_ends_with_its_backend_and_not_before() {
 }
 
 #[test]
-fn flow_whose_hash_is_anothers_is_translated_without_a_note() {
+fn flow_with_a_colliding_hash_is_translated_untracked() {
     let Some(mut world) = world(Some(SERVER_MAC)) else {
         return;
     };
     for site in SITES {
         let flow = site.flow(40_000);
-        world.note_another(&flow, site.slot);
+        world.track_another(&flow, site.slot);
         let port = site.leaves_by(&mut world, 40_000);
         assert_eq!(site.leaves_by(&mut world, 40_000), port);
-        let outcome = world.run(XDP, &site.answer(port));
+        let outcome = world.run(XDP, &site.reply(port));
         assert_eq!(
             dual::ends(&outcome.frame),
             (site.vip(), site.client(40_000))
@@ -146,8 +146,8 @@ fn flow_whose_hash_is_anothers_is_translated_without_a_note() {
         assert_eq!(world.flow(&flow), None);
         world.forget(&flow);
         assert_eq!(site.leaves_by(&mut world, 40_000), port);
-        let noted = world.flow(&flow).expect("noted");
-        assert_eq!(noted.nat_port_be, port.to_be());
+        let tracked = world.flow(&flow).expect("tracked");
+        assert_eq!(tracked.nat_port_be, port.to_be());
     }
 }
 

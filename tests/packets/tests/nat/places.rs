@@ -16,11 +16,11 @@ fn client_on_another_interface_is_answered_by_tc() {
         elsewhere.place.ifindex = UPLINK + 1;
         let written = world.tables.nat.insert(key, elsewhere, 0);
         written.expect("write the entry");
-        let answer = site.answer(port);
-        let outcome = world.run(XDP, &answer);
+        let reply = site.reply(port);
+        let outcome = world.run(XDP, &reply);
         assert_eq!(outcome.verdict, Verdict::Pass);
-        assert_eq!(outcome.frame, answer);
-        let outcome = world.run(IN, &answer);
+        assert_eq!(outcome.frame, reply);
+        let outcome = world.run(IN, &reply);
         assert_eq!(outcome.verdict, Verdict::Redirect);
         let ends = dual::ends(&outcome.frame);
         assert_eq!(ends, (site.vip(), site.client(40_000)));
@@ -35,14 +35,14 @@ fn server_on_another_interface_is_left_to_tc_and_counted_once() {
     };
     for site in SITES {
         world.set_interface(site.slot, UPLINK + 1);
-        let question = site.question();
-        assert_eq!(world.run(XDP, &question).verdict, Verdict::Pass);
-        assert_eq!(world.run(IN, &question).verdict, Verdict::Redirect);
+        let request = site.request();
+        assert_eq!(world.run(XDP, &request).verdict, Verdict::Pass);
+        assert_eq!(world.run(IN, &request).verdict, Verdict::Redirect);
         assert_eq!(world.backend_stats(site.slot).packets, 1);
-        assert_eq!(world.flow(&site.flow(40_000)).expect("noted").packets, 1);
+        assert_eq!(world.flow(&site.flow(40_000)).expect("tracked").packets, 1);
 
         world.set_interface(site.slot, UPLINK);
-        assert_eq!(world.run(XDP, &question).verdict, Verdict::Transmit);
+        assert_eq!(world.run(XDP, &request).verdict, Verdict::Transmit);
     }
 }
 
@@ -60,17 +60,17 @@ fn client_and_server_may_be_in_different_vlans() {
     };
     for site in SITES {
         for (port, tags) in (40_000..).zip(TAGS) {
-            let question = dual::tcp(site.client(port), site.vip(), ACK, b"data");
-            let plain = world.run(XDP, &question);
-            let outcome = world.run(XDP, &tagged(&question, tags));
+            let request = dual::tcp(site.client(port), site.vip(), ACK, b"data");
+            let plain = world.run(XDP, &request);
+            let outcome = world.run(XDP, &tagged(&request, tags));
             assert_eq!(outcome, plain, "the server is in none");
             let (node, _) = dual::ends(&plain.frame);
-            let answer = site.answer(node.port());
-            for (description, answer) in [
-                ("the server in none", answer.clone()),
-                ("the server in another", tagged(&answer, &[0x81, 0, 0, 9])),
+            let reply = site.reply(node.port());
+            for (description, reply) in [
+                ("the server in none", reply.clone()),
+                ("the server in another", tagged(&reply, &[0x81, 0, 0, 9])),
             ] {
-                let out = world.run(XDP, &answer);
+                let out = world.run(XDP, &reply);
                 assert_eq!(out.verdict, Verdict::Transmit, "{description}");
                 assert_eq!(out.frame[12..12 + tags.len()], *tags, "{description}");
                 let out = [&out.frame[..12], &out.frame[12 + tags.len()..]].concat();
@@ -78,8 +78,8 @@ fn client_and_server_may_be_in_different_vlans() {
                 dual::assert_checksums(&out);
             }
             // The client's next packet comes without, and so do answers go.
-            world.run(XDP, &question);
-            let out = world.run(XDP, &tagged(&answer, tags));
+            world.run(XDP, &request);
+            let out = world.run(XDP, &tagged(&reply, tags));
             let ends = (site.vip(), site.client(port));
             assert_eq!(dual::ends(&out.frame), ends);
         }
@@ -95,7 +95,7 @@ fn client_in_a_vlan_is_answered_there_by_tc() {
         // out beside the packet, but for an inner one.
         let [one, two] = TAGS;
         for tags in [one, two] {
-            let outcome = world.run(IN, &tagged(&site.question(), tags));
+            let outcome = world.run(IN, &tagged(&site.request(), tags));
             assert_eq!(outcome.verdict, Verdict::Redirect);
             let (node, server) = dual::ends(&outcome.frame);
             assert_eq!((node.ip(), server), (site.node, site.server()));
@@ -106,7 +106,7 @@ fn client_in_a_vlan_is_answered_there_by_tc() {
             let inner = if tags.len() == 8 { 100_u16.to_be() } else { 0 };
             assert_eq!(entry.place.inner_tag, inner);
 
-            let out = world.run(IN, &site.answer(node.port()));
+            let out = world.run(IN, &site.reply(node.port()));
             assert_eq!(out.verdict, Verdict::Redirect);
             let inner = &tags[4..];
             assert_eq!(out.frame[12..12 + inner.len()], *inner);

@@ -30,7 +30,7 @@ fn flows_get_ports_of_their_own_until_none_is_left() {
 }
 
 #[test]
-fn flow_that_is_noted_keeps_its_port_when_another_becomes_free() {
+fn tracked_flow_keeps_its_port_when_another_becomes_free() {
     let Some(mut world) = world(Some(SERVER_MAC)) else {
         return;
     };
@@ -50,8 +50,8 @@ fn flow_that_is_noted_keeps_its_port_when_another_becomes_free() {
             .expect("taken by another");
         let second = site.leaves_by(&mut world, 40_000);
         assert_ne!(first, second);
-        let noted = world.flow(&site.flow(40_000)).expect("noted");
-        assert_eq!(noted.nat_port_be, second.to_be());
+        let tracked = world.flow(&site.flow(40_000)).expect("tracked");
+        assert_eq!(tracked.nat_port_be, second.to_be());
         let removed = world.tables.nat.remove(&site.key(first));
         removed.expect("the other goes");
         assert_eq!(site.leaves_by(&mut world, 40_000), second);

@@ -29,7 +29,7 @@ pub(crate) struct Generator {
     /// Those of services at a VIP, by protocol.
     ports_at: HashMap<(IpAddr, u8), Vec<u16>>,
     ids: Vec<u32>,
-    answer: Option<Vec<u8>>,
+    reply: Option<Vec<u8>>,
 }
 
 impl Generator {
@@ -53,12 +53,12 @@ impl Generator {
             ports,
             ports_at,
             ids,
-            answer: None,
+            reply: None,
         }
     }
 
     /// Remembers what a program has sent on, translated: sometimes its answer comes next.
-    pub(crate) fn answer(&mut self, sent: &[u8]) {
+    pub(crate) fn reply(&mut self, sent: &[u8]) {
         if !self.rng.one_in(3) {
             return;
         }
@@ -71,7 +71,7 @@ impl Generator {
             return;
         };
         let flags = *self.rng.choose(&[SYN | ACK, ACK, ACK, FIN | ACK, RST]);
-        let answer = match (ip.source, ip.destination, ip.protocol) {
+        let reply = match (ip.source, ip.destination, ip.protocol) {
             (IpAddr::V4(source), IpAddr::V4(destination), TCP) => {
                 frame::tcp((destination, to), (source, from), flags, b"an answer")
             }
@@ -86,23 +86,23 @@ impl Generator {
             }
             _ => return,
         };
-        self.answer = Some(self.error_about(&answer).unwrap_or(answer));
+        self.reply = Some(self.error_about(&reply).unwrap_or(reply));
     }
 
     /// Instead of a server's answer, sometimes what a hop on the way to it says of the question.
-    fn error_about(&mut self, answer: &[u8]) -> Option<Vec<u8>> {
+    fn error_about(&mut self, reply: &[u8]) -> Option<Vec<u8>> {
         if !self.rng.one_in(8) {
             return None;
         }
         let (kind, code) = *self.rng.choose(&[(3, 1), (3, 4), (11, 0)]);
-        match packet::layers(answer).first()?.destination {
+        match packet::layers(reply).first()?.destination {
             IpAddr::V4(node) => {
-                let (from, to) = frame::ends(answer);
+                let (from, to) = frame::ends(reply);
                 let about = frame::udp(to, from, b"a question");
                 Some(frame::icmp_error((kind, code), from.0, node, &about, 28))
             }
             IpAddr::V6(node) => {
-                let (from, to) = frame_v6::ends(answer);
+                let (from, to) = frame_v6::ends(reply);
                 let about = frame_v6::udp(to, from, b"a question");
                 let body = [&[0, 0, 5, 0], &about[ETHERNET..]].concat();
                 Some(frame_v6::icmp(1, 0, from.0, node, &body))
@@ -113,8 +113,8 @@ impl Generator {
     /// Puts the next packet into `frame`.
     pub(crate) fn next(&mut self, frame: &mut Vec<u8>) {
         frame.clear();
-        if let Some(answer) = self.answer.take() {
-            frame.extend_from_slice(&answer);
+        if let Some(reply) = self.reply.take() {
+            frame.extend_from_slice(&reply);
             if self.rng.one_in(4) {
                 self.change(frame);
                 packet::mend(frame);

@@ -95,9 +95,9 @@ pub(crate) fn judge(
     if !services.is_vip(asked.destination) {
         return judge_answer(services, (input, asked), (output, after.last()));
     }
-    if let [answer] = after[..]
-        && answer.destination == asked.source
-        && answer.source == asked.destination
+    if let [reply] = after[..]
+        && reply.destination == asked.source
+        && reply.source == asked.destination
     {
         return Ok(Fate::Answered);
     }

@@ -124,7 +124,7 @@ impl Services {
             ..config
         };
         world.tables.config.set(0, config, 0).expect("write config");
-        world.limit_notes(0, 75);
+        world.limit_tracking(0, 75);
         // Whoever it comes from is another balancer.
         world.allow_source(SourceRangeKey::TUNNELS, Address::UNSPECIFIED, 0);
         for server in SERVERS {

@@ -16,7 +16,10 @@ const DISRUPTED_PODS_MAX: usize = 2000;
 const RETRY_AFTER_S: u64 = 10;
 
 /// The budget that an eviction of the pod has to spend from, if any. `budgets` are those of its namespace.
-pub(super) fn payer<'a>(pod: &Value, budgets: &'a [Value]) -> Result<Option<&'a Value>, Status> {
+pub(super) fn charged_budget<'a>(
+    pod: &Value,
+    budgets: &'a [Value],
+) -> Result<Option<&'a Value>, Status> {
     let phase = pod["status"]["phase"].as_str();
     if metadata::is_terminating(pod) || matches!(phase, Some("Pending" | "Succeeded" | "Failed")) {
         return Ok(None);
@@ -155,7 +158,7 @@ mod tests {
         ] {
             let budgets = [budget(patch.clone())];
             assert_eq!(
-                payer(&json!({"status": status}), &budgets)
+                charged_budget(&json!({"status": status}), &budgets)
                     .unwrap()
                     .is_some(),
                 costs,
@@ -163,7 +166,7 @@ mod tests {
             );
         }
         assert_eq!(
-            payer(
+            charged_budget(
                 &json!({"status": ready}),
                 &[budget(json!({})), budget(json!({}))]
             )

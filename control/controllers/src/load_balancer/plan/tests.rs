@@ -37,7 +37,7 @@ fn assign(name: &str, address: &str) -> Action {
         service: ObjectName::new("shop", name),
         addresses: vec![address.parse().unwrap()],
         taken: vec![holds(address, name)],
-        lack: None,
+        shortfall: None,
     }
 }
 
@@ -69,10 +69,10 @@ fn exhausted_pool_refuses_once_and_serves_the_waiting_when_one_frees() {
     let mut b = service("b", json!({}));
     let held = [holds("198.18.100.1", "a")];
     let refused = check(&[a.clone(), b.clone()], &held, pool);
-    let Action::Refuse { lack, .. } = &refused[0] else {
+    let Action::Refuse { shortfall, .. } = &refused[0] else {
         panic!("{refused:?}")
     };
-    let Lack { reason, message } = lack;
+    let Shortfall { reason, message } = shortfall;
     b.status = serde_json::from_value(json!({"conditions": [{
         "type": CONDITION, "status": "False", "reason": reason, "message": message,
         "lastTransitionTime": "2026-01-01T00:00:00Z",
@@ -105,7 +105,7 @@ fn address_outside_the_pools_or_in_use_is_refused() {
         let b = service("b", json!({"loadBalancerIP": wanted}));
         let actions = check(&[a, b], &[holds("198.18.100.1", "a")], "198.18.100.0/24");
         assert!(
-            matches!(&actions[..], [Action::Refuse { lack, .. }] if lack.reason == expected),
+            matches!(&actions[..], [Action::Refuse { shortfall, .. }] if shortfall.reason == expected),
             "{wanted}: {actions:?}"
         );
     }
@@ -159,12 +159,14 @@ fn given(families: &[&str], more: Value, held: &[(IpAddr, Allocation)], pool: &s
             Action::Assign {
                 addresses,
                 taken,
-                lack,
+                shortfall,
                 ..
             } => {
-                let lack = lack.as_ref().map_or("", |lack| &lack.message);
+                let shortfall = shortfall
+                    .as_ref()
+                    .map_or("", |shortfall| &shortfall.message);
                 let taken: Vec<IpAddr> = taken.iter().map(|(address, _)| *address).collect();
-                format!("{}; takes {}; {lack}", texts(addresses), texts(&taken))
+                format!("{}; takes {}; {shortfall}", texts(addresses), texts(&taken))
             }
             other => format!("{other:?}"),
         })
@@ -303,10 +305,10 @@ fn run(services: &mut [Service], held: &mut Vec<(IpAddr, Allocation)>, pool: &st
                 held.push((address, allocation));
             }
             Action::Release { address } => held.retain(|(one, _)| *one != address),
-            Action::Refuse { service, lack } => {
+            Action::Refuse { service, shortfall } => {
                 told.push(format!(
                     "{} {}: {}",
-                    service.name, lack.reason, lack.message
+                    service.name, shortfall.reason, shortfall.message
                 ));
             }
             Action::Clear { .. } => {}

@@ -11,10 +11,10 @@ use std::{
 use crate::Keys;
 use crate::log::{
     Record,
+    contents::LogContents,
     disk::{Disk, Step},
     recovery,
-    segments::{Carry, Segments},
-    tail::Tail,
+    segments::{SegmentPreamble, Segments},
     tests::{entry, id},
 };
 use crate::raft_types::{LogId, Vote};
@@ -128,12 +128,16 @@ struct Said {
 }
 
 impl Said {
-    fn by(tail: &Tail) -> Self {
+    fn by(contents: &LogContents) -> Self {
         Self {
-            vote: tail.vote,
-            committed: tail.committed,
-            purged: tail.purged,
-            entries: tail.range(..).iter().map(|entry| entry.log_id).collect(),
+            vote: contents.vote,
+            committed: contents.committed,
+            purged: contents.purged,
+            entries: contents
+                .range(..)
+                .iter()
+                .map(|entry| entry.log_id)
+                .collect(),
         }
     }
 }
@@ -194,10 +198,10 @@ fn check(image: &Image, allowed: &[&Said]) {
     }
 
     install(image);
-    let (tail, mut segments, mending) = read();
+    let (contents, mut segments, mending) = read();
     let mut disk = Disk::of(dir.path());
     disk.perform(&mending).expect("the disk works");
-    let next = tail.last().map_or(0, |last| last.index + 1);
+    let next = contents.last().map_or(0, |last| last.index + 1);
     for record in [
         Record::Entry(entry(99, next, 10)),
         Record::Purge(id(99, next)),
@@ -210,7 +214,7 @@ fn check(image: &Image, allowed: &[&Said]) {
     let expected = Said {
         purged: Some(id(99, next)),
         entries: Vec::new(),
-        ..Said::by(&tail)
+        ..Said::by(&contents)
     };
     assert_eq!(Said::by(&later), expected, "of {:?}", image.keys());
 }
@@ -219,12 +223,12 @@ fn check(image: &Image, allowed: &[&Said]) {
 fn crash_behind_any_change_of_a_file_loses_nothing_acknowledged() {
     let dir = Path::new("log");
     let mut machine = Machine::started(&Image::new());
-    let mut tail = Tail::default();
+    let mut contents = LogContents::default();
     let (mut segments, beginning) = Segments::resume(
         dir,
         Vec::new(),
         None,
-        Carry::default(),
+        SegmentPreamble::default(),
         SEGMENT_BYTES,
         &Keys::default(),
     );
@@ -240,12 +244,12 @@ fn crash_behind_any_change_of_a_file_loses_nothing_acknowledged() {
             }
         }
     };
-    stop_behind_each(&beginning, &Said::by(&tail), &Said::by(&tail));
+    stop_behind_each(&beginning, &Said::by(&contents), &Said::by(&contents));
     for records in history() {
-        let before = Said::by(&tail);
-        records.iter().for_each(|record| tail.apply(record));
+        let before = Said::by(&contents);
+        records.iter().for_each(|record| contents.apply(record));
         let steps = segments.write(&records);
-        stop_behind_each(&steps, &before, &Said::by(&tail));
+        stop_behind_each(&steps, &before, &Said::by(&contents));
     }
     assert!(crashes > 200, "only {crashes} crashes");
 }

@@ -3,7 +3,7 @@
 
 use aya::maps::PerCpuValues;
 use fairlead_dataplane_common::{
-    BackendStats, FLOW_DATAGRAMS, FlowEntry, FlowKey, NotedEntry, TrackEntry, hash,
+    BackendStats, FLOW_DATAGRAMS, FlowCount, FlowEntry, FlowKey, TrackEntry, hash,
 };
 use fairlead_plan::tables::moving;
 use fairlead_proto::node::{BackendState, Timeouts};
@@ -45,8 +45,8 @@ pub(super) fn count_packets(state: &mut State, backend: u32, times: u64) {
         packets: 10 * times,
         bytes: 1_000 * times,
         connections: times,
-        answers: 5 * times,
-        answer_bytes: 500 * times,
+        replies: 5 * times,
+        reply_bytes: 500 * times,
     };
     let cpus = aya::util::nr_cpus().unwrap();
     let counted = PerCpuValues::try_from(vec![counted; cpus]).unwrap();
@@ -199,7 +199,7 @@ fn backend_that_has_drained_is_gone_for_the_programs() {
 }
 
 #[test]
-fn sweep_puts_right_how_many_flows_are_noted() {
+fn sweep_corrects_the_counts_of_flow_entries() {
     let Some(fixture) = Fixture::new() else {
         return;
     };
@@ -215,9 +215,9 @@ fn sweep_puts_right_how_many_flows_are_noted() {
             observed.service(fairlead_types::ServiceId(id)).unwrap().0
         };
         let indexes = [
-            NotedEntry::OF_ALL,
-            NotedEntry::of_service(slot(1)),
-            NotedEntry::of_service(slot(2)),
+            FlowCount::OF_ALL,
+            FlowCount::of_service(slot(1)),
+            FlowCount::of_service(slot(2)),
         ];
         {
             let tables = &mut dataplane.state().loaded.tables;
@@ -230,20 +230,28 @@ fn sweep_puts_right_how_many_flows_are_noted() {
             tables.flows.insert(0, entry).unwrap();
             // Inflate the counts, as if the agent had removed many flow entries.
             for index in indexes {
-                let entry = NotedEntry {
+                let entry = FlowCount {
                     flows: 900,
                     window: 7,
                     in_window: 8,
                     padding: 0,
                 };
-                tables.noted.set(index, entry).unwrap();
+                tables.flow_counts.set(index, entry).unwrap();
             }
         }
         dataplane.sweep().await.unwrap();
-        let noted = indexes.map(|index| dataplane.state().loaded.tables.noted.get(index).unwrap());
-        assert_eq!(noted.map(|entry| entry.flows), [1, 1, 0]);
+        let counts = indexes.map(|index| {
+            dataplane
+                .state()
+                .loaded
+                .tables
+                .flow_counts
+                .get(index)
+                .unwrap()
+        });
+        assert_eq!(counts.map(|entry| entry.flows), [1, 1, 0]);
         assert!(
-            noted
+            counts
                 .iter()
                 .all(|entry| (entry.window, entry.in_window) == (7, 8))
         );
@@ -258,7 +266,7 @@ fn programs_are_told_the_limits_and_told_again_when_they_change() {
     fixture.agent(async |config| {
         let limits = |dataplane: &Dataplane| {
             let config = dataplane.state().observed.config;
-            (config.notes_per_window, config.service_share_percent)
+            (config.entries_per_window, config.service_share_percent)
         };
         let dataplane = Dataplane::open(config.clone()).await.unwrap();
         assert_eq!(
@@ -269,7 +277,7 @@ fn programs_are_told_the_limits_and_told_again_when_they_change() {
         drop(dataplane);
         let other = Config {
             flow_limits: FlowLimits {
-                notes_per_second: 0,
+                entries_per_second: 0,
                 service_share_percent: 40,
             },
             ..config

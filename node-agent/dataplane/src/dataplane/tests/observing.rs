@@ -55,26 +55,26 @@ fn whoever_observes_hears_of_new_flows_and_of_drops() {
 }
 
 #[test]
-fn way_to_an_address_is_told_with_its_reason() {
+fn path_to_an_address_is_told_with_its_reason() {
     let Some(fixture) = Fixture::new() else {
         return;
     };
     fixture.open_with_example(async |dataplane| {
-        let way = |address: &str| {
+        let path = |address: &str| {
             let route = dataplane
                 .view("route", &json!({"address": address}))
                 .unwrap();
             ["kind", "node", "way"].map(|field| route[field].clone())
         };
         assert_eq!(
-            way("10.244.99.9"),
+            path("10.244.99.9"),
             [json!("unreachable"), json!(null), json!("none")]
         );
         assert_eq!(
-            way("192.0.2.1"),
+            path("192.0.2.1"),
             [json!("outside"), json!(null), json!("outside")]
         );
-        assert_eq!(way("10.244.2.1")[..2], [json!("pods"), json!("node-2")]);
+        assert_eq!(path("10.244.2.1")[..2], [json!("pods"), json!("node-2")]);
         let nonsense = dataplane
             .view("route", &json!({"address": "web"}))
             .unwrap_err();

@@ -60,10 +60,10 @@ fn echo(on: &NetNsHandle) {
     thread::spawn(move || {
         while let Ok((stream, _)) = listener.accept() {
             thread::spawn(move || {
-                let mut answers = stream.try_clone().unwrap();
+                let mut replies = stream.try_clone().unwrap();
                 for line in BufReader::new(stream).lines().map_while(Result::ok) {
                     // The client may have disconnected.
-                    let _ = writeln!(answers, "{line}");
+                    let _ = writeln!(replies, "{line}");
                 }
             });
         }
@@ -78,9 +78,9 @@ fn echo(on: &NetNsHandle) {
 
 fn ask(stream: &TcpStream) -> std::io::Result<String> {
     writeln!(&mut &*stream, "hello")?;
-    let mut answer = String::new();
-    BufReader::new(stream).read_line(&mut answer)?;
-    Ok(answer)
+    let mut reply = String::new();
+    BufReader::new(stream).read_line(&mut reply)?;
+    Ok(reply)
 }
 
 #[test]
@@ -120,8 +120,8 @@ fn clients_of_a_backend_that_goes_are_told_instead_of_left_waiting() {
         let heard = waiting.await.unwrap().unwrap_err();
         assert_eq!(heard.kind(), ErrorKind::ConnectionAborted, "by UDP");
         let answered = spawn_blocking(move || (ask(&stream), stream)).await;
-        let (answer, stream) = answered.unwrap();
-        assert_eq!(answer.unwrap(), "hello\n", "its pod still answers");
+        let (reply, stream) = answered.unwrap();
+        assert_eq!(reply.unwrap(), "hello\n", "its pod still answers");
 
         dataplane.detach_pod("server", &server).await.unwrap();
         let heard = spawn_blocking(move || ask(&stream)).await.unwrap();

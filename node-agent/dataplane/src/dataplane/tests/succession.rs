@@ -28,7 +28,7 @@ const NEW: u32 = OLD + 1;
 type Attachments = BTreeMap<String, Attachment>;
 
 /// The maximum number of datagrams in flight.
-const ON_THE_WAY: usize = 16;
+const IN_FLIGHT: usize = 16;
 
 /// The VIP in front of the pod.
 const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 18, 100, 1));
@@ -61,7 +61,7 @@ fn one_pod() -> DataplaneState {
 struct Served {
     fixture: Fixture,
     /// The number of UDP replies so far.
-    answers: AtomicUsize,
+    replies: AtomicUsize,
 }
 
 impl Served {
@@ -88,10 +88,10 @@ impl Served {
             applied.unwrap();
         });
         fixture.config.capacities = usual;
-        answer(&NetNsHandle::open(&netns).unwrap());
+        reply(&NetNsHandle::open(&netns).unwrap());
         Some(Self {
             fixture,
-            answers: AtomicUsize::new(0),
+            replies: AtomicUsize::new(0),
         })
     }
 
@@ -157,28 +157,28 @@ impl Served {
         let socket = bound.unwrap().unwrap();
         socket.connect((VIP, 80)).unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut on_the_way = BTreeSet::new();
+        let mut in_flight = BTreeSet::new();
         let mut numbers = 0_u64..;
         loop {
-            while on_the_way.len() < ON_THE_WAY && !is_over.load(Ordering::Relaxed) {
+            while in_flight.len() < IN_FLIGHT && !is_over.load(Ordering::Relaxed) {
                 let number = numbers.next().unwrap();
                 socket.send(&number.to_be_bytes()).unwrap();
-                on_the_way.insert(number);
+                in_flight.insert(number);
             }
             let mut number = [0; 8];
-            if on_the_way.is_empty() || socket.recv(&mut number).is_err() {
-                return on_the_way;
+            if in_flight.is_empty() || socket.recv(&mut number).is_err() {
+                return in_flight;
             }
-            on_the_way.remove(&u64::from_be_bytes(number));
-            self.answers.fetch_add(1, Ordering::Relaxed);
+            in_flight.remove(&u64::from_be_bytes(number));
+            self.replies.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Waits for more than [`ENOUGH`] further replies.
     async fn is_served(&self) {
-        let before = self.answers.load(Ordering::Relaxed);
-        until("questions are answered", async || {
-            self.answers.load(Ordering::Relaxed) > before + ENOUGH
+        let before = self.replies.load(Ordering::Relaxed);
+        until("requests are answered", async || {
+            self.replies.load(Ordering::Relaxed) > before + ENOUGH
         })
         .await;
     }
@@ -306,7 +306,7 @@ fn life<T: Send>(
 }
 
 /// Echoes TCP and UDP in a pod until the test ends.
-fn answer(pod: &NetNsHandle) {
+fn reply(pod: &NetNsHandle) {
     let (listener, socket) = pod
         .run(|| {
             let any = "0.0.0.0:8080";
@@ -476,13 +476,13 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
         dataplane.settle().await.unwrap();
         let mut state = dataplane.state();
         let slot = state.observed.backend_ids[&21];
-        let noted = TrackEntry {
+        let tracked = TrackEntry {
             backend: 21,
             backend_slot: slot,
             ..TrackEntry::default()
         };
         let tables = &mut state.loaded.tables;
-        tables.flows.insert(KEY, noted).unwrap();
+        tables.flows.insert(KEY, tracked).unwrap();
         tables
             .replies
             .insert(flow, FlowEntry::default(), 0)
@@ -497,8 +497,8 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
     };
     let is_held = |dataplane: &Dataplane| {
         let tables = &dataplane.state().loaded.tables;
-        let (noted, answered) = (tables.flows.get(KEY).unwrap(), tables.replies.get(&flow, 0));
-        (noted.is_some(), answered.is_ok())
+        let (tracked, answered) = (tables.flows.get(KEY).unwrap(), tables.replies.get(&flow, 0));
+        (tracked.is_some(), answered.is_ok())
     };
 
     give_another_layout(OLD, maps::BACKENDS, maps::NODES);

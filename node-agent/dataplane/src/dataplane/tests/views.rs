@@ -111,12 +111,12 @@ fn trace_tells_who_announces_the_address_and_whom_it_stands_for() {
 }
 
 #[test]
-fn noted_flows_are_listed_by_service_backend_and_client() {
+fn tracked_flows_are_listed_by_service_backend_and_client() {
     let Some(fixture) = Fixture::new() else {
         return;
     };
     fixture.open_with_example(async |dataplane| {
-        let note = |client: [u8; 4], backend: u32, packets: u64| {
+        let track = |client: [u8; 4], backend: u32, packets: u64| {
             let flow = FlowKey {
                 source: Address::from(IpAddr::from(client)),
                 destination: Address::from(IpAddr::from([198, 18, 100, 1])),
@@ -139,8 +139,8 @@ fn noted_flows_are_listed_by_service_backend_and_client() {
             let tables = &mut state.loaded.tables;
             tables.flows.insert(u64::from(backend), entry).unwrap();
         };
-        note([192, 0, 2, 7], 11, 3);
-        note([192, 0, 2, 8], 12, 9);
+        track([192, 0, 2, 7], 11, 3);
+        track([192, 0, 2, 8], 12, 9);
         let listed = |params: Value| -> Vec<String> {
             let rows = dataplane.view("flows", &params).unwrap();
             let rows = rows.as_array().unwrap().iter();

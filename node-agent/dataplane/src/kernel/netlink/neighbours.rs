@@ -70,9 +70,9 @@ impl Netlink {
     pub async fn neighbours(&self) -> Result<Vec<Neighbour>, Error> {
         let mut all = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut question = NeighbourMessage::default();
-            question.header.family = family;
-            let listed = self.list(&self.handle, RouteNetlinkMessage::GetNeighbour(question));
+            let mut message = NeighbourMessage::default();
+            message.header.family = family;
+            let listed = self.list(&self.handle, RouteNetlinkMessage::GetNeighbour(message));
             let listed = listed.await.map_err(Error::of("list neighbours"))?;
             all.extend(listed.iter().filter_map(|message| match message {
                 RouteNetlinkMessage::NewNeighbour(message) => neighbour(message),

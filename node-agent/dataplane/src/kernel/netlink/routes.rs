@@ -59,8 +59,8 @@ impl Netlink {
         let v4 = RouteMessageBuilder::<Ipv4Addr>::new().protocol(ROUTE_PROTOCOL);
         let v6 = RouteMessageBuilder::<Ipv6Addr>::new().protocol(ROUTE_PROTOCOL);
         for every in [v4.build(), v6.build()] {
-            let question = RouteNetlinkMessage::GetRoute(every);
-            let listed = self.list(&self.strict, question).await;
+            let message = RouteNetlinkMessage::GetRoute(every);
+            let listed = self.list(&self.strict, message).await;
             for message in listed.map_err(Error::of("list routes"))? {
                 if let RouteNetlinkMessage::NewRoute(message) = message
                     && message.header.protocol == ROUTE_PROTOCOL

@@ -9,7 +9,7 @@ use aya::maps::{Map, MapData, PerCpuArray, PerCpuValues};
 use aya::{Ebpf, Pod};
 use fairlead_dataplane_common::recent::RecentCount;
 use fairlead_dataplane_common::{
-    BackendEntry, BackendStats, LoadEntry, NotedEntry, ServiceStats, maps,
+    BackendEntry, BackendStats, FlowCount, LoadEntry, ServiceStats, maps,
 };
 
 use crate::kernel::sys::{self, Window};
@@ -53,7 +53,7 @@ impl Replacement {
             maps::BACKENDS => self.copy::<BackendEntry>(),
             maps::LOADS => self.copy::<LoadEntry>(),
             maps::TURNS => self.copy::<u32>(),
-            maps::NOTED => self.copy::<NotedEntry>(),
+            maps::FLOW_COUNTS => self.copy::<FlowCount>(),
             maps::RECENT_COUNTS => self.copy::<RecentCount>(),
             _ => return self.add_counts(),
         };

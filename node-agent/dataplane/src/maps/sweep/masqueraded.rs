@@ -22,40 +22,40 @@ pub(super) fn sweep(maps: &SweptMaps, jiffies: &Jiffies) -> io::Result<()> {
             .filter(|(key, entry)| is_over(key.protocol, entry.marks, entry.seen_jiffies));
         over.extend(ended.take(REMOVALS_MAX - over.len()).copied());
     })?;
-    for (answer, entry) in &over {
-        if maps.snat_in.get(answer)? != Some(*entry) {
+    for (reply, entry) in &over {
+        if maps.snat_in.get(reply)? != Some(*entry) {
             // The flow is active again, or another flow has taken its port.
             continue;
         }
-        let flow = flow_of(answer, entry);
+        let flow = flow_of(reply, entry);
         let sent = maps.snat_out.get(&flow)?;
-        if let Some(sent) = sent.filter(|sent| sent.port_be == answer.destination_port_be) {
+        if let Some(sent) = sent.filter(|sent| sent.port_be == reply.destination_port_be) {
             // Earlier programs stamped `snat_in` for answers only, so after an upgrade a flow that
             // only sends looks idle there.
-            if !is_over(answer.protocol, entry.marks, sent.seen_jiffies) {
+            if !is_over(reply.protocol, entry.marks, sent.seen_jiffies) {
                 continue;
             }
             maps.snat_out.remove(&flow)?;
         }
-        maps.snat_in.remove(answer)?;
+        maps.snat_in.remove(reply)?;
     }
     Ok(())
 }
 
 /// The flow (pod → outside) whose replies match this entry of `snat_in`.
-fn flow_of(answer: &FlowKey, entry: &FlowEntry) -> FlowKey {
-    let has_ports = matches!(answer.protocol, protocol::TCP | protocol::UDP);
+fn flow_of(reply: &FlowKey, entry: &FlowEntry) -> FlowKey {
+    let has_ports = matches!(reply.protocol, protocol::TCP | protocol::UDP);
     FlowKey {
         source: entry.address,
-        destination: answer.source,
+        destination: reply.source,
         vpc: entry.backend,
         source_port_be: entry.port_be,
         // An ICMP echo uses its identifier as both ports.
         destination_port_be: if has_ports {
-            answer.source_port_be
+            reply.source_port_be
         } else {
             entry.port_be
         },
-        ..*answer
+        ..*reply
     }
 }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::masquerade::{
-    FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, FLOW_UNANSWERED,
+    FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, FLOW_UNREPLIED,
 };
 use fairlead_dataplane_common::{
     Address, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_OPENING, FlowEntry, TrackEntry,
@@ -48,7 +48,7 @@ impl Fixture {
     }
 
     /// Inserts a flow entry for `service` and `backend`, last seen `seconds` ago.
-    fn note(&mut self, client_port: u16, service: u32, backend: u32, state: u8, seconds: u32) {
+    fn track(&mut self, client_port: u16, service: u32, backend: u32, state: u8, seconds: u32) {
         let entry = TrackEntry {
             backend,
             service,
@@ -66,7 +66,7 @@ impl Fixture {
     }
 
     /// The client ports of all tracked flows.
-    fn noted(&self) -> Vec<u16> {
+    fn tracked(&self) -> Vec<u16> {
         let flows = self.tables.tracked_flows(usize::MAX).unwrap();
         let mut ports: Vec<u16> = flows
             .iter()
@@ -111,12 +111,12 @@ fn flow_lives_for_as_long_as_its_state_allows() {
     ];
     let mut expected = Vec::new();
     for (port, (state, backend, seconds, stays)) in (1..).zip(cases) {
-        fixture.note(port, 1, backend, state, seconds);
+        fixture.track(port, 1, backend, state, seconds);
         expected.extend(stays.then_some(port));
     }
-    fixture.note(100, 77, 11, FLOW_ESTABLISHED, 130);
+    fixture.track(100, 77, 11, FLOW_ESTABLISHED, 130);
     let swept = fixture.sweep();
-    assert_eq!(fixture.noted(), expected);
+    assert_eq!(fixture.tracked(), expected);
     assert_eq!((swept.flows, swept.removed), (5, 6));
 }
 
@@ -130,11 +130,11 @@ fn service_may_ask_for_other_times() {
     let Some(mut fixture) = Fixture::new(state) else {
         return;
     };
-    fixture.note(1, 1, 11, FLOW_ESTABLISHED, 50);
-    fixture.note(2, 1, 11, FLOW_ESTABLISHED, 70);
-    fixture.note(3, 2, 21, FLOW_ESTABLISHED, 70);
+    fixture.track(1, 1, 11, FLOW_ESTABLISHED, 50);
+    fixture.track(2, 1, 11, FLOW_ESTABLISHED, 70);
+    fixture.track(3, 2, 21, FLOW_ESTABLISHED, 70);
     fixture.sweep();
-    assert_eq!(fixture.noted(), [1, 3]);
+    assert_eq!(fixture.tracked(), [1, 3]);
 }
 
 #[test]
@@ -144,23 +144,23 @@ fn open_connections_are_counted_where_a_scheduler_asks() {
     let Some(mut fixture) = Fixture::new(state) else {
         return;
     };
-    fixture.note(1, 1, 11, FLOW_ESTABLISHED, 1);
-    fixture.note(2, 1, 11, FLOW_OPENING, 1);
-    fixture.note(3, 1, 11, FLOW_CLOSING, 1);
-    fixture.note(4, 1, 12, FLOW_ESTABLISHED, 1);
-    fixture.note(5, 2, 21, FLOW_ESTABLISHED, 1);
+    fixture.track(1, 1, 11, FLOW_ESTABLISHED, 1);
+    fixture.track(2, 1, 11, FLOW_OPENING, 1);
+    fixture.track(3, 1, 11, FLOW_CLOSING, 1);
+    fixture.track(4, 1, 12, FLOW_ESTABLISHED, 1);
+    fixture.track(5, 2, 21, FLOW_ESTABLISHED, 1);
     let connections = fixture.sweep().connections;
     assert_eq!(connections, [(BackendId(11), 2), (BackendId(12), 1)].into());
 }
 
 #[test]
-fn waiting_service_is_told_which_slots_have_notes() {
+fn waiting_service_is_told_which_slots_have_entries() {
     let Some(mut fixture) = Fixture::new(state()) else {
         return;
     };
     fixture.rules.waiting = [(ServiceId(1), 0), (ServiceId(2), 0)].into();
-    fixture.note(1, 1, 11, FLOW_ESTABLISHED, 1);
-    fixture.note(2, 1, 11, FLOW_ESTABLISHED, 1_000);
+    fixture.track(1, 1, 11, FLOW_ESTABLISHED, 1);
+    fixture.track(2, 1, 11, FLOW_ESTABLISHED, 1_000);
     let swept = fixture.sweep();
     let seed = &fixture.rules.desired.seed;
     assert_eq!(
@@ -203,14 +203,14 @@ fn translated_flow_lives_while_either_side_sends() {
         fixture.tables.nat.insert(key, entry, 0).unwrap();
     };
     // 1: only the server sends. 2: both are idle. 3: untracked and old. 4: untracked but new.
-    fixture.note(1, 1, 11, FLOW_ESTABLISHED, 1_000);
+    fixture.track(1, 1, 11, FLOW_ESTABLISHED, 1_000);
     translate(1, 5, &mut fixture);
-    fixture.note(2, 1, 11, FLOW_ESTABLISHED, 1_000);
+    fixture.track(2, 1, 11, FLOW_ESTABLISHED, 1_000);
     translate(2, 1_000, &mut fixture);
     translate(3, 1_000, &mut fixture);
     translate(4, 1, &mut fixture);
     fixture.sweep();
-    assert_eq!(fixture.noted(), [1]);
+    assert_eq!(fixture.tracked(), [1]);
     let left = fixture
         .tables
         .nat
@@ -222,11 +222,11 @@ fn translated_flow_lives_while_either_side_sends() {
 }
 
 #[test]
-fn translation_of_a_flow_that_is_noted_meanwhile_is_put_back() {
+fn translation_of_a_flow_tracked_meanwhile_is_put_back() {
     let Some(mut fixture) = Fixture::new(state()) else {
         return;
     };
-    fixture.note(1, 1, 11, FLOW_ESTABLISHED, 1);
+    fixture.track(1, 1, 11, FLOW_ESTABLISHED, 1);
     let entry = NatEntry {
         seen_jiffies: 7,
         ..NatEntry::default()
@@ -239,7 +239,7 @@ fn translation_of_a_flow_that_is_noted_meanwhile_is_put_back() {
         let key = key(10_000 + client_port);
         fixture.tables.nat.insert(key, entry, 0).unwrap();
         let maps = &fixture.tables.swept;
-        remove_unless_noted(maps, &fixture.rules, &flow(client_port), &key, seen).unwrap();
+        remove_unless_tracked(maps, &fixture.rules, &flow(client_port), &key, seen).unwrap();
         assert_eq!(
             maps.nat.get(&key).unwrap(),
             stays.then_some(entry),
@@ -294,14 +294,14 @@ fn sweep_of_many_flows_is_complete() {
     // So many that some find no cell.
     for port in 1..=20_000 {
         let seconds = if port % 4 == 0 { 1 } else { 2_000 };
-        fixture.note(port, 1, 11, FLOW_ESTABLISHED, seconds);
+        fixture.track(port, 1, 11, FLOW_ESTABLISHED, seconds);
     }
-    fixture.note(20_001, 2, 21, FLOW_ESTABLISHED, 1);
+    fixture.track(20_001, 2, 21, FLOW_ESTABLISHED, 1);
     let swept = fixture.sweep();
     assert_eq!((swept.flows, swept.removed), (5_001, 15_000));
-    let noted = [(ServiceId(1), 5_000), (ServiceId(2), 1)].into();
-    assert_eq!(swept.noted, noted);
-    assert_eq!(fixture.noted().len(), 5_001);
+    let tracked = [(ServiceId(1), 5_000), (ServiceId(2), 1)].into();
+    assert_eq!(swept.tracked, tracked);
+    assert_eq!(fixture.tracked().len(), 5_001);
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn adopted_one_way_flow_keeps_its_port_while_it_sends() {
         protocol: 17,
         ..flow(5_000)
     };
-    let answer = FlowKey {
+    let reply = FlowKey {
         source: sent.destination,
         destination: Address::from(IpAddr::from([198, 18, 0, 101])),
         source_port_be: sent.destination_port_be,
@@ -327,7 +327,7 @@ fn adopted_one_way_flow_keeps_its_port_while_it_sends() {
         seen_jiffies: fixture.jiffies.before(3_600),
         ..FlowEntry::default()
     };
-    fixture.tables.snat_in.insert(answer, back, 0).unwrap();
+    fixture.tables.snat_in.insert(reply, back, 0).unwrap();
     for (seconds_since_sent, stays) in [(10, true), (310, false)] {
         let as_node = FlowEntry {
             port_be,
@@ -337,7 +337,7 @@ fn adopted_one_way_flow_keeps_its_port_while_it_sends() {
         fixture.tables.snat_out.insert(sent, as_node, 0).unwrap();
         fixture.sweep();
         assert_eq!(fixture.tables.snat_out.get(&sent, 0).is_ok(), stays);
-        assert_eq!(fixture.tables.snat_in.get(&answer, 0).is_ok(), stays);
+        assert_eq!(fixture.tables.snat_in.get(&reply, 0).is_ok(), stays);
     }
 }
 
@@ -356,11 +356,11 @@ fn masqueraded_flow_goes_with_its_end_and_not_for_its_silence() {
         (FLOW_ENDED_BY_CLIENT | FLOW_ENDED_BY_SERVER, 10, false),
         (FLOW_ENDED_BY_CLIENT | FLOW_ENDED_BY_SERVER, 0, true),
         (0, 100_000, true),
-        (FLOW_UNANSWERED, 130, false),
+        (FLOW_UNREPLIED, 130, false),
     ];
     for (port, (marks, seconds, _)) in (61_000..).zip(cases) {
         let sent = outside(443, port);
-        let answer = FlowKey {
+        let reply = FlowKey {
             source: sent.destination,
             destination: Address::from(IpAddr::from([198, 18, 0, 101])),
             ..outside(port, 443)
@@ -378,7 +378,7 @@ fn masqueraded_flow_goes_with_its_end_and_not_for_its_silence() {
             seen_jiffies,
             ..FlowEntry::default()
         };
-        fixture.tables.snat_in.insert(answer, back, 0).unwrap();
+        fixture.tables.snat_in.insert(reply, back, 0).unwrap();
         fixture.tables.snat_out.insert(sent, as_node, 0).unwrap();
     }
     fixture.sweep();

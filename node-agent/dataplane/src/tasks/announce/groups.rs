@@ -51,7 +51,7 @@ impl Groups {
                 // The next call retries.
                 Err(error) => tracing::warn!(
                     %group, interface, %error,
-                    "cannot join the group that questions for a VIP go to"
+                    "cannot join a VIP's solicited-node multicast group"
                 ),
             }
         }

@@ -13,14 +13,14 @@ use fairlead_dataplane_common::UplinkEntry;
 use crate::kernel::netlink::{Error, Netlink, NextHop};
 
 /// Neighbour entries of VIPs.
-pub(super) struct OwnWay {
+pub(super) struct VipNeighbours {
     netlink: Netlink,
     /// The existing entries, by interface and VIP. `None` until they are read from the kernel,
     /// which may hold entries from an earlier run of the agent.
     held: Option<BTreeSet<(u32, IpAddr)>>,
 }
 
-impl OwnWay {
+impl VipNeighbours {
     pub(super) fn new(netlink: Netlink) -> Self {
         Self {
             netlink,

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 /// The silence after which XDP is detached in normal operation.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SILENCE_LIMIT: Duration = Duration::from_secs(10);
 /// The tolerated silence after XDP is first attached. The driver may reset, and the switch may need
 /// time to bring the port up.
-const FIRST_PATIENCE: Duration = Duration::from_secs(20);
+const FIRST_SILENCE_LIMIT: Duration = Duration::from_secs(20);
 /// The upper limit of the tolerated silence, which grows after a network outage.
-const PATIENCE_MAX: Duration = Duration::from_secs(60);
+const SILENCE_LIMIT_MAX: Duration = Duration::from_secs(60);
 /// After XDP has worked for this long, earlier failures no longer count against it.
 const TRUST: Duration = Duration::from_secs(3600);
 /// The number of attempts before XDP is disabled permanently.
@@ -16,7 +16,7 @@ const TRIES_MAX: u32 = 3;
 
 /// The result of one check of an uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sign {
+pub(super) enum Observation {
     /// A neighbour replied.
     Heard,
     /// The uplink has neighbours, but none replied.
@@ -44,7 +44,7 @@ pub(super) struct Pulse {
     /// The start of the current silence.
     silent_since: Option<Instant>,
     /// The tolerated length of silence.
-    patience: Duration,
+    silence_limit: Duration,
     /// The time when XDP was detached, while it is off.
     off_since: Option<Instant>,
     /// The time of the first reply since XDP was attached.
@@ -58,7 +58,7 @@ impl Pulse {
     pub(super) fn new() -> Self {
         Self {
             silent_since: None,
-            patience: FIRST_PATIENCE,
+            silence_limit: FIRST_SILENCE_LIMIT,
             off_since: None,
             proved_at: None,
             tries: 1,
@@ -66,34 +66,34 @@ impl Pulse {
     }
 
     /// Records the result of a check, and returns the action to take.
-    pub(super) fn feel(&mut self, now: Instant, sign: Sign) -> Step {
-        match sign {
-            Sign::Alone => {
+    pub(super) fn observe(&mut self, now: Instant, observation: Observation) -> Step {
+        match observation {
+            Observation::Alone => {
                 self.silent_since = None;
                 Step::Rest
             }
-            Sign::Heard => {
+            Observation::Heard => {
                 self.silent_since = None;
                 let Some(since) = self.off_since.take() else {
                     self.proved_at.get_or_insert(now);
-                    self.patience = PATIENCE;
+                    self.silence_limit = SILENCE_LIMIT;
                     return Step::Rest;
                 };
                 // Driver and network took `off` to recover, and must do so again after reattaching.
                 let off = now - since;
-                self.patience = (PATIENCE + 2 * off).min(PATIENCE_MAX);
+                self.silence_limit = (SILENCE_LIMIT + 2 * off).min(SILENCE_LIMIT_MAX);
                 self.proved_at = None;
                 // If the silence lasted long without XDP, XDP did not cause it.
-                self.tries = if off > FIRST_PATIENCE {
+                self.tries = if off > FIRST_SILENCE_LIMIT {
                     1
                 } else {
                     self.tries + 1
                 };
                 Step::PutBack
             }
-            Sign::Silent => {
+            Observation::Silent => {
                 let since = *self.silent_since.get_or_insert(now);
-                if self.off_since.is_some() || now - since < self.patience {
+                if self.off_since.is_some() || now - since < self.silence_limit {
                     return Step::Rest;
                 }
                 self.silent_since = None;
@@ -135,12 +135,12 @@ mod tests {
         }
 
         /// Checks every 2 s for `seconds`. Returns each action with its time in seconds.
-        fn live(&mut self, seconds: u64, hears: impl Fn(bool) -> Sign) -> Vec<(u64, Step)> {
+        fn live(&mut self, seconds: u64, hears: impl Fn(bool) -> Observation) -> Vec<(u64, Step)> {
             let mut done = Vec::new();
             let end = self.seconds + seconds;
             while self.seconds < end {
                 let now = self.start + Duration::from_secs(self.seconds);
-                let step = self.pulse.feel(now, hears(self.has_xdp));
+                let step = self.pulse.observe(now, hears(self.has_xdp));
                 if step != Step::Rest {
                     done.push((self.seconds, step));
                     self.has_xdp = step == Step::PutBack;
@@ -154,7 +154,13 @@ mod tests {
     #[test]
     fn driver_that_loses_frames_is_left_without_xdp_within_a_minute() {
         let mut uplink = Uplink::new();
-        let deaf = |has_xdp| if has_xdp { Sign::Silent } else { Sign::Heard };
+        let deaf = |has_xdp| {
+            if has_xdp {
+                Observation::Silent
+            } else {
+                Observation::Heard
+            }
+        };
         let done = uplink.live(600, deaf);
         let expected = [(20, Step::TakeOff), (22, Step::PutBack), (38, Step::GiveUp)];
         assert_eq!(done[..3], expected);
@@ -163,9 +169,15 @@ mod tests {
     #[test]
     fn xdp_comes_back_with_the_network() {
         let mut uplink = Uplink::new();
-        assert_eq!(uplink.live(60, |_| Sign::Heard), []);
-        assert_eq!(uplink.live(300, |_| Sign::Silent), [(70, Step::TakeOff)]);
-        assert_eq!(uplink.live(60, |_| Sign::Heard), [(360, Step::PutBack)]);
+        assert_eq!(uplink.live(60, |_| Observation::Heard), []);
+        assert_eq!(
+            uplink.live(300, |_| Observation::Silent),
+            [(70, Step::TakeOff)]
+        );
+        assert_eq!(
+            uplink.live(60, |_| Observation::Heard),
+            [(360, Step::PutBack)]
+        );
         assert!(uplink.has_xdp);
     }
 
@@ -173,18 +185,24 @@ mod tests {
     fn networks_that_fail_again_and_again_do_not_cost_xdp() {
         let mut uplink = Uplink::new();
         for silence in [300, 16, 300, 300, 300] {
-            uplink.live(4000, |_| Sign::Heard);
-            uplink.live(silence, |_| Sign::Silent);
+            uplink.live(4000, |_| Observation::Heard);
+            uplink.live(silence, |_| Observation::Silent);
         }
-        uplink.live(4, |_| Sign::Heard);
+        uplink.live(4, |_| Observation::Heard);
         assert!(uplink.has_xdp);
     }
 
     #[test]
     fn driver_that_is_deaf_after_a_long_outage_is_mended_soon() {
         let mut uplink = Uplink::new();
-        uplink.live(3000, |_| Sign::Silent);
-        let deaf = |has_xdp| if has_xdp { Sign::Silent } else { Sign::Heard };
+        uplink.live(3000, |_| Observation::Silent);
+        let deaf = |has_xdp| {
+            if has_xdp {
+                Observation::Silent
+            } else {
+                Observation::Heard
+            }
+        };
         let done = uplink.live(200, deaf);
         assert!(
             done.iter().any(|(_, step)| *step == Step::GiveUp),
@@ -195,15 +213,15 @@ mod tests {
     #[test]
     fn silence_shorter_than_a_driver_takes_to_begin_anew_is_no_reason() {
         let mut uplink = Uplink::new();
-        assert_eq!(uplink.live(18, |_| Sign::Silent), []);
-        assert_eq!(uplink.live(30, |_| Sign::Heard), []);
-        assert_eq!(uplink.live(8, |_| Sign::Silent), []);
-        assert_eq!(uplink.live(10, |_| Sign::Heard), []);
+        assert_eq!(uplink.live(18, |_| Observation::Silent), []);
+        assert_eq!(uplink.live(30, |_| Observation::Heard), []);
+        assert_eq!(uplink.live(8, |_| Observation::Silent), []);
+        assert_eq!(uplink.live(10, |_| Observation::Heard), []);
     }
 
     #[test]
     fn uplink_without_neighbours_keeps_xdp() {
         let mut uplink = Uplink::new();
-        assert_eq!(uplink.live(600, |_| Sign::Alone), []);
+        assert_eq!(uplink.live(600, |_| Observation::Alone), []);
     }
 }

@@ -110,7 +110,7 @@ impl Explanation<'_> {
         }
         if let Some((key, entry)) = self.trace.outcome.nat {
             let text = format!(
-                "answers {} > {} would go to {} as from {}",
+                "replies {} > {} would go to {} with the source {}",
                 socket(key.source, key.source_port_be),
                 socket(key.destination, key.destination_port_be),
                 socket(entry.client, entry.client_port_be),
@@ -120,7 +120,7 @@ impl Explanation<'_> {
         }
         if let Some((key, entry)) = self.trace.outcome.reply {
             let text = format!(
-                "what {} answers would leave as from {}",
+                "replies from {} would leave with the source {}",
                 socket(key.source, key.source_port_be),
                 socket(entry.address, entry.port_be),
             );
@@ -167,7 +167,7 @@ impl Explanation<'_> {
 
     pub(super) fn verdict(&self, verdict: Verdict, is_picked: bool) -> String {
         let counters = &self.trace.outcome.counters;
-        let answered = [
+        let replies = [
             Counter::Reset,
             Counter::EchoAnswered,
             Counter::TooBigAnswered,
@@ -178,15 +178,15 @@ impl Explanation<'_> {
                 format!("dropped, {}: {}", reason.name(), reason.description())
             }
             Verdict::Drop(None) => "dropped, for no reason that was counted".to_owned(),
-            Verdict::Transmit if answered.iter().any(|answer| counters.contains(answer)) => {
-                "answered, by the interface it came in by".to_owned()
+            Verdict::Transmit if replies.iter().any(|reply| counters.contains(reply)) => {
+                "answered through the ingress interface".to_owned()
             }
             Verdict::Transmit if is_picked => {
-                "sent to the backend, by the interface it came in by".to_owned()
+                "sent to the backend through the ingress interface".to_owned()
             }
-            Verdict::Transmit => "sent back, by the interface it came in by".to_owned(),
-            Verdict::Redirect if is_picked => "handed on, for the backend".to_owned(),
-            Verdict::Redirect => "handed to another interface".to_owned(),
+            Verdict::Transmit => "sent back through the ingress interface".to_owned(),
+            Verdict::Redirect if is_picked => "redirected towards the backend".to_owned(),
+            Verdict::Redirect => "redirected to another interface".to_owned(),
             Verdict::Pass if self.trace.hook == Hook::Pod => {
                 "left to the node's own stack: for the node itself, or for the outside".to_owned()
             }

@@ -1,7 +1,7 @@
 use fairlead_proto::node::{self as proto, DataplaneState};
 
 use super::*;
-use crate::desired::{Changes, RouteWay, Scope};
+use crate::desired::{Changes, RouteTarget, Scope};
 use crate::examples::{own, service, state};
 
 fn advance(before: &Desired, changes: Changes) -> (Desired, Scope) {
@@ -172,6 +172,6 @@ fn unusable_policy_or_route_lets_nothing_pass() {
     let subject = &desired.subjects[&7];
     assert!(subject.isolates_ingress && subject.rules.is_empty());
     let mut routes = desired.routes.values();
-    assert_eq!(routes.nth(1).unwrap().way, RouteWay::Blackhole);
+    assert_eq!(routes.nth(1).unwrap().target, RouteTarget::Blackhole);
     assert_eq!(desired.set_aside().count(), 2);
 }

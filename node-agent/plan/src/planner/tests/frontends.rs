@@ -117,8 +117,8 @@ fn prefixes_are_vips_while_a_service_answers_there() {
     apply(&mut maps, &state, 2);
     let slot = maps.observed.service(ServiceId(1)).unwrap().0;
     for range in [V4, V6] {
-        let answer = entry_of_prefix(&maps, range, 6, 80);
-        assert_eq!(answer, Some((slot, FRONTEND_EXTERNAL)));
+        let reply = entry_of_prefix(&maps, range, 6, 80);
+        assert_eq!(reply, Some((slot, FRONTEND_EXTERNAL)));
         let itself = entry_of_prefix(&maps, range, 0, 0);
         assert_eq!(itself, Some((0, FRONTEND_ADDRESS)));
     }
@@ -185,7 +185,7 @@ fn prefixes_in_each_other_are_as_many_as_programs_look_for() {
     let mut maps = Maps::default();
     apply(&mut maps, &state, 1);
     deepen(&mut state);
-    let (desired, generation, moment) = (desired(&state), Generation(2), Moment::default());
+    let (desired, generation, plan_time) = (desired(&state), Generation(2), PlanTime::default());
     let everything = Scope::Everything;
     let planned = plan(
         &desired,
@@ -193,7 +193,7 @@ fn prefixes_in_each_other_are_as_many_as_programs_look_for() {
         &local(),
         &maps.observed,
         generation,
-        moment,
+        plan_time,
     );
     let full = planned.unwrap_err();
     assert_eq!(

@@ -4,13 +4,13 @@ use super::*;
 use crate::probing::Target;
 
 #[test]
-fn known_way_resolves_the_node_and_a_restart_does_not_forget_it() {
+fn known_path_resolves_the_node_and_survives_a_restart() {
     let mut maps = Maps::default();
     let mut here = local();
     let mac = [2, 0, 0, 0, 0, 9];
-    here.ways.insert(
+    here.paths.insert(
         [198, 18, 0, 102].into(),
-        Way {
+        NodePath {
             direct: true,
             interface: 7,
             mtu: 1500,
@@ -39,32 +39,32 @@ fn known_way_resolves_the_node_and_a_restart_does_not_forget_it() {
 fn frames_are_passed_on_to_a_node_where_they_are_proved_to_arrive_and_nowhere_else() {
     const MAC: [u8; 6] = [2, 0, 0, 0, 0, 9];
     let target = |mac| Target { interface: 7, mac };
-    let way = |direct, mac| Way {
+    let path = |direct, mac| NodePath {
         direct,
         interface: 7,
         mtu: 1500,
         mac,
     };
     let cases = [
-        ("proved", way(true, Some(MAC)), Some(target(MAC)), true),
-        ("not proved", way(true, Some(MAC)), None, false),
+        ("proved", path(true, Some(MAC)), Some(target(MAC)), true),
+        ("not proved", path(true, Some(MAC)), None, false),
         (
             "proved of another address",
-            way(true, Some(MAC)),
+            path(true, Some(MAC)),
             Some(target([2; 6])),
             false,
         ),
-        ("not resolved", way(true, None), Some(target(MAC)), false),
+        ("not resolved", path(true, None), Some(target(MAC)), false),
         (
             "behind a router",
-            way(false, Some(MAC)),
+            path(false, Some(MAC)),
             Some(target(MAC)),
             false,
         ),
     ];
-    for (description, way, proved, takes_frames) in cases {
+    for (description, path, proved, takes_frames) in cases {
         let mut here = local();
-        here.ways.insert([198, 18, 0, 102].into(), way);
+        here.paths.insert([198, 18, 0, 102].into(), path);
         here.proved.extend(proved.map(|target| (2, target)));
         let entry = here.node_entry(2, [198, 18, 0, 102].into(), None);
         assert_eq!(entry.takes_frames(), takes_frames, "{description}");

@@ -177,14 +177,14 @@ fn table_that_no_packet_has_met_leaves_no_base() {
     assert!(maps.hello().base_length > 0);
     // The agent now knows that no packet used the first table.
     let unused = BTreeSet::from([ServiceId(1)]);
-    let moment = Moment {
+    let plan_time = PlanTime {
         unused: Some(&unused),
-        ..Moment::default()
+        ..PlanTime::default()
     };
     let desired = desired(&state);
     let scope = Scope::Services(desired.touching(unused.clone()));
     let (local, observed) = (local(), &maps.observed);
-    let plan = plan(&desired, &scope, &local, observed, Generation(2), moment).unwrap();
+    let plan = plan(&desired, &scope, &local, observed, Generation(2), plan_time).unwrap();
     for action in plan.enter.iter().chain(&plan.leave) {
         maps.execute(action);
     }
@@ -222,9 +222,9 @@ fn datagram_slots_move_for_their_own_timeout_without_former_owners() {
     assert_eq!(maps.base(&maps.hello()), first);
     assert_eq!(maps.hello().former_length, 0);
     for (now, is_moving) in [(299, true), (300, false)] {
-        let moment = Moment {
+        let plan_time = PlanTime {
             now,
-            ..Moment::default()
+            ..PlanTime::default()
         };
         let (desired, scope) = (desired(&state), Scope::Everything);
         let plan = plan(
@@ -233,7 +233,7 @@ fn datagram_slots_move_for_their_own_timeout_without_former_owners() {
             &local(),
             &maps.observed,
             Generation(3),
-            moment,
+            plan_time,
         )
         .unwrap();
         plan.enter.iter().for_each(|action| maps.execute(action));
@@ -312,7 +312,7 @@ fn lapsed_backend_is_gone_for_the_programs() {
 }
 
 #[test]
-fn flows_that_were_all_noted_are_looked_for_when_they_are_no_more() {
+fn entries_are_still_looked_up_after_tracking_ends() {
     let mut maps = Maps::default();
     let mut state = state();
     state.services[0].tracking = "always".to_owned();

@@ -136,7 +136,7 @@ fn state_beyond_a_capacity_is_refused_by_name() {
         &local(),
         &Observed::default(),
         Generation(1),
-        Moment::default(),
+        PlanTime::default(),
     );
     assert_eq!(refused.unwrap_err().what, "nodes and real servers");
 }

@@ -14,20 +14,20 @@ const PER_SLOT: usize = FORMERS_PER_SLOT as usize;
 /// The newest former owners of each slot. The number of slots is that of the table in which the
 /// most recent of them lost a slot.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Formers {
+pub(super) struct FormerOwners {
     /// [`PER_SLOT`] backend slots per table slot, newest first; [`LUT_EMPTY`] where unused.
     owners: Vec<u32>,
     /// The time when each owner lost the slot.
     since: Vec<Seconds>,
 }
 
-impl PartialEq for Formers {
+impl PartialEq for FormerOwners {
     fn eq(&self, other: &Self) -> bool {
         self.owners == other.owners
     }
 }
 
-impl Formers {
+impl FormerOwners {
     /// Adopts former owners from the maps. The maps store no times, so their windows start at
     /// `now`.
     pub(super) fn found(owners: Vec<u32>, now: Seconds) -> Self {

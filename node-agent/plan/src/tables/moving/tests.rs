@@ -53,7 +53,7 @@ fn slots_move_settle_and_come_to_rest() {
             &[1, 1, 2, 2],
         ),
         (
-            "it moves back, and may have been noted",
+            "it moves back, and may have been tracked",
             |t| {
                 t.replace(&[1, 3, 2, 2], any, 0)
                     .replace(&[1, 1, 2, 2], any, 9)
@@ -115,7 +115,7 @@ fn slots_move_settle_and_come_to_rest() {
             &[1, 3, 2, 2],
         ),
         (
-            "notes are left of one of two",
+            "entries are left of one of two",
             |t| {
                 t.replace(&[3, 3, 2, 2], any, 0)
                     .pass_time(WINDOW, WINDOW)
@@ -131,8 +131,8 @@ fn slots_move_settle_and_come_to_rest() {
             &[],
         ),
         (
-            "all was noted before",
-            |t| t.with_all_noted().replace(&[1, 3, 2, 2], any, 0),
+            "all was tracked before",
+            |t| t.with_all_tracked().replace(&[1, 3, 2, 2], any, 0),
             &[1 | S, 3 | M, 2 | S, 2 | S],
             &[1, 1, 2, 2],
         ),

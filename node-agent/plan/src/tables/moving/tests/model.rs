@@ -45,11 +45,11 @@ struct Model {
     backends: BTreeMap<u32, Backend>,
     connections: Vec<Connection>,
     /// Flow entries: hash → backend id and slot. In this model, no two connections share a hash.
-    notes: BTreeMap<u32, (u32, u32)>,
+    entries: BTreeMap<u32, (u32, u32)>,
     /// The filter of recent flows if the service is for datagrams; otherwise empty.
     filter: Vec<u64>,
     /// New flows of datagrams that the filter took for recent ones.
-    false_answers: usize,
+    false_positives: usize,
     now: Seconds,
     random: u64,
 }
@@ -61,9 +61,9 @@ impl Model {
             past: Vec::new(),
             backends: BTreeMap::new(),
             connections: Vec::new(),
-            notes: BTreeMap::new(),
+            entries: BTreeMap::new(),
             filter: Vec::new(),
-            false_answers: 0,
+            false_positives: 0,
             now: 0,
             random: seed,
         }
@@ -220,9 +220,9 @@ impl Model {
         let [mark, before] = [period, period - 1].map(|period| Mark::of(key, period, capacity));
         let has = |mark: Mark| mark.is_in(self.filter[mark.index as usize]);
         let is_new = !has(mark) && !has(before);
-        self.false_answers += usize::from(is_first && !is_new);
+        self.false_positives += usize::from(is_first && !is_new);
         let backend = self.pick(hash, is_new)?;
-        if !self.notes.contains_key(&hash) {
+        if !self.entries.contains_key(&hash) {
             let word = &mut self.filter[mark.index as usize];
             *word = mark.added_to(*word);
         }
@@ -241,11 +241,11 @@ impl Model {
         if state == LUT_STABLE {
             return self.backend_in(current);
         }
-        if let Some(&(backend, slot)) = self.notes.get(&hash) {
+        if let Some(&(backend, slot)) = self.entries.get(&hash) {
             if self.backend_in(slot) == Some(backend) {
                 return Some(backend);
             }
-            self.notes.remove(&hash);
+            self.entries.remove(&hash);
         }
         if state != LUT_MOVING {
             return self.backend_in(current);
@@ -255,7 +255,7 @@ impl Model {
         let owner = self.backend_in(base).filter(|_| !is_first);
         let slot = if owner.is_some() { base } else { current };
         let backend = self.backend_in(slot)?;
-        self.notes.insert(hash, (backend, slot));
+        self.entries.insert(hash, (backend, slot));
         Some(backend)
     }
 
@@ -300,7 +300,7 @@ impl Model {
             }
         }
         let live: BTreeSet<u32> = self.connections.iter().map(|one| one.hash).collect();
-        self.notes.retain(|hash, _| live.contains(hash));
+        self.entries.retain(|hash, _| live.contains(hash));
     }
 
     /// Takes a random step, and checks that every connection still reaches its backend.
@@ -318,12 +318,12 @@ impl Model {
         self.now += self.next(WINDOW / 3);
         let table = std::mem::take(&mut self.table).pass_time(self.now, WINDOW);
         let length = table.elements().len() as u32;
-        let noted: BTreeSet<u32> = self
-            .notes
+        let tracked: BTreeSet<u32> = self
+            .entries
             .keys()
             .map(|hash| hash::reduce(*hash, length.max(1)))
             .collect();
-        self.table = table.settle(|slot| noted.contains(&slot));
+        self.table = table.settle(|slot| tracked.contains(&slot));
     }
 }
 
@@ -338,7 +338,7 @@ fn seeds(end: u64) -> std::ops::Range<u64> {
 /// A false answer of the filter only decides where a flow begins. It never moves one.
 #[test]
 fn datagram_flow_keeps_its_backend_through_any_history() {
-    let mut false_answers = 0;
+    let mut false_positives = 0;
     for seed in seeds(30) {
         let mut model = Model::new(seed);
         // Odd seeds get a crowded filter. The roomy one would not hide a forgotten flow.
@@ -348,9 +348,9 @@ fn datagram_flow_keeps_its_backend_through_any_history() {
                 "seed {seed}, step {step} (SEED={seed} replays it)"
             ));
         }
-        false_answers += model.false_answers;
+        false_positives += model.false_positives;
     }
-    assert!(false_answers > 500, "{false_answers}");
+    assert!(false_positives > 500, "{false_positives}");
 }
 
 #[test]
@@ -387,7 +387,7 @@ fn table_that_nothing_happens_to_comes_to_rest() {
     }
     assert!(!model.table.is_stable());
     model.connections.clear();
-    model.notes.clear();
+    model.entries.clear();
     for _ in 0..20 {
         model.pass_time();
     }

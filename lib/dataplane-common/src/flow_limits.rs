@@ -26,8 +26,8 @@ pub const fn window(now_ns: u64) -> u32 {
 
 /// Converts entries per second to entries per window, at least one.
 pub const fn per_window(per_second: u32) -> u32 {
-    let notes = per_second as u64 * WINDOW_NS / 1_000_000_000;
-    if notes == 0 { 1 } else { notes as u32 }
+    let entries = per_second as u64 * WINDOW_NS / 1_000_000_000;
+    if entries == 0 { 1 } else { entries as u32 }
 }
 
 /// Whether a service may create another entry. It holds `own` of the `all` entries in use, and may

@@ -1,12 +1,12 @@
 use super::*;
 
 #[test]
-fn every_map_is_either_read_only_or_the_rehearsals_own() {
+fn every_map_is_either_read_only_or_the_dry_runs_own() {
     // Every new map must be added to one list. It may be shared only if no program writes to it.
     let own = [
         maps::META,
         maps::PORT_TURNS,
-        maps::NOTED,
+        maps::FLOW_COUNTS,
         maps::RECENT,
         maps::RECENT_COUNTS,
         maps::DROP_SAMPLES,

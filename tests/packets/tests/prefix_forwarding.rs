@@ -196,8 +196,8 @@ fn nat_answers_as_the_address_that_was_asked() {
         let mut ports = Vec::new();
         for to in site.inside {
             let vip = (to, 90).into();
-            let question = dual::tcp(site.client(1000), vip, ACK, b"data");
-            let outcome = world.run(XDP, &question);
+            let request = dual::tcp(site.client(1000), vip, ACK, b"data");
+            let outcome = world.run(XDP, &request);
             assert_eq!(outcome.verdict, Verdict::Transmit, "{to}");
             dual::assert_checksums(&outcome.frame);
             let (from, at) = dual::ends(&outcome.frame);
@@ -205,9 +205,9 @@ fn nat_answers_as_the_address_that_was_asked() {
             ports.push((from, vip));
         }
         for (node, vip) in ports {
-            let mut answer = dual::tcp(server, node, ACK, b"answer");
-            answer[6..12].copy_from_slice(&SERVER_MAC);
-            let outcome = world.run(XDP, &answer);
+            let mut reply = dual::tcp(server, node, ACK, b"answer");
+            reply[6..12].copy_from_slice(&SERVER_MAC);
+            let outcome = world.run(XDP, &reply);
             assert_eq!(outcome.verdict, Verdict::Transmit, "{vip}");
             assert_eq!(dual::ends(&outcome.frame), (vip, site.client(1000)));
             dual::assert_checksums(&outcome.frame);

@@ -12,8 +12,8 @@ use aya::programs::{Program, TestRun, TestRunOptions};
 use aya::{Ebpf, Pod};
 use fairlead_dataplane_common::recent::{self, Mark, RecentCount};
 use fairlead_dataplane_common::{
-    AffinityEntry, AffinityKey, BackendStats, Counter, DropReason, DropStats, FlowEntry, FlowKey,
-    LoadEntry, NODE_LOCAL, NatEntry, NotedEntry, TrackEntry, maps,
+    AffinityEntry, AffinityKey, BackendStats, Counter, DropReason, DropStats, FlowCount, FlowEntry,
+    FlowKey, LoadEntry, NODE_LOCAL, NatEntry, TrackEntry, maps,
 };
 use fairlead_views::trace as view;
 
@@ -23,7 +23,7 @@ use crate::kernel::sys;
 use crate::loader::{self, Constants};
 use crate::maps::Tables;
 
-/// The maps that programs only read. The rehearsal uses the live ones.
+/// The maps that programs only read. The dry run uses the live ones.
 const SHARED: &[&str] = &[
     maps::CONFIG,
     maps::FRONTENDS,
@@ -71,7 +71,7 @@ const SMALL: &[&str] = &[
     maps::CONFLICTS,
     maps::PROBES,
 ];
-/// The flow table's arrays. The rehearsal has no free cell, so `flows` holds its entry.
+/// The flow table's arrays. The dry run has no free cell, so `flows` holds its entry.
 const FULL: &[&str] = &[
     maps::FLOW_TAGS,
     maps::FLOW_CELLS,
@@ -174,7 +174,7 @@ impl Outcome {
 }
 
 /// The second instance of the programs, with its private maps.
-pub struct Rehearsal {
+pub struct DryRun {
     ebpf: Ebpf,
     hook: Hook,
     replies: HashMap<MapData, FlowKey, FlowEntry>,
@@ -186,7 +186,7 @@ pub struct Rehearsal {
     affinity: HashMap<MapData, AffinityKey, AffinityEntry>,
     turns: Array<MapData, u32>,
     loads: Array<MapData, LoadEntry>,
-    noted: Array<MapData, NotedEntry>,
+    flow_counts: Array<MapData, FlowCount>,
     recent: Array<MapData, u64>,
     recent_counts: Array<MapData, RecentCount>,
     backend_stats: PerCpuArray<MapData, BackendStats>,
@@ -201,7 +201,7 @@ struct Copied {
     nat: Vec<FlowKey>,
 }
 
-impl Rehearsal {
+impl DryRun {
     /// Loads the programs of `object` that run at `hook`. They share the read-only maps pinned in
     /// `pins`.
     ///
@@ -220,8 +220,8 @@ impl Rehearsal {
             (BY_BACKEND, backends),
             (BY_SERVICE, services),
             (
-                &[maps::NOTED, maps::RECENT_COUNTS],
-                NotedEntry::of_service(services),
+                &[maps::FLOW_COUNTS, maps::RECENT_COUNTS],
+                FlowCount::of_service(services),
             ),
             (&[maps::RECENT], recent::words(live.flows.capacity())),
         ] {
@@ -250,7 +250,7 @@ impl Rehearsal {
             affinity: take(&mut ebpf, maps::AFFINITY)?,
             turns: take(&mut ebpf, maps::TURNS)?,
             loads: take(&mut ebpf, maps::LOADS)?,
-            noted: take(&mut ebpf, maps::NOTED)?,
+            flow_counts: take(&mut ebpf, maps::FLOW_COUNTS)?,
             recent: take(&mut ebpf, maps::RECENT)?,
             recent_counts: take(&mut ebpf, maps::RECENT_COUNTS)?,
             backend_stats: take(&mut ebpf, maps::BACKEND_STATS)?,
@@ -274,7 +274,7 @@ impl Rehearsal {
     }
 
     /// Runs `frame` through the programs, as if interface `ifindex` received it. The private maps
-    /// are not cleared afterwards, so each packet needs a new rehearsal.
+    /// are not cleared afterwards, so each packet needs a new dry run.
     ///
     /// `known_nat` holds additional entries for `nat`: ports that are known to be taken.
     ///
@@ -316,7 +316,7 @@ impl Rehearsal {
                 outcome.counted = Some(slot);
             }
         }
-        outcome.flow = absent(self.flows.get(&facts.noted_by(), 0), maps::FLOWS)?;
+        outcome.flow = absent(self.flows.get(&facts.flow_key(), 0), maps::FLOWS)?;
         let nat = entries(&self.nat, maps::NAT)?;
         outcome.nat = nat.into_iter().find(|(key, _)| !copied.nat.contains(key));
         let mut replies = entries(&self.replies, maps::REPLIES)?;
@@ -346,11 +346,11 @@ impl Rehearsal {
         let mut copied = Copied::default();
         let key = facts.key;
         if let Some(flow) = facts.flow {
-            let written = self.flows.insert(facts.noted_by(), flow, 0);
+            let written = self.flows.insert(facts.flow_key(), flow, 0);
             written.map_err(Error::map("write", maps::FLOWS))?;
         }
         for even_or_odd in [0, 1] {
-            let mark = Mark::of(facts.noted_by(), even_or_odd, live.flows.capacity());
+            let mark = Mark::of(facts.flow_key(), even_or_odd, live.flows.capacity());
             copy_element(&live.recent, &mut self.recent, maps::RECENT, mark.index)?;
         }
         if copy(&live.nat, &mut self.nat, maps::NAT, key)?.is_some() {
@@ -368,11 +368,11 @@ impl Rehearsal {
         }
         if let Some(frontend) = facts.frontend {
             copy_element(&live.turns, &mut self.turns, maps::TURNS, frontend.service)?;
-            for index in [NotedEntry::OF_ALL, NotedEntry::of_service(frontend.service)] {
-                let noted = live.noted.get(index);
-                let noted = noted.map_err(Error::map("read", maps::NOTED))?;
-                let written = self.noted.set(index, noted, 0);
-                written.map_err(Error::map("write", maps::NOTED))?;
+            for index in [FlowCount::OF_ALL, FlowCount::of_service(frontend.service)] {
+                let count = live.flow_counts.get(index);
+                let count = count.map_err(Error::map("read", maps::FLOW_COUNTS))?;
+                let written = self.flow_counts.set(index, count, 0);
+                written.map_err(Error::map("write", maps::FLOW_COUNTS))?;
                 let counts = &mut self.recent_counts;
                 copy_element(&live.recent_counts, counts, maps::RECENT_COUNTS, index)?;
             }

@@ -10,14 +10,14 @@ use crate::{
 
 /// What the log says, in memory: the outcome of all its records.
 #[derive(Debug, Default)]
-pub(super) struct Tail {
+pub(super) struct LogContents {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
     entries: BTreeMap<u64, LogEntry>,
 }
 
-impl Tail {
+impl LogContents {
     /// Takes in the next record.
     pub(super) fn apply(&mut self, record: &Record) {
         match record {
