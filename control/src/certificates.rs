@@ -1,5 +1,5 @@
-//! The certificates of a member: made from the cluster's two authorities, one for users, agents
-//! and the servers they speak to, one for members among themselves.
+//! A member's certificates. They come from the cluster's two authorities: one for users, agents and the servers that
+//! they call, and one for traffic between members.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
@@ -14,9 +14,9 @@ use fairlead_pki::{Authority, CONTROL_SERVER_NAME, Leaf, Subject, Usage};
 
 use crate::config::{Config, Layout};
 
-/// What this member shows users and agents.
+/// The certificate that this member shows users and agents.
 const API: &str = "api";
-/// What it shows other members.
+/// The certificate that it shows other members.
 const PEER: &str = "peer";
 const OWN: [&str; 2] = [API, PEER];
 
@@ -61,8 +61,7 @@ impl Authorities {
         Ok(())
     }
 
-    /// Makes those of this member's own certificates, and of the administrator's kubeconfig, anew that
-    /// are due.
+    /// Renews this member's certificates and the administrator's kubeconfig, if they are due.
     pub(crate) fn renew(&self, layout: &Layout, config: &Config) -> anyhow::Result<()> {
         for own in OWN {
             if is_due(&read(&layout.certificate(own))?) {
@@ -71,7 +70,7 @@ impl Authorities {
             }
         }
         let path = layout.admin_kubeconfig();
-        // It may have been given away.
+        // The administrator may have moved the file away.
         if path.exists() {
             let present = Kubeconfig::load(&path)?;
             if is_due(&present.user.certificate_pem) {
@@ -105,7 +104,8 @@ impl Authorities {
         } else {
             self.peers.issue(&subject, Usage::Peer)?
         };
-        // The certificate last: where only the key was written, the old one is due again.
+        // Write the certificate last. If only the key is written, the old certificate is still due, so the renewal
+        // repeats.
         write_private(&layout.key(own), &leaf.key_pem)?;
         Ok(write_private(
             &layout.certificate(own),
@@ -113,7 +113,7 @@ impl Authorities {
         )?)
     }
 
-    /// What this member shows the leader's API server when it passes a user's request on.
+    /// The certificate that this member shows the leader's API server when it forwards a user's request.
     pub(crate) fn front_proxy(&self) -> anyhow::Result<Leaf> {
         let subject = Subject {
             common_name: FRONT_PROXY_USER,
@@ -123,8 +123,8 @@ impl Authorities {
         Ok(self.cluster.issue(&subject, Usage::Client)?)
     }
 
-    /// What this member shows aggregated API servers. They believe its holder about any user, so it comes
-    /// from the authority that signs for members only.
+    /// The certificate that this member shows aggregated API servers. They trust its holder to name any user, so it
+    /// comes from the authority that signs only for members.
     pub(crate) fn aggregator(&self) -> anyhow::Result<Leaf> {
         let subject = Subject {
             common_name: AGGREGATOR_USER,
@@ -155,8 +155,8 @@ fn is_due(certificate_pem: &str) -> bool {
     fairlead_pki::renewal_in(certificate_pem, SystemTime::now()).is_none_or(|wait| wait.is_zero())
 }
 
-/// Everything a client may call this member by: the names of Service `kubernetes` in the cluster,
-/// its own address, and loopback for whoever forwards a port.
+/// All names by which a client may call this member: those of the Service `kubernetes`, its own address, and
+/// loopback for forwarded ports.
 fn server_names(config: &Config) -> Vec<String> {
     let mut names: Vec<String> = [
         CONTROL_SERVER_NAME,
@@ -253,8 +253,7 @@ mod tests {
         assert_eq!(all(), after);
     }
 
-    /// What `openssl verify` says of a certificate today, or at another time in seconds; nothing where
-    /// it is content.
+    /// The complaint of `openssl verify` about a certificate, now or at `time` in seconds; `None` if it is valid.
     fn refusal(authority_pem: &str, certificate_pem: &str, time: Option<u64>) -> Option<String> {
         let directory = tempfile::tempdir().unwrap();
         let [authority, certificate] =

@@ -101,7 +101,7 @@ pub(crate) fn peer_ip(member: &fairlead_store::Member) -> Option<IpAddr> {
     Some(peer.ip())
 }
 
-/// Where things lie below a member's data directory.
+/// The paths below a member's data directory.
 pub(crate) struct Layout(PathBuf);
 
 impl Layout {

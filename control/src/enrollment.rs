@@ -1,5 +1,5 @@
-//! How newcomers become part of the cluster: join tokens, kept as Secrets with only the hash of
-//! their secret half, and what a valid one is exchanged for; and how nodes stay part of it.
+//! Enrols new nodes and members, and renews the nodes' certificates. A join token is stored as a Secret, with only
+//! the hash of its secret half.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -22,7 +22,7 @@ use crate::{
 /// The namespace of tokens.
 pub(crate) const TOKEN_NAMESPACE: &str = "kube-system";
 
-/// What a new member needs to be one: travels only over TLS that the token's pin verified.
+/// The data that a new member needs. It is sent only over TLS that the token's pin has verified.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MemberBundle {
     pub(crate) cluster: Cluster,
@@ -88,8 +88,8 @@ pub(crate) struct Enroller {
 }
 
 impl Enroller {
-    /// The role a token grants, or why it grants none. One message for every kind of wrong token:
-    /// it must not tell a guesser which half was right.
+    /// The role that a token grants, or why it grants none. Every kind of wrong token gets the same message, so a
+    /// guesser cannot learn which half was right.
     async fn role(&self, token: &str) -> Result<Role, Status> {
         let token: JoinToken = token
             .parse()

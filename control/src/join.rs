@@ -1,4 +1,4 @@
-//! `fairlead-control join`: one member more.
+//! `fairlead-control join`: adds a member to a cluster.
 
 use anyhow::{Context, bail};
 use fairlead_pki::{Authority, JoinToken};

@@ -21,7 +21,7 @@ use fairlead_api::{FamilyRanges, duration};
 use ipnetwork::IpNetwork;
 use tracing_subscriber::EnvFilter;
 
-/// A member spends its time on small objects that one thread makes and another frees, where glibc is slow.
+/// A member mostly handles small objects that one thread allocates and another frees. glibc is slow at that.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -158,7 +158,8 @@ async fn main() -> anyhow::Result<()> {
         .with_ansi(std::io::stderr().is_terminal())
         .with_env_filter(
             EnvFilter::try_from_default_env()
-                // openraft warns of each try to reach a member; the store says when one is lost.
+                // openraft warns about every failed attempt to reach a member. The store logs once when a member is
+                // lost.
                 .unwrap_or_else(|_| EnvFilter::new("info,openraft=error")),
         )
         .init();

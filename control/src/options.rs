@@ -27,7 +27,7 @@ macro_rules! options {
         }
 
         impl Options {
-            /// These settings, and those of `other` where they have none.
+            /// These settings, with `other` supplying the unset ones.
             pub(crate) fn or(self, other: Self) -> Self {
                 Self { $($name: self.$name.or(other.$name),)+ }
             }

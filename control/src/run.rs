@@ -38,9 +38,9 @@ use crate::{
 
 /// The Kubernetes release whose API is spoken, then our own.
 const API_VERSION: &str = concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION"));
-/// After this long without a word an agent or another member is asked whether it is there.
+/// An agent or another member is pinged after this much silence.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long it may take to say so.
+/// How long it may take to answer the ping.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a leader dies, all nodes connect to the other members at once.
 const BACKLOG: u32 = 4096;
@@ -58,7 +58,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     authorities
         .renew(&layout, &config)
         .context("cannot renew this member's certificates")?;
-    // Every port is bound before anything starts, so that a taken one is the first thing said.
+    // Bind every port before anything starts, so that a port in use is the first error.
     let api = api_listeners(&config)?;
     let nodes = bind(&config, NODE_PORT)?;
     let peers = bind(&config, PEER_PORT)?;
@@ -166,8 +166,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     ));
     tracing::info!(member = config.member.name, "running");
 
-    // None of these ends before the stop signal unless it failed; then the member must not go on
-    // as a half of itself.
+    // These end before the stop signal only if they fail. The member must not run on without one of them.
     tokio::select! {
         () = stopped(stop.clone()) => {}
         () = store.stopped() => anyhow::bail!("the store stopped: its disk failed (see the log above)"),
@@ -194,8 +193,8 @@ fn front_proxy(authorities: &Authorities) -> anyhow::Result<FrontProxy> {
     })
 }
 
-/// The API's own port, and any socket that was passed in by the service manager
-/// (`sd_listen_fds(3)`): one way to serve it in another network namespace.
+/// The API's own port, and any sockets from the service manager (`sd_listen_fds(3)`). Such a socket can serve the
+/// API in another network namespace.
 fn api_listeners(config: &Config) -> anyhow::Result<Vec<TcpListener>> {
     let mut listeners = vec![bind(config, API_PORT)?];
     let mut passed = listenfd::ListenFd::from_env();

@@ -50,8 +50,8 @@ pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the cluster answers as one that has only just begun: not listening, no leader, or the
-/// namespace not made yet.
+/// Whether the error is that of a cluster that is still starting: it does not listen, has no leader, or lacks the
+/// namespace.
 fn is_starting(error: &Error) -> bool {
     match error {
         Error::Dial { .. } => true,

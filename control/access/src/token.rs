@@ -115,7 +115,7 @@ impl Tokens {
         })
     }
 
-    /// The keys, once the one that signs is kept until `end`.
+    /// Returns the keys, after making sure that the signing key is kept until `end`.
     async fn covering(&self, end: i64) -> Result<Arc<KeyRing>, Status> {
         let ring = self.ring(&self.store.snapshot());
         if let Some(ring) = ring.filter(|ring| ring.record.covers(end)) {

@@ -4,7 +4,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// What admission has to say about one request, whether it admits the request or not.
+/// The warnings and audit annotations that admission gives a request, whether or not it admits it.
 #[derive(Debug, Default)]
 pub struct Notes(Mutex<Collected>);
 

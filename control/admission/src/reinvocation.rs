@@ -27,7 +27,7 @@ impl Reinvocation {
             || (self.called.iter()).any(|(name, seen)| name == mutator && *seen < self.changes)
     }
 
-    /// Notes a mutator's call, and whether it changed the object.
+    /// Records a mutator's call, and whether it changed the object.
     pub(crate) fn record(&mut self, mutator: &str, policy: ReinvocationPolicy, changed: bool) {
         self.changes += usize::from(changed);
         if policy == ReinvocationPolicy::IfNeeded && !self.is_second_round {
@@ -35,7 +35,7 @@ impl Reinvocation {
         }
     }
 
-    /// Notes a change by the built-in plugins.
+    /// Records a change by the built-in plugins.
     pub(crate) fn record_change(&mut self) {
         self.changes += 1;
     }

@@ -13,7 +13,7 @@ use crate::{Remote, Verdict};
 /// How long a server may take for one document.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 
-/// What an aggregated server says about one version.
+/// An aggregated server's discovery data for one version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offer {
     /// The `resources` of its `APIResourceList`.

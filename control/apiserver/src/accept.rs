@@ -136,7 +136,7 @@ pub(crate) fn media_of_objects(header: Option<&str>) -> Media {
     first.map_or(Media::Json, |(_, media)| media)
 }
 
-/// 406 unless the client takes an object as it is: reviews have no metadata, and no columns.
+/// Answers 406 unless the client accepts the plain object. Reviews have no metadata and no columns.
 pub(crate) fn object_only(header: Option<&str>) -> Result<(), Status> {
     let is_taken = representations(header).any(|(form, _)| form == Form::Object);
     is_taken.then_some(()).ok_or_else(not_acceptable)

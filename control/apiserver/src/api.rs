@@ -14,7 +14,7 @@ use crate::{
     versions::View,
 };
 
-/// What every request works with.
+/// The state that all requests share.
 pub(crate) struct Api {
     pub(crate) store: Store,
     pub(crate) registry: Registry,
@@ -59,8 +59,7 @@ impl Api {
         leadership.leader.clone().filter(|_| !leadership.is_leader)
     }
 
-    /// Answers 503 naming the leader unless this member is it: for what rides on the nodes'
-    /// connections.
+    /// Answers 503, naming the leader, unless this member leads. Requests that need the nodes' connections call it.
     pub(crate) fn require_leader(&self) -> Result<(), Status> {
         let leadership = self.store.leadership();
         let leadership = leadership.borrow();

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::{accept::Media, request::Request};
 
-/// The largest body taken: upstream's limit, above what any object may weigh.
+/// The largest accepted body. It is upstream's limit, and exceeds the limit on one object.
 const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
 
 /// Reads a body whole.

@@ -10,9 +10,9 @@ use fairlead_registry::Registry;
 pub struct Config {
     /// Where to accept connections; each speaks TLS.
     pub listeners: Vec<TcpListener>,
-    /// Asks for a client certificate but does not require one: who shows none is anonymous.
+    /// Asks for a client certificate, but does not require one. A client without one is anonymous.
     pub tls: Arc<rustls::ServerConfig>,
-    /// Who the client with a certificate is; anonymous, when the certificate is a stranger's.
+    /// Identifies a client by its certificate. A foreign certificate makes it anonymous.
     pub clients: Arc<fairlead_pki::Clients>,
     /// The kinds to serve. Changes take effect while the server runs.
     pub registry: Registry,

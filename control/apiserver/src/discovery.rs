@@ -1,4 +1,4 @@
-//! What the API says about itself: versions, groups, resources, schemas.
+//! Serves discovery: the API's versions, groups, resources and schemas.
 
 use std::{
     collections::BTreeMap,
@@ -21,14 +21,14 @@ use crate::{
 };
 
 pub(crate) const JSON: &str = "application/json";
-/// How an aggregated document says what it is; clients that do not see it fall back.
+/// The content type of an aggregated document. Clients that do not get it fall back to the older discovery.
 pub(crate) const AGGREGATED: &str =
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 /// The forms of OpenAPI v2: gnostic's protobuf under both names clients use for it.
 const OPENAPI_V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const OPENAPI_V2_PROTOBUF_OLD: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
 
-/// A document may have changed since a client saw it: it asks, and is told 304.
+/// The client must revalidate its copy, and gets 304 if it is current.
 pub(crate) const ASK_AGAIN: &str = "no-cache, private";
 /// The URL contains the hash of the content.
 const FOR_EVER: &str = "public, immutable, max-age=31536000";
@@ -96,7 +96,7 @@ struct OpenApiV3 {
     index: Document,
     /// By path below `/openapi/v3/`.
     documents: BTreeMap<String, Document>,
-    /// What the index puts into the URLs of those, so that a changed one has a new URL.
+    /// The hash that the index puts into their URLs, so that a changed document gets a new URL.
     hash: String,
 }
 
@@ -208,8 +208,8 @@ impl Documents {
             JSON => self.openapi_v2.get_or_init(|| {
                 Document::json(JSON, &openapi_v2(&self.server_version, &self.catalog))
             }),
-            // Under its new name whichever was asked for: `@` is no legal character there, and
-            // clients built with a strict parser refuse the answer.
+            // Always answer with the new name. The old one contains `@`, which is illegal in a media type, and
+            // clients with a strict parser refuse it.
             _ => self.openapi_v2_protobuf.get_or_init(|| {
                 let document = openapi::document_v2_protobuf(&self.catalog);
                 Document::new(OPENAPI_V2_PROTOBUF, document.into())
@@ -236,7 +236,7 @@ fn version_info(version: &str) -> Value {
     })
 }
 
-/// The processor in the words of Go, which clients expect.
+/// The CPU architecture by its name in Go, which clients expect.
 fn platform() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

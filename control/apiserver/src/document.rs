@@ -11,8 +11,7 @@ use crate::{
     response::{self, Response},
 };
 
-/// A document that is the same for everybody until the kinds change: rendered once, with a
-/// tag by which a client knows that it has it already.
+/// A document that is the same for all clients until the kinds change. It is rendered once, and has an ETag.
 pub(crate) struct Document {
     content_type: &'static str,
     bytes: Bytes,
@@ -33,7 +32,7 @@ impl Document {
         }
     }
 
-    /// What changes whenever one of these documents does.
+    /// A hash that changes whenever one of these documents does.
     pub(crate) fn digest<'a>(documents: impl Iterator<Item = &'a Self>) -> String {
         let mut hash = Sha256::new();
         for document in documents {
@@ -42,7 +41,7 @@ impl Document {
         hexadecimal(&hash.finalize())
     }
 
-    /// The document, or 304 for who has it. `cache` is the `Cache-Control`.
+    /// The document, or 304 if the client has it. `cache` is the `Cache-Control`.
     pub(crate) fn answer(&self, request: &Request, cache: &'static str) -> Response {
         let has_it = request
             .headers

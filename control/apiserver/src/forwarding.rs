@@ -1,5 +1,5 @@
-//! What all of this server's proxies do with a request and its answer: the one to the leader, those
-//! to pods and Services, and the one to aggregated servers.
+//! The request and response handling that this server's proxies share: to the leader, to pods and Services, and to
+//! aggregated servers.
 
 use std::io;
 
@@ -36,11 +36,11 @@ const HOP_BY_HOP: [&str; 9] = [
     "transfer-encoding",
     "upgrade",
 ];
-/// How the names of the headers begin that say who the client is.
+/// The prefixes of the headers that identify the client.
 const CREDENTIALS: [&str; 3] = ["authorization", "impersonate-", "x-remote-"];
 /// Browsers cannot set `Authorization` on a WebSocket, and send the token as a subprotocol.
 const BEARER_SUBPROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
-/// What the key of a user's extra cannot have in a header's name.
+/// The characters that must be escaped when the key of a user's extra becomes a header's name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// Sends a client's request to `target`, without the client's credentials and with the headers `added`.

@@ -25,8 +25,8 @@ use crate::{
     response::Response,
 };
 
-/// Whose certificate may speak for others. The cluster's authority signs it for members only, and
-/// it has no rights of its own.
+/// The user whose certificate may name other users. The cluster's authority signs it only for members, and it has no
+/// rights of its own.
 pub const FRONT_PROXY_USER: &str = "system:fairlead:front-proxy";
 
 /// The request headers that are forwarded. The leader trusts this member's headers, so a client must
@@ -72,8 +72,8 @@ enum PassError {
 /// Who sent a request, and how it came here.
 pub(crate) struct Sender {
     pub(crate) user: Arc<User>,
-    /// Whether another member passed it on: it is not passed on again, so that two members who each
-    /// take the other for the leader do not play ball with it.
+    /// Whether another member forwarded it. It is then not forwarded again, or two members that take each other for
+    /// the leader would loop.
     pub(crate) passed_on: bool,
 }
 
@@ -86,8 +86,8 @@ impl Sender {
         }
     }
 
-    /// Reads whom a peer speaks for. Only a front proxy is believed; another peer's headers mean
-    /// nothing.
+    /// Reads the user on whose behalf a peer sends. Only a front proxy's headers count; those of other peers are
+    /// ignored.
     pub(crate) fn of(peer: Arc<User>, headers: &HeaderMap) -> Self {
         let named = (peer.name == FRONT_PROXY_USER).then(|| named_user(headers));
         match named.flatten() {

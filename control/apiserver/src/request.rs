@@ -1,4 +1,4 @@
-//! What a request's line asks for, before anything is looked up.
+//! Parses a request's method and path, without any lookup.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
     /// Yields the connection after a 101 response, if the request asks for an upgrade.
     pub(crate) upgrade: Option<OnUpgrade>,
-    /// What admission has said about it.
+    /// The warnings and annotations of admission.
     pub(crate) notes: Notes,
 }
 

@@ -44,8 +44,8 @@ pub(crate) fn whole(
     response
 }
 
-/// An answer whose body comes piece by piece. An `Err` cuts the connection, so that the client
-/// does not take what it has for all there is.
+/// A response with a streamed body. An `Err` cuts the connection, so that the client does not take a partial body
+/// for a complete one.
 pub(crate) fn stream(
     content_type: &'static str,
     pieces: impl Stream<Item = Result<Bytes, io::Error>> + Send + 'static,
@@ -194,7 +194,7 @@ impl Presentation {
     }
 }
 
-/// A stored object as JSON. Failing means the store holds what was never encoded by us.
+/// Decodes a stored object. A failure means that this program did not encode it.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Value, Status> {
     serde_json::from_slice(bytes)
         .map_err(|error| Status::internal(format!("a stored object is not JSON: {error}")))

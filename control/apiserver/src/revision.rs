@@ -1,4 +1,4 @@
-//! What a client's `resourceVersion` asks of a read.
+//! The freshness that a client's `resourceVersion` requires of a read.
 
 use fairlead_api::{
     Revision,
@@ -31,8 +31,8 @@ impl Freshness {
         })
     }
 
-    /// Of a list, by the table in Kubernetes' API concepts. `limited` tells a page from a whole
-    /// list: without a match, a page is of exactly the revision it names.
+    /// The freshness of a list, by the table in Kubernetes' API concepts. `limited` is true for a page: without
+    /// `resourceVersionMatch`, a page has exactly the revision that it names.
     pub(crate) fn of_list(query: &Query, limited: bool) -> Result<Self, Status> {
         let revision = parse(query)?;
         if query.has("sendInitialEvents") {

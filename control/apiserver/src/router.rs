@@ -1,4 +1,4 @@
-//! From a request to the handler that answers it: identity, authorisation, target, verb.
+//! Routes a request to its handler, by identity, authorisation, target and verb.
 
 use std::{net::IpAddr, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Instant};
 
@@ -260,7 +260,7 @@ async fn collection(
             watch::watch(api, request, resource, namespace, None).await
         }
         Method::GET | Method::HEAD => list::list(api, request, resource, namespace).await,
-        // In all namespaces at once nothing can be created, and nothing should be deleted.
+        // Nothing can be created across all namespaces, and nothing should be deleted that way.
         Method::POST | Method::DELETE if across => Err(Status::method_not_allowed()),
         Method::POST => create::create(api, request, resource, namespace).await,
         Method::DELETE => {

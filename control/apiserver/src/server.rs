@@ -1,4 +1,4 @@
-//! Accepting connections: TLS, who is at the other end, HTTP/1.1 or HTTP/2, and an orderly end.
+//! Accepts connections: TLS, the peer's identity, HTTP/1.1 or HTTP/2, and a graceful shutdown.
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -35,7 +35,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const DRAIN_WAIT: Duration = Duration::from_secs(10);
 /// Requests one HTTP/2 connection may have open; a controller has a watch for every resource.
 const STREAMS_MAX: u32 = 1_000;
-/// After a failed accept (no file descriptors, most likely) the listener rests for so long.
+/// The pause after a failed accept, which most likely ran out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why the server could not start.

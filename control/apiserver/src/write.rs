@@ -25,11 +25,11 @@ use crate::{
 /// How often a write that lost a race is tried before the client gets an error.
 const ATTEMPTS_MAX: usize = 16;
 
-/// A change somebody wants to make to an object.
+/// A proposed change to an object.
 pub(crate) struct Proposal {
     /// The object as it should be, normalised.
     pub(crate) value: Value,
-    /// The `resourceVersion` the client has seen, if it insists on it.
+    /// The `resourceVersion` that the client has seen, if it is a precondition.
     pub(crate) seen: Option<String>,
     pub(crate) warnings: Vec<String>,
 }
@@ -41,7 +41,7 @@ enum Intent<'a> {
     Delete(&'a Deletion),
 }
 
-/// What became of a write.
+/// The result of a write.
 pub(crate) struct Written {
     pub(crate) outcome: Outcome,
     pub(crate) warnings: Vec<String>,

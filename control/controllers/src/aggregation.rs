@@ -1,5 +1,5 @@
-//! What aggregated API servers and their users expect to find: a local APIService for every version that
-//! this server serves, and the ConfigMap that tells them whose certificates to trust.
+//! Keeps the objects that aggregated API servers and their clients expect: a local APIService for every served
+//! version, and the ConfigMap that names the trusted authorities.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,7 +28,7 @@ pub(crate) async fn run(context: Context) {
     loop {
         let wait = match ensure(&context).await {
             Ok(()) => LOOK_AGAIN,
-            // In a new cluster, `kube-system` is on its way.
+            // In a new cluster, `kube-system` may not exist yet.
             Err(WriteError::NamespaceGone(_)) => TRY_AGAIN,
             Err(cause) => {
                 warn!(

@@ -51,7 +51,7 @@ impl Controller for AutoscalerController {
         let Changed::HorizontalPodAutoscaler(delta) = &change.changed else {
             return Vec::new();
         };
-        // A pass writes the status, and must not bring the next one forward.
+        // A pass writes the status, and that write must not trigger the next pass early.
         let both = delta.previous.as_ref().zip(delta.current.as_ref());
         let is_same = both.is_some_and(|(old, new)| old.uid() == new.uid() && old.spec == new.spec);
         Vec::from_iter((!is_same).then(|| change.name.clone()))
@@ -117,7 +117,7 @@ impl AutoscalerController {
         });
         if let Some(replicas) = plan.resize_to() {
             let resize = async {
-                // Without its condition, the next pass would take 0 replicas for a user's wish.
+                // Without the condition, the next pass would assume that a user set 0 replicas.
                 if replicas == 0 {
                     let write = |stored: &mut Autoscaler| stored.status = Some(plan.status.clone());
                     context
@@ -138,7 +138,7 @@ impl AutoscalerController {
         plan
     }
 
-    /// Notes an autoscaler's selector, and returns the names of the others whose targets select one of its `pods`.
+    /// Records an autoscaler's selector. Returns the other autoscalers whose targets select one of its `pods`.
     fn rivals(&self, own: &ObjectName, selector: &str, pods: &[&Pod]) -> Vec<String> {
         let mut selectors = self.selectors();
         selectors.remove(own);

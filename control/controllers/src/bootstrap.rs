@@ -1,7 +1,6 @@
-//! What every cluster has from its first moment: the VPC `default`, which nodes are in, the system
-//! namespaces, the service `kubernetes`, whose endpoints are the members of the control plane, and `kube-dns`, whom pods ask for names.
-//! The system PriorityClasses and the default roles and bindings are kept here too.
-//! So are the objects that describe the control plane.
+//! Creates the objects that every cluster has: the VPC `default`, which holds the nodes; the system namespaces; the
+//! Service `kubernetes`, whose endpoints are the members; and `kube-dns`, the pods' name server. It also keeps the
+//! system PriorityClasses, the default roles and bindings, and the objects that describe the control plane.
 
 mod description;
 
@@ -220,7 +219,7 @@ async fn create_service(context: &Context) -> Result<(), WriteError> {
     existing_is_fine(context.writer.create_with(service, vec![held]).await)
 }
 
-/// Where pods ask for names: each asks its own node, in whatever families the cluster has.
+/// Creates the DNS Service in all the cluster's families. Each pod's queries go to its own node.
 async fn create_dns_service(context: &Context) -> Result<(), WriteError> {
     let ranges = context.config.service_cidr;
     let addresses: Vec<IpAddr> = ranges.iter().filter_map(cluster_dns::address).collect();
@@ -274,7 +273,8 @@ async fn create_dns_service(context: &Context) -> Result<(), WriteError> {
     existing_is_fine(context.writer.create_with(service, held.collect()).await)
 }
 
-/// The record that the API server writes for an address, so that nobody else is given it.
+/// The allocation record for an address, as the API server writes it. It keeps the address from being given out
+/// again.
 fn claim(address: IpAddr, namespace: &str, name: &str, expect: Expect) -> Op {
     let holder = Holder {
         namespace: namespace.to_owned(),

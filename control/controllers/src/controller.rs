@@ -10,10 +10,10 @@ use tracing::{Instrument, debug, info_span, warn};
 
 use crate::{Config, queue::WorkQueue};
 
-/// What a reconcile reached, and when it wants to be called again.
+/// The result of a reconcile, and when to run it again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcome {
-    /// The newest write it made: it is not called again before the cache holds that.
+    /// Its newest write. The reconcile does not run again until the cache has that write.
     pub(crate) written: Option<Revision>,
     /// Call again after this long even if nothing changes.
     pub(crate) again: Option<Duration>,
@@ -25,7 +25,7 @@ impl Outcome {
         self.written = self.written.max(revision);
     }
 
-    /// Asks to be called again after `delay`, or earlier if somebody asked for that.
+    /// Asks to run again after `delay`, unless an earlier time is already set.
     pub(crate) fn again_after(&mut self, delay: Duration) {
         self.again = Some(self.again.map_or(delay, |earlier| earlier.min(delay)));
     }
@@ -51,7 +51,7 @@ impl Context {
     }
 }
 
-/// One reconcile loop: it names the objects it should look at, and looks at one.
+/// One reconcile loop. It maps changes to objects, and reconciles each object.
 pub(crate) trait Controller: Send + Sync + 'static {
     /// For logs.
     const NAME: &'static str;
@@ -126,7 +126,7 @@ async fn work<C: Controller>(
                         queue.add_after(name.clone(), delay);
                     }
                 }
-                // Somebody deleted it, or its namespace is going: the change will say so.
+                // The object was deleted, or its namespace is terminating. That change triggers the next pass.
                 Err(cause @ (WriteError::Missing(_) | WriteError::NamespaceGone(_))) => {
                     debug!(%cause, "gone while it was worked on");
                     queue.forget(&name);

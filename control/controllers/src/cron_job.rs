@@ -56,7 +56,7 @@ async fn apply(pass: &mut Pass<'_>, cron_job: &CronJob, plan: &Plan) -> Result<(
     pass.delete::<Job>(&plan.replace).await?;
     pass.create(plan.create.as_slice()).await?;
     match pass.delete::<Job>(&plan.delete).await {
-        // An event tells of it. The delay after a failed pass would make the next Job late.
+        // An event reports it. The back-off after a failed pass would make the next Job late.
         Err(WriteError::Refused(_)) => Ok(()),
         deleted => deleted,
     }

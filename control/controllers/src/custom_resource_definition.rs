@@ -1,4 +1,4 @@
-//! Establishes CustomResourceDefinitions, and deletes the objects of those that go.
+//! Establishes CustomResourceDefinitions, and deletes the objects of deleted ones.
 
 use std::{
     collections::HashSet,
@@ -30,7 +30,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// Gives definitions their names and conditions.
 #[derive(Default)]
 pub(crate) struct NamingController {
-    /// The definitions that may wait for a name of another.
+    /// The definitions that may be waiting for a name that another one holds.
     waiting: Mutex<HashSet<ObjectName>>,
 }
 
@@ -53,7 +53,7 @@ impl Controller for NamingController {
     }
 
     async fn reconcile(&self, context: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
-        // It waits before the catalog is read, so no name can become free unnoticed.
+        // Register as waiting before reading the catalog, so no name can become free unnoticed.
         self.waiting().insert(name.clone());
         context.registry.catch_up(context.writer.store());
         let catalog = context.registry.catalog();

@@ -46,7 +46,7 @@ impl Controller for DeploymentController {
                     .filter_map(|set| claim::controller(set.as_ref(), Deployment::KIND))
                     .map(|owner| ObjectName::new(&change.name.namespace, &owner.name))
                     .collect();
-                // An orphan: whoever selects it may adopt it.
+                // Every Deployment that selects an orphan may adopt it.
                 if names.is_empty() {
                     names = delta
                         .current
@@ -160,7 +160,7 @@ async fn apply(
         }
         Action::Create(set) => match writer.create(*set.clone()).await {
             Ok(written) => outcome.wrote(Some(written.revision)),
-            // Somebody else's set has the name that the hash gives ours: another hash.
+            // Another owner's set has the name that our hash gives, so use another hash.
             Err(WriteError::Exists(_)) => {
                 let written = writer
                     .update::<Deployment>(&name, Some(uid), |deployment| {

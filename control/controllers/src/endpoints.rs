@@ -1,4 +1,4 @@
-//! Where a Service's traffic may go: EndpointSlices, and the older Endpoints beside them.
+//! Keeps each Service's EndpointSlices, and its older Endpoints object.
 
 mod gate;
 pub(crate) mod mirror;
@@ -68,7 +68,7 @@ impl Controller for EndpointsController {
             return Ok(outcome);
         };
         if !target::has_selector(service) {
-            // Its endpoints somebody else keeps, as slices or as Endpoints.
+            // Another writer keeps its endpoints, as slices or as Endpoints.
             let present = slices_of(&cache, name, mirror::is_ours);
             let endpoints = cache.endpoints.get(name).map(|endpoints| &**endpoints);
             for action in mirror::plan(service, endpoints, &present) {
@@ -83,7 +83,7 @@ impl Controller for EndpointsController {
             .map(|pod| &**pod)
             .collect();
         let present = slices_of(&cache, name, |slice| slices::is_ours(slice, name));
-        // Mirrors of a time without a selector.
+        // Remove mirrors from a time when the Service had no selector.
         for action in mirror::plan(service, None, &slices_of(&cache, name, mirror::is_ours)) {
             outcome.wrote(apply(context, action).await?);
         }
@@ -105,7 +105,7 @@ fn zone(node: &Node) -> Option<&str> {
     labels.get(ZONE_LABEL).map(String::as_str)
 }
 
-/// The Services that a pod stands behind.
+/// The Services that select a pod.
 fn services_of<'a>(cache: &'a Cache, pod: &'a Pod) -> impl Iterator<Item = ObjectName> + 'a {
     let services = cache
         .services

@@ -11,7 +11,7 @@ use crate::controller::Context;
 
 const EVENTS: &str = "/registry/core/events/";
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// How many go at a time: other writers wait behind each transaction.
+/// The most events removed in one transaction. Other writers wait behind each.
 const BATCH_MAX: usize = 256;
 /// Between two batches.
 const BATCH_PAUSE: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ pub(crate) async fn run(context: Context) {
 async fn remove(context: &Context, expired: &[Entry]) {
     let ops = expired.iter().map(|entry| Op::Delete {
         key: entry.key.clone(),
-        // One that was told again meanwhile stays.
+        // An event that occurred again meanwhile stays.
         expect: Expect::Revision(entry.revision),
     });
     let transaction = Transaction {
@@ -52,7 +52,7 @@ async fn remove(context: &Context, expired: &[Entry]) {
     }
 }
 
-/// Some of the events that were told last before `lifetime`.
+/// Some of the events whose last occurrence is older than `lifetime`.
 fn expired(snapshot: &Snapshot, now: Timestamp, lifetime: Duration) -> Vec<Entry> {
     let oldest = SignedDuration::try_from(lifetime)
         .ok()

@@ -24,7 +24,7 @@ impl Controller for FlowControlController {
     const WORKERS: usize = 1;
 
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
-        // Every cluster has this namespace, so every term begins with a look.
+        // Every cluster has this namespace, so every term begins with one pass.
         let is_start =
             matches!(change.changed, Changed::Namespace(_)) && change.name.name == "kube-system";
         if is_start || change.resource.group == FLOW_SCHEMA.group {

@@ -1,4 +1,4 @@
-//! Garbage collection: what is owned goes when its owners are gone, the way its deletion asked for.
+//! Garbage collection: deletes an object once its owners are gone, by the propagation policy of their deletion.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::controller::{Context, Controller, Outcome};
 
-/// What ownership has to know of an object.
+/// The ownership data of an object.
 #[derive(Clone)]
 struct Node {
     resource: Resource,
@@ -94,7 +94,7 @@ impl Graph {
         uids.filter_map(|uid| self.nodes.get_key_value(uid))
     }
 
-    /// Whether `uid` goes only after `other` has gone. Two of which each does would wait for ever.
+    /// Whether `uid` is deleted only after `other`. Two objects that wait for each other would wait for ever.
     fn waits_for(&self, uid: &str, other: &str) -> bool {
         let mut seen = HashSet::new();
         let mut left = vec![uid];
@@ -119,10 +119,10 @@ impl Graph {
 /// One step, about the object of a uid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Action {
-    /// Delete it: nobody owns it any more, or its owner waits for it.
+    /// Delete the object: it has no owner left, or its owner waits for it.
     Delete {
         uid: String,
-        /// After what it owns itself.
+        /// Delete its own dependents first.
         in_foreground: bool,
     },
     /// Take these owners off it.
@@ -186,7 +186,7 @@ fn plan(graph: &Graph, uid: &str, exists: &dyn Fn(&OwnerReference, &Node) -> boo
     let (alive, lost): (Vec<&OwnerReference>, Vec<&OwnerReference>) =
         node.owners.iter().partition(|owner| is_alive(owner));
     if alive.is_empty() {
-        // Whoever waits for this waits for what it owns as well.
+        // An owner that waits for this object also waits for its dependents.
         let has_dependents = graph.dependents_of(uid).next().is_some();
         return vec![Action::Delete {
             uid: uid.to_owned(),
@@ -249,7 +249,7 @@ impl Controller for GarbageCollector {
             if node.is_terminating || !node.owners.is_empty() {
                 affected.insert(uid.clone());
             }
-            // Those that were looked at before it was listed took it for alive.
+            // Dependents that were examined before this owner was listed assumed that it was alive.
             if node.waits_for_dependents() {
                 let dependents = graph.dependents_of(&uid);
                 affected.extend(dependents.map(|(dependent, _)| dependent.clone()));

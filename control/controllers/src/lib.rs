@@ -1,8 +1,7 @@
-//! The controllers: what brings the cluster closer to what its objects ask for.
+//! The controllers move the cluster towards what its objects ask for.
 //!
-//! Each is a pure plan over a snapshot of the cluster and a thin part that carries the plan out
-//! through the store. They run where the store's leader is, from one in-process cache, and stop
-//! when it moves.
+//! Each has a pure plan over a snapshot of the cluster, and a thin part that executes the plan through the store.
+//! They run on the store's leader, from one in-process cache, and stop when the leader changes.
 //!
 //! Refuses to know: the HTTP server, the nodes' protocol, the dataplane.
 
@@ -75,7 +74,7 @@ pub struct Config {
     pub node_grace: Duration,
     /// How fast the pods of nodes that are not ready leave them.
     pub eviction_rates: EvictionRates,
-    /// How long an event is kept after it was told last.
+    /// How long an event is kept after its last occurrence.
     pub event_lifetime: Duration,
     /// How many ended pods are kept for people to look at.
     pub ended_pods_max: usize,
@@ -89,11 +88,10 @@ pub struct Config {
 pub struct EvictionRates {
     /// Nodes of a zone whose pods leave, per second (`--node-eviction-rate`).
     pub nodes_per_second: f64,
-    /// The same where a large zone is disrupted (`--secondary-node-eviction-rate`); in a small one
-    /// that is, no pod leaves.
+    /// The rate in a large disrupted zone (`--secondary-node-eviction-rate`). In a small disrupted zone, no pod
+    /// leaves.
     pub nodes_per_second_disrupted: f64,
-    /// The share of nodes that are not ready from which a zone is disrupted
-    /// (`--unhealthy-zone-threshold`).
+    /// A zone is disrupted once this share of its nodes is not ready (`--unhealthy-zone-threshold`).
     pub unhealthy_zone_threshold: f64,
     /// A zone of more nodes than this is large (`--large-cluster-size-threshold`).
     pub large_zone_nodes: u32,
@@ -135,8 +133,8 @@ impl Config {
     }
 }
 
-/// The length of the part of `range` that each node gets for its pods: 254 addresses of IPv4; of
-/// IPv6 the subnet everybody expects (RFC 4291 §2.5.1).
+/// The prefix length of each node's part of `range`: 254 addresses for IPv4, and the standard subnet size for IPv6
+/// (RFC 4291 §2.5.1).
 pub fn node_prefix(range: IpNetwork) -> u8 {
     if range.is_ipv4() { 24 } else { 64 }
 }

@@ -24,8 +24,8 @@ use crate::controller::{Context, Controller, Outcome, everything};
 
 const PREFIX: &str = "/registry/ranges/vips/";
 
-/// The controller of load balancer addresses. It looks at all Services at once: a freed address is
-/// for the one that waited longest.
+/// The controller of load balancer addresses. It reconciles all Services at once, so a freed address goes to the one
+/// that has waited longest.
 pub(crate) struct LoadBalancerController;
 
 impl Controller for LoadBalancerController {
@@ -64,7 +64,7 @@ impl Controller for LoadBalancerController {
     }
 }
 
-/// Addresses outside that gateways and single pods have.
+/// The external addresses of NAT gateways and floating IPs.
 fn reserved(cache: &Cache) -> BTreeSet<IpAddr> {
     let gateways = cache.nat_gateways.iter();
     let gateways = gateways.flat_map(|one| network::addresses(&one.spec.addresses));
@@ -210,7 +210,7 @@ async fn write(context: &Context, op: Op, outcome: &mut Outcome) -> Result<(), W
     }
 }
 
-/// Says in a status what the Service lacks, or that it lacks nothing.
+/// Writes the Service's shortfall into its status, or that it has none.
 fn tell(status: &mut ServiceStatus, shortfall: Option<&Shortfall>, generation: Option<i64>) {
     if let Some(conditions) = &mut status.conditions {
         conditions.retain(|condition| condition.type_ != CONDITION);

@@ -1,4 +1,4 @@
-//! Namespaces: what every one has, and the emptying of those that go.
+//! Creates the objects that every namespace has, and empties deleted namespaces.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,16 +23,16 @@ use tokio::time::Instant;
 
 use crate::controller::{Context, Controller, Outcome};
 
-/// How long a deleted namespace is left as it is: `kubectl delete -f` deletes what the file lists behind it
-/// next, and fails if that is gone. Upstream waits for five seconds.
+/// How long a deleted namespace is left untouched. `kubectl delete -f` next deletes the file's other objects, and
+/// fails if they are gone. Upstream waits for five seconds.
 const GRACE: Duration = Duration::from_secs(2);
-/// How soon a namespace is looked at again whose objects take their time (pods do).
+/// How soon a namespace is checked again while its objects, such as pods, terminate.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The controller of namespaces.
 #[derive(Default)]
 pub(crate) struct NamespaceController {
-    /// Since when deleted namespaces are known to be.
+    /// When each deleted namespace was first seen.
     deleted: Mutex<HashMap<ObjectName, Instant>>,
 }
 
@@ -116,19 +116,19 @@ impl NamespaceController {
     }
 }
 
-/// What a namespace that is going still holds.
+/// The objects that a terminating namespace still holds.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Remaining {
     /// How many objects, by resource.
     objects: BTreeMap<String, usize>,
-    /// How many of them wait for somebody, by finalizer.
+    /// How many of them wait for each finalizer.
     finalizers: BTreeMap<String, usize>,
     /// The first refused deletion of each resource.
     refusals: Vec<Status>,
 }
 
-/// Deletes all that is in a namespace and says what remains. New objects are refused already, so what is gone
-/// stays gone. Pods go first: while they stop they may need the policies, secrets and services beside them.
+/// Deletes everything in a namespace, and returns what remains. New objects are already refused, so nothing comes
+/// back. Pods go first, because they may need the namespace's policies, Secrets and Services while they stop.
 async fn empty(
     context: &Context,
     namespace: &str,

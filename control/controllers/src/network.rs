@@ -1,5 +1,4 @@
-//! Networks of tenants: what each has, which part of a subnet each node gives addresses from, and which
-//! node has which gateway.
+//! The controllers of tenant networks: their statuses, each node's blocks of a subnet, and each gateway's node.
 
 mod blocks;
 pub(crate) mod conditions;

@@ -1,4 +1,4 @@
-//! Nodes: which of them still answer, and what becomes of the pods of those that do not.
+//! Detects nodes that no longer report, and evicts their pods.
 
 mod disruption;
 mod eviction;
@@ -34,8 +34,8 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// The controller of nodes' health.
 #[derive(Default)]
 pub(crate) struct NodeLifecycle {
-    /// When each node's lease was last seen to change, by this member's clock: no two clocks are
-    /// compared, and a new leader gives every node its full grace.
+    /// When each node's lease last changed, by this member's clock. So no two clocks are compared, and a new leader
+    /// gives every node its full grace period.
     renewals: Mutex<HashMap<String, Renewal>>,
     /// Of nodes whose pods are told to leave.
     turns: Mutex<Turns>,
@@ -159,8 +159,8 @@ impl NodeLifecycle {
         now.duration_since(known.seen)
     }
 
-    /// Whether the pods of a node are told to leave it. Not before the node itself says that it is not
-    /// ready: by then it is counted among those that are not.
+    /// Decides whether a node's pods must leave. That begins only once the Node's status says that it is not ready,
+    /// so that the zone's counts include it.
     fn leaving(
         &self,
         context: &Context,
@@ -259,7 +259,7 @@ async fn evict_pod(
         .await
 }
 
-/// Nobody can say whether a pod of a silent node serves: no new traffic should go there.
+/// It is unknown whether a silent node's pod still serves, so it should get no new traffic.
 async fn mark_not_ready(
     context: &Context,
     pod: &Pod,

@@ -83,8 +83,8 @@ impl Controller for PodCidrController {
 #[derive(Debug, PartialEq)]
 struct Part {
     node: ObjectName,
-    /// All the node's ranges from now on, in the cluster's order of families; `None` when one of
-    /// them cannot be had.
+    /// All the node's ranges after the plan, in the cluster's order of families; `None` if one of them is not
+    /// available.
     ranges: Option<Vec<IpNetwork>>,
 }
 
@@ -101,8 +101,8 @@ fn ranges_of(node: &Node) -> Vec<IpNetwork> {
         .collect()
 }
 
-/// Ranges for each node that lacks one of a family of the cluster. What a node has it keeps: its
-/// pods have their addresses from there.
+/// Allocates ranges for each node that lacks one of the cluster's families. A node keeps its existing ranges,
+/// because its pods have addresses from them.
 fn plan(nodes: &[&Node], cluster: FamilyRanges) -> Vec<Part> {
     let taken: BTreeSet<IpNetwork> = nodes.iter().flat_map(|node| ranges_of(node)).collect();
     let mut free: Vec<_> = cluster

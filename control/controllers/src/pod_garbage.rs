@@ -1,5 +1,5 @@
-//! Pods that nobody else will remove: of nodes that are gone, ended ones beyond a limit, and those
-//! that were to go before they were ever bound.
+//! Removes the pods that nothing else will: those of deleted nodes, ended pods beyond a limit, and pods that were
+//! deleted before they were bound.
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
@@ -87,7 +87,7 @@ async fn remove(
         .await
 }
 
-/// Gives a pod the end that no node will report. A Job reads it before the pod goes.
+/// Marks a pod as failed, because no node will report its end. A Job reads that before the pod is removed.
 fn fail(pod: &mut Pod, cache: &Cache, now: Timestamp) {
     if pod_state::has_ended(pod) {
         return;

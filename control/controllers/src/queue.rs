@@ -10,9 +10,11 @@ use tokio::{sync::Notify, time::Instant};
 const BACK_OFF_MIN: Duration = Duration::from_millis(10);
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 
-/// The keys a controller has to look at. A key is in it once, however often it changes; one that
-/// changes while it is worked on is worked on again; one that failed comes back later each time. Of several
-/// times at which a key is to come again the earliest counts: whoever works on it then says when the next is.
+/// The keys that a controller must reconcile.
+///
+/// A key is queued once, however often it changes. If it changes during its reconcile, it is queued again. A key
+/// that fails returns after a growing delay. If a key has several due times, the earliest wins, and its reconcile
+/// sets the next.
 pub(crate) struct WorkQueue<K> {
     state: Mutex<State<K>>,
     wake: Notify,
@@ -61,7 +63,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         }
     }
 
-    /// Asks for work on a key that failed: twice as late as the last time.
+    /// Queues a key that failed, with twice the previous delay.
     pub(crate) fn add_failed(&self, key: K) {
         let failures = {
             let mut state = self.state();
@@ -128,7 +130,7 @@ impl<K: Clone + Eq + Hash> State<K> {
         }
     }
 
-    /// Whether that is earlier than the key was to come already.
+    /// Returns whether `at` is earlier than the key's current due time.
     fn delay(&mut self, key: K, at: Instant) -> bool {
         if let Some(due) = self.due.get(&key) {
             if due.0 <= at {

@@ -44,7 +44,7 @@ impl Controller for ReplicaSetController {
     }
 }
 
-/// Creates and deletes pods of `owner` as `set` asks. Returns the status, which also tells of a failure.
+/// Creates and deletes pods of `owner` as `set` asks. Returns the status, which also reports a failure.
 pub(crate) async fn keep_replicas(
     pass: &mut Pass<'_>,
     owner: &impl Object,

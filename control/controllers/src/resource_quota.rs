@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::controller::{Context, Controller, Outcome};
 
-/// A deleted pod that its node does not stop is released by time alone.
+/// A deleted pod that its node never stops is released after a time, without any change.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 /// The pause after a count, as a multiple of its duration. A busy namespace thus takes a fifth of a core at most.
 const PAUSE_FACTOR: u32 = 4;

@@ -81,7 +81,7 @@ impl Scaled {
         })
     }
 
-    /// Sets the replicas, unless somebody else has done so since they were read.
+    /// Sets the replicas, unless another writer has changed them since they were read.
     pub(crate) async fn resize(
         &self,
         context: &Context,

@@ -1,4 +1,4 @@
-//! What the controllers that make pods from a template share.
+//! The parts shared by all controllers that create pods from a template.
 
 pub(crate) mod amount;
 pub(crate) mod history;
@@ -27,12 +27,12 @@ pub(crate) type Identity = (ObjectName, String);
 /// An event that a plan wants to record: its type, reason and message.
 pub(crate) type PlannedEvent = (EventType, String, String);
 
-/// The earliest time at which a plan would change although no object does.
+/// The earliest time at which a plan would change without any change of an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Alarm(pub(crate) Option<Timestamp>);
 
 impl Alarm {
-    /// Whether `time` has come. If not, the alarm rings then at the latest.
+    /// Whether `time` has come. If not, sets the alarm to `time` at the latest.
     pub(crate) fn is_due(&mut self, time: Timestamp, now: Timestamp) -> bool {
         if time > now {
             self.0 = Some(self.0.map_or(time, |earlier| earlier.min(time)));

@@ -16,7 +16,7 @@ use crate::{
     rules::Rule,
 };
 
-/// What the stored objects say.
+/// The compiled schemas and levels.
 #[derive(Debug)]
 pub(crate) struct Configuration {
     /// In the order of matching, without those whose level is missing.

@@ -65,7 +65,7 @@ pub(crate) struct Ticket {
     pub(crate) width: u32,
 }
 
-/// What became of a new request.
+/// The outcome for a new request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
     Runs(Ticket),

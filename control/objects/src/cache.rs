@@ -33,7 +33,7 @@ use k8s_openapi::{
 
 use crate::{Object, ObjectName, Others, Serialized};
 
-/// What became of one object.
+/// The change of one object.
 #[derive(Clone, Debug)]
 pub struct Delta<K> {
     /// Before; `None` if it was created (or is seen for the first time).
@@ -63,7 +63,7 @@ impl<K> Delta<K> {
     }
 }
 
-/// Names of objects by something that they say, of which each says one at most.
+/// Maps a value, such as a node's name, to the objects that have it. Each object has at most one value.
 #[derive(Clone, Debug, Default)]
 struct Index(OrdMap<String, OrdSet<ObjectName>>);
 
@@ -72,7 +72,7 @@ impl Index {
         self.0.get(said).into_iter().flat_map(|names| names.iter())
     }
 
-    /// Takes in what an object said before, and what it says now.
+    /// Moves an object from its previous value to its current one.
     fn change(&mut self, name: &ObjectName, before: Option<&str>, after: Option<&str>) {
         if before == after {
             return;
@@ -92,7 +92,7 @@ impl Index {
     }
 }
 
-/// One resource's objects, in the order of their names, found by their controller too.
+/// One resource's objects, sorted by name and indexed by their controller.
 #[derive(Clone, Debug)]
 pub struct Table<K> {
     objects: OrdMap<ObjectName, Arc<K>>,
@@ -154,14 +154,14 @@ impl<K: Object> Table<K> {
         self.objects.len()
     }
 
-    /// Whether nothing came, went or changed since `before`. Takes constant time; two that were not made from one
-    /// another may be equal all the same.
+    /// Whether nothing changed since `before`, in constant time. It may return false for equal tables that were
+    /// built separately.
     pub fn is_same(&self, before: &Self) -> bool {
         self.objects.ptr_eq(&before.objects)
     }
 
-    /// What came, went or changed since `before`: its name, what it was, and what it is. Takes as long as there is
-    /// to tell.
+    /// The objects that were added, removed or changed since `before`: the name, the old object and the new one. The
+    /// time depends only on their number.
     pub fn since<'a>(
         &'a self,
         before: &'a Self,
@@ -179,7 +179,7 @@ impl<K: Object> Table<K> {
             })
     }
 
-    /// Puts an object in, or takes it out, and says what was there.
+    /// Inserts or removes an object, and returns the previous one.
     pub fn set(&mut self, name: ObjectName, object: Option<Arc<K>>) -> Option<Arc<K>> {
         let previous = match &object {
             Some(object) => self.objects.insert(name.clone(), object.clone()),
@@ -215,15 +215,15 @@ pub(crate) fn controller_uid(metadata: &ObjectMeta) -> Option<&str> {
 
 macro_rules! cache {
     ($($(#[$doc:meta])* $table:ident: $kind:ident),+ $(,)?) => {
-        /// Every object, decoded, as of one revision. Cloning takes constant time and shares all
-        /// of it, so a plan can look at one without holding anything up.
+        /// Every object, decoded, as of one revision. Cloning takes constant time, so a plan can hold a clone
+        /// without blocking anything.
         #[derive(Clone, Default)]
         pub struct Cache {
             $($(#[$doc])* pub $table: Table<$kind>,)+
             /// The objects of all other kinds.
             pub others: Others,
             pods_by_node: Index,
-            /// By the namespace of the pods that they lead by.
+            /// Routes whose next hops are pods, by the namespace of those pods.
             routes_by_pods: Index,
             revision: Revision,
         }
@@ -237,8 +237,7 @@ macro_rules! cache {
         }
 
         impl Cache {
-            /// Takes in the object at `key` as it is now. `Ok(None)` for a key that holds no API
-            /// object.
+            /// Applies the current state of the object at `key`. Returns `Ok(None)` if the key holds no API object.
             pub(crate) fn apply(
                 &mut self,
                 catalog: &Catalog,
@@ -265,7 +264,7 @@ macro_rules! cache {
                 Ok(Some(Change { resource, name, changed: Changed::Other(Delta { previous, current }) }))
             }
 
-            /// Every object, as the change that would have brought it.
+            /// Every object, as a change that creates it.
             pub(crate) fn creations(&self, catalog: &Catalog) -> Vec<Change> {
                 let mut changes = Vec::new();
                 $(changes.extend(self.$table.objects.iter().map(|(name, object)| Change {
@@ -364,7 +363,7 @@ cache! {
     vpc_peerings: VpcPeering,
     /// Their ways out.
     nat_gateways: NatGateway,
-    /// Addresses outside that stand for pods.
+    /// External addresses that map to pods.
     floating_ips: FloatingIp,
     /// NetworkPolicies.
     network_policies: NetworkPolicy,
@@ -386,7 +385,7 @@ pub struct Change {
 }
 
 impl Cache {
-    /// All writes up to this one are in it.
+    /// The cache contains all writes up to this revision.
     pub fn revision(&self) -> Revision {
         self.revision
     }
@@ -419,7 +418,7 @@ impl Cache {
             .filter(|volume| storage::are_bound(claim, volume))
     }
 
-    /// The routes that lead by pods of a namespace.
+    /// The routes whose next hops are pods of this namespace.
     pub fn routes_by_pods<'a>(&'a self, namespace: &str) -> impl Iterator<Item = &'a ObjectName> {
         self.routes_by_pods.names(namespace)
     }

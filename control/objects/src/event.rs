@@ -77,7 +77,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// A recorder that speaks as `component` (`default-scheduler`, `kubelet`).
+    /// A recorder that reports as `component` (`default-scheduler`, `kubelet`).
     pub fn new(writer: Writer, component: impl Into<String>) -> Self {
         Self {
             writer,
@@ -87,7 +87,7 @@ impl Recorder {
         }
     }
 
-    /// The same recorder (and memory), speaking as another component.
+    /// The same recorder, with the same recent events, reporting as another component.
     pub fn speaking_as(&self, component: &str, host: Option<&str>) -> Self {
         Self {
             component: component.to_owned(),

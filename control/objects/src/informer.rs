@@ -20,12 +20,12 @@ use crate::{Cache, Change};
 /// All keys, so that the informer reaches every revision.
 const PREFIX: &str = "/";
 
-/// Is told of a change, together with a cache that holds it.
+/// Called for each change, with a cache that contains the change.
 pub type Observer = dyn Fn(&Change, &Cache) + Send + Sync;
 
-/// Keeps a [`Cache`] current from the store's watch, in process: no copy of the bytes, no wire.
+/// Keeps a [`Cache`] current from the store's watch, in the same process and without copying the bytes.
 ///
-/// Each member runs one, whether it leads or not. A new leader thus has nothing to decode.
+/// Every member runs one, whether it leads or not, so a new leader has nothing to decode.
 #[derive(Clone)]
 pub struct Informer {
     shared: Arc<Shared>,
@@ -75,16 +75,16 @@ impl Informer {
             .clone()
     }
 
-    /// Waits until the cache holds the write of `revision`, so that a controller never plans
-    /// without having seen what it did last.
+    /// Waits until the cache contains the write of `revision`, so that a controller always plans with its own last
+    /// write.
     pub async fn reached(&self, revision: Revision) {
         let mut seen = self.shared.revision.subscribe();
         // The sender lives as long as `self`.
         let _ = seen.wait_for(|at| *at >= revision).await;
     }
 
-    /// Waits until the observers have been told all of the latest list. A list comes in the order of keys, so state
-    /// that is built from a part of it is one that the cluster never had.
+    /// Waits until the observers have received the whole of the latest list. A list comes in the order of keys, so a
+    /// part of it is a state that the cluster never had.
     pub async fn listed(&self) {
         let mut is_listing = self.shared.is_listing.subscribe();
         // The sender lives as long as `self`.
@@ -111,8 +111,8 @@ impl Informer {
         self.shared.is_listing.send_replace(false);
     }
 
-    /// Lists, then watches until the store closes. When the watch falls off the store's window, it lists again:
-    /// what changed meanwhile is seen as one change an object. When a kind comes or goes, so do its objects.
+    /// Lists, then watches until the store closes. If the watch expires, it lists again, and reports one change for
+    /// each object that differs. If a kind is added or removed, so are its objects.
     pub fn run(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.list_and_watch())
     }

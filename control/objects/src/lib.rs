@@ -1,6 +1,5 @@
-//! Typed objects over the store, for the parts of the control plane that live beside it: a cache
-//! kept current by one watch, writes that read, change and write again on a conflict, and events
-//! that count instead of piling up. It also has what the controllers and the scheduler must judge alike.
+//! Typed objects over the store, for the control plane's own components. It has a cache that one watch keeps
+//! current, writes that retry on a conflict, and events that count their repetitions. It also has what the controllers and the scheduler must judge alike.
 //!
 //! Refuses to know: HTTP, and what any controller wants an object to be.
 

@@ -33,7 +33,7 @@ pub trait Object:
         self.metadata().uid.as_deref().unwrap_or_default()
     }
 
-    /// Whether it is on its way out.
+    /// Whether its deletion has begun.
     fn is_terminating(&self) -> bool {
         self.metadata().deletion_timestamp.is_some()
     }

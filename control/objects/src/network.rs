@@ -1,5 +1,4 @@
-//! Which VPC and which subnet a namespace's pods and Services are in, and whom routes and addresses of
-//! VPCs mean.
+//! Resolves the VPC and subnet of a namespace, and the pods behind routes and floating IPs.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,7 +18,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::{Cache, Object, ObjectName};
 
-/// Whom a FloatingIp stands for.
+/// The pod behind a FloatingIp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Floating {
     /// The pod's VPC, by name.
@@ -37,8 +36,7 @@ impl Cache {
             .unwrap_or(DEFAULT_VPC)
     }
 
-    /// The id of the VPC that a namespace belongs to; `None` while that VPC is not there: then its pods
-    /// are in no network at all.
+    /// The id of a namespace's VPC. `None` while that VPC does not exist; the namespace's pods then have no network.
     pub fn vpc_of(&self, namespace: &str) -> Option<VpcId> {
         self.vpc_id(self.vpc_name_of(namespace))
     }
@@ -59,8 +57,8 @@ impl Cache {
             .filter(move |subnet| subnet.spec.vpc == vpc)
     }
 
-    /// The subnet that the pods of a namespace get their addresses from: the one it names, or the oldest
-    /// of its VPC. `None` in the default VPC, where nodes have ranges of their own, and where there is none.
+    /// The subnet from which a namespace's pods get their addresses: the one that the namespace names, or else the
+    /// oldest of its VPC. `None` if there is no subnet, and in the default VPC, where nodes have their own ranges.
     pub fn subnet_of(&self, namespace: &str) -> Option<&Arc<Subnet>> {
         let vpc = self.vpc_name_of(namespace);
         if vpc == DEFAULT_VPC {
@@ -73,8 +71,8 @@ impl Cache {
         self.subnets_in(vpc).min_by_key(|subnet| age(subnet))
     }
 
-    /// The names of the subnets that [`subnet_of`](Self::subnet_of) says, of all namespaces that have one: one
-    /// look at each object.
+    /// The result of [`subnet_of`](Self::subnet_of) for every namespace that has a subnet. It reads each object
+    /// once.
     pub fn subnets_by_namespace(&self) -> BTreeMap<String, String> {
         let mut oldest: HashMap<&str, &Arc<Subnet>> = HashMap::new();
         for subnet in self.subnets.iter() {
@@ -107,8 +105,7 @@ impl Cache {
             .collect()
     }
 
-    /// The addresses by which packets go that follow a route now: those it names, or those of the pods
-    /// that are ready.
+    /// A route's current next hops: the addresses that it names, or those of its ready pods.
     pub fn next_hops(&self, route: &VpcRoute) -> Vec<IpAddr> {
         let Ok(destination) = route.spec.destination.parse::<IpNetwork>() else {
             return Vec::new();
@@ -138,7 +135,7 @@ impl Cache {
             .collect()
     }
 
-    /// Whom a FloatingIp stands for; `None` while its pod has no address.
+    /// The pod behind a FloatingIp; `None` while that pod has no address.
     pub fn floating(&self, floating: &FloatingIp) -> Option<Floating> {
         let address: IpAddr = floating.spec.address.parse().ok()?;
         let reference = &floating.spec.pod;

@@ -25,7 +25,7 @@ pub fn has_ended(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed")
 }
 
-/// Whether it counts as a replica: neither ended nor on its way out.
+/// Whether it counts as a replica: it has not ended and is not terminating.
 pub fn is_active(pod: &Pod) -> bool {
     !has_ended(pod) && !pod.is_terminating()
 }
@@ -94,8 +94,7 @@ pub fn available_in(pod: &Pod, min_ready_seconds: i32, now: Timestamp) -> Option
     Some(due.duration_since(now).max(SignedDuration::ZERO))
 }
 
-/// Sets a condition; its transition time moves only with its status. Says whether anything is
-/// different now.
+/// Sets a condition. Its transition time changes only with its status. Returns whether anything changed.
 pub fn set_condition(pod: &mut Pod, mut new: PodCondition, now: Timestamp) -> bool {
     let conditions = pod
         .status

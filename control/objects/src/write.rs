@@ -27,7 +27,7 @@ pub enum WriteError {
     /// Something of that name exists.
     #[error("{0} already exists")]
     Exists(Key),
-    /// It does not exist, or is another object of the same name by now.
+    /// The object does not exist, or another object has its name now.
     #[error("{0} does not exist")]
     Missing(Key),
     /// Its namespace does not exist or is being deleted.
@@ -83,8 +83,8 @@ pub struct Written<K> {
     pub revision: Revision,
 }
 
-/// Writes typed objects so that no other writer's fields are lost: each write replaces exactly the
-/// revision it was made from, and is made again from the newer one on a conflict.
+/// Writes typed objects without losing other writers' fields. Each write replaces exactly the revision that it was
+/// made from. On a conflict, it is repeated on the newer revision.
 #[derive(Clone)]
 pub struct Writer {
     store: Store,
@@ -224,8 +224,8 @@ impl Writer {
         self.change(name, uid, Vec::new(), Part::Any, change).await
     }
 
-    /// As [`update`](Self::update), but the generation stays and no webhook or policy is asked: for bookkeeping,
-    /// and for what clients of the API would write by `/status` or `/binding`.
+    /// Like [`update`](Self::update), but keeps the generation and asks no webhook or policy. Use it for
+    /// bookkeeping, and for what API clients would write through `/status` or `/binding`.
     pub async fn update_uncounted<K: Object>(
         &self,
         name: &ObjectName,
@@ -236,7 +236,7 @@ impl Writer {
             .await
     }
 
-    /// As [`update`](Self::update), together with other records, or nothing of both.
+    /// Like [`update`](Self::update), in one transaction with other records.
     pub async fn update_with<K: Object>(
         &self,
         name: &ObjectName,

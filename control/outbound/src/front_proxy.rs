@@ -17,7 +17,7 @@ pub const REMOTE_GROUP: HeaderName = HeaderName::from_static("x-remote-group");
 /// How long reaching the leader may take.
 const DIAL_WAIT: Duration = Duration::from_secs(5);
 
-/// How to reach the leader's API server in a client's stead.
+/// Reaches the leader's API server on behalf of a client.
 #[derive(Clone)]
 pub struct FrontProxy {
     /// Trusts the cluster's authority and shows a certificate that may speak for other users.

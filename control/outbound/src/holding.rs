@@ -1,4 +1,4 @@
-//! Lets a task give something up before it waits for another server.
+//! Releases a task's guard before the task waits for another server.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! The way to the agents, and one question to many of them.
+//! Streams to the agents, and one request to many of them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -31,10 +31,10 @@ pub trait Nodes: Send + Sync {
     /// Every node's desired and acknowledged generation, connection and lag.
     async fn status(&self) -> Vec<NodeProgress>;
 
-    /// Waits until every living node has this generation in its maps.
+    /// Waits until every live node has this generation in its maps.
     ///
     /// # Errors
-    /// A sentence that says who is behind after `wait`.
+    /// A sentence that names the nodes that are still behind after `wait`.
     async fn applied(&self, generation: Generation, wait: Duration) -> Result<(), String>;
 }
 

@@ -37,12 +37,12 @@ const EXCERPT_BYTES_MAX: usize = 256;
 /// The body of a request.
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
-/// What a member reaches others with. The default reaches only what it can dial directly.
+/// The means by which a member reaches other hosts. With the default, it can only dial directly.
 #[derive(Clone, Default)]
 pub struct Config {
     /// The agents' connections, which lead to pods while this member is the leader.
     pub nodes: Option<Arc<dyn Nodes>>,
-    /// The way to the leader while this member is not.
+    /// The path to the leader, used while this member does not lead.
     pub front_proxy: Option<FrontProxy>,
     /// The client certificate for aggregated API servers.
     pub aggregator: Option<Leaf>,
@@ -71,7 +71,7 @@ impl Outbound {
         self.config.nodes.as_deref()
     }
 
-    /// The way to the leader's API server.
+    /// The path to the leader's API server.
     pub fn front_proxy(&self) -> Option<&FrontProxy> {
         self.config.front_proxy.as_ref()
     }
@@ -177,8 +177,8 @@ impl Outbound {
             })
     }
 
-    /// `spare` is a copy of the request, for the case that the server closes an idle connection while
-    /// the request is on its way.
+    /// `spare` is a copy of the request. It is sent if the server closes an idle connection while the request is in
+    /// flight.
     async fn exchange(
         &self,
         target: &Target,

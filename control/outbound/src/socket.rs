@@ -7,7 +7,7 @@ use fairlead_stream::{CHUNK_BYTES_MAX, Sender, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, DuplexStream};
 use tokio_util::io::StreamReader;
 
-/// A connection of any make.
+/// Any kind of connection.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}

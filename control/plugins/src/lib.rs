@@ -37,7 +37,7 @@ use serde_json::Value;
 
 pub use write::Write;
 
-/// What the plugins say about a write that they allow.
+/// The plugins' warnings and annotations for a write that they allow.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Remarks {
     /// `Warning: 299` headers for the client.

@@ -1,4 +1,4 @@
-//! What an older agent cannot do, and what it is sent instead.
+//! The features that an older agent lacks, and the state that it gets instead.
 
 use fairlead_proto::node::{Hello, control_message::Message};
 use serde_json::Value;

@@ -1,9 +1,8 @@
-//! Which node answers for each VIP on its segment: one at a time, the same for as long as it
-//! lives.
+//! Chooses the node that announces each VIP. A VIP has one holder at a time, which stays while it lives.
 //!
-//! A VIP's holder is kept as a Lease in `kube-system`, so that it survives the leader and people
-//! see it (`kubectl -n kube-system get leases`); who changes the holder there moves the VIP. What
-//! nodes are told is compiled from these Leases and from nothing else.
+//! The holder is stored in a Lease in `kube-system`, so it survives a change of leader and users can see it
+//! (`kubectl -n kube-system get leases`). Editing the holder there moves the VIP. The nodes' announcements are
+//! compiled only from these Leases.
 
 mod plan;
 
@@ -46,8 +45,8 @@ const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers"
 /// How many Leases are written at a time; the store gathers them into few commits.
 const WRITES_MAX: usize = 32;
 
-/// The VIPs of a Service that nodes answer for: what the pools gave it, and its external addresses
-/// if it asks for that. `ports` are what the Service was compiled to.
+/// The VIPs of a Service that nodes announce: its addresses from pools, and its external IPs if it asks for that.
+/// `ports` are the Service's compiled ports.
 pub(crate) fn vips<'a>(
     service: &Service,
     ports: impl Iterator<Item = &'a node::Service> + Clone,
@@ -73,7 +72,7 @@ pub(crate) fn vips<'a>(
         .collect()
 }
 
-/// The VIPs of all Services. One that several have is one.
+/// The VIPs of all Services. A shared VIP appears once.
 pub(crate) fn together<'a>(all: impl Iterator<Item = &'a (IpAddr, Vip)>) -> BTreeMap<IpAddr, Vip> {
     let mut vips: BTreeMap<IpAddr, Vip> = BTreeMap::new();
     for (address, vip) in all {
@@ -148,7 +147,7 @@ fn holder(lease: &Lease) -> Option<(IpAddr, String)> {
     Some((address.parse().ok()?, holder))
 }
 
-/// What nodes are told: the holders of VIPs that exist, as long as the holders do.
+/// The announcements for the nodes: the holder of each VIP, if both still exist.
 pub(crate) fn announcements(
     cache: &Cache,
     vips: &BTreeMap<IpAddr, Vip>,
@@ -179,8 +178,8 @@ impl Announcer {
         }
     }
 
-    /// Moves what has to move. Returns the newest write, and whether any failed and is to be tried
-    /// again.
+    /// Moves the VIPs that need another holder. Returns the newest write, and whether a write failed and needs a
+    /// retry.
     pub(crate) async fn reconcile(
         &self,
         cache: &Cache,
@@ -232,7 +231,7 @@ impl Announcer {
         };
         let now = MicroTime(Timestamp::now());
         let moved = |lease: &mut Lease| {
-            // Somebody else's object of that name becomes ours.
+            // Take over a foreign Lease of that name.
             let fresh = lease_of(one.address, vips, holder, &now);
             let metadata = &mut lease.metadata;
             metadata
@@ -287,7 +286,7 @@ impl Announcer {
     }
 }
 
-/// Writes that move nothing: of Leases that name other Services than those that have the address now.
+/// Updates for Leases that keep their holder, but name other Services than those that now have the address.
 fn renamed(cache: &Cache, vips: &BTreeMap<IpAddr, Vip>, moves: &[Move]) -> Vec<Move> {
     let leases = cache.leases.in_namespace(NAMESPACE);
     let outdated = leases.filter_map(|lease| {
@@ -308,7 +307,7 @@ fn renamed(cache: &Cache, vips: &BTreeMap<IpAddr, Vip>, moves: &[Move]) -> Vec<M
 /// `vip-198.18.100.1`, `vip-2001-db8--1`: a name that every address fits.
 fn lease_name(address: IpAddr) -> String {
     let text = address.to_string().replace(':', "-");
-    // A name must not end in a hyphen; `2001:db8::` is `2001:db8::0` as well.
+    // A name must not end in a hyphen. `2001:db8::` can also be written `2001:db8::0`.
     let end = if text.ends_with('-') { "0" } else { "" };
     format!("vip-{text}{end}")
 }
@@ -414,7 +413,7 @@ mod tests {
         for (one, other, expected) in [
             (None, None, None),
             (Some("n1 n2"), Some("n2 n3"), Some("n2")),
-            // Whoever answers lacks one of them: rather that than nobody.
+            // No node can serve both, but a partial holder is better than none.
             (Some("n1"), Some("n2"), Some("n1 n2")),
             (Some("n1"), None, Some("n1")),
         ] {

@@ -1,5 +1,4 @@
-//! How a Service's packets are balanced: what its spec and its annotations ask for, as nodes are
-//! told.
+//! Compiles a Service's spec and annotations into its balancing settings.
 
 use std::sync::Arc;
 
@@ -10,11 +9,11 @@ use k8s_openapi::api::{
     discovery::v1::EndpointSlice,
 };
 
-/// What source ranges were given by before they had a field.
+/// The annotation that held source ranges before they had a field.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
-/// What all ports of a Service have in common. Annotations that cannot be read, which admission
-/// refuses, count as absent.
+/// The settings that all ports of a Service share. An unreadable annotation counts as absent; admission refuses
+/// those.
 pub(crate) fn settings(service: &Service) -> node::Service {
     let (asked, _) = Balancing::of_service(service.metadata.annotations.as_ref());
     let none = ServiceSpec::default();
@@ -37,7 +36,7 @@ pub(crate) fn settings(service: &Service) -> node::Service {
     }
 }
 
-/// The port of every node that leads to a port of the Service, 0 if none does.
+/// The node port of a Service's port, or 0 if it has none.
 pub(crate) fn node_port(service: &Service, port: &ServicePort) -> u32 {
     let spec = service.spec.as_ref();
     match spec.and_then(|spec| spec.type_.as_deref()) {
@@ -46,7 +45,7 @@ pub(crate) fn node_port(service: &Service, port: &ServicePort) -> u32 {
     }
 }
 
-/// The weights of a Service's endpoints; a slice knows its own better than the Service does.
+/// The weights of a Service's endpoints. A slice's weights override the Service's.
 pub(crate) fn weights(service: &Service, slices: &[&Arc<EndpointSlice>]) -> Weights {
     let annotations = service.metadata.annotations.as_ref();
     let is_given = annotations.is_some_and(|all| all.contains_key(balancing::WEIGHTS));
@@ -60,8 +59,8 @@ pub(crate) fn weights(service: &Service, slices: &[&Arc<EndpointSlice>]) -> Weig
     weights
 }
 
-/// Who weighs nothing drains. Where nobody else is left, those that end but still serve take new
-/// connections too (KEP-1669).
+/// A backend with weight 0 drains. If no other backend is left, terminating backends that still serve take new
+/// connections (KEP-1669).
 pub(crate) fn settle_states(backends: &mut [node::Backend]) {
     let is_any_ready = backends
         .iter()

@@ -63,8 +63,8 @@ impl Memory {
         (self.cache.revision() > Revision(0)).then_some(&self.cache)
     }
 
-    /// Takes in the ConfigMaps and Secrets of `cache`, unless a pod on a node refers to one that has changed.
-    /// Returns whether it did; they need no compilation then.
+    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod refers to one that has changed. Returns
+    /// whether it did; they then need no compilation.
     pub(crate) fn absorb_unused_objects(&mut self, cache: &Cache) -> bool {
         let nodes = self.referrers.of_changes(&self.cache.others, &cache.others);
         if nodes.is_empty() {

@@ -11,25 +11,24 @@ pub struct Config {
     pub node_port: u16,
     /// How long a node's lease holds without renewal.
     pub lease: Duration,
-    /// How often it is renewed at most, however often the agent says that it lives.
+    /// The shortest time between two renewals, however often the agent sends heartbeats.
     pub lease_renewal: Duration,
-    /// How long a node may be silent before another answers for its VIPs, and others get the new
-    /// connections of its pods.
+    /// How long a node may be silent before it loses its VIPs and its pods get no new connections.
     pub silence_max: Duration,
     /// How long a new leader waits for nodes that it has not heard before it counts them as silent.
     pub silence_grace: Duration,
-    /// How long it waits for a further node once more than half of the nodes are back. By the time that
-    /// there is a new leader all agents have noticed that the one before is gone, and ask the members
-    /// several times a second. A node that is later all the same loses its VIPs, and no connection.
+    /// How long a new leader waits for the next node, once more than half of the nodes are back. By the end of an
+    /// election, all agents have noticed the old leader's loss and dial the members several times a second. A node
+    /// that comes even later loses its VIPs, but no connection.
     pub return_max: Duration,
     /// How long an agent that ended its session may be away before its node counts as silent.
     pub restart_max: Duration,
-    /// How long a silent node has to be heard without a break before it is as before.
+    /// How long a silent node must be heard without a break before it counts as steady again.
     pub steady_min: Duration,
-    /// How long a pod that is to go may wait for a state that gives it no new connections. The last pod of a
-    /// Service waits in vain.
+    /// How long a terminating pod waits for a state that gives it no new connections. The last pod of a Service
+    /// waits for the whole time.
     pub departure_max: Duration,
-    /// How long a backend may wait in all, until every node has acknowledged that state. It exceeds `restart_max`.
+    /// The total time that a backend may wait for every node to acknowledge that state. It exceeds `restart_max`.
     pub acknowledgement_max: Duration,
     /// How long an agent may be silent before its session is ended.
     pub idle_max: Duration,
@@ -41,7 +40,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Usual times with these parameters.
+    /// The default timeouts, with these parameters.
     pub fn new(parameters: Parameters) -> Self {
         Self {
             parameters,

@@ -103,8 +103,8 @@ fn dataplane_delta(old: &Dataplane, new: &Dataplane) -> node::Delta {
     delta
 }
 
-/// What turns `previous` into `next`, but for the parameters, which never change while a member
-/// leads. `None` if nothing of it concerns the node.
+/// The delta from `previous` to `next`, or `None` if no change concerns the node. It omits the parameters, which
+/// never change while a member leads.
 pub(crate) fn diff(
     previous: &NodeState,
     next: &NodeState,
@@ -150,7 +150,7 @@ pub(crate) fn diff(
     })
 }
 
-/// What is new or another, and the keys of what is gone.
+/// The new and changed entries, and the keys of the removed ones.
 fn differences<K: Clone + Ord, V: Clone + PartialEq, M, G>(
     old: &OrdMap<K, V>,
     new: &OrdMap<K, V>,
@@ -172,8 +172,8 @@ fn differences<K: Clone + Ord, V: Clone + PartialEq, M, G>(
     (changed, removed)
 }
 
-/// What is not the same any more, in copies. `Arc`s of one value are equal without a look at it only
-/// for types with total equality, which messages do not claim to have.
+/// Copies of the entries that changed. `Arc` skips comparing its content only for types with total equality, which
+/// messages do not implement.
 fn replaced<'a, K: Ord, V: Clone + PartialEq>(
     old: &'a BTreeMap<K, Arc<V>>,
     new: &'a BTreeMap<K, Arc<V>>,

@@ -1,9 +1,10 @@
-//! Pods that are to go stay a moment longer: until no node gives them new connections.
+//! Delays the shutdown of a deleted pod until no node gives it new connections.
 //!
-//! A pod's node knows of its deletion at once; that its endpoint has left the tables of all others
-//! takes a few steps more, and a connection that begins in between would find nobody. So its node
-//! is told only when the others have acknowledged a state without it, or a time limit has passed.
-//! A leader holds back only what it has seen begin: a pod that stops already is never called back.
+//! The pod's node could learn of the deletion at once, but the endpoint takes a few more steps to leave the other
+//! nodes' tables. A connection that began in between would find no server. So the pod's node is told only after the
+//! others have acknowledged a state without the pod, or after a time limit.
+//!
+//! A leader delays only the deletions that it saw begin, so a pod that is already stopping is never called back.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -32,9 +33,9 @@ pub(crate) struct Departures {
 struct Departure {
     began: Instant,
     addresses: BTreeSet<PodAddress>,
-    /// Whether it took new connections when it was asked to go.
+    /// Whether it took new connections when its deletion began.
     was_active: bool,
-    /// The first state in which nothing new is for the pod.
+    /// The first state that gives the pod no new connections.
     left: Option<Generation>,
 }
 
@@ -42,7 +43,8 @@ struct Departure {
 #[derive(Default)]
 struct Active {
     services: OrdMap<u32, Arc<Service>>,
-    /// Of how many services each is a backend. The pod's name tells apart those that share their node's address.
+    /// The number of services of which each is a backend. The pod's name distinguishes pods that share their node's
+    /// address.
     counts: HashMap<(PodAddress, String), i32>,
 }
 
@@ -93,17 +95,17 @@ impl Departures {
         }
     }
 
-    /// This member begins to lead: what is leaving now, it has not seen begin.
+    /// Starts a term as the leader. Deletions that began earlier are not delayed.
     pub(crate) fn begin(&self) {
         self.held().clear();
     }
 
-    /// Tells when pods are let go.
+    /// Signals when pods are released.
     pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// Takes in a state that is about to be published.
+    /// Records a state that is about to be published.
     pub(crate) fn record(&self, compiled: &Compiled) {
         let mut held = self.held();
         let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
@@ -123,8 +125,8 @@ impl Departures {
         }
     }
 
-    /// Lets go those pods whose states without them `is_held` everywhere, and those that have
-    /// waited for too long. Returns whether others still wait.
+    /// Releases the pods that have waited too long, and those for which `is_held` says that all nodes have a state
+    /// without them. Returns whether other pods still wait.
     pub(crate) fn let_go(&self, is_held: impl Fn(Generation) -> bool) -> bool {
         let left = BTreeSet::from_iter(self.held().values().filter_map(|departure| departure.left));
         let everywhere = left
@@ -147,7 +149,7 @@ impl Departures {
         !held.is_empty()
     }
 
-    /// What a node is to run for now: pods that are held back are as if nobody had asked them to go.
+    /// The workload to send to a node now. Pods that are held back appear as if they had not been deleted.
     pub(crate) fn hold_back(&self, workload: &Arc<Workload>) -> Arc<Workload> {
         let held = self.held();
         let concerned: Vec<&PodKey> = held
@@ -261,7 +263,7 @@ mod tests {
             assert!(!is_held_back(&departures));
             departures.record(&state(5, Some(Active), true));
             assert!(is_held_back(&departures));
-            // All hold the newest, and it is among the backends there.
+            // All nodes hold the newest state, in which it is still a backend.
             assert!(departures.let_go(|_| true));
             assert!(is_held_back(&departures));
             departures.record(&state(6, last, false));

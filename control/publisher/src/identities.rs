@@ -1,8 +1,8 @@
-//! The numbers that services, backends and nodes go by on the wire and in the maps.
+//! The ids of services, backends and nodes, on the wire and in the maps.
 //!
-//! A number is written to the store before it is published and stays with its owner, so that every
-//! leader and every node means the same by it. A freed number is given out again only after all
-//! others were: a flow or a packet that still names it meets nobody, not somebody else.
+//! An id is written to the store before it is published, and stays with its owner, so all leaders and nodes agree on
+//! it. A freed id is reused only after all others. A flow or a packet that still names it therefore matches nothing,
+//! instead of another owner.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -20,7 +20,7 @@ const SERVICES: &str = "/registry/net.fairlead.io/dataplaneids/";
 const NODES: &str = "/registry/net.fairlead.io/dataplanenodes/";
 const CURSORS: &str = "/registry/net.fairlead.io/dataplanecursors/cluster";
 
-/// The largest number of each kind; what a node's tables hold.
+/// The largest id of each kind, which the nodes' tables limit.
 const SERVICE_MAX: u32 = (1 << 16) - 1;
 const BACKEND_MAX: u32 = (1 << 18) - 1;
 const NODE_MAX: u32 = (1 << 12) - 1;
@@ -28,8 +28,8 @@ const NODE_MAX: u32 = (1 << 12) - 1;
 /// How many records one transaction writes at most.
 const BATCH_MAX: usize = 256;
 
-/// One port of a Service in one family: its name and protocol. A client of one family is answered
-/// by a backend of the same, so each has a table of its own.
+/// One port of a Service in one family: its name and protocol. A client gets a backend of its own family, so each
+/// family has its own table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct PortKey {
     pub(crate) name: String,
@@ -52,13 +52,12 @@ impl PortKey {
     }
 }
 
-/// What there is to be numbered: the ports of each Service and the backends of each port; the
-/// nodes.
+/// The things that need an id: each Service's ports, each port's backends, and the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Wanted {
     pub(crate) services: BTreeMap<ObjectName, BTreeMap<PortKey, BTreeSet<(IpAddr, u16)>>>,
     pub(crate) nodes: BTreeSet<String>,
-    /// If these are not all Services: those that are gone. What is said of no Service stays as it is.
+    /// Set for a partial list: the Services that were removed. Services that are in neither list keep their ids.
     pub(crate) gone: Option<BTreeSet<ObjectName>>,
 }
 
@@ -87,9 +86,9 @@ pub(crate) struct Identities {
     services: OrdMap<ObjectName, Arc<ServiceRecord>>,
     nodes: OrdMap<String, NodeRecord>,
     cursors: Cursors,
-    /// Whether somebody found no free number.
+    /// Whether something found no free id.
     is_short: bool,
-    /// When the cursors were last written: every write asks that nobody else did since.
+    /// The revision of the cursors' last write. Every write requires that it is unchanged.
     written: Option<Revision>,
 }
 
@@ -124,7 +123,7 @@ impl Identities {
         }
     }
 
-    /// Whether somebody waits for a number, so that all have to be looked at.
+    /// Whether something still needs an id, so that all objects must be examined.
     pub(crate) fn is_short(&self) -> bool {
         self.is_short
     }
@@ -170,8 +169,8 @@ impl Identities {
         self.nodes.get(name).map(|record| record.id)
     }
 
-    /// The numbers when everything `wanted`, and nothing else, has one. What finds no free number
-    /// stays without.
+    /// Returns the ids after giving one to everything in `wanted`, and freeing all others. If ids run out, some
+    /// things get none.
     pub(crate) fn assign(&self, wanted: &Wanted) -> Self {
         let mut next = Self {
             cursors: self.cursors,
@@ -264,12 +263,11 @@ impl Identities {
         ops
     }
 
-    /// Gives out what is wanted and writes it; nothing is used before it is written.
+    /// Assigns the wanted ids and writes them. No id is used before it is written.
     ///
     /// # Errors
-    /// When it could not be written, also because another member has given out numbers meanwhile:
-    /// one that leads no more, or not yet again, cannot give the same number twice. Then the
-    /// numbers are to be loaded anew.
+    /// The write failed, for example because another member assigned ids meanwhile. So a former leader cannot assign
+    /// an id twice. After an error, load the ids again.
     pub(crate) async fn ensure(&mut self, wanted: &Wanted, store: &Store) -> Result<(), Error> {
         let mut next = self.assign(wanted);
         let changes = next.changes(self);
@@ -291,7 +289,7 @@ impl Identities {
     }
 }
 
-/// The numbers that are taken, which nobody counts before somebody needs another.
+/// The ids in use. They are collected only when a new id is needed.
 fn taken<'a, I: Iterator<Item = &'a u32>>(
     known: &mut Option<HashSet<u32>>,
     all: impl FnOnce() -> I,
@@ -299,7 +297,7 @@ fn taken<'a, I: Iterator<Item = &'a u32>>(
     known.get_or_insert_with(|| all().copied().collect())
 }
 
-/// The first free number after the cursor, going round; 0 is never one.
+/// The first free id after the cursor, wrapping around. It is never 0.
 fn draw(cursor: &mut u32, taken: &mut HashSet<u32>, max: u32) -> Option<u32> {
     if taken.len() >= max as usize {
         return None;

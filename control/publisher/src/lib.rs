@@ -1,10 +1,10 @@
-//! The publisher: what each node should run and forward, compiled from the cluster's objects and
-//! kept current on every node over the one connection its agent dials.
+//! The publisher compiles the cluster's objects into what each node should run and forward. It keeps every node
+//! current over the one connection that the node's agent dials.
 //!
-//! A compiled state has a generation, the store's revision it was compiled at. An agent gets the
-//! whole state when it connects and changes from then on, and acknowledges what is in its maps;
-//! so the control plane knows which node forwards by which state. What agents report comes back
-//! the same way and is written to the store here.
+//! A compiled state has a generation: the store's revision that it was compiled at. An agent gets the whole state
+//! when it connects, and deltas afterwards. It acknowledges the generation in its maps, so the control plane knows
+//! which state each node forwards by. The agents' reports use the same connection, and this crate writes them to the
+//! store.
 //!
 //! Refuses to know: how nodes pick a backend, what a map looks like, who may join.
 

@@ -1,9 +1,9 @@
-//! When nodes were heard last, and what that says of them.
+//! Tracks when each node was last heard, and decides whether it is silent.
 //!
-//! A leader that is new has heard of nobody, and must not take that for silence. Nodes come back to it
-//! within moments, each as soon as it notices that the leader before is gone: so a node that is still
-//! missing a while after *most* of them are back is dead, as the one is whose machine the leader before
-//! was on. Where most do not come back it is likelier that they cannot, and all have the whole grace.
+//! A new leader has heard no node yet, and must not take that for silence. Each node reconnects as soon as it
+//! notices that the old leader is gone. So a node that is still missing a while after *most* are back is dead; it
+//! may have shared a machine with the old leader. If most nodes do not come back, they probably cannot reach the
+//! leader, and all get the whole grace period.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -13,27 +13,27 @@ use std::{
 
 use tokio::time::Instant;
 
-/// The shortest time between two looks for silent nodes: a take-over is late by as much.
+/// The shortest time between two checks for silent nodes. It delays a takeover by as much.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_millis(50);
-/// A look covers all nodes. This keeps its share of the CPU the same in a cluster of any size.
+/// A check covers all nodes. This keeps its share of the CPU the same in a cluster of any size.
 const LOOK_PERIOD_PER_NODE: Duration = Duration::from_micros(150);
 
-/// The times that decide how a node stands.
+/// The timeouts that decide a node's liveness.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Without a word for longer, a node is silent.
+    /// A node that is not heard for longer is silent.
     pub(crate) silence_max: Duration,
     /// How long a new leader waits for nodes that it has not heard of.
     pub(crate) grace: Duration,
     /// How long it waits for a further node once more than half of the nodes are back.
     pub(crate) return_max: Duration,
-    /// How long an agent that ended its session may be away: its machine was alive to say so.
+    /// How long an agent that ended its session may be away. A closed session shows that its machine was alive.
     pub(crate) restart_max: Duration,
     /// Heard without a break for so long, a node is steady.
     pub(crate) steady_min: Duration,
 }
 
-/// How a node stands with this leader.
+/// A node's liveness, as this leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// It was heard just now.
@@ -44,7 +44,7 @@ pub(crate) enum Standing {
     Silent,
 }
 
-/// Whether a node's machine lives, as far as its agent's words tell.
+/// Whether a node's machine is alive, judged by its agent's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
     /// It has been heard for a while without a break.
@@ -78,7 +78,7 @@ impl Heard {
         self.since.elapsed() < limits.grace && self.most_since.is_none_or(is_waiting)
     }
 
-    /// Notes that most are back, if they are.
+    /// Records the time if most nodes are back.
     fn count(&mut self) {
         let back = self
             .known
@@ -89,8 +89,8 @@ impl Heard {
         }
     }
 
-    /// Notes a node that is heard for the first time. A thousand nodes take longer to come back than three, so the
-    /// wait goes on while they keep coming.
+    /// Records a node that is heard for the first time. A thousand nodes take longer to come back than three, so
+    /// each arrival extends the wait.
     fn welcome(&mut self, node: &str, run: Run, limits: &Limits) {
         self.nodes.insert(node.to_owned(), run);
         if self.most_since.is_some() && self.is_new(limits) {
@@ -123,7 +123,7 @@ impl Liveness {
         }
     }
 
-    /// This member begins to lead: what it heard before counts no more.
+    /// Starts a term as the leader, and forgets what was heard before.
     pub(crate) fn begin(&self) {
         let mut heard = self.heard();
         heard.since = Instant::now();
@@ -132,8 +132,7 @@ impl Liveness {
         heard.nodes.clear();
     }
 
-    /// These are the nodes there are, but for those that have been given up: how many are most of them
-    /// depends on that.
+    /// Sets the nodes to expect, without those that were declared dead. Their number defines "most nodes".
     pub(crate) fn expect(&self, nodes: BTreeSet<String>) {
         let mut heard = self.heard();
         if heard.known != nodes {
@@ -160,15 +159,15 @@ impl Liveness {
         }
     }
 
-    /// A node's agent ended its session, or its machine did for it: a dead machine does not.
+    /// Records that a node's agent, or its kernel, closed the session. A dead machine closes nothing.
     pub(crate) fn left(&self, node: &str) {
         if let Some(run) = self.heard().nodes.get_mut(node) {
             run.has_left = true;
         }
     }
 
-    /// How these nodes stand. An agent that restarts is back before it counts as silent, or not:
-    /// that its session ended says nothing.
+    /// The liveness of these nodes. The end of a session does not count: only the time until a restarted agent is
+    /// back does.
     pub(crate) fn standings<'a>(
         &self,
         nodes: impl Iterator<Item = &'a String>,
@@ -318,7 +317,7 @@ mod tests {
             }
         });
         assert_eq!(begun.elapsed(), BEAT * 39 + LIMITS.silence_max);
-        // Silent already, or never heard: as long as its next word may take.
+        // If it is already silent, or was never heard, the wait lasts as long as its next message may take.
         for node in ["n1", "n2"] {
             let begun = Instant::now();
             liveness.silence(node).await;

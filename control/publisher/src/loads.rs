@@ -1,5 +1,5 @@
-//! How many connections backends have in the whole cluster: each node says what it sees, and is
-//! told what all others see together.
+//! Sums the backends' connections over the cluster. Each node reports its own counts, and gets the sum of all other
+//! nodes' counts.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,7 +10,7 @@ use std::{
 use fairlead_proto::node;
 use tokio::sync::watch;
 
-/// How often one node is told at most. Counts are a hint: a pick may be as old as this.
+/// The shortest time between two updates to one node. Counts are a hint, and a pick may use counts as old as this.
 pub(crate) const TELL_PERIOD: Duration = Duration::from_millis(500);
 /// How many backends one message names at most.
 const MESSAGE_MAX: usize = 4096;
@@ -58,12 +58,12 @@ struct Reported {
 }
 
 impl Loads {
-    /// Turns over whenever somebody reported.
+    /// Changes whenever a node reports.
     pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// A session of a node begins: what it reported before counts no more.
+    /// Starts a node's session, and drops its earlier reports.
     pub(crate) fn begin(&self, node: &str, session: uuid::Uuid) {
         let reported = Reported {
             session,
@@ -76,7 +76,7 @@ impl Loads {
         all.nodes.insert(node.to_owned(), reported);
     }
 
-    /// It ended, unless another has begun.
+    /// Ends a node's session, unless a newer one has begun.
     pub(crate) fn end(&self, node: &str, session: uuid::Uuid) {
         let mut all = self.all();
         let reported = all.nodes.get(node);
@@ -85,7 +85,7 @@ impl Loads {
         }
     }
 
-    /// Takes in what changed at a node.
+    /// Applies a node's changed counts.
     pub(crate) fn report(&self, node: &str, loads: &node::Loads) {
         let mut all = self.all();
         for load in &loads.backends {
@@ -122,7 +122,7 @@ impl Loads {
     }
 }
 
-/// What one node was told.
+/// The counts that one node was sent.
 #[derive(Default)]
 pub(crate) struct SentLoads(Counts);
 

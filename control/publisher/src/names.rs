@@ -15,12 +15,11 @@ use crate::set_aside::Problem;
 /// RFC 1035 §2.3.4.
 const LABEL_BYTES_MAX: usize = 63;
 
-/// Asks for endpoints that are not ready too, as `publishNotReadyAddresses` does; from before there was
-/// that field, and still part of what the DNS specification calls ready (§2.1).
+/// Also publishes endpoints that are not ready, like `publishNotReadyAddresses`. The annotation predates that field,
+/// and the DNS specification still includes it in "ready" (§2.1).
 const TOLERATES_UNREADY: &str = "service.alpha.kubernetes.io/tolerate-unready-endpoints";
 
-/// What the name of a Service stands for; `None` while it has neither addresses nor another name,
-/// and is not meant to be without either.
+/// The DNS data of a Service. `None` while it has neither addresses nor an external name, unless it is headless.
 pub(crate) fn of_service(
     vpc: u32,
     service: &Service,

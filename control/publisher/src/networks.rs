@@ -1,5 +1,4 @@
-//! VPCs as nodes are told of them: whose pods are in which, which node has which part of it, and what leads
-//! in and out.
+//! Compiles VPCs for the nodes: each pod's VPC, each node's blocks, and the routes in and out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +18,7 @@ use k8s_openapi::api::core::v1::Node;
 
 use crate::{addresses::is_usable, nodes::pod_cidrs, state::carried};
 
-/// The VPC that nodes are in, and whoever names no other.
+/// The VPC of the nodes, and of every namespace that names no other.
 const DEFAULT_VPC: u32 = 0;
 
 /// A VPC's id and a prefix.
@@ -27,7 +26,7 @@ type RouteKey = (u32, String);
 /// A VPC's id and a subnet's name.
 type SubnetKey = (u32, String);
 
-/// All of it, as of one state of the cluster.
+/// All networks, as of one state of the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Networks {
     pub(crate) vpcs: OrdMap<u32, node::Vpc>,
@@ -35,15 +34,15 @@ pub(crate) struct Networks {
     pub(crate) nat_gateways: OrdMap<String, node::NatGateway>,
     /// By address, as octets.
     pub(crate) floating_ips: OrdMap<Bytes, node::FloatingIp>,
-    /// What goes before VpcRoutes: addresses of pods are theirs.
+    /// The routes to pods' addresses. They take precedence over VpcRoutes.
     of_pods: BTreeMap<RouteKey, node::Route>,
-    /// What NAT gateways have if nobody else says anything of it.
+    /// The routes of NAT gateways. They apply only if no other route has the prefix.
     of_gateways: BTreeMap<RouteKey, node::Route>,
     /// The VpcRoutes to each destination.
     by_destination: BTreeMap<RouteKey, BTreeMap<ObjectName, Arc<VpcRoute>>>,
-    /// The destinations that some of them lead to by pods.
+    /// The destinations of VpcRoutes whose next hops are pods.
     by_pods: BTreeSet<RouteKey>,
-    /// By node: what it gives addresses from.
+    /// The blocks that each node allocates addresses from.
     blocks: BTreeMap<String, BTreeMap<SubnetKey, Vec<String>>>,
     /// By namespace.
     homes: BTreeMap<String, Home>,
@@ -107,10 +106,10 @@ impl Networks {
         networks
     }
 
-    /// Brings what was compiled of `before` to what the cluster's objects say now. Returns whether Services and
-    /// pods may be in other places than they were, so that all must be compiled again.
+    /// Updates the result from the cluster `before` to the current one. Returns whether Services and pods may have
+    /// changed their network; all of them must then be compiled again.
     pub(crate) fn update(&mut self, before: &Cache, cache: &Cache) -> bool {
-        // What else they say, such as how many pods there are, is for people.
+        // Their other fields, such as the number of pods, are only for users.
         let is_same_ground =
             is_same(&before.vpcs, &cache.vpcs, |one, other| {
                 (&one.spec, one.status.vni) == (&other.spec, other.status.vni)
@@ -123,7 +122,7 @@ impl Networks {
             }) && is_same(&before.nat_gateways, &cache.nat_gateways, |one, other| {
                 (&one.spec, &one.status.node) == (&other.spec, &other.status.node)
             }) && cache.vpc_peerings.is_same(&before.vpc_peerings);
-        // An empty cluster is like none that was compiled.
+        // Treat an empty cluster as if nothing had been compiled.
         if !is_same_ground || self.ids.is_empty() {
             let old = std::mem::replace(self, Self::compile(cache));
             let namespaces = before.namespaces.iter().chain(cache.namespaces.iter());
@@ -171,7 +170,7 @@ impl Networks {
     /// Where a namespace is; `None` while its VPC is not there.
     pub(crate) fn home(&self, cache: &Cache, namespace: &str) -> Option<Home> {
         let known = self.homes.get(namespace).cloned();
-        // What is in a namespace that is not seen yet is where its labels will say; there are none.
+        // A namespace that the cache does not have yet counts as one without labels.
         let is_unseen = cache
             .namespaces
             .get(&ObjectName::cluster(namespace))
@@ -184,8 +183,8 @@ impl Networks {
         })
     }
 
-    /// The VPCs whose pods find a Service by its name and its ClusterIP: its own; every one, if it is what
-    /// pods ask for names, or for the cluster itself.
+    /// The VPCs whose pods reach a Service by its name and its ClusterIP. That is its own VPC, or every VPC for the
+    /// Services of the DNS and of the API.
     pub(crate) fn places(&self, service: &ObjectName, home: u32) -> Vec<u32> {
         if is_for_all(&service.namespace, &service.name) {
             self.ids.iter().copied().collect()
@@ -209,12 +208,12 @@ impl Networks {
         own.chain(everywhere).collect()
     }
 
-    /// What a node gives addresses from, but for its own ranges of the default VPC.
+    /// The blocks that a node allocates addresses from, except its own ranges in the default VPC.
     pub(crate) fn blocks(&self, node: &str) -> BTreeMap<SubnetKey, Vec<String>> {
         self.blocks.get(node).cloned().unwrap_or_default()
     }
 
-    /// Says what becomes of a prefix. The first that has something to say of it is right.
+    /// Decides the route of a prefix. The first source that has one wins.
     fn settle(&mut self, cache: &Cache, key: RouteKey) {
         let routes = self.by_destination.get(&key);
         let mut routes = routes.into_iter().flat_map(BTreeMap::values);
@@ -241,7 +240,7 @@ impl Networks {
         }
     }
 
-    /// Of several that speak of addresses of pods the first is right.
+    /// If several routes claim the same pod addresses, the first wins.
     fn add(&mut self, vpc: u32, prefix: &str, route: node::Route) {
         let key = (vpc, prefix.to_owned());
         let route = node::Route {
@@ -375,7 +374,7 @@ impl Networks {
     }
 }
 
-/// Whether the same objects are there, of which none changed in what `is_same` looks at.
+/// Whether both states have the same objects, and `is_same` holds for each.
 fn is_same<K: Object + PartialEq>(
     before: &Table<K>,
     now: &Table<K>,
@@ -392,7 +391,7 @@ fn message_key((vpc, prefix): &RouteKey) -> node::RouteKey {
     }
 }
 
-/// What a route is about, in the one spelling that there is for each range; `None` while its VPC is not there.
+/// A route's VPC and prefix, in canonical spelling; `None` while its VPC does not exist.
 fn destination(cache: &Cache, route: &VpcRoute) -> Option<RouteKey> {
     let range = network::ranges(std::slice::from_ref(&route.spec.destination)).next()?;
     let vpc = cache.vpc_id(&route.spec.vpc)?;
@@ -406,7 +405,7 @@ fn is_for_all(namespace: &str, name: &str) -> bool {
     FOR_ALL.contains(&(namespace, name))
 }
 
-/// What nodes are told of a VPC itself: of the default one nothing, unless it is not as usual.
+/// The message for a VPC. The default VPC gets one only if its settings differ from the defaults.
 fn told(id: u32, vpc: &Vpc) -> Option<(u32, node::Vpc)> {
     let told = node::Vpc {
         id,
@@ -418,9 +417,8 @@ fn told(id: u32, vpc: &Vpc) -> Option<(u32, node::Vpc)> {
     (!is_usual).then_some((id, told))
 }
 
-/// What several routes to one destination come to: of those that lead anywhere now, the ones with the lowest
-/// metric. Where none does, packets are dropped: by a shorter prefix they might pass by whom they were to
-/// pass through.
+/// Combines the routes to one destination. The usable routes with the lowest metric win. If none is usable, packets
+/// are dropped, because a shorter prefix might let them bypass the intended next hop.
 fn settled(cache: &Cache, routes: &[&VpcRoute]) -> node::Route {
     let mut usable: Vec<(&VpcRoute, node::Route)> = routes
         .iter()
@@ -456,7 +454,7 @@ fn settled(cache: &Cache, routes: &[&VpcRoute]) -> node::Route {
     }
 }
 
-/// Where a route leads; `None` if nowhere now.
+/// A route's target; `None` if the route is not usable now.
 fn via(cache: &Cache, route: &VpcRoute) -> Option<node::Route> {
     let via = &route.spec.via;
     if via.blackhole {

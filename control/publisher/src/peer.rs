@@ -1,4 +1,4 @@
-//! Who is at the other end: the node that the client certificate names.
+//! Identifies the calling node by its client certificate.
 
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Extensions, Request, Status};
@@ -6,11 +6,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 const PREFIX: &str = "system:node:";
 
-/// The node name in the peer's certificate.
+/// The node name in the peer's certificate. The TLS handshake has already verified the certificate.
 ///
 /// # Errors
-/// `UNAUTHENTICATED` without a certificate, `PERMISSION_DENIED` with one that is no node's. That
-/// the certificate is genuine was checked when the connection was made.
+/// `UNAUTHENTICATED` without a certificate, and `PERMISSION_DENIED` if it is not a node's.
 pub(crate) fn node_name<T>(request: &Request<T>) -> Result<String, Status> {
     let name = common_name(request.extensions())
         .ok_or_else(|| Status::unauthenticated("a client certificate is required"))?;

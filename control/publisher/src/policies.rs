@@ -1,10 +1,10 @@
-//! Who pods are to policies, and what these allow them.
+//! Compiles network policies into identities and rules.
 //!
-//! Policies see nothing of a pod but its namespace's labels, its own, and its named ports. Pods that have
-//! these in common are a [`Group`], and have one identity: a hash, so that nothing has to be given out or
-//! kept. Policies are matched against groups: of a change only the groups that came or went are looked at, and
-//! the policies that are others. What a group's policies allow together is put together anew only where one of
-//! them now means something else.
+//! Policies see only a pod's labels, its namespace's labels and its named ports. Pods that share these form a
+//! [`Group`], and have one identity. The identity is a hash, so nothing has to be allocated or stored.
+//!
+//! Policies are matched against groups. After a change, only the added and removed groups and the changed policies
+//! are examined. A group's rules are rebuilt only if the result of one of its policies changed.
 
 mod group;
 mod matched;
@@ -43,7 +43,7 @@ pub(crate) struct Input<'a> {
     pub(crate) node_port: u16,
 }
 
-/// What was compiled. It is the same one as before where that says the same.
+/// The compiled policies. Unchanged parts are shared with the previous result.
 #[derive(Default)]
 pub(crate) struct Policies {
     /// By namespace and name.
@@ -51,7 +51,7 @@ pub(crate) struct Policies {
     of_nodes: OrdMap<String, OfNode>,
 }
 
-/// What policies say to one node, by identity.
+/// One node's policies, by identity.
 type OfNode = Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>;
 
 impl Policies {
@@ -61,7 +61,7 @@ impl Policies {
     }
 }
 
-/// What the last compilation found, for the next to go on from.
+/// The results of the last compilation, which the next one updates.
 #[derive(Default)]
 pub(crate) struct Memory {
     /// The cluster as it was then.
@@ -87,7 +87,7 @@ struct KnownPod {
     endpoint: Arc<node::Endpoint>,
 }
 
-/// Whom policies are about: what they allow together.
+/// A subject, and the combined rules of its policies.
 struct Subject {
     policies: Vec<Arc<Matched>>,
     message: Arc<node::SubjectPolicy>,
@@ -101,7 +101,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
     let mut changed: BTreeSet<ObjectName> = changed.map(|(name, ..)| name.clone()).collect();
     let number = |vpc: Option<&Arc<Vpc>>| vpc.and_then(|vpc| vpc.status.vni);
     let mut vpcs = now.vpcs.since(&before.vpcs);
-    // What else a VPC says, such as how many pods it has, is for people.
+    // A VPC's other fields, such as its number of pods, are only for users.
     let has_other_vpcs = vpcs.any(|(_, then, now)| number(then) != number(now));
     if has_other_vpcs {
         changed.extend(now.pods.iter().map(|pod| pod.object_name()));
@@ -134,7 +134,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
     };
     let before = std::mem::take(&mut memory.nodes);
     memory.nodes = node_rules::of_nodes(input, &before, memory);
-    // Few nodes have rules of their own; all that have, or had, are looked at.
+    // Few nodes have their own rules, so examine all that have or had some.
     let own = before.into_keys().chain(memory.nodes.keys().cloned());
     for node in nodes.into_iter().chain(own).collect::<BTreeSet<_>>() {
         memory.tell(node);
@@ -188,7 +188,7 @@ impl Memory {
         Some(known)
     }
 
-    /// Counts a pod in, unless it has no addresses of its own. `known` is what it was.
+    /// Counts a pod, unless it has no addresses of its own. `known` is its previous record.
     fn learn(
         &mut self,
         input: &Input<'_>,
@@ -196,7 +196,7 @@ impl Memory {
         (name, known): (ObjectName, Option<KnownPod>),
         churn: &mut Churn,
     ) {
-        // A namespace whose VPC there is not yet has no pods that are connected.
+        // A namespace whose VPC does not exist yet has no connected pods.
         let vpc = input.cache.vpc_of(&name.namespace);
         let (Some(node), Some(vpc)) = (node_of(pod), vpc) else {
             return;
@@ -219,7 +219,7 @@ impl Memory {
         self.pods.insert(name, known);
     }
 
-    /// Puts together what a node is told.
+    /// Builds one node's policies.
     fn tell(&mut self, node: String) {
         let identities = self.on_nodes.get(&node).into_iter();
         let subjects = identities.flat_map(BTreeMap::keys).filter_map(|identity| {
@@ -305,7 +305,7 @@ fn know(
     }
 }
 
-/// Brings what policies match to the groups that there are now; whether it is what it was.
+/// Matches the policies against the current groups. Returns whether the result is unchanged.
 fn match_policies(
     (before, now): (&Cache, &Cache),
     memory: &mut Memory,
@@ -340,7 +340,7 @@ fn match_policies(
     is_same && known.is_empty()
 }
 
-/// Puts together what the policies of each group allow.
+/// Combines the rules of each group's policies.
 fn put_together(memory: &mut Memory) {
     let mut of_subjects: BTreeMap<u64, Vec<Arc<Matched>>> = BTreeMap::new();
     for matched in memory.policies.values() {
@@ -378,7 +378,7 @@ impl Subject {
     }
 }
 
-/// What `policies` allow a group together, or a node, which has none.
+/// The combined rules of `policies` for a group, or for a node, which has no group.
 fn subject_policy(
     identity: u64,
     subject: Option<&Arc<Group>>,

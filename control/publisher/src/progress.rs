@@ -12,10 +12,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How soon a wait notices that a node has fallen silent, which no message tells.
+/// How often a wait checks for silent nodes. No message announces silence.
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
 
-/// How far every node is.
+/// The generations that each node was sent and has acknowledged.
 #[derive(Default)]
 pub(crate) struct Progress {
     nodes: Mutex<BTreeMap<String, Node>>,
@@ -74,7 +74,7 @@ impl Progress {
         });
     }
 
-    /// A newer state differs in nothing that concerns the node.
+    /// Records that a newer state has no change for the node.
     pub(crate) fn compared(&self, node: &str, generation: Generation) {
         self.change(node, |node| node.compared = node.compared.max(generation));
     }
@@ -96,8 +96,8 @@ impl Progress {
         self.tell();
     }
 
-    /// Up to `count_max` of the `nodes` that `live` and lack this generation. A node that refuses its state is not
-    /// among them: it is not ready, and would hold up all others.
+    /// Up to `count_max` of the `nodes` for which `lives` holds and that lack this generation. A node that refuses
+    /// its state is left out: it is not ready, and would block all others.
     pub(crate) fn behind<'a>(
         &self,
         generation: Generation,
@@ -153,7 +153,7 @@ impl Progress {
     }
 }
 
-/// Tells when it is worth looking at the nodes again.
+/// Signals when the nodes should be checked again.
 pub(crate) struct Watch<'a> {
     progress: &'a Progress,
     moved: watch::Receiver<u64>,
@@ -161,7 +161,7 @@ pub(crate) struct Watch<'a> {
 
 impl Watch<'_> {
     pub(crate) async fn moved(&mut self) {
-        // A look at all nodes after each acknowledgement would cost the square of their number.
+        // Checking all nodes after each acknowledgement would take quadratic time.
         let pause_ms = self.progress.nodes().len() as u64 / 50;
         if pause_ms > 0 {
             sleep(Duration::from_millis(pause_ms)).await;

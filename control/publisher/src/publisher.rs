@@ -115,8 +115,8 @@ impl Publisher {
             }
             let term = leadership.borrow().term;
             let lost = async {
-                // Another term of our own counts as well: somebody may have led between the two.
-                // An error means the store is gone, which ends the lead as well.
+                // A new term of this member also counts, because another member may have led in between. An error
+                // means that the store is gone, which also ends the term.
                 let _ = leadership
                     .wait_for(|now| !now.is_leader || now.term != term)
                     .await;

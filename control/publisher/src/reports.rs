@@ -26,7 +26,7 @@ const LEASES: &str = "kube-node-lease";
 /// Why a report was not taken.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// It is not what it should be.
+    /// The report is malformed.
     #[error("{what} of node {node} cannot be read")]
     Decode {
         what: &'static str,
@@ -49,7 +49,7 @@ pub(crate) struct Reports {
     writer: Writer,
     recorder: Recorder,
     lease_seconds: i32,
-    /// What the node last said of itself, to say it again should it have been declared dead.
+    /// The node's last reported status. It is written again if the node was declared dead and returns.
     last_status: Option<NodeStatus>,
 }
 
@@ -64,8 +64,8 @@ impl Reports {
         }
     }
 
-    /// Creates the Node, or takes over what its agent says of it. What others keep there (the
-    /// spec: taints, cordon, pod range; labels the agent does not set) stays.
+    /// Creates the Node, or updates it from the agent's report. Other writers' fields stay: the spec (taints,
+    /// cordon, pod range) and the labels that the agent does not set.
     pub(crate) async fn register(&mut self, node_json: &[u8]) -> Result<(), Error> {
         let mut reported: Node = self.decode("the object", node_json)?;
         // Other nodes route pod ranges, and workloads trust the reserved labels.
@@ -140,7 +140,7 @@ impl Reports {
         Ok(())
     }
 
-    /// Records that the node became ready, or no longer is.
+    /// Records that the node became ready or not ready.
     async fn tell_readiness(&self, before: Option<&Node>) {
         let (Some(before), Some(status)) = (before, &self.last_status) else {
             return;
@@ -203,7 +203,7 @@ impl Reports {
         self.done(self.writer.update::<Pod>(&name, None, change).await)
     }
 
-    /// Nothing is left of a pod on its node: if it was to go, it goes now.
+    /// Handles a report that a pod has left its node. A terminating pod is now removed.
     pub(crate) async fn pod_gone(&self, report: &node::PodGone) -> Result<(), Error> {
         let name = ObjectName::new(&report.namespace, &report.name);
         let pod = self
@@ -243,7 +243,7 @@ impl Reports {
                 }
                 name
             }
-            // Agents look after servers outside the cluster and after ports of Services.
+            // Agents report on real servers and on the ports of Services.
             "Service" => {
                 let name = ObjectName::new(&event.namespace, &event.name);
                 let service = self
@@ -326,7 +326,7 @@ impl Reports {
         })
     }
 
-    /// A report about what is gone is late, not wrong.
+    /// A report about a deleted object is only late, so it is no error.
     fn done<T>(&self, written: Result<T, WriteError>) -> Result<(), Error> {
         match written {
             Ok(_) | Err(WriteError::Missing(_)) => Ok(()),
@@ -384,7 +384,7 @@ fn is_ready(status: &NodeStatus) -> bool {
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// Whether the node's Lease ran out: nobody has spoken for it since.
+/// Whether the node's Lease expired, and the node has not reported since.
 pub(crate) fn is_declared_dead(node: &Node) -> bool {
     let conditions = node
         .status

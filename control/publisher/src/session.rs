@@ -1,4 +1,4 @@
-//! One agent's session: its state out, its reports in.
+//! One agent's session: sends its state, and receives its reports.
 
 mod sending;
 
@@ -20,14 +20,14 @@ use crate::{
     shared::Shared,
 };
 
-/// How many messages wait for a slow agent. While it is full no delta is made: the next one leads
-/// from what was sent last to what is newest then.
+/// How many messages may wait for a slow agent. While the queue is full, no delta is made. The next delta then goes
+/// from the last sent state to the newest.
 pub(crate) const QUEUE: usize = 4;
 
 /// How many reports of an agent wait to be written. Its heartbeats do not wait.
 const REPORTS_MAX: usize = 64;
 
-/// How often an agent whose reports wait is noted as alive.
+/// How often an agent counts as heard while its reports wait in the queue.
 const HEARD_PERIOD: Duration = Duration::from_millis(250);
 
 /// How long an agent that refused a state is left alone before it gets the whole state again.
@@ -47,7 +47,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Runs until either side ends it; whether the agent did.
+    /// Runs until either side ends the session. Returns whether the agent ended it.
     pub(crate) async fn run(self, incoming: Streaming<AgentMessage>, reports: Reports) -> bool {
         let (refused, refusals) = mpsc::channel(1);
         let (queue, reported) = mpsc::channel(REPORTS_MAX);
@@ -131,8 +131,7 @@ async fn tell(node: &str, outgoing: &Outgoing, loads: &Loads) -> End {
     }
 }
 
-/// Reads what the agent says. That it speaks at all is noted at once, however long its reports take
-/// to be written.
+/// Reads the agent's messages. Each counts as a sign of life at once, however long its report takes to write.
 async fn receive(
     node: &str,
     mut incoming: Streaming<AgentMessage>,
@@ -150,7 +149,7 @@ async fn receive(
         liveness.heard_of(node);
         match message.message {
             Some(agent_message::Message::Loads(changed)) => loads.report(node, &changed),
-            // Those that wait already do for this one too.
+            // If the queue is full, the queued messages stand in for this heartbeat.
             Some(heartbeat @ agent_message::Message::Heartbeat(_)) => {
                 let _ = queue.try_send(heartbeat);
             }
@@ -165,7 +164,7 @@ async fn receive(
                             Ok(()) => break,
                             Err(_) => return End::Gone,
                         },
-                        // It has said more than could be written yet: it lives.
+                        // The agent has sent more than the queue holds, so it is alive.
                         _ = alive.tick() => liveness.heard_of(node),
                     }
                 }
@@ -174,7 +173,7 @@ async fn receive(
     }
 }
 
-/// Writes what the agent reports, in its order; ends when no more comes, or a write fails.
+/// Writes the agent's reports in order. Ends when the reports end or a write fails.
 async fn take(
     node: &str,
     mut reported: mpsc::Receiver<agent_message::Message>,
@@ -202,7 +201,7 @@ async fn take(
                     let refused = refused.clone();
                     tokio::spawn(async move {
                         tokio::time::sleep(REFUSED_WAIT).await;
-                        // One that waits already does for this one too.
+                        // A refusal that is already queued covers this one.
                         let _ = refused.try_send(());
                     });
                 }
@@ -226,7 +225,7 @@ async fn take(
             agent_message::Message::Hello(_) | agent_message::Message::Loads(_) => Ok(()),
         };
         if let Err(cause) = taken {
-            // The agent cannot tell whether it was taken: it says it again in a new session.
+            // The agent cannot tell whether the report was written, so it repeats it in a new session.
             warn!(
                 node,
                 error = &cause as &dyn std::error::Error,

@@ -36,8 +36,8 @@ const LEADER: &str = "fairlead-leader";
 /// How many tunnels may be asked of a node before its session has passed them on.
 const TUNNELS_MAX: usize = 16;
 
-/// How long a member that does not lead keeps a request for a session, in case it is elected. Agents would
-/// otherwise repeat their handshakes during the election, which ends 1.5 to 2 s after a death. They give up after 3 s.
+/// How long a follower holds a request for a session, in case it is elected. Otherwise agents would repeat their
+/// handshakes during the election, which ends 1.5 to 2 s after a leader's death. Agents give up after 3 s.
 const ELECTION_WAIT: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct Shared {
@@ -137,7 +137,7 @@ impl Shared {
         self.require_lead()
     }
 
-    /// Refuses what only the leader can do, naming it.
+    /// Fails unless this member leads. The error names the leader.
     fn require_lead(&self) -> Result<(), Status> {
         if self.store.leadership().borrow().is_leader {
             Ok(())
@@ -176,7 +176,7 @@ impl Shared {
                 tunnels: sender,
             },
         );
-        // Whoever lost the lead since the first look has cleared the sessions, or does so now.
+        // If this member lost the lead since the first check, the sessions are cleared or being cleared.
         if let Err(status) = self.require_lead() {
             self.sessions().remove(&node);
             return Err(status);
@@ -214,7 +214,7 @@ impl Shared {
     }
 }
 
-/// Where nodes reach the member whose peers reach it at `https://ADDRESS:PORT`.
+/// The endpoint for nodes of the member whose peer endpoint is `https://ADDRESS:PORT`.
 fn node_endpoint(peer: &str, port: u16) -> Option<String> {
     let authority = peer.split_once("://").map_or(peer, |(_, rest)| rest);
     let host = authority.rsplit_once(':')?.0.trim_matches(['[', ']']);

@@ -1,9 +1,9 @@
-//! Which nodes have fallen silent, and may be dead: seconds after they were heard last, where it
-//! takes their Leases tens of seconds to run out.
+//! Marks nodes that have fallen silent and may be dead. This takes seconds, whereas a Lease takes tens of seconds to
+//! expire.
 //!
-//! A silent node is marked by an annotation, so that the mark outlives the leader, people see it,
-//! and what nodes are told is compiled from it like everything else. The mark is a hint: it decides
-//! who gets new connections and who is asked first about unknown ones, and ends no connection.
+//! The mark is an annotation on the Node. So it outlives the leader, users can see it, and it is compiled like any
+//! other input. The mark is only a hint. It decides which backends get new connections, and which are tried first
+//! for unknown ones. It ends no connection.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +30,12 @@ pub(crate) fn is_silent(node: &Node) -> bool {
 struct Known {
     contact: Contact,
     is_silent: bool,
-    /// Its Lease has run out: its pods have left the tables, and silence says nothing more.
+    /// Its Lease has expired. Its pods have left the tables, so silence no longer matters.
     is_declared_dead: bool,
 }
 
-/// The nodes whose mark is to change, and whether they are to have it. Where more than half of the
-/// nodes are lost, nobody is marked: it is likelier that they cannot be heard.
+/// The nodes whose mark must change, and whether each gets it. If more than half of the nodes are lost, none is
+/// marked, because the leader probably cannot hear them.
 fn plan(nodes: &BTreeMap<String, Known>) -> BTreeMap<String, bool> {
     let counted = || nodes.values().filter(|known| !known.is_declared_dead);
     let is_lost = |known: &&Known| known.is_silent || known.contact == Contact::Lost;
@@ -133,8 +133,7 @@ impl Marker {
 mod tests {
     use super::*;
 
-    /// What becomes of nodes "a", "b", … of which this is known: "+a" is marked, "-a" is not any
-    /// more.
+    /// Plans for nodes "a", "b", … in these states. "+a" means that "a" gets the mark, and "-a" that it loses it.
     fn planned(known: &[(Contact, &str)]) -> String {
         let nodes = ('a'..).zip(known).map(|(name, (contact, traits))| {
             let known = Known {
@@ -166,7 +165,7 @@ mod tests {
             (&[(Steady, ""), (Lost, "silent"), (Lost, "")], ""),
             (&[(Steady, ""), (Unsure, "silent"), (Lost, "")], ""),
             (&[(Steady, "silent"), (Lost, ""), (Lost, "")], "-a"),
-            // Whose pods have left the tables does not count.
+            // A node whose pods have left the tables does not count.
             (&[(Steady, ""), (Steady, ""), (Lost, "dead")], ""),
             (
                 &[

@@ -11,10 +11,10 @@ use imbl::OrdMap;
 
 use crate::{announcements::Vip, set_aside::SetAside};
 
-/// What all nodes forward by. Every node gets the same, so that every node picks the same.
+/// The forwarding state. Every node gets the same one, so all nodes pick the same backends.
 ///
-/// A state shares with the one before what did not change: what a node has to be told takes as long to find as
-/// there is to tell.
+/// A state shares its unchanged parts with the previous one. The time to compute a delta therefore depends only on
+/// the delta's size.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Dataplane {
     pub(crate) parameters: node::Parameters,
@@ -42,7 +42,7 @@ pub(crate) struct Dataplane {
     pub(crate) digest: u64,
 }
 
-/// The map `now`, made from the one `before` by what differs.
+/// Builds the map `now` by applying its differences to `before`, so that unchanged entries stay shared.
 pub(crate) fn carried<K, V>(before: &OrdMap<K, V>, now: BTreeMap<K, V>) -> OrdMap<K, V>
 where
     K: Clone + Ord,
@@ -51,7 +51,7 @@ where
     replaced(before, before.keys(), now)
 }
 
-/// The map `before` with `now` in the place of what the keys `then` stood for. Takes as long as there is to replace.
+/// The map `before`, with the keys `then` replaced by the entries `now`. The time depends only on their number.
 pub(crate) fn replaced<'a, K, V>(
     before: &OrdMap<K, V>,
     then: impl IntoIterator<Item = &'a K>,
@@ -80,8 +80,8 @@ pub(crate) type PodAddress = (u32, Bytes);
 /// Kind, namespace, name.
 pub(crate) type ObjectKey = (String, String, String);
 
-/// A pod as its node gets it. Two are equal if the node should do the same about them: what a node
-/// itself reported must not come back to it as a change, but a new session of its agent is told.
+/// A pod as its node gets it. Two are equal if they require the same of the node. So a node's own report does not
+/// come back to it as a change, but a new session does get it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PublishedPod {
     /// The pod as JSON. Of its status it has only the readiness gates that are open.
@@ -109,9 +109,9 @@ pub(crate) struct Workload {
     pub(crate) objects: BTreeMap<ObjectKey, Bytes>,
     /// The ranges it gives addresses from, one a family; empty until allocated.
     pub(crate) pod_cidrs: Vec<String>,
-    /// The same of other VPCs, by VPC and subnet.
+    /// The node's blocks in other VPCs, by VPC and subnet.
     pub(crate) pod_blocks: BTreeMap<(u32, String), Vec<String>>,
-    /// What policies say of its pods and of itself, by identity.
+    /// The policies of the node and its pods, by identity.
     pub(crate) policies: Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>,
 }
 
@@ -130,11 +130,11 @@ pub(crate) struct Compiled {
     pub(crate) dataplane: Arc<Dataplane>,
     /// By node.
     pub(crate) workloads: BTreeMap<String, Arc<Workload>>,
-    /// The addresses that one node answers for.
+    /// The addresses that one node announces.
     pub(crate) vips: BTreeMap<IpAddr, Vip>,
     /// The nodes that may.
     pub(crate) announcers: BTreeSet<String>,
-    /// Pods that were asked to go since the state before, and their addresses.
+    /// The pods whose deletion began since the previous state, and their addresses.
     pub(crate) departures: BTreeMap<PodKey, BTreeSet<PodAddress>>,
     /// The objects that this state lacks, in whole or in part.
     pub(crate) set_aside: SetAside,

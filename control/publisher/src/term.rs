@@ -81,7 +81,7 @@ impl Term<'_> {
                     );
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     identities = Identities::load(&self.shared.store.snapshot());
-                    // Numbers may be others now.
+                    // The ids may have changed.
                     memory = Memory::default();
                     pending.demand_compilation();
                 }
@@ -96,7 +96,7 @@ impl Term<'_> {
         }
     }
 
-    /// Gives every VIP a node that answers for it, whenever nodes or VIPs are others than before.
+    /// Gives every VIP an announcing node, whenever the nodes or the VIPs change.
     async fn announce(&self, informer: &Informer) {
         let announcer = Announcer::new(self.shared.writer.clone(), &self.shared.recorder);
         let mut states = self.shared.states.subscribe();
@@ -122,7 +122,7 @@ impl Term<'_> {
             let cache = informer.cache();
             let (written, has_failed) = announcer.reconcile(&cache, &state.vips, &now.1).await;
             before = (!has_failed).then_some(now);
-            // What was written must be seen before it is looked at again.
+            // Wait until the cache has these writes before planning again.
             if let Some(revision) = written {
                 informer.reached(revision).await;
             }
@@ -132,7 +132,7 @@ impl Term<'_> {
     /// Marks nodes that fall silent, and those that are back.
     async fn mark_silence(&self, informer: &Informer, base: Revision) {
         let marker = Marker::new(self.shared.writer.clone(), &self.shared.recorder);
-        // How many are most of them shows only once all are known.
+        // "Most nodes" can only be counted once all nodes are known.
         informer.reached(base).await;
         loop {
             let cache = informer.cache();
@@ -140,7 +140,7 @@ impl Term<'_> {
             let names: BTreeSet<_> = expected.map(|node| node.object_name().name).collect();
             let look = self.shared.liveness.next_look(names.iter());
             self.shared.liveness.expect(names);
-            // A mark that is written must be seen before it is looked at again.
+            // Wait until the cache has a written mark before planning again.
             let written = marker.reconcile(&cache, &self.shared.liveness).await;
             if let Some(revision) = written {
                 informer.reached(revision).await;
@@ -177,7 +177,7 @@ impl Term<'_> {
         }
     }
 
-    /// Lets pods go to which no node sends new connections any more.
+    /// Releases the pods to which no node sends new connections any more.
     async fn let_pods_go(&self) {
         let Shared {
             departures,
@@ -258,7 +258,7 @@ impl PendingChanges {
     }
 }
 
-/// Whether a change can make any node's state another.
+/// Whether a change can affect any node's state.
 fn concerns_nodes(change: &Change) -> bool {
     match &change.changed {
         Changed::Service(_)

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use serde_json::Value;
 use tonic::Status;
 
-/// How the name of the volume begins that admission adds to pods.
+/// The prefix of the name of the volume that admission adds to pods.
 const AUTOMOUNTED_VOLUME_PREFIX: &str = "kube-api-access-";
 
 /// Issues a token that is bound to a pod of `node`.

@@ -27,7 +27,7 @@ pub enum OpenError {
     /// The node fell silent before its agent opened it.
     #[error("node {0} has fallen silent: see whether it is up, and reaches the control plane")]
     Silent(String),
-    /// The agent lives, and did not open it in time.
+    /// The agent is alive, but did not open the tunnel in time.
     #[error(
         "node {0} is heard, but its agent did not answer within {seconds} s: see what it logs, or try again",
         seconds = OPEN_TIMEOUT.as_secs()
@@ -46,7 +46,7 @@ pub(crate) struct Tunnels {
     asked: Mutex<HashMap<String, Asked>>,
 }
 
-/// Takes a request back when the one who asked stops waiting.
+/// Withdraws a request when its caller stops waiting.
 struct Withdraw<'a> {
     tunnels: &'a Tunnels,
     id: String,
@@ -59,8 +59,8 @@ impl Drop for Withdraw<'_> {
 }
 
 impl Tunnels {
-    /// Asks a node, through its session, to open a tunnel, and waits for it, until `silence` says
-    /// that the node is not heard any more.
+    /// Asks a node through its session to open a tunnel, and waits for it. The wait ends early if `silence`
+    /// completes.
     pub(crate) async fn open(
         &self,
         node: &str,
@@ -93,7 +93,7 @@ impl Tunnels {
                 .send(message)
                 .await
                 .map_err(|_| OpenError::NotConnected(node.to_owned()))?;
-            // A session that ends takes with it what it was asked and has not passed on.
+            // A session that ends drops the requests that it has not passed on.
             tokio::select! {
                 biased;
                 opened = is_open => opened.ok(),
@@ -121,7 +121,7 @@ impl Tunnels {
             .ok_or_else(|| Status::invalid_argument("the tunnel ended before its first frame"))?;
         let asked = {
             let mut asked = self.asked();
-            // Another node may not even end somebody else's request.
+            // A node must not even cancel another node's request.
             let is_its_own = asked
                 .get(&first.tunnel_id)
                 .is_some_and(|asked| asked.node == node);

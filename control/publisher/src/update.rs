@@ -67,7 +67,7 @@ struct Encoding {
 }
 
 impl Encodings {
-    /// What leads from `old`, or from nothing, to `new`. Only the first session that asks calls `encode`.
+    /// The encoded change from `old`, or from nothing, to `new`. Only the first session that asks calls `encode`.
     pub(crate) fn between(
         &self,
         old: Option<&Dataplane>,

@@ -29,7 +29,7 @@ impl Subject<'_> {
         self.resource.not_found(self.name)
     }
 
-    /// 409: somebody else wrote it first.
+    /// 409: another writer changed it first.
     pub fn modified(&self) -> Status {
         self.resource.conflict(self.name, OBJECT_MODIFIED)
     }

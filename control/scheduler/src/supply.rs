@@ -1,4 +1,4 @@
-//! Where another pod would get an address, as the scheduler has to know before it binds one.
+//! Tells the scheduler on which nodes another pod would get an address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use fairlead_objects::{Cache, Object, has_own_address, pod_state};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Pod;
 
-/// What a subnet has for pods, as far as the scheduler does not count it itself.
+/// A subnet's addresses, apart from the pods that the scheduler counts itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Supply {
-    /// Whose pods have their addresses from it.
+    /// The namespaces whose pods get their addresses from the subnet.
     pub(crate) namespaces: BTreeSet<String>,
     /// By node: pods that have ended keep their addresses until they are deleted.
     ended: BTreeMap<String, u64>,
@@ -75,8 +75,8 @@ impl Supply {
         })
     }
 
-    /// Returns the test of whether another pod on a node would get an address. `pods` says how many pods of the
-    /// subnet each node has that have not ended.
+    /// Returns a test of whether another pod on a node would get an address. `pods` counts the subnet's pods on each
+    /// node, without ended ones.
     pub(crate) fn reach<'a>(
         &'a self,
         mut pods: BTreeMap<&'a str, u64>,
@@ -108,7 +108,7 @@ impl Blocks {
         has_room || needed - self.needed(node, now) + wanted <= self.total
     }
 
-    /// How many blocks a node has, or is to get, with so many pods. What it has without any, it gives up.
+    /// How many blocks a node has or will get with `pods` pods. A node without pods gives up its blocks.
     fn needed(&self, node: &str, pods: u64) -> u64 {
         match pods {
             0 => 0,
@@ -149,12 +149,12 @@ mod tests {
     fn pod_goes_where_there_is_room_or_can_be() {
         for (held, total, pods, expected) in [
             (&[][..], 4, &[][..], "abc"),
-            // Only who has room left.
+            // Only nodes that have room left.
             (&[("a", 1), ("b", 1)], 2, &[("a", 1), ("b", 2)], "a"),
             (&[("a", 1)], 2, &[("a", 2)], "abc"),
             // One block is left, and b has been given a pod that needs it.
             (&[("a", 1)], 2, &[("a", 2), ("b", 1)], "b"),
-            // Of b's blocks none is in use: others can have them, or b, until they do.
+            // None of b's blocks is in use, so any node can get them.
             (&[("a", 1), ("b", 2)], 3, &[("a", 2)], "abc"),
             (&[("c", 1)], 2, &[("a", 1), ("b", 1)], "ab"),
             (&[("a", 1), ("b", 1)], 2, &[("a", 2), ("b", 2)], ""),

@@ -1,6 +1,5 @@
-//! How commands, log records, snapshots and messages between members become bytes: postcard, a
-//! compact positional format. Files that hold it start with a version, so that a change of layout
-//! is noticed instead of misread.
+//! Encodes commands, log records, snapshots and messages between members with postcard, a compact positional format.
+//! Each file starts with a version, so a changed layout is detected and not misread.
 
 use std::io;
 

@@ -17,7 +17,7 @@ pub struct Config {
     pub endpoint: String,
     /// How to talk to peers; `None` is plain text, for tests.
     pub tls: Option<ClientTlsConfig>,
-    /// When a silent leader is given up, and how long a caller waits.
+    /// The timeouts of elections and requests.
     pub timing: Timing,
     /// How much is kept.
     pub limits: Limits,
@@ -28,8 +28,8 @@ pub struct Config {
 pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower stands for election; up to twice as long is
-    /// waited, so that two rarely stand at once.
+    /// The shortest silence after which a follower stands for election. It waits a random time of up to twice this,
+    /// so two followers rarely stand at once.
     pub election: Duration,
     /// How long a commit or a linearizable read waits for a leader and a quorum.
     pub request: Duration,

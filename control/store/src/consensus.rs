@@ -1,5 +1,5 @@
-//! The narrow boundary to openraft: propose a command, find how far a read must wait, change the
-//! membership, know the leader. Nothing above this module sees a term, a log or an openraft type.
+//! The only boundary to openraft. It proposes commands, finds read indexes, changes the membership and reports the
+//! leader. No code above this module sees a term, a log or an openraft type.
 
 mod membership;
 mod observer;
@@ -37,7 +37,7 @@ use crate::{
     state::{Command, Known, Outcome},
 };
 
-/// How long is waited after a failed try, unless another leader is seen earlier.
+/// The pause after a failed attempt. A new leader ends it early.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// One member's part in the consensus. Clones share it.
@@ -55,7 +55,7 @@ struct Shared {
     timing: Timing,
     published: Arc<Published>,
     leadership: watch::Receiver<Leadership>,
-    /// Whether what peers send is accepted; never, while the disk is empty and no cluster was
+    /// Whether this member accepts its peers' messages. It is false while the disk is empty and no cluster has been
     /// asked.
     takes_part: AtomicBool,
     /// One membership change at a time.
@@ -66,7 +66,7 @@ struct Shared {
 enum Failure {
     /// The next may.
     Again(String),
-    /// None will: this member has stopped.
+    /// No attempt will succeed: this member has stopped.
     Stopped(String),
 }
 
@@ -132,7 +132,7 @@ impl Consensus {
         self.shared.leadership.clone()
     }
 
-    /// Whether what peers send is accepted.
+    /// Whether this member accepts its peers' messages.
     pub(crate) fn takes_part(&self) -> bool {
         self.shared.takes_part.load(Ordering::Acquire)
     }
@@ -141,7 +141,7 @@ impl Consensus {
         self.shared.takes_part.store(true, Ordering::Release);
     }
 
-    /// Makes this member, if nobody ever was, the first of a new cluster, and waits until it leads.
+    /// Makes this member the first of a new cluster, unless it was ever in one, and waits until it leads.
     pub(crate) async fn initialize(&self) -> Result<(), CommitError> {
         let Shared {
             raft,
@@ -160,7 +160,7 @@ impl Consensus {
         }
     }
 
-    /// Has a command applied, here or by the leader; returns when this member shows the outcome.
+    /// Proposes a command, here or through the leader. Returns once this member has applied it.
     pub(crate) async fn propose(&self, command: &Command) -> Result<Outcome, CommitError> {
         let deadline = self.deadline();
         self.with_leader(deadline, |leader| {
@@ -193,7 +193,7 @@ impl Consensus {
             .look_up(command.proposer, command.sequence)
         {
             Known::Answered(outcome) => Ok(outcome),
-            // The leader kept the entry's place, but another's entry was committed there.
+            // Another leader's entry was committed at the index that this entry had.
             Known::New => Err(Failure::Again(
                 "the write was overtaken by an election".to_owned(),
             )),
@@ -201,7 +201,7 @@ impl Consensus {
         }
     }
 
-    /// Has a command applied by this member, which must lead. `Err` when it has stopped.
+    /// Proposes a command on this member, which must be the leader. Returns `Err` if it has stopped.
     pub(crate) async fn propose_as_leader(
         &self,
         command: Command,
@@ -219,7 +219,7 @@ impl Consensus {
         }
     }
 
-    /// Waits until this member shows everything that was acknowledged before the call.
+    /// Waits until this member has applied everything that was acknowledged before the call.
     pub(crate) async fn wait_read_index(&self) -> Result<(), CommitError> {
         let deadline = self.deadline();
         self.with_leader(deadline, |leader| self.read_index_of(leader, deadline))
@@ -242,8 +242,8 @@ impl Consensus {
         Ok(())
     }
 
-    /// How far a read that begins now must have applied, confirmed by a quorum. `Err` when there
-    /// is none, or this member has stopped.
+    /// The index that must be applied before a read that begins now, confirmed by a quorum. Returns `Err` if there
+    /// is no quorum, or if this member has stopped.
     pub(crate) async fn read_index_as_leader(&self) -> Result<Result<LogIndex, NotLeader>, String> {
         match self
             .shared
@@ -266,8 +266,8 @@ impl Consensus {
         }
     }
 
-    /// Tries with whoever leads until it succeeds or the deadline passes. A try is given up when
-    /// another leader is seen.
+    /// Retries with the current leader until an attempt succeeds or the deadline passes. A change of leader cancels
+    /// the running attempt.
     async fn with_leader<T, F>(
         &self,
         deadline: Instant,

@@ -52,7 +52,7 @@ impl DataDir {
 }
 
 impl Identity {
-    /// Writes it into a new directory; of an old one, demands that it is the same.
+    /// Writes the identity into a new directory. In an existing directory, checks that it matches.
     fn settle(self, dir: &Path) -> Result<(), OpenError> {
         let path = dir.join("identity.json");
         match fs::read(&path) {
@@ -95,8 +95,8 @@ fn lock(path: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Makes a directory that is not there, durable under its name: what is synced in it would else be
-/// lost with it.
+/// Creates a missing directory and syncs its name. Otherwise a crash could lose the directory and the synced files
+/// in it.
 fn make(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
@@ -113,7 +113,7 @@ fn make(dir: &Path) -> io::Result<()> {
     File::open(above)?.sync_all()
 }
 
-/// Leaves the old file or the new one, whenever the machine stops.
+/// Replaces a file atomically: a crash leaves the old file or the new one.
 fn replace(dir: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let beside = path.with_extension("tmp");
     let mut file = File::create(&beside)?;

@@ -43,7 +43,7 @@ pub enum OpenError {
         /// What is wrong with it.
         reason: String,
     },
-    /// No snapshot can be read that the log continues from.
+    /// There is no readable snapshot from which the log continues.
     #[error("snapshot {path} is damaged")]
     DamagedSnapshot {
         /// The newest snapshot.
@@ -52,7 +52,7 @@ pub enum OpenError {
         #[source]
         source: io::Error,
     },
-    /// A file is encrypted, and no given key is its key. Nothing is lost while that key exists.
+    /// A file is encrypted with a key that was not given. Nothing is lost while that key exists.
     #[error("{path} is encrypted with a key that this member was not given")]
     MissingKey {
         /// The file.
@@ -77,7 +77,7 @@ pub enum JoinError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The cluster will not have this member.
+    /// The cluster refuses this member.
     #[error("the cluster refused member {member}: {reason}")]
     Refused {
         /// This member.
@@ -99,7 +99,7 @@ pub enum RevisionError {
         /// The oldest revision that can be asked for.
         oldest: Revision,
     },
-    /// This member has not got that far.
+    /// This member has not reached the revision yet.
     #[error("revision is newer than {}, the current one", current.0)]
     Future {
         /// The newest revision that can be asked for.
@@ -110,8 +110,7 @@ pub enum RevisionError {
 /// Why a watch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    /// The watcher fell so far behind that mutations it has not seen are forgotten; it must list
-    /// again.
+    /// The store has dropped mutations that the watcher has not seen. The watcher must list again.
     #[error("the watch fell behind the mutations that are kept")]
     Expired,
     /// The store was shut down.

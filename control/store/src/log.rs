@@ -37,16 +37,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft_types::{LogEntry, LogId, Vote};
 
-/// One step of the log's history. What follows a record overrides it.
+/// One record of the log. Later records override earlier ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Record {
     /// The vote of this member.
     Vote(Vote),
-    /// Entries up to here are committed. Written when there is something else to write.
+    /// Entries up to here are committed. This record usually waits for another write.
     Committed(Option<LogId>),
-    /// An entry behind all others.
+    /// An entry that is appended.
     Entry(LogEntry),
-    /// The entries behind this one never were.
+    /// Removes the entries after this one.
     TruncateAfter(Option<LogId>),
     /// The entries up to this one are in a snapshot and may be forgotten.
     Purge(LogId),

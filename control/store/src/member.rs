@@ -2,8 +2,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Identifies a member of the control plane for ever: a member that lost its data comes back under
-/// a new one, because its old identity has made promises that the new disk does not remember.
+/// A member's permanent identity. A member that lost its data needs a new id, because the new disk lacks the votes
+/// and entries that the old id acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MemberId(pub u64);

@@ -17,8 +17,8 @@ use crate::{
     snapshots::{self, Snapshots},
 };
 
-/// What peers call; mounted by the program on its peer port, behind mutual TLS. Refuses callers of
-/// another cluster and messages meant for another member.
+/// The gRPC service for peers. The program serves it on its peer port, behind mutual TLS. It refuses callers from
+/// another cluster, and messages for another member.
 #[derive(Clone, Debug)]
 pub struct Service {
     consensus: Consensus,
@@ -143,8 +143,8 @@ impl raft_server::Raft for Service {
         let received = Unfinished(self.snapshots.unfinished());
         let stream = request.into_inner();
         let (vote, meta) = self.receive_snapshot(stream, &received.0).await?;
-        // A file that was damaged on the way is the sender's to send again; handed to the
-        // consensus it would stop this member.
+        // If the file was damaged in transit, the sender must send it again. The consensus would stop this member on
+        // a damaged file.
         let (path, directory) = (received.0.clone(), Arc::clone(&self.snapshots));
         let check = spawn_blocking(move || {
             let file = directory.file(&path)?;
@@ -193,7 +193,7 @@ struct Unfinished(PathBuf);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        // Gone already when it was installed; what a crash leaves is removed on opening.
+        // An installed file is already gone. Opening the store removes what a crash leaves.
         let _ = std::fs::remove_file(&self.0);
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct Proposal<'a> {
 }
 
 impl Proposals {
-    /// Of a store that was just opened.
+    /// Creates the state for a store that was just opened.
     pub(crate) fn new() -> Self {
         Self {
             proposer: ProposerId(rand::random()),
@@ -77,7 +77,7 @@ impl Proposals {
 }
 
 impl Proposal<'_> {
-    /// What to propose, however often.
+    /// The command to propose. Retries use the same one.
     pub(crate) fn command(&self) -> &Command {
         &self.command
     }

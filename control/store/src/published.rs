@@ -1,5 +1,5 @@
-//! What readers of this member see: the applied state, and the mutations that led to it. One lock
-//! covers both, so that no reader can see a revision whose events are missing or the reverse.
+//! The readers' view of this member: the applied state, and the mutations that led to it. One lock covers both, so a
+//! reader never sees a revision without its events, or events without their revision.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -16,8 +16,8 @@ use crate::{
     state::{Known, ProposerId, State},
 };
 
-/// A snapshot is kept this often; between two, mutations are undone. Undoing one costs about a
-/// microsecond, keeping one some kilobytes of tree nodes.
+/// The revisions between two kept snapshots. Other revisions are rebuilt by undoing mutations. An undo costs about a
+/// microsecond, and a kept snapshot some kilobytes of tree nodes.
 const KEYFRAME_REVISIONS: u64 = 256;
 
 /// Shared between the state machine, which writes, and everything that reads.
@@ -83,7 +83,7 @@ impl Published {
         }
     }
 
-    /// Shows the state after the log entry at `index`, and the mutations it made.
+    /// Publishes the state after the log entry at `index`, and that entry's mutations.
     pub(crate) fn advance(&self, state: &State, events: Vec<Event>, index: u64) {
         if !events.is_empty() {
             self.write().advance(state, events);
@@ -93,7 +93,7 @@ impl Published {
         self.applied.send_replace(Some(index));
     }
 
-    /// Shows a state that came from elsewhere, as of the log entry at `index`. Watches expire.
+    /// Publishes a state that came from elsewhere, as of the log entry at `index`. All watches expire.
     pub(crate) fn replace(&self, state: &State, index: Option<u64>) {
         self.write().replace(state);
         self.applied.send_replace(index);
@@ -106,7 +106,7 @@ impl Published {
         view.wake_all();
     }
 
-    /// The index of the last log entry that is shown.
+    /// The index of the last published log entry.
     pub(crate) fn applied(&self) -> watch::Receiver<Option<u64>> {
         self.applied.subscribe()
     }

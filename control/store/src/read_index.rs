@@ -1,18 +1,18 @@
-//! Linearizable reads share their question to the leader: while one is being asked, those that
-//! arrive wait for the next, and are answered by it together.
+//! Batches the read-index requests of linearizable reads. Reads that arrive during one request to the leader wait,
+//! and share the next request.
 
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{CommitError, consensus::Consensus};
 
-/// Hands out places in the next question.
+/// Adds readers to the next batch.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadIndex {
     waiting: mpsc::UnboundedSender<oneshot::Sender<Result<(), String>>>,
 }
 
 impl ReadIndex {
-    /// Asks until the last clone is gone.
+    /// Starts the task that sends the requests. It ends with the last clone.
     pub(crate) fn spawn(consensus: Consensus) -> Self {
         let (waiting, mut arrivals) = mpsc::unbounded_channel();
         tokio::spawn(async move {
@@ -32,7 +32,7 @@ impl ReadIndex {
         Self { waiting }
     }
 
-    /// Waits until this member shows everything that was acknowledged before the call.
+    /// Waits until this member has applied everything that was acknowledged before the call.
     pub(crate) async fn wait(&self) -> Result<(), CommitError> {
         let stopped = || CommitError::Unavailable("this member has stopped".to_owned());
         let (reader, answer) = oneshot::channel();

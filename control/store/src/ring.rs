@@ -20,15 +20,15 @@ pub(crate) struct RingLimits {
     pub(crate) age: Duration,
 }
 
-/// The latest mutations, in the order of revisions. Readers hold positions, not copies: a position
-/// counts every event that ever went in, and one below `first` has been forgotten.
+/// The latest mutations, in the order of revisions. Readers hold positions, not copies. A position counts all events
+/// that were ever added, and events below `first` have been dropped.
 #[derive(Debug)]
 pub(crate) struct Ring {
     limits: RingLimits,
     events: VecDeque<(Instant, Arc<Event>)>,
     bytes: usize,
     first: u64,
-    /// The newest mutation that is not here any more; all after it are.
+    /// The newest mutation that was dropped. The ring holds all later ones.
     floor: Revision,
     tail: watch::Sender<u64>,
 }
@@ -75,7 +75,7 @@ impl Ring {
         self.tail.send_replace(self.tail());
     }
 
-    /// Is told the tail whenever readers are woken.
+    /// Receives the tail position whenever readers are woken.
     pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
         self.tail.subscribe()
     }
@@ -126,7 +126,7 @@ impl Ring {
 }
 
 fn cost(event: &Event) -> usize {
-    // The object before is usually the object after of an earlier event, and shared with it.
+    // The previous object is usually shared with an earlier event.
     let entry = event.current.as_ref().or(event.previous.as_ref());
     EVENT_OVERHEAD_BYTES + entry.map_or(0, |entry| entry.value.len())
 }

@@ -55,7 +55,7 @@ impl Snapshot {
         self.entries.values().map(|entry| &**entry)
     }
 
-    /// Goes back to before the newest mutation it contains.
+    /// Undoes the newest mutation that it contains.
     pub(crate) fn undo(&mut self, event: &Event) {
         debug_assert_eq!(event.revision, self.revision);
         match &event.previous {

@@ -23,7 +23,7 @@ pub(crate) use format::{Contents, read, write};
 
 use crate::{Keys, OpenError, raft_types::LogId};
 
-/// Snapshots that are kept; the older is for the case that the newer cannot be read.
+/// The number of snapshots to keep. The older one is used if the newer cannot be read.
 const KEPT: usize = 2;
 /// A file is rewritten in pieces of this size.
 const COPIED_BYTES: usize = 1 << 20;
@@ -97,8 +97,8 @@ impl Snapshots {
         })
     }
 
-    /// Reads the newest snapshot that can be read and that the log, purged up to `purged`,
-    /// continues from. `None` if there is none and the log is whole.
+    /// Reads the newest readable snapshot from which the log, purged up to `purged`, continues. Returns `None` if
+    /// there is no snapshot and the log is complete.
     pub(crate) fn latest(
         &self,
         purged: Option<LogId>,

@@ -1,5 +1,5 @@
-//! The replicated state: a pure function of the commands applied to it, in their order. No clock,
-//! no randomness, nothing of this member: what differs between members would make them diverge.
+//! The replicated state: a pure function of the commands applied to it, in order. It uses no clock, no randomness
+//! and nothing local, because any of these would make the members diverge.
 
 mod command;
 mod proposers;

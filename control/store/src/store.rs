@@ -52,12 +52,12 @@ struct Shared {
 }
 
 impl Store {
-    /// Opens a member's data: restores the last snapshot and replays the log behind it. A fresh
-    /// member belongs to no cluster until it initializes or joins one.
+    /// Opens a member's data: restores the last snapshot and replays the rest of the log. A fresh member belongs to
+    /// no cluster until it initializes or joins one.
     ///
     /// # Errors
-    /// When the data is in use, another member's or damaged; a damaged member is replaced by one
-    /// with a new id.
+    /// The data is in use, belongs to another member, or is damaged. Replace a damaged member with one that has a
+    /// new id.
     pub async fn open(config: Config) -> Result<Self, OpenError> {
         Self::open_with(config, Keys::default()).await
     }
@@ -141,22 +141,22 @@ impl Store {
         Box::pin(self.shared.consensus.initialize())
     }
 
-    /// Has the cluster add this member, first as a learner that copies the state, then as a voter.
-    /// `peer_endpoint` is any member's. Asking again is safe.
+    /// Asks the cluster to add this member, first as a learner that copies the state, then as a voter.
+    /// `peer_endpoint` can be any member's. Asking again is safe.
     ///
-    /// This member's [`Store::raft_service`] must be served at its endpoint by now.
+    /// This member's [`Store::raft_service`] must already be served at its endpoint.
     pub fn join<'a>(&'a self, peer_endpoint: &'a str) -> BoxFuture<'a, Result<(), JoinError>> {
         Box::pin(self.shared.consensus.join(peer_endpoint))
     }
 
-    /// Has the cluster take a member out for good, also one that is dead. Its id must never be used
-    /// again: a replacement joins under a new one.
+    /// Removes a member from the cluster permanently, even a dead one. Its id must never be used again: a
+    /// replacement joins under a new one.
     pub fn remove_member(&self, id: MemberId) -> BoxFuture<'_, Result<(), CommitError>> {
         Box::pin(self.shared.consensus.remove_member(id))
     }
 
-    /// What peers call; to be served at this member's endpoint, over sockets with `TCP_NODELAY`
-    /// (else answers are held back for up to 40 ms).
+    /// The gRPC service for peers. Serve it at this member's endpoint, over sockets with `TCP_NODELAY`; otherwise
+    /// replies are delayed by up to 40 ms.
     pub fn raft_service(&self) -> RaftServer<Service> {
         let consensus = self.shared.consensus.clone();
         let service = Service::new(consensus, Arc::clone(&self.shared.snapshots));
@@ -184,12 +184,12 @@ impl Store {
         self.shared.published.snapshot_at(revision)
     }
 
-    /// Applies a transaction, once. Through the leader, wherever it is; when this returns, this
-    /// member's snapshot contains it.
+    /// Applies a transaction exactly once, through the leader. When this returns, this member's snapshot contains
+    /// it.
     ///
     /// # Errors
-    /// [`CommitError::Conflict`] when a condition did not hold and nothing was done,
-    /// [`CommitError::Unavailable`] when the answer did not come in time: it may yet be applied.
+    /// [`CommitError::Conflict`] if a condition did not hold; nothing was done. [`CommitError::Unavailable`] if the
+    /// reply did not come in time; the transaction may still be applied.
     pub fn commit(
         &self,
         transaction: Transaction,
@@ -210,12 +210,12 @@ impl Store {
         })
     }
 
-    /// Follows the mutations behind a revision of all keys that begin with `prefix`.
+    /// Watches all keys that begin with `prefix` for mutations after a revision.
     pub fn watch(&self, prefix: &str, after: Revision) -> Result<Watch, RevisionError> {
         Watch::new(Arc::clone(&self.shared.published), prefix, after)
     }
 
-    /// Who leads. Changes to no leader when this member stops, also by a failure of its disk.
+    /// Reports the leader. It reports none once this member stops, for example because its disk failed.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.consensus.leadership()
     }
@@ -296,9 +296,8 @@ fn consensus_config(config: &Config) -> Result<openraft::Config, OpenError> {
         election_timeout_min: election,
         election_timeout_max: election.saturating_mul(2),
         enable_pre_vote: Some(true),
-        // What was committed last, the disk does not know exactly. A leader that went on in its old
-        // term would answer reads without the writes that it acknowledged just before it stopped; an
-        // election makes it find out first.
+        // The disk does not hold the exact commit index. A leader that resumed its old term could serve reads that
+        // miss the writes it acknowledged just before it stopped. An election recovers the index first.
         enable_leader_restore: Some(false),
         max_payload_entries: 1024,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
@@ -325,7 +324,7 @@ async fn elect_if_alone(raft: &Raft, member: MemberId) -> Result<(), Fatal<TypeC
     Ok(())
 }
 
-/// The consensus counts entries; a log of few but huge ones must not grow without bound either.
+/// openraft takes snapshots by the number of entries. This also bounds a log of a few huge entries.
 async fn snapshot_when_large(raft: Raft, large: Arc<Notify>) {
     loop {
         large.notified().await;

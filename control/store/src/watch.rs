@@ -7,14 +7,14 @@ use crate::{
     published::{Cursor, Published},
 };
 
-/// Follows the mutations of a prefix, in the order of revisions, without a gap. A cursor on the
-/// mutations that all watches share: it holds no queue, however slow its reader is.
+/// Follows the mutations of a prefix, in the order of revisions and without a gap. It is a cursor into a ring that
+/// all watches share, so a slow reader costs no memory.
 #[derive(Debug)]
 pub struct Watch {
     published: Arc<Published>,
     cursor: Cursor,
     prefix: String,
-    /// The newest mutation behind the cursor.
+    /// The newest mutation that the cursor has passed.
     passed: Revision,
 }
 
@@ -38,7 +38,7 @@ impl Watch {
     /// Once it has failed it fails for ever.
     pub async fn next(&mut self) -> Result<Event, WatchError> {
         loop {
-            // Marked before the look, so that what comes after it wakes us.
+            // Mark before reading, so that any later mutation wakes this task.
             self.cursor.woken.borrow_and_update();
             if let Some(event) = self.try_next()? {
                 return Ok(event);
@@ -48,7 +48,7 @@ impl Watch {
         }
     }
 
-    /// All mutations up to this revision have been returned: what a bookmark says.
+    /// All mutations up to this revision have been returned. Bookmarks carry it.
     pub fn revision(&self) -> Revision {
         let view = self.published.read();
         let ring = view.ring(self.cursor.resource.as_deref());

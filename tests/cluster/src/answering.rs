@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, address};
 
-/// Programs that answer on hosts, and end with this.
+/// Servers on hosts. Dropping this value stops them.
 pub struct Answering(Vec<Child>);
 
 impl Answering {
-    /// Starts one on each host; at port 8088 it says who asks.
+    /// Starts a server on each host. At port 8088 it replies with the client's address.
     ///
     /// # Errors
-    /// One does not answer.
+    /// A server does not answer.
     pub fn on(cluster: &Cluster, hosts: &[Host]) -> Result<Self> {
         let hello = cluster.workspace().binary("hello")?;
         let mut answering = Self(Vec::new());

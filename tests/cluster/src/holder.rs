@@ -7,23 +7,23 @@ use jiff::Timestamp;
 use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, KUBECTL};
 
-/// How long nobody may answer for a VIP.
+/// The longest time for which a VIP may have no announcing node.
 const TAKE_OVER_MAX: Duration = Duration::from_secs(3);
 
-/// Who answers for a VIP, as its Lease says.
+/// The node that announces a VIP, according to its Lease.
 #[derive(Clone, Debug)]
 pub struct Holding {
     /// The node.
     pub node: String,
-    /// Since when it is to.
+    /// When the node acquired the Lease.
     since: Timestamp,
 }
 
 impl Holding {
-    /// Who answers for `vip`, asked of a member of the control plane.
+    /// Asks a member which node announces `vip`.
     ///
     /// # Errors
-    /// Nobody does, or the member does not say.
+    /// No node does, or the member does not answer.
     pub fn of(cluster: &Cluster, member: Host, vip: &str) -> Result<Self> {
         let kubectl = cluster.kubectl_of(KUBECTL, member)?;
         let path = "{.spec.holderIdentity}{\"\\n\"}{.spec.acquireTime}";
@@ -38,11 +38,11 @@ impl Holding {
         })
     }
 
-    /// Waits until another node answers for `vip`, by the word of a member that lives, and checks that
-    /// it was in time after this one's death at `died`.
+    /// Waits until the live `member` reports another node for `vip`. Checks that the takeover came in time after
+    /// this node died at `died`.
     ///
     /// # Errors
-    /// Nobody did, or too late.
+    /// No node took over, or one did too late.
     pub fn check_taken_over(
         &self,
         cluster: &Cluster,
@@ -51,7 +51,7 @@ impl Holding {
         died: Timestamp,
     ) -> Result<Self> {
         let next = cluster.wait_for(Deadline::seconds(30), "another holder", || {
-            // While members elect another leader none of them says anything.
+            // No member answers during an election.
             let next = Self::of(cluster, member, vip).ok();
             Ok(next.filter(|next| next.node != self.node))
         })?;

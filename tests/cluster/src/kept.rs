@@ -1,4 +1,4 @@
-//! Connections from the client to the example that are kept, and what became of them.
+//! Long-lived connections from the client to the example, and their outcomes.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ const CONNECTIONS: u32 = 64;
 pub struct KeptTraffic(Running<KeptReport>);
 
 impl KeptTraffic {
-    /// Returns when all are open.
+    /// Returns when all connections are open.
     ///
     /// # Errors
-    /// The client cannot be started, or says something else.
+    /// The client cannot be started, or prints something unexpected.
     pub fn start(cluster: &Cluster) -> Result<Self> {
         let vip = hello_vip(cluster)?;
         let arguments = format!("kept {vip}:80 --connections {CONNECTIONS}");
@@ -51,10 +51,10 @@ impl KeptTraffic {
     }
 }
 
-/// Checks that no connection ended that `should_live`.
+/// Checks that every connection for which `should_live` holds is still open.
 ///
 /// # Errors
-/// Some did; the error tells which.
+/// Some have ended; the error names them.
 pub fn check_lives(
     report: &KeptReport,
     should_live: impl Fn(&KeptConnection) -> bool,

@@ -14,15 +14,15 @@ use testbed::{
     cgroup::{self, Hierarchies},
 };
 
-/// Boots what is below a folder, as its comment says.
+/// The script that boots the system in a folder. Its own comment has the details.
 const BOOT: &str = include_str!("boot.sh");
 
 /// A machine that has booted. It ends when this value is dropped, and what it wrote is gone.
 pub struct Machine {
     boot: Child,
-    /// Its first process, as this machine numbers it.
+    /// The pid of its first process, as seen from outside.
     init: String,
-    /// The control groups that it takes for the roots.
+    /// The control groups that it sees as roots.
     groups: Vec<PathBuf>,
     _folder: TempDir,
 }
@@ -41,7 +41,7 @@ impl Machine {
         for group in &groups {
             prepare(group)?;
         }
-        // Whoever unshares the control groups' namespace has its groups for the roots.
+        // A new cgroup namespace is rooted at the groups of the process that creates it.
         let enter = "while [ \"$1\" != -- ]; do echo $$ >\"$1/cgroup.procs\"; shift; done; shift; \
                      exec unshare --mount --pid --fork --kill-child --net --uts --ipc --cgroup sh -c \"$@\"";
         let boot = Command::new("sh")
@@ -104,7 +104,7 @@ impl Machine {
         Ok(text(&done.stdout))
     }
 
-    /// Copies a file of this machine to a folder of that one.
+    /// Copies a file from the host into a folder of the machine.
     ///
     /// # Errors
     /// There is no such file or folder.

@@ -37,11 +37,11 @@ pub fn netctl_json(cluster: &Cluster, arguments: &str) -> Result<Value> {
     serde_json::from_str(&text).with_context(|| format!("netctl {arguments} printed {text:?}"))
 }
 
-/// Checks that the example's traffic is seen, that all nodes predict the same way for a packet, and
-/// that predicting moves no counter.
+/// Checks that netctl shows the example's traffic, that all nodes trace the same path for a packet, and that tracing
+/// changes no counter.
 ///
 /// # Errors
-/// One of these is not so.
+/// One of these checks fails.
 pub fn check_netctl(cluster: &mut Cluster) -> Result<()> {
     let vip = hello_vip(cluster)?;
     let lvs = netctl(cluster, "lvs --service hello/hello")?;

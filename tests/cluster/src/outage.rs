@@ -7,8 +7,8 @@ use testbed::{Deadline, Progress};
 /// Ends an outage, and waits until the node is back.
 pub type Revive = Box<dyn FnOnce(&Cluster) -> Result<()>>;
 
-/// Pulls a node's cable, and takes it out of the router's routes, as a router does that hears no more
-/// from it. What is returned puts both back.
+/// Disconnects a node and removes it from the router's routes, as a real router would for a silent next hop. The
+/// returned function restores both.
 ///
 /// # Errors
 /// `ip` fails.
@@ -38,7 +38,7 @@ pub fn take_away(cluster: &Cluster, node: Host) -> Result<Revive> {
 /// Waits until no node is marked as silent.
 ///
 /// # Errors
-/// One still is after a minute.
+/// A node is still silent after a minute.
 pub fn wait_until_heard(cluster: &Cluster) -> Result<()> {
     let kubectl = cluster.kubectl()?;
     cluster.wait_for(Deadline::seconds(60), "all nodes to be heard of", || {

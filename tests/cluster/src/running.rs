@@ -53,10 +53,10 @@ impl<R: DeserializeOwned> Running<R> {
         })
     }
 
-    /// Ends it, and returns what became of it.
+    /// Stops the traffic, and returns its report.
     ///
     /// # Errors
-    /// It failed.
+    /// The program failed.
     pub fn finish(mut self) -> Result<R> {
         drop(self.process.stdin.take());
         let done = self

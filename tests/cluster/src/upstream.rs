@@ -14,9 +14,8 @@ const PORT: u16 = 53;
 /// How many addresses the large name has: too many for a datagram.
 pub const LARGE: u8 = 150;
 
-/// A name server at the client's host, whom the nodes ask. It knows `www.example.org`,
-/// `large.example.org` and nothing else below `example.org`; about other names it fails. It answers
-/// until the test's process ends.
+/// The nodes' upstream name server, on the client's host. Below `example.org` it knows only `www.example.org` and
+/// `large.example.org`, and queries for other domains fail. It runs until the test's process ends.
 #[derive(Clone, Debug, Default)]
 pub struct NameServer {
     asked: Arc<AtomicUsize>,

@@ -286,7 +286,7 @@ fn pods_are_scaled(cluster: &mut Cluster) -> Result<()> {
                 "a flow ends at {}, which is gone: {flow:#?}",
                 last.pod
             );
-            // A pod that goes takes with it what was on its way.
+            // A pod that ends loses the datagrams in flight to it.
             ensure!(
                 !left.contains(&first.pod) || (flow.answers.len() == 1 && flow.lost.is_empty()),
                 "a flow to {}, which stays, was disturbed: {flow:#?}",
@@ -300,14 +300,14 @@ fn pods_are_scaled(cluster: &mut Cluster) -> Result<()> {
 fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
     const SECONDS: u64 = 2;
     const PORT_RANGE: &str = "net.ipv4.ip_local_port_range";
-    // Clients of their own, whose addresses have hashes of their own.
+    // Extra client addresses, so that each has its own hash.
     let clients: Vec<String> = (100..140).map(|host| format!("198.18.1.{host}")).collect();
     let netns = cluster.netns(Host::Client)?;
     for client in &clients {
         netns.ip(&format!("addr add {client}/32 dev eth0"))?;
     }
     let vip = vips(cluster)?[0];
-    // Who keeps what is noted where it enters: all through one node.
+    // Affinity is recorded on the node where packets enter, so send all through one node.
     let router = cluster.netns(Host::Router)?;
     let node = address(Host::Node(1)).context("a node has an address")?;
     router.ip(&format!("route replace {vip}/32 via {node}"))?;
@@ -336,8 +336,7 @@ fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
     let kept = pods(cluster, "20000 29999")?;
     ensure!(kept == only, "clients moved from {only:?} to {kept:?}");
     set_affinity(cluster, Some(SECONDS))?;
-    // What ends the affinity is silence, which a packet that looks whether it has ended would break.
-    // A trace is none.
+    // Affinity expires only while the client is silent, so a real packet would renew it. A trace does not.
     let mut turns = clients.iter().cycle();
     cluster.wait_for(Deadline::seconds(60), "the end of the affinity", || {
         let client = turns.next().context("there are clients")?;
@@ -378,8 +377,8 @@ fn set_affinity(cluster: &Cluster, seconds: Option<u64>) -> Result<()> {
 }
 
 fn agents_are_restarted(cluster: &mut Cluster) -> Result<()> {
-    // What is lost is sent again later than a busy machine may need for an answer, so that nothing
-    // is sent again that was not lost.
+    // Make the retransmission timeout longer than a busy machine's delays, so that only lost segments are sent
+    // again.
     let client = cluster.netns(Host::Client)?;
     let default = client.ip("route show default")?;
     client.ip(&format!("route change {} rto_min 2s", default.trim()))?;
@@ -482,7 +481,7 @@ fn scale(cluster: &Cluster, replicas: usize) -> Result<()> {
     wait_in_maps(cluster, replicas)
 }
 
-/// Waits until all nodes pick among so many backends of each port, and know of no other.
+/// Waits until all nodes have exactly `backends` backends for each port, and pick among all of them.
 fn wait_in_maps(cluster: &Cluster, backends: usize) -> Result<()> {
     wait_for_ports(cluster, |port| {
         port["backends"].as_array().map_or(0, Vec::len) == backends

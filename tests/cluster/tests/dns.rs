@@ -371,7 +371,7 @@ fn others_are_asked(cluster: &mut Cluster) -> Result<()> {
         &format!("@{SERVER} +ignore large.example.org"),
     )?;
     check_contains(&large.text, &["flags: qr tc"])?;
-    // 1232 bytes hold 73 of them: who never asks again over TCP has these.
+    // 1232 bytes hold 73 addresses. A client that does not retry over TCP gets those.
     ensure!(large.data.len() > 70, "{}", large.text);
     let large = dig(cluster, &pod, &format!("@{SERVER} large.example.org"))?;
     ensure!(large.data.len() == usize::from(LARGE), "{}", large.text);
@@ -452,7 +452,7 @@ fn check_without_control_plane(cluster: &mut Cluster, pod: &PodProcess, node: Ho
     let ask = format!("@{SERVER} later.names.svc.cluster.local");
     dig(cluster, pod, &ask)?.check("NOERROR", &["10.96.0.78"])?;
     dig(cluster, pod, &format!("@{SERVER} www.example.org"))?.check("NOERROR", &["192.0.2.80"])?;
-    // Both processes of the node die, and nobody can tell them anything when they are back.
+    // Both processes of the node die, and get no state from the control plane after they restart.
     let kept = cluster.layout().data(node).join("state/dns.bin");
     cluster.wait_for(Deadline::seconds(10), "names written down", || {
         let names = fs::read(&kept)?;
@@ -506,7 +506,7 @@ fn pod_and_node(cluster: &Cluster) -> Result<(PodProcess, Host)> {
 /// What `dig` printed.
 struct Answer {
     status: String,
-    /// The data of the answers, in order of their text; aliases as they came, before the rest.
+    /// The data of the answers: aliases first, in their original order, then the rest sorted by text.
     data: Vec<String>,
     text: String,
 }

@@ -1,4 +1,4 @@
-//! Pods that speak to pods: who is close by, and what an administrator sees of it.
+//! Traffic between pods: the preference for nearby backends, and what netctl shows of it.
 
 use std::collections::BTreeSet;
 
@@ -176,7 +176,7 @@ fn observe(cluster: &mut Cluster) -> Result<()> {
     let cluster = &*cluster;
     let (observed, report) = std::thread::scope(|scope| {
         let observed = scope.spawn(|| netctl(cluster, &arguments));
-        // For as long as somebody looks: when that begins is netctl's affair.
+        // The load lasts a while, because the test cannot tell when netctl starts to observe.
         let load = format!("{address}:8080 --requests 160 --per-second 20");
         let report = cluster.traffic_from_pod(&pod, &load);
         let observed = observed.join().expect("netctl's thread does not panic");

@@ -321,7 +321,7 @@ fn scale(cluster: &mut Cluster) -> Result<()> {
 
 fn config_maps(cluster: &mut Cluster) -> Result<()> {
     with_both(cluster, |_, kubectl| {
-        // JSON proper: the old client takes whatever begins with a brace for it.
+        // Use valid JSON: the old client parses anything that begins with a brace as JSON.
         let manifest = |colour: &str| {
             serde_json::json!({
                 "apiVersion": "v1",
@@ -479,7 +479,7 @@ fn delete(cluster: &mut Cluster) -> Result<()> {
     check_contains(&missing.stderr, &["namespaces \"hello\" not found"])
 }
 
-/// A file's namespace is deleted first, and all that is in it must still be found.
+/// The file's namespace is deleted first, and its objects must still be found afterwards.
 fn delete_many(cluster: &mut Cluster) -> Result<()> {
     let config_map = |number: u32| {
         format!(

@@ -1,6 +1,8 @@
-//! Who reaches whom, how, and as whom: pods of four VPCs on three nodes, two on one segment and one beyond a
-//! router, over both families, by TCP, UDP and ICMP, directly and by every kind of Service, to the outside and to
-//! nodes. Two of the VPCs have the same addresses; one of them has a peer.
+//! The matrix of reachability and source addresses. Pods of four VPCs run on three nodes: two on one segment, and
+//! one behind a router. Two VPCs have the same addresses, and one of these has a peer.
+//!
+//! The pods use TCP, UDP and ICMP over both families. They reach each other directly and through every kind of
+//! Service, and also the outside and the nodes.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -125,7 +127,7 @@ impl Pods {
     }
 }
 
-/// The pods, and what is not as it should be between them.
+/// The pods, and the failed expectations so far.
 struct World<'a> {
     cluster: &'a Cluster,
     pods: Pods,
@@ -152,8 +154,8 @@ impl<'a> World<'a> {
             .unwrap_or_else(|| panic!("{pod} has an address of each family"))
     }
 
-    /// Who answers, and as whom the one who asks is seen; `None` if nobody does. An echo is answered by an
-    /// address, and tells nothing of who asked.
+    /// The name of the replier, and the source address that it saw; `None` without a reply. An echo's reply gives
+    /// only an address, and no source.
     fn ask(
         &self,
         from: &Asker<'_>,
@@ -193,7 +195,7 @@ impl<'a> World<'a> {
         Ok(text("pod").zip(text("client")))
     }
 
-    /// Notes it where somebody else answers than one of `expected`, or sees somebody else.
+    /// Records a failure if the replier is not in `expected`, or saw another source address.
     fn expect(
         &mut self,
         from: &Asker<'_>,
@@ -236,7 +238,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// Takes the last node off the others' segment: it is reached by the router alone, which answers for both
+/// Moves the last node off the others' segment. It is then reached only through the router, which answers for both
 /// sides.
 fn part_segment(cluster: &Cluster) -> Result<()> {
     let (switch, router) = (cluster.netns(Host::Switch)?, cluster.netns(Host::Router)?);
@@ -368,7 +370,7 @@ fn set_up(cluster: &mut Cluster) -> Result<()> {
 
 fn pods(cluster: &mut Cluster) -> Result<()> {
     let mut world = World::look(cluster)?;
-    // Who asks, whose address, and who answers there.
+    // The client, the pod whose address it uses, and the expected replier.
     let cells: &[(&str, &str, &[&str])] = &[
         ("shop-a", "shop-b", &["shop-b"]),
         ("shop-a", "shop-c", &["shop-c"]),
@@ -382,7 +384,7 @@ fn pods(cluster: &mut Cluster) -> Result<()> {
         ("store-d", "shop-a", &["shop-a"]),
         // The bank has no peer.
         ("bank-c", "store-a", &[]),
-        // Nobody is the default VPC's neighbour.
+        // The default VPC has no peer.
         ("default-a", "store-a", &[]),
         ("store-a", "default-a", &[]),
     ];
@@ -394,7 +396,7 @@ fn pods(cluster: &mut Cluster) -> Result<()> {
                 world.expect(&Asker::Pod(from), to, how, expected, Some(seen))?;
             }
         }
-        // Of the shop's two pods on the first node the bank has only one's address.
+        // The shop has two pods on the first node. The bank has the address of only one of them.
         let shops = ["shop-a", "shop-b"].map(|pod| world.address(pod, is_v6));
         let banks = world.address("bank-a", is_v6);
         for to in shops.into_iter().filter(|shops| *shops != banks) {
@@ -477,7 +479,7 @@ fn outside(cluster: &mut Cluster) -> Result<()> {
     for is_v6 in [false, true] {
         for (from, node) in [("shop-a", 1), ("bank-d", 3), ("default-a", 1)] {
             let own = of_family(Host::Node(node), is_v6).context("an address")?;
-            // The default VPC's IPv6 addresses are everybody's to know.
+            // The default VPC's IPv6 addresses are not masqueraded.
             let is_masqueraded = from != "default-a" || !is_v6;
             let seen = if is_masqueraded {
                 own
@@ -499,7 +501,7 @@ fn outside(cluster: &mut Cluster) -> Result<()> {
     world.finish()
 }
 
-/// A node whose host keeps all others for somebody has 4,536 ports for each destination.
+/// If the host reserves all other ports, a node has 4,536 ports for each destination.
 fn exhausted(cluster: &mut Cluster) -> Result<()> {
     let pod = cluster.pod_process("shop-a", Deadline::seconds(10))?;
     let client = client_of(IpAddr::from([198, 18, 0, 1]));
@@ -512,7 +514,7 @@ fn exhausted(cluster: &mut Cluster) -> Result<()> {
     let kubectl = cluster.kubectl()?;
     // The agent looks at the setting now and then.
     cluster.wait_for(Deadline::seconds(60), "the event", || {
-        // A process may have a thousand sockets; what each has used is not free at once when it ends.
+        // A process may have a thousand sockets, and their ports stay taken for a while after it ends.
         for _ in 0..6 {
             let flood = format!("udp-flood {client}:9 --flows 900 --seconds 1");
             let status = cluster
@@ -531,7 +533,7 @@ fn exhausted(cluster: &mut Cluster) -> Result<()> {
     keep("").map(drop)
 }
 
-/// Whoever reached the shop's pods is denied it by whatever way, but for the store's and the client.
+/// The shop's pods now refuse every earlier client on every path, except the store's pods and the client host.
 fn denied(cluster: &mut Cluster) -> Result<()> {
     let client = client_of(IpAddr::from([198, 18, 0, 1]));
     let policy = format!(
@@ -564,7 +566,7 @@ fn denied(cluster: &mut Cluster) -> Result<()> {
         let bank = SocketAddr::from((world.address("bank-c", is_v6), 8080));
         world.expect(&Asker::Pod("bank-a"), bank, Tcp, &["bank-c"], None)?;
     }
-    // The client has leave in one family only.
+    // The client is allowed in one family only.
     for how in [Tcp, Udp] {
         let asker = Asker::Host(Host::Client);
         let at = |vip| SocketAddr::from((vip, 80));

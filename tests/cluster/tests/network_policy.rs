@@ -1,5 +1,5 @@
-//! NetworkPolicies and NodePolicies: who reaches whom, for every kind of rule, asked of real pods. The cases are
-//! those that Kubernetes' own suite of network policies tells apart.
+//! NetworkPolicies and NodePolicies: reachability between real pods for every kind of rule. The cases follow
+//! Kubernetes' own suite for network policies.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +75,7 @@ type Name = &'static str;
 
 const ALL: [Name; 6] = ["x/a", "x/b", "w/a", "w/b", "z/a", "z/b"];
 
-/// Who is there: processes and addresses.
+/// The pods' processes and addresses.
 struct World {
     pods: BTreeMap<Name, (PodProcess, String)>,
 }
@@ -164,7 +164,7 @@ fn create_pods(cluster: &mut Cluster) -> Result<()> {
     world.check(cluster, 8081, |_, _| true)
 }
 
-/// Policies, by their specs; and who reaches whom then, at which port.
+/// The specs of some policies, and the reachability that they allow at each port.
 struct Case {
     name: &'static str,
     /// In namespace `x`.
@@ -361,7 +361,7 @@ fn labels_change(cluster: &mut Cluster) -> Result<()> {
     })?;
     kubectl.ok("label namespace w friend-")?;
     kubectl.ok("label pod b -n x friend-")?;
-    // Whom it is about may change as well.
+    // The pods that a policy selects may change too.
     kubectl.ok("label pod a -n x pod=other --overwrite")?;
     world.check(cluster, 8080, |_, _| true)?;
     kubectl.ok("label pod a -n x pod=a --overwrite")?;

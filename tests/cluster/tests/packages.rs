@@ -1,5 +1,4 @@
-//! What `cargo xtask dist` packs, on a machine that has nothing else of the project: the guide's commands,
-//! as they are in docs/deploy.md.
+//! Installs the packages of `cargo xtask dist` on a clean machine, with the commands in docs/deploy.md.
 
 use std::{
     fs,
@@ -66,7 +65,7 @@ fn follow_the_guide() -> Result<()> {
     let listed = machine.run(status)?;
     ensure!(listed.contains("hello/hello"), "{listed}");
 
-    // An upgrade restarts what runs, and what it serves goes on.
+    // An upgrade restarts the running programs, and traffic continues.
     let started = "systemctl show --property=MainPID --value fairlead-agent fairlead-control";
     let before = machine.run(started)?;
     machine.run("dpkg --install ./*.deb")?;
@@ -84,13 +83,13 @@ fn follow_the_guide() -> Result<()> {
     Ok(())
 }
 
-/// A command of the guide, with the lines that go on from it.
+/// A command of the guide, with its continuation lines.
 fn command(begin: &str) -> String {
     let from = GUIDE.find(&format!("\n{begin}"));
     let from = from.unwrap_or_else(|| panic!("docs/deploy.md has no command {begin:?}"));
     let mut command = String::new();
     for line in GUIDE[from + 1..].lines() {
-        // What stands behind it is for people.
+        // Remove a trailing comment.
         let line = line.split(" #").next().unwrap_or_default().trim_end();
         command.push_str(line.trim_end_matches('\\'));
         if !line.ends_with('\\') {
@@ -142,7 +141,8 @@ fn connect(machine: &Machine) -> Result<NetNs> {
     Ok(router)
 }
 
-/// A client outside is answered at the service's address, and seen by its own.
+/// Checks that an outside client is answered at the service's address, and that the pod sees the client's own
+/// address.
 fn check_answer(router: &NetNs, deadline: Deadline) -> Result<()> {
     let curl = command("curl http://203.0.113.1/");
     deadline.wait_for("the example answers", || {

@@ -279,7 +279,7 @@ fn number(service: &Value, pointer: &str) -> Result<u16> {
         .with_context(|| format!("{pointer} is missing in {service}"))
 }
 
-/// The example as it is in its manifest, whatever a step before left of it.
+/// Restores the example to its manifest, whatever earlier steps changed.
 fn reset(cluster: &Cluster) -> Result<()> {
     cluster.apply_hello(&Progress::quiet())?;
     patch(

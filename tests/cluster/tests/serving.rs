@@ -148,7 +148,7 @@ fn pods_reach_outside(cluster: &mut Cluster) -> Result<()> {
             let connected = client.run(|| std::net::TcpStream::connect((CLIENT, 8080)))?;
             Ok(connected.ok().map(drop))
         })?;
-        // The first has more connections than there are ports that are given first.
+        // The first pod opens more connections than there are preferred ports.
         for (pod, requests) in pods(cluster)?.into_iter().zip([10_000, 20, 20]) {
             let process = cluster.pod_process(&pod.name, Deadline::seconds(10))?;
             let arguments = format!("{CLIENT}:8080 --requests {requests} --clients 8");
@@ -358,7 +358,7 @@ struct Pod {
     node: String,
 }
 
-/// The pods of the example that are not on their way out.
+/// The pods of the example that are not terminating.
 fn pods(cluster: &Cluster) -> Result<Vec<Pod>> {
     let list = cluster
         .kubectl()?

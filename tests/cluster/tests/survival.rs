@@ -1,5 +1,5 @@
-//! Connections that are kept through everything that happens to agents, backends and nodes: how many
-//! were reset, closed or left without an answer.
+//! Keeps connections open while agents, backends and nodes change or die. Counts those that were reset, closed or
+//! left without a reply.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -137,7 +137,7 @@ fn backend_is_taken_out(cluster: &mut Cluster) -> Result<()> {
     check_lives(&report, |_| true)
 }
 
-/// Stays the last step: the pods it leaves take their time to end.
+/// This must be the last step, because its pods take a long time to end.
 fn pod_leaves(cluster: &mut Cluster) -> Result<()> {
     const DRAIN: Duration = Duration::from_secs(8);
     let kubectl = cluster.kubectl()?;
@@ -169,7 +169,7 @@ fn pod_leaves(cluster: &mut Cluster) -> Result<()> {
     let asked = begun.elapsed();
     kubectl.ok(&format!("delete pod {pod} -n hello --wait=false"))?;
     wait_for_state(cluster, pod, &["draining", "drained"])?;
-    // The one that takes its place is there, and so nothing new is for it.
+    // The replacement is published, so the old pod gets no new connections.
     cluster.wait_published("hello", "hello", &Progress::quiet())?;
     check_gets_no_new_connection(cluster, pod)?;
     wait_for_state(cluster, pod, &["drained"])?;
@@ -228,8 +228,8 @@ fn wait_for_state(cluster: &Cluster, pod: &str, states: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until new connections are answered again, every one of them. Kept ones send and are answered
-/// meanwhile. Those that a dead node's pods would have to answer fail, and are not what is tested.
+/// Waits until every new connection is answered again. Kept connections exchange data meanwhile. New connections to
+/// a dead node's pods may fail until then, which is not under test.
 fn settle(cluster: &Cluster) -> Result<()> {
     let vip = hello_vip(cluster)?;
     let load = format!("{vip}:80 --requests 90 --per-second 90 --clients 30 --timeout 1");
@@ -267,7 +267,7 @@ fn scale(cluster: &Cluster, replicas: u64) -> Result<()> {
     wait_for_backends(cluster, replicas)
 }
 
-/// Waits until so many backends get new connections by all nodes' maps.
+/// Waits until `count` backends get new connections in all nodes' maps.
 fn wait_for_backends(cluster: &Cluster, count: u64) -> Result<()> {
     let vip = hello_vip(cluster)?;
     cluster.wait_for(Deadline::seconds(60), "all nodes' maps", || {

@@ -106,11 +106,11 @@ fn any_member_killed(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// How long a member is cut off. TCP repeats what was lost after 12.6 s, and then after 25.4 s.
+/// How long a member is cut off. TCP retransmits after 12.6 s, and again after 25.4 s.
 const PARTITION: Duration = Duration::from_secs(14);
-/// How long no write may be accepted when a leader dies.
+/// The longest time without an accepted write after a leader dies.
 const FAILOVER_MAX: Duration = Duration::from_secs(4);
-/// Warnings of a member in the time that another is cut off.
+/// The most warnings that a member may log while another is cut off.
 const WARNINGS_MAX: usize = 10;
 
 /// Connections that the partition cut must not stall the election after it.
@@ -177,7 +177,7 @@ fn leader_dies_after_partition(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Packets of `from` are lost when they arrive at `host`, so that who sends them notices nothing.
+/// Drops the packets of `from` when they arrive at `host`, so the sender gets no error.
 fn lose_packets(cluster: &Cluster, host: Host, from: Host) -> Result<()> {
     let from = address(from).context("a member has an address")?;
     let rules = format!(

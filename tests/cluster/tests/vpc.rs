@@ -1,4 +1,4 @@
-//! Networks as who makes them sees them: what there is, what is refused and why, who has which part.
+//! Networks as their users see them: the objects, the refusals with their reasons, and each node's blocks.
 
 use std::fs;
 
@@ -138,7 +138,7 @@ fn names(cluster: &mut Cluster) -> Result<()> {
         "KUBERNETES_SERVICE_PORT=443\n",
     ];
     check_contains(&environment, &api)?;
-    // The node, and who is in its network, are in the default VPC.
+    // The node, and the pods in its network namespace, are in the default VPC.
     let from_node = || {
         let launch = cluster.launch(Host::Node(1), "dig")?;
         Ok(launch.arguments(["@198.18.0.101", "-p6453"]))
@@ -282,7 +282,7 @@ fn full_subnet(cluster: &mut Cluster) -> Result<()> {
     let events = "get events -n small --field-selector reason=FailedScheduling";
     let said = "2 node(s) had no free address of the pod's subnet";
     shows(cluster, events, said)?;
-    // Who is told to run on a node all the same is told there.
+    // A pod that is bound to a node anyway gets the error from that node.
     let bound = "{apiVersion: v1, kind: Pod, metadata: {name: bound, namespace: small}, spec: {nodeName: \
                  node-1, containers: [{name: c, image: 'fairlead/hello:0.1'}]}}";
     let outcome = kubectl.run_with("apply -f -", bound)?;
@@ -389,7 +389,7 @@ fn by_a_pod(cluster: &mut Cluster) -> Result<()> {
     };
     is_answered("the office to answer", "192.168.7.1:8080")?;
 
-    // A firewall, for instance, passes on what others send, and that leaves as if nothing led by it.
+    // A firewall pod forwards the packets of others. The route through it does not apply to what it forwards.
     in_vpn("sysctl", "-qw net.ipv4.ip_forward=0")?;
     made(&kubectl, "VpcRoute", "all", &by_vpn("0.0.0.0/0"))?;
     let outside = format!("{CLIENT}:8088");
@@ -417,7 +417,7 @@ fn default_way_out(cluster: &mut Cluster) -> Result<()> {
     );
     let node = kubectl.ok(&node)?;
     let process = cluster.pod_process(&pods[0], Deadline::seconds(10))?;
-    // As whom the client sees the pod; nobody where nothing leads out.
+    // The source address that the client sees; `None` if there is no route out.
     let seen_as = |expected: Option<&str>| {
         let what = format!("the client to see {expected:?}");
         cluster.wait_for(Deadline::seconds(20), &what, || {
@@ -444,7 +444,7 @@ fn default_way_out(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Whether a pod is told a Service's address by its node.
+/// Checks that the node's DNS gives a pod a Service's address.
 fn resolves(cluster: &Cluster, pod: &str) -> Result<()> {
     let process = cluster.pod_process(pod, Deadline::seconds(10))?;
     let what = format!("{pod} to be told a name");

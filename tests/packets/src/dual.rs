@@ -1,4 +1,4 @@
-//! Frames of either family, by the addresses they are made from.
+//! Builds and reads frames of either family. The addresses select the family.
 
 use std::net::SocketAddr;
 
@@ -38,7 +38,7 @@ pub fn tcp(from: SocketAddr, to: SocketAddr, flags: u8, payload: &[u8]) -> Vec<u
     }
 }
 
-/// The same without data, whose header has these options, whole words of them.
+/// A TCP packet with these options and no data. The options fill whole 32-bit words.
 pub fn tcp_with_options(from: SocketAddr, to: SocketAddr, flags: u8, options: &[u8]) -> Vec<u8> {
     match (from, to) {
         (SocketAddr::V4(from), SocketAddr::V4(to)) => {
@@ -68,7 +68,7 @@ pub fn udp(from: SocketAddr, to: SocketAddr, payload: &[u8]) -> Vec<u8> {
     }
 }
 
-/// An ICMP error about the packet in `about`. The ports of its ends mean nothing.
+/// An ICMP error about the packet in `about`. The ports of `from` and `to` are ignored.
 pub fn error(kind: Kind, from: SocketAddr, to: SocketAddr, about: &[u8]) -> Vec<u8> {
     match (from, to) {
         (SocketAddr::V4(from), SocketAddr::V4(to)) => {
@@ -97,7 +97,7 @@ fn is_v4(frame: &[u8]) -> bool {
     frame[12..14] == [0x08, 0]
 }
 
-/// Who a packet is from and for, with its ports.
+/// A packet's source and destination, with ports.
 pub fn ends(frame: &[u8]) -> (SocketAddr, SocketAddr) {
     if is_v4(frame) {
         let (from, to) = frame::ends(frame);
@@ -108,7 +108,7 @@ pub fn ends(frame: &[u8]) -> (SocketAddr, SocketAddr) {
     }
 }
 
-/// Who the packet is from and for that an ICMP error quotes.
+/// The source and destination of the packet that an ICMP error quotes.
 pub fn quoted_ends(frame: &[u8]) -> (SocketAddr, SocketAddr) {
     if is_v4(frame) {
         let quoted = &frame[42..62];
@@ -121,12 +121,12 @@ pub fn quoted_ends(frame: &[u8]) -> (SocketAddr, SocketAddr) {
     }
 }
 
-/// How many hops a packet may still go.
+/// A packet's TTL or hop limit.
 pub fn hops(frame: &[u8]) -> u8 {
     frame[NETWORK + if is_v4(frame) { 8 } else { 7 }]
 }
 
-/// Lets a packet go so many hops.
+/// Sets a packet's TTL or hop limit.
 pub fn set_hops(frame: &mut [u8], hops: u8) {
     if is_v4(frame) {
         frame[NETWORK + 8] = hops;
@@ -136,7 +136,7 @@ pub fn set_hops(frame: &mut [u8], hops: u8) {
     }
 }
 
-/// Panics unless every checksum of the frame is right; those that may be absent may be.
+/// Panics unless every checksum of the frame is right. Optional checksums may be absent.
 pub fn assert_checksums(frame: &[u8]) {
     if is_v4(frame) {
         frame::assert_checksums(frame);

@@ -1,4 +1,4 @@
-//! Packets taken apart into fragments, and put together again.
+//! Fragments packets, and reassembles them.
 
 use fairlead_dataplane_common::{checksum, protocol};
 
@@ -12,7 +12,7 @@ pub fn split(whole: &[u8], identification: u16) -> Vec<Vec<u8>> {
     split_at(PART, whole, identification)
 }
 
-/// The same with so many bytes of payload in all fragments but the last, eight or a multiple of it.
+/// Like [`split`], with `size` bytes of payload in every fragment but the last. `size` is a multiple of eight.
 pub fn split_at(size: usize, whole: &[u8], identification: u16) -> Vec<Vec<u8>> {
     let payload = &whole[NETWORK + 20..];
     let parts = payload.chunks(size).enumerate();

@@ -1,4 +1,4 @@
-//! Frames made from what they say, and taken apart again.
+//! Builds and reads IPv4 frames.
 
 use std::net::Ipv4Addr;
 
@@ -6,7 +6,7 @@ use fairlead_dataplane_common::{checksum, protocol};
 
 use crate::transport;
 
-/// The address of whoever is at the other end of the uplink.
+/// The MAC address of the router at the other end of the uplink.
 pub const ROUTER_MAC: [u8; 6] = [0x02, 0, 0, 0, 0, 0x01];
 /// The uplink's own address.
 pub const OWN_MAC: [u8; 6] = [0x02, 0, 0, 0, 0, 0x65];
@@ -40,7 +40,7 @@ pub fn tcp(source: Peer, destination: Peer, flags: u8, payload: &[u8]) -> Vec<u8
     carrying(source.0, destination.0, protocol::TCP, segment)
 }
 
-/// A TCP packet without data whose header has these options, whole words of them.
+/// A TCP packet with these options and no data. The options fill whole 32-bit words.
 pub fn tcp_with_options(source: Peer, destination: Peer, flags: u8, options: &[u8]) -> Vec<u8> {
     let segment = transport::tcp((source.1, destination.1), flags, options, &[]);
     carrying(source.0, destination.0, protocol::TCP, segment)
@@ -74,7 +74,7 @@ pub fn icmp_error(
     carrying(source, destination, protocol::ICMP, message)
 }
 
-/// An ARP packet (RFC 826) of this operation: who has `target`, asks `sender` at `mac`.
+/// An ARP packet (RFC 826) with this operation, from `sender` at `mac`, about `target`.
 pub fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let mut frame = vec![0xff; 6];
     frame.extend(mac);
@@ -120,14 +120,14 @@ pub fn vxlan(
     )
 }
 
-/// Makes the IPv4 header's checksum right after a test has changed the header.
+/// Recomputes the IPv4 header's checksum after a test has changed the header.
 pub fn mend_ip(frame: &mut [u8]) {
     frame[NETWORK + 10..NETWORK + 12].fill(0);
     let check = !checksum::sum(&frame[NETWORK..TRANSPORT]);
     frame[NETWORK + 10..NETWORK + 12].copy_from_slice(&check.to_ne_bytes());
 }
 
-/// Who a packet is from and for, with its ports.
+/// A packet's source and destination, with ports.
 pub fn ends(frame: &[u8]) -> (Peer, Peer) {
     let address = |at: usize| Ipv4Addr::new(frame[at], frame[at + 1], frame[at + 2], frame[at + 3]);
     let port = |at: usize| u16::from_be_bytes([frame[at], frame[at + 1]]);

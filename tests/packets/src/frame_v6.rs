@@ -24,7 +24,7 @@ pub fn tcp(source: Peer, destination: Peer, flags: u8, payload: &[u8]) -> Vec<u8
     carrying(source.0, destination.0, protocol::TCP, segment)
 }
 
-/// A TCP packet without data whose header has these options, whole words of them.
+/// A TCP packet with these options and no data. The options fill whole 32-bit words.
 pub fn tcp_with_options(source: Peer, destination: Peer, flags: u8, options: &[u8]) -> Vec<u8> {
     let segment = transport::tcp((source.1, destination.1), flags, options, &[]);
     carrying(source.0, destination.0, protocol::TCP, segment)
@@ -80,7 +80,7 @@ pub fn vxlan(
     )
 }
 
-/// Who a packet is from and for, with its ports.
+/// A packet's source and destination, with ports.
 pub fn ends(frame: &[u8]) -> (Peer, Peer) {
     let address = |at: usize| {
         let bytes: [u8; 16] = frame[at..at + 16].try_into().expect("sixteen bytes");

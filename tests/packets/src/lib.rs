@@ -1,8 +1,7 @@
-//! Packets through the real, loaded programs, by `BPF_PROG_TEST_RUN`: a [`World`] fills the maps of
-//! a node by hand, [`frame`] makes packets and takes them apart, and the tables of cases in `tests/`
-//! say what comes out.
+//! Runs packets through the real, loaded programs with `BPF_PROG_TEST_RUN`. A [`World`] fills a node's maps
+//! directly, [`frame`] builds and reads packets, and the tables in `tests/` list the expected results.
 //!
-//! Needs root and the built object; see [`World::open`] for what happens without.
+//! The tests need root and the built object. Without them, see [`World::open`].
 
 mod context;
 pub mod dual;

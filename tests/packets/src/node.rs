@@ -1,4 +1,4 @@
-//! A node that a test process becomes: for programs at their hooks. A process can be one only.
+//! Turns the test process into a node, to test programs at their hooks. One process can be only one node.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Enters a namespace and a cgroup of its own; nothing, after printing why, without root.
+    /// Enters a new namespace and cgroup. Without root, prints the reason and returns `None`.
     pub fn new() -> Option<Self> {
         if is_root_missing() {
             return None;

@@ -1,4 +1,4 @@
-//! What a [`World`]'s uplink is, and what is said on its segment.
+//! Configures a [`World`]'s uplink and the hosts on its segment.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,11 +11,11 @@ use fairlead_dataplane_common::{
 use crate::frame::OWN_MAC;
 use crate::{NODE_1, NODE_1_V6, World};
 
-/// The loopback, which `BPF_PROG_TEST_RUN` pretends frames came in by.
+/// The loopback, which `BPF_PROG_TEST_RUN` reports as the ingress interface.
 const UPLINK: u32 = 1;
 
 impl World {
-    /// Tells the programs of the uplink, which takes packets of `mtu` bytes.
+    /// Writes the uplink's entry, with an MTU of `mtu` bytes.
     pub fn set_uplink(&mut self, mtu: u32) {
         let entry = UplinkEntry {
             mac: OWN_MAC,
@@ -28,15 +28,14 @@ impl World {
             .expect("write the uplink");
     }
 
-    /// Gives the node an IPv6 address beside its own.
+    /// Gives the node an IPv6 address in addition to its IPv4 address.
     pub fn add_node_v6(&mut self) {
         let mut config = self.tables.config.get(&0, 0).expect("read config");
         config.other_address = NODE_1_V6.into();
         self.tables.config.set(0, config, 0).expect("write config");
     }
 
-    /// Says that there are other uplinks than the one that the node or server in `slot` is reached by,
-    /// which has the index `ifindex`.
+    /// Routes the node or server in `slot` through the interface `ifindex`, as on a node with several uplinks.
     pub fn set_interface(&mut self, slot: u32, ifindex: u32) {
         let mut node: NodeEntry = self.tables.nodes.get(slot).expect("read the node");
         node.ifindex = ifindex;
@@ -46,8 +45,8 @@ impl World {
             .expect("write the node");
     }
 
-    /// Puts a real server outside the cluster into node slot and backend slot `slot`, its backend id
-    /// being 100 higher; `mac` is its own, or nothing while it is not known.
+    /// Adds a real server in node slot and backend slot `slot`, with the backend id `slot` + 100. `mac` is the
+    /// server's address, or `None` while it is unresolved.
     pub fn add_server(&mut self, slot: u32, server: SocketAddr, mac: Option<[u8; 6]>) {
         let address = Address::from(server.ip());
         let mut node = NodeEntry::new(slot, address, NODE_1.into(), UPLINK, 1500, mac);
@@ -68,12 +67,12 @@ impl World {
             .expect("write the backend");
     }
 
-    /// Adds to the flags of the service in `slot`.
+    /// Sets flags of the service in `slot`.
     pub fn set_flags(&mut self, slot: u32, flags: u32) {
         self.change_flags(slot, |held| held | flags);
     }
 
-    /// Takes from the flags of the service in `slot`.
+    /// Clears flags of the service in `slot`.
     pub fn clear_flags(&mut self, slot: u32, flags: u32) {
         self.change_flags(slot, |held| held & !flags);
     }
@@ -88,7 +87,7 @@ impl World {
             .expect("write the service");
     }
 
-    /// Makes this node the one that announces `vip`, of which the world has an entry.
+    /// Makes this node announce `vip`, which must already have an entry.
     pub fn announce(&mut self, vip: IpAddr) {
         let key = FrontendKey::of_address(0, vip.into());
         for bucket in key.buckets() {
@@ -106,7 +105,7 @@ impl World {
         }
     }
 
-    /// Who else was seen to announce `vip`.
+    /// The other host that was seen to announce `vip`.
     pub fn conflict(&self, vip: IpAddr) -> Option<ConflictEntry> {
         self.tables.conflicts.get(&Address::from(vip), 0).ok()
     }

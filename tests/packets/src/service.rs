@@ -20,11 +20,11 @@ pub struct Service<'a> {
     pub protocol: u8,
     /// Its port at the VIPs.
     pub port: u16,
-    /// Elements of its table: backend slots, and states in the bits above.
+    /// The elements of its table: a backend slot each, with the slot's state in the upper bits.
     pub table: &'a [u32],
-    /// Elements of the list behind the table, of this node's own backends.
+    /// The elements of its local list.
     pub local: &'a [u32],
-    /// Backend slots of the table as it was.
+    /// The backend slots of its base table.
     pub base: &'a [u32],
     /// Backend slots of the former owners of each slot, [`FORMERS_PER_SLOT`] of each.
     pub formers: &'a [u32],
@@ -49,8 +49,8 @@ impl World {
         slot
     }
 
-    /// Makes a prefix a VIP, at which the service in `slot` answers at this port of `protocol`. `bits`
-    /// of `network` count, of 128.
+    /// Makes a prefix a VIP of the service in `slot`, at this port and protocol. `bits` is the length of `network`,
+    /// out of 128.
     pub fn add_prefix(
         &mut self,
         network: IpAddr,
@@ -86,8 +86,7 @@ impl World {
         self.add_frontend(key.at_prefix(&prefix), slot, FRONTEND_EXTERNAL);
     }
 
-    /// Makes the service in `slot` another one, as the agent does: the tables are written beside the
-    /// old ones first.
+    /// Replaces the service in `slot`. Like the agent, it first writes the new tables beside the old ones.
     pub fn change(&mut self, slot: u32, service: &Service<'_>) {
         let offset = self.lut_used;
         let (table, local) = (service.table, service.local);
@@ -113,7 +112,7 @@ impl World {
             .expect("write the service");
     }
 
-    /// Puts a backend into `slot`, with the slot and 100 as its id, on the node in slot `node`.
+    /// Puts a backend with the id `slot` + 100 into `slot`, on the node in slot `node`.
     pub fn add_backend(&mut self, slot: u32, node: u32) {
         let address = Ipv4Addr::new(10, 244, node as u8 + 1, slot as u8);
         self.set_backend(
@@ -134,8 +133,8 @@ impl World {
             .expect("write its id");
     }
 
-    /// Lets the addresses of a range use the service with this id, or encapsulate for VIPs if it is
-    /// [`SourceRangeKey::TUNNELS`]. `bits` of `network` count, of 128.
+    /// Allows a source range for the service with this id. With [`SourceRangeKey::TUNNELS`] as the id, the range may
+    /// send tunnelled packets to VIPs. `bits` is the length of `network`, out of 128.
     pub fn allow_source(&mut self, service: u32, network: Address, bits: u32) {
         let range = SourceRangeKey {
             service_be: service.to_be(),
@@ -172,7 +171,7 @@ impl World {
         self.set_backend(slot, BackendEntry { flags, ..backend });
     }
 
-    /// What is noted of a flow.
+    /// The flow entry of `flow`.
     pub fn flow(&self, flow: &FlowKey) -> Option<TrackEntry> {
         let entry = self.tables.flows.get(key_of(flow));
         entry
@@ -180,7 +179,7 @@ impl World {
             .filter(|entry| entry.flow == *flow)
     }
 
-    /// Notes another flow, which a backend in `slot` has, as if it had the same hash as `flow`.
+    /// Simulates a hash collision: stores another flow, with the backend in `slot`, under the key of `flow`.
     pub fn track_another(&mut self, flow: &FlowKey, slot: u32) {
         let entry = TrackEntry {
             backend: self.backend(slot).id,
@@ -207,16 +206,16 @@ impl World {
         others
     }
 
-    /// Forgets what is noted of a flow, or [of another](Self::track_another) with its hash.
+    /// Removes the entry of `flow`, or of [another flow](Self::track_another) with its hash.
     ///
     /// # Panics
-    /// If nothing is.
+    /// There is no such entry.
     pub fn forget(&mut self, flow: &FlowKey) {
         let removed = self.tables.flows.remove_if(key_of(flow), |_| true);
         assert!(removed.expect("remove a flow entry"), "it was tracked");
     }
 
-    /// How many flows are noted.
+    /// The number of flow entries.
     pub fn flows(&self) -> usize {
         self.tables
             .flows
@@ -225,8 +224,8 @@ impl World {
             .len()
     }
 
-    /// Limits how many flows are noted: in a moment, and as the percentage of what others leave that one
-    /// service may have. 0: no limit.
+    /// Sets the limits on new flow entries: the rate per window, and a service's percentage of the space that the
+    /// others leave free. 0 means no limit.
     pub fn limit_tracking(&mut self, per_window: u32, share_percent: u8) {
         let config = self.tables.config.get(&0, 0).expect("read config");
         let config = Config {
@@ -237,7 +236,7 @@ impl World {
         self.tables.config.set(0, config, 0).expect("write config");
     }
 
-    /// What is counted of the notes of the service in `slot`.
+    /// The counters of flow entries for the service in `slot`.
     pub fn flow_count(&self, slot: u32) -> FlowCount {
         let index = FlowCount::of_service(slot);
         self.tables
@@ -246,7 +245,7 @@ impl World {
             .expect("read the flow counts")
     }
 
-    /// How many flows of the service in `slot` are counted as noted.
+    /// The counted number of flow entries of the service in `slot`.
     pub fn tracked(&self, slot: u32) -> u32 {
         self.flow_count(slot).flows
     }
@@ -264,8 +263,8 @@ impl World {
         }
     }
 
-    /// The last packet of the service in a slot that was dropped for `reason`; of `None`, the last
-    /// whose service was not known.
+    /// The last packet that was dropped for `reason`, of the service in this slot. `None` selects packets whose
+    /// service was not known.
     pub fn sample(&self, service: Option<u32>, reason: DropReason) -> Option<DropSample> {
         let key = DropSampleKey {
             service: service.map_or(0, |slot| slot + 1),

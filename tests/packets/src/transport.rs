@@ -1,4 +1,4 @@
-//! What IP carries, the same in both families: TCP, UDP, and what VXLAN puts around a frame.
+//! Builds TCP, UDP and VXLAN headers, which are the same in both families.
 
 use std::net::IpAddr;
 
@@ -40,7 +40,7 @@ pub(crate) fn vxlan(vni: u32, inner_destination: [u8; 6], inner: &[u8]) -> Vec<u
     payload
 }
 
-/// Puts the checksum of `segment`, between these addresses, where its protocol has it.
+/// Computes the checksum of `segment` between these addresses, and writes it into the header.
 pub(crate) fn fill_checksum(ends: [IpAddr; 2], protocol: u8, segment: &mut [u8]) {
     let at = match protocol {
         protocol::TCP => 16,
@@ -51,8 +51,8 @@ pub(crate) fn fill_checksum(ends: [IpAddr; 2], protocol: u8, segment: &mut [u8])
     segment[at..at + 2].copy_from_slice(&check.to_ne_bytes());
 }
 
-/// Panics unless the checksum of `segment`, between these addresses, is right; that of UDP may be
-/// absent, over IPv6 in tunnels only (RFC 6935).
+/// Panics unless the checksum of `segment` between these addresses is right. UDP may omit it; over IPv6, only in
+/// tunnels (RFC 6935).
 pub(crate) fn assert_checksum(ends: [IpAddr; 2], protocol: u8, segment: &[u8]) {
     if protocol == protocol::UDP && segment[6..8] == [0, 0] {
         return;
@@ -61,8 +61,8 @@ pub(crate) fn assert_checksum(ends: [IpAddr; 2], protocol: u8, segment: &[u8]) {
     assert_eq!(sum, 0xffff, "checksum of protocol {protocol}");
 }
 
-/// What the checksum of a segment covers: a pseudo header (RFC 8200 §8.1) and itself; of ICMP itself
-/// alone. The sum of IPv4's pseudo header (RFC 9293 §3.1) is that of the same fields in this order.
+/// The bytes that a segment's checksum covers: a pseudo header (RFC 8200 §8.1) and the segment. ICMP for IPv4 has no
+/// pseudo header. IPv4's pseudo header (RFC 9293 §3.1) has the same sum in this order of fields.
 fn covered(ends: [IpAddr; 2], protocol: u8, segment: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(40 + segment.len());
     if protocol != protocol::ICMP {

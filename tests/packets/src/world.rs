@@ -40,7 +40,7 @@ pub const POD_1_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x10, 0x244, 1, 0, 0, 0, 0x
 pub const POD_2_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x10, 0x244, 2, 0, 0, 0, 0x10);
 /// The address of [`POD_3`]'s pod in IPv6.
 const POD_3_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x10, 0x244, 3, 0, 0, 0, 0x10);
-/// The node's address in IPv6, once it has been given it: see [`World::add_node_v6`].
+/// The node's IPv6 address, after [`World::add_node_v6`].
 pub const NODE_1_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x65);
 /// The VIP of all services in IPv6.
 pub const VIP_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x100, 0, 0, 0, 0, 1);
@@ -51,7 +51,7 @@ pub const CLIENT_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x10
 pub const NODE_2_MAC: [u8; 6] = [0x02, 0, 0, 0, 0, 0x66];
 /// The pod's own interface.
 const POD_1_MAC: [u8; 6] = [0x02, 0, 0, 0, 1, 0x0a];
-/// The loopback, which `BPF_PROG_TEST_RUN` pretends skbs came in by, plays the pod's veth.
+/// The loopback stands in for the pod's veth, because `BPF_PROG_TEST_RUN` reports it as the ingress interface.
 const VETH: u32 = 1;
 const MTU: u32 = crate::frame::NODE_MTU as u32;
 pub(crate) const SEED: [u64; 2] = [0x5eed_5eed_5eed_5eed, 0x0bad_cafe_0bad_cafe];
@@ -59,13 +59,14 @@ pub(crate) const SEED: [u64; 2] = [0x5eed_5eed_5eed_5eed, 0x0bad_cafe_0bad_cafe]
 /// What a program did with a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Given up to the stack: `XDP_PASS`, `TC_ACT_OK`.
+    /// Passed to the stack: `XDP_PASS`, `TC_ACT_OK`.
     Pass,
-    /// Sent out by where it came in: `XDP_TX`.
+    /// Sent out through the ingress interface: `XDP_TX`.
     Transmit,
     /// Given to another interface: `TC_ACT_REDIRECT`.
     Redirect,
-    /// Taken in by the program itself, an answer to a probe: `XDP_DROP` that is no loss, `TC_ACT_STOLEN`.
+    /// Consumed by the program, as the reply to a probe is: an `XDP_DROP` that counts as no drop, or
+    /// `TC_ACT_STOLEN`.
     TakenIn,
     /// Dropped, for the one reason whose counter moved.
     Drop(DropReason),
@@ -94,8 +95,8 @@ pub struct World {
     pub(crate) services_used: u32,
 }
 
-/// Says so and returns true if the test cannot run for want of root; panics in CI, where a skipped
-/// test would look like a passed one.
+/// Returns true, and prints the reason, if the test lacks root. In CI it panics instead, because a skipped test
+/// would look like a passed one.
 pub fn is_root_missing() -> bool {
     // The owner of /proc/self is this process's effective user.
     let is_root = std::fs::metadata("/proc/self")
@@ -123,7 +124,7 @@ pub fn stay_on_one_cpu() {
 }
 
 impl World {
-    /// Loads the embedded programs, or nothing (after saying so) if the test has to be skipped.
+    /// Loads the embedded programs. If the test must be skipped, prints the reason and returns `None`.
     pub fn open() -> Option<Self> {
         Self::with_flow_capacity(CAPACITIES.flows)
     }
@@ -167,8 +168,7 @@ impl World {
         self.run_in(None, program, frame)
     }
 
-    /// The same in a context that is not the kernel's usual one: the bytes of a `struct xdp_md` or
-    /// `struct __sk_buff` of linux/bpf.h.
+    /// Like [`Self::run`], in a given context: the bytes of a `struct xdp_md` or `struct __sk_buff` of linux/bpf.h.
     pub(crate) fn run_in(
         &mut self,
         context: Option<&[u8]>,
@@ -234,7 +234,7 @@ impl World {
         }
     }
 
-    /// Runs a program for skbs on a packet, and asks for nothing but that it runs: for floods.
+    /// Runs a TC program on a packet and ignores the result. Floods use this.
     pub fn run_blindly(&mut self, program: &'static str, frame: &[u8]) {
         let program = self.programs.get_mut(program);
         let Ok(Program::SchedClassifier(program)) = program else {
@@ -247,8 +247,8 @@ impl World {
         program.test_run(options).expect("the program runs");
     }
 
-    /// Runs a program for skbs on a packet: what it returned, and the packet. For so many that nobody can look at
-    /// counters in between.
+    /// Runs a TC program on a packet, and returns its raw verdict and the packet. It reads no counters, so it suits
+    /// many packets.
     pub fn run_quickly(&mut self, program: &'static str, frame: &[u8]) -> (u32, Vec<u8>) {
         let program = self.programs.get_mut(program);
         let Ok(Program::SchedClassifier(program)) = program else {
@@ -284,7 +284,7 @@ impl World {
             .collect()
     }
 
-    /// What the backend in `slot` was sent on all CPUs.
+    /// The traffic sent to the backend in `slot`, summed over all CPUs.
     pub fn backend_stats(&self, slot: u32) -> BackendStats {
         let counts = self
             .tables
@@ -296,7 +296,7 @@ impl World {
             .fold(BackendStats::default(), BackendStats::plus)
     }
 
-    /// What was refused of the service in `slot` on all CPUs.
+    /// The refused traffic of the service in `slot`, summed over all CPUs.
     pub fn service_stats(&self, slot: u32) -> ServiceStats {
         let counts = self
             .tables
@@ -327,7 +327,7 @@ impl World {
         slot
     }
 
-    /// The same without a frontend: nobody meets it yet.
+    /// Adds a service without a frontend, so no packet reaches it yet.
     pub fn add_hidden(&mut self, backends: &[u32]) -> u32 {
         const TABLE: u32 = 251;
         let slot = self.services_used;
@@ -357,8 +357,7 @@ impl World {
         slot
     }
 
-    /// Lets the service in `slot` pass frames on as they are, with a second table that names
-    /// `local` in turn.
+    /// Allows dr for the service in `slot`, with a local list that names `local` in turn.
     pub fn allow_dr(&mut self, slot: u32, local: &[u32]) {
         const TABLE: u32 = 101;
         let index = ServiceEntry::index(0, slot);
@@ -397,7 +396,7 @@ impl World {
             .expect("write the node");
     }
 
-    /// Adds a frontend where there is room: tests have too few for anything to move.
+    /// Adds a frontend in a free place. Tests have so few frontends that no entry has to move.
     pub fn add_frontend(&mut self, key: FrontendKey, service: u32, flags: u32) {
         for bucket in key.buckets() {
             let index = FrontendKey::index(0, bucket);

@@ -45,7 +45,7 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
         let entry = world.tables.affinity.get(&key, 0).expect("it is recorded");
         assert_eq!((entry.backend, entry.backend_slot), (100 + first, first));
 
-        // The table names another for all now: what was noted goes before it.
+        // The table now names another backend for all clients, but the affinity entry wins.
         let other = if first == 20 { 21 } else { 20 };
         let changed = Service {
             table: &[other],
@@ -83,7 +83,7 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
 
 #[test]
 fn affinity_lasts_as_many_seconds_as_the_service_says() {
-    /// Backends of node 2: who was noted, and who the table names.
+    /// Backends of node 2: the one in the affinity entry, and the one that the table names.
     const REMEMBERED: u32 = 20;
     const NAMED: u32 = 21;
     const SECOND_NS: u64 = 1_000_000_000;
@@ -107,7 +107,7 @@ fn affinity_lasts_as_many_seconds_as_the_service_says() {
             service: slot + 1,
         };
         for (port, seconds, expected) in [(1000, 60, NAMED), (1002, 62, REMEMBERED)] {
-            // What this one notes tells the time.
+            // This packet's affinity entry gives the current time.
             named(&mut world, client, port);
             let now = world.tables.affinity.get(&key, 0).expect("it is recorded");
             let entry = AffinityEntry {

@@ -1,5 +1,5 @@
-//! ARP and neighbour discovery for VIPs: answered for those that this node announces, and for no
-//! others; who else announces one is noted.
+//! ARP and neighbour discovery for VIPs. The node answers only for the VIPs that it announces, and records other
+//! hosts that announce one of them.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -155,7 +155,7 @@ fn solicitation_for_a_vip_is_answered_with_the_uplinks_address() {
         world.counter(Counter::NeighbourAnswered),
         cases.len() as u64
     );
-    // Whether the VIP is still there is asked of the VIP itself (RFC 4861 §7.3.3).
+    // A reachability check is sent to the VIP itself (RFC 4861 §7.3.3).
     let unicast = neighbour(SOLICITATION, CLIENT_V6, VIP_V6, VIP_V6, &[]);
     assert_eq!(world.run(XDP, &unicast).verdict, Verdict::Transmit);
 }

@@ -1,4 +1,5 @@
-//! Packets for VIPs that others encapsulated: IP in IP and GUE, taken off, delivered, never sent on.
+//! Packets for VIPs that other balancers sent in IP in IP or GUE. The node decapsulates and delivers them, and never
+//! forwards them.
 
 use std::net::Ipv4Addr;
 
@@ -38,7 +39,7 @@ fn tunnels(inner: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// A world that was told of the other balancer.
+/// A world that accepts tunnels from the other balancer.
 fn world() -> Option<World> {
     let mut world = World::open()?;
     world.add_node_v6();
@@ -94,7 +95,7 @@ fn client_in_a_tunnel_may_use_what_its_own_address_may() {
             let outcome = world.run(IN, &outcome.frame);
             assert_eq!(outcome.verdict, verdict, "{client}, {description}");
         }
-        // A frame that looks as if a node had passed it on, which anybody on the segment can make.
+        // A frame with a node's mark, which any host on the segment can forge.
         let mut frame = tcp((client, 40_001), (VIP, 90), SYN, b"");
         frame[6..12].copy_from_slice(&mac::of_node(2));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! dr: frames passed on as they are to a node of the same segment, which makes the same pick.
+//! dr: a frame is forwarded unchanged to a node of the same segment, which picks the same backend.
 
 use fairlead_dataplane_common::{
     DropReason, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, mac, protocol,
@@ -13,14 +13,14 @@ use packet_tests::{
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
 
-/// Of another node, as the sender of a frame that it passed on.
+/// Marks a frame as forwarded by another node.
 fn passed_on(mut frame: Vec<u8>) -> Vec<u8> {
     frame[6..12].copy_from_slice(&mac::of_node(2));
     frame
 }
 
-/// A world with the service of port 90 at both VIPs, on nodes 1 and 2 (backends 101 and 102, 111 and
-/// 112), and of port 91 on node 2 alone, that may be passed on.
+/// A world with two services that allow dr, at both VIPs. Port 90 has backends on nodes 1 and 2 (101 and 102, 111
+/// and 112), and port 91 only on node 2.
 fn world() -> Option<World> {
     let mut world = World::open()?;
     world.set_adjacent(1, true);
@@ -162,7 +162,7 @@ fn frame_that_was_passed_on_for_nobody_here_is_dropped_not_sent_on() {
     let outcome = world.run(IN, &frame);
     assert_eq!(outcome.verdict, Verdict::Drop(DropReason::NoLocalBackend));
 
-    // Neither does a service that is encapsulated here send on what came from a node.
+    // A service that uses tun does not forward a frame from another node either.
     let frame = passed_on(frame::tcp((CLIENT, 40_000), (VIP, 82), ACK, b"data"));
     assert_eq!(world.run(XDP, &frame).verdict, Verdict::Pass);
     let outcome = world.run(IN, &frame);

@@ -1,5 +1,5 @@
-//! Fragments: all of a packet go the way of the first, balanced, delivered, answered and masqueraded;
-//! later ones whose first was not seen go nowhere.
+//! All fragments of a packet follow the first when they are balanced, delivered, returned or masqueraded. A later
+//! fragment is dropped if the first was not seen.
 
 use std::net::Ipv4Addr;
 
@@ -199,7 +199,7 @@ fn later_fragment_without_its_first_is_dropped() {
     }
     run(&mut world, OUT, &from_pod[1..], unknown);
 
-    // Of another packet, from somebody else, and of another protocol.
+    // Fragments of another packet, from another sender, and of another protocol.
     run(&mut world, XDP, &fragments[..1], Verdict::Transmit);
     run(&mut world, XDP, &fragments[1..], Verdict::Transmit);
     let other = split(&frame::udp((CLIENT, 1), (VIP, 53), &data()), 8);
@@ -255,7 +255,7 @@ fn full_fragment_table_costs_only_the_oldest_packets() {
     let Some(mut world) = World::open() else {
         return;
     };
-    // What is oldest is told apart by CPU until its share of the map is full.
+    // The LRU map keeps a separate order for each CPU until that CPU's share is full.
     packet_tests::stay_on_one_cpu();
     let of_packet = |number: u32| {
         let whole = frame_v6::udp((CLIENT_V6, 40_000), (VIP_V6, 53), &[0x5a; 1_200]);

@@ -108,7 +108,7 @@ fn programs_stay_attached_without_a_loader_and_go_with_their_pins() {
     assert!(link().contains("prog/xdp"), "{}", link());
     Loaded::remove(&node.place).expect("remove everything");
     assert!(!node.place.bpffs.exists());
-    // The kernel lets go of a link whose last pin went in its own time.
+    // The kernel releases a link asynchronously after its last pin is removed.
     let deadline = Instant::now() + Duration::from_secs(10);
     while link().contains("prog/xdp") {
         assert!(Instant::now() < deadline, "still attached: {}", link());
@@ -125,7 +125,7 @@ fn pod_filter_is_made_once_and_forgotten_with_its_veth() {
     forgets_a_pod(Tc::Filters, "filter-");
 }
 
-/// Of a pod whose programs are attached by `tc`, and pinned by names with this `prefix`.
+/// Runs the test for a pod whose programs are attached by `tc`, and whose pins' names begin with `prefix`.
 fn forgets_a_pod(tc: Tc, prefix: &str) {
     let Some(mut node) = Node::new() else { return };
     node.place.tc = tc;

@@ -1,4 +1,4 @@
-//! Routes that lead out of the cluster by somebody else: whose packets they are about, and whose not.
+//! Routes that leave the cluster through a next hop or a gateway, and the packets that they apply to.
 
 use std::net::Ipv4Addr;
 
@@ -19,7 +19,7 @@ const NODE_PORT: u16 = 30_080;
 
 use Verdict::{Drop, Pass, Redirect};
 
-/// Leads all that is for nobody in the default network by `hop`, or nowhere.
+/// Adds a default route to the default network, through `hop` or without a usable hop.
 fn lead_everything(world: &mut World, kind: u32, hop: Option<(Ipv4Addr, u32)>) {
     let everything = RouteKey {
         vpc_be: 0,

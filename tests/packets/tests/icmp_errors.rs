@@ -1,5 +1,5 @@
-//! ICMP errors: those about what a VIP sent reach the pod that sent it, those of pods leave in the
-//! VIP's name, and a packet that does not fit a tunnel is answered with one.
+//! ICMP errors. An error about a VIP's packet reaches the pod that sent the packet. A pod's error leaves with the
+//! VIP as its source. A packet that is too big for a tunnel is answered with an error.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -15,7 +15,7 @@ use packet_tests::{
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
 const POD: &str = "tc_from_pod";
-/// A router on the way to the client, whose errors they are.
+/// The router that sends the errors, on the path to the client.
 const HOP: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 const HOP_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xff, 0, 0, 0, 0, 1);
 
@@ -38,7 +38,7 @@ fn error_v6(kind: (u8, u8), source: Ipv6Addr, destination: Ipv6Addr, about: &[u8
     frame_v6::icmp(kind.0, kind.1, source, destination, &body)
 }
 
-/// Who the quoted packet is from and for.
+/// The source and destination of the quoted packet.
 fn quoted_ends(frame: &[u8]) -> (frame::Peer, frame::Peer) {
     frame::ends(&frame[28..])
 }
@@ -263,7 +263,7 @@ fn packet_too_big_that_xdp_left_to_the_stack_is_answered_the_same() {
     let fits = u32::from(NODE_MTU) - OVERHEAD as u32;
     let payload = vec![0x5a; fits as usize - 40];
     let more = [&payload[..], b"x"].concat();
-    // The neighbour of port 83's node is not known; of port 82's it is, by another interface.
+    // The neighbour of port 83's node is unresolved. Port 82's node is resolved, on another interface.
     world.set_interface(1, 7);
     for port in [82, 83] {
         let exact = tcp((CLIENT, 40_000), (VIP, port), ACK, &payload);

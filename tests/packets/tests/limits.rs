@@ -1,4 +1,4 @@
-//! What a flood may take: at stable slots nothing, elsewhere no more than leaves room for others.
+//! The limits on a flood. It creates no entries at stable slots, and elsewhere leaves room for other services.
 
 use fairlead_dataplane_common::{
     Counter, DropReason, FLOW_ESTABLISHED, FlowCount, LUT_MOVING, SERVICE_NAT, SERVICE_TRACK,
@@ -18,7 +18,7 @@ const OTHER: u16 = 91;
 /// Packets of a flood, of each family.
 const FLOOD: u16 = 2_000;
 
-/// A world with a service at each of two ports, that both have every flow noted.
+/// A world with two services, at two ports, that track every flow.
 fn world(flags: u32) -> Option<(World, [u32; 2])> {
     let mut world = World::open()?;
     world.add_backend(OLD, 1);
@@ -45,7 +45,7 @@ fn flood(world: &mut World, port: u16) {
     }
 }
 
-/// Says that other services' flows leave `room` in the table.
+/// Sets the counts as if other services' flows left only `room` entries free.
 fn leave_room(world: &mut World, room: u32) {
     let flows = CAPACITIES.flows - room;
     let entry = FlowCount {
@@ -83,7 +83,7 @@ fn flooded_service_fills_its_share_of_the_table_and_no_more() {
     let refused = 1 + 2 * u64::from(FLOOD) - 750;
     assert_eq!(world.counter(Counter::FlowShareFull), refused);
 
-    // The other service's flows are noted all the same, by either hook.
+    // The other service's flows are still tracked, by either hook.
     for client in Client::ALL {
         for (hook, port) in [(XDP, 1), (IN, 2)] {
             world.run(hook, &client.tcp(port, OTHER, SYN));
@@ -94,7 +94,7 @@ fn flooded_service_fills_its_share_of_the_table_and_no_more() {
     assert_eq!(world.tracked(other), 4);
     assert_eq!(world.counter(Counter::FlowShareFull), refused);
 
-    // Nor has the flooded one lost what it had.
+    // The flooded service keeps its existing entries too.
     world.run(XDP, &Client::V4.tcp(80, FLOODED, ACK));
     let entry = world.flow(&Client::V4.flow(protocol::TCP, 80, FLOODED));
     assert_eq!(entry.map(|entry| entry.state), Some(FLOW_ESTABLISHED));
@@ -136,8 +136,8 @@ fn rate_limit_on_entries_spares_other_services() {
         return;
     };
     world.limit_tracking(PER_WINDOW, 75);
-    // A flood takes longer than a window lasts: only what each of them let in can be told, and by
-    // whom it was refused.
+    // A flood lasts longer than one window. So the test can only check what each window admitted, and which limit
+    // refused the rest.
     flood(&mut world, FLOODED);
     let packets = 2 * u64::from(FLOOD);
     let tracked = u64::from(world.tracked(flooded));

@@ -39,13 +39,13 @@ fn pod(number: u32) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(POD_1) + number % 16)
 }
 
-/// What a pod's segment leaves as: the port, or nothing if it is refused.
+/// Sends a pod's segment. Returns its masqueraded port, or `None` if it is refused.
 fn leave(world: &mut World, from: (Ipv4Addr, u16), flags: u8) -> Option<u16> {
     let (action, frame) = world.run_quickly(OUT, &tcp(from, (OUTSIDE, 443), flags, b""));
     (action == PASS).then(|| ends(&frame).0.1)
 }
 
-/// Whom an answer to one of the node's ports reaches.
+/// Sends a reply to one of the node's ports, and returns the receiver.
 fn reply(world: &mut World, port: u16, flags: u8) -> Option<(Ipv4Addr, u16)> {
     let reply = tcp((OUTSIDE, 443), (NODE_1, port), flags, b"");
     let (action, frame) = world.run_quickly(IN, &reply);
@@ -94,7 +94,7 @@ fn thirty_thousand_connections_at_once_have_ports_of_their_own() {
     for (from, port) in held {
         assert_eq!(reply(&mut world, port, SYN | ACK), Some(from));
     }
-    // Elsewhere all of them are free.
+    // For another destination, all ports are free.
     let (_, frame) = world.run_quickly(OUT, &tcp((POD_1, 1_024), (OUTSIDE, 444), SYN, b""));
     assert!(ends(&frame).0.1 >= 61_000);
 }
@@ -119,7 +119,7 @@ fn flood_of_a_pod_ends_no_connection_that_goes_on() {
     assert_eq!(leave(&mut world, from, ACK), Some(port));
 }
 
-/// Makes all flows of the node look as if their last packet was so long ago.
+/// Makes all flows of the node look as if their last packet was `seconds` ago.
 fn age(world: &mut World, seconds: u64) {
     let plan = world.tables.port_plan.get(&0, 0).expect("read the plan");
     let entries: Vec<_> = world
@@ -159,17 +159,17 @@ fn idle_connection_keeps_its_port_until_nobody_else_has_one_to_give() {
     let busy = [2, 3].map(|pod_port| open(&mut world, pod_port).expect("a port"));
     assert!(!busy.contains(&idle), "others were free");
 
-    // The idle one goes on, and is idle no more.
+    // The idle connection sends again, so it is no longer idle.
     assert_eq!(leave(&mut world, (POD_1, 1), ACK), Some(idle));
     assert_eq!(open(&mut world, 4), None, "all are in use");
 
-    // Who has ended makes room before who is idle does.
+    // An ended connection loses its port before an idle one does.
     age(&mut world, 1_000);
     reply(&mut world, busy[0], RST);
     assert_eq!(open(&mut world, 5), Some(busy[0]));
     let last = open(&mut world, 6).expect("the port of an idle connection");
     assert!(last == idle || last == busy[1]);
-    // Whose port that was does not speak in the other's name.
+    // The port's previous owner can no longer send from it.
     let (before, pod_port) = if last == idle {
         (idle, 1)
     } else {
@@ -186,7 +186,7 @@ fn ports_of_the_host_are_never_taken() {
         return;
     };
     set_ports(&mut world, "40000 65535", "1024-29999,32768-39000");
-    // Fewer than ever were, so the old ones.
+    // Too few ports are free, so the node falls back to those from 61000 on.
     let port = leave(&mut world, (POD_1, 1), SYN).expect("a port");
     assert!(port >= 61_000);
     set_ports(&mut world, "45000 65535", "1024-29999,32768-39000,39002");
@@ -240,7 +240,7 @@ fn connection_of_a_version_without_marks_goes_on() {
     let Some(mut world) = world() else {
         return;
     };
-    // As a node has noted it that knew of ports from 61000 on only, and of no marks.
+    // The entries of a version that used only ports from 61000 on, and had no marks.
     let (pod, outside, node) = (Address::from(POD_1), Address::from(OUTSIDE), NODE_1.into());
     let flow = FlowKey {
         source: pod,

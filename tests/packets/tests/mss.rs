@@ -1,5 +1,5 @@
-//! The maximum segment size in a pod's SYN-ACK in a VIP's name: lowered to what fits every way
-//! through the cluster, and never raised.
+//! The maximum segment size in a pod's SYN-ACK from a VIP. It is lowered to fit every path through the cluster, and
+//! never raised.
 
 use fairlead_dataplane_common::Counter;
 use packet_tests::frame::{self, ACK, SYN};

@@ -1,4 +1,4 @@
-//! Full NAT: both ends translated on the way to a backend, and back in its answers, in both families.
+//! Full NAT in both families: source and destination are translated in requests, and restored in replies.
 
 mod errors;
 mod established;
@@ -30,14 +30,14 @@ const LOCAL: u16 = 7002;
 /// The interface that tests come in by.
 const UPLINK: u32 = 1;
 
-/// Who talks to whom, in one family.
+/// The addresses of all hosts, in one family.
 #[derive(Clone, Copy, Debug)]
 struct Site {
     client: IpAddr,
     vip: IpAddr,
     node: IpAddr,
     server: IpAddr,
-    /// Somebody on the way, whose errors they are.
+    /// The router that sends the errors.
     hop: IpAddr,
     pod: IpAddr,
     remote_pod: IpAddr,
@@ -230,7 +230,7 @@ fn answers_are_counted_for_the_backend_that_gave_them() {
         assert_eq!((counted.replies, counted.reply_bytes), (3, bytes));
         assert_eq!(counted.packets, 1, "what the client sent");
 
-        // Another may have the slot by now.
+        // Another backend may have the slot by now.
         let backend = world.backend(site.slot);
         let other = BackendEntry { id: 999, ..backend };
         world.set_backend(site.slot, other);
@@ -313,7 +313,7 @@ fn pod_on_another_node_gets_the_translated_packet_encapsulated() {
         assert_eq!(dual::ends(&outcome.frame), (vip, client));
         dual::assert_checksums(&outcome.frame);
 
-        // The pod itself about a question.
+        // The pod's own error about a request.
         let error = dual::error(dual::Kind::Unreachable, pod, node, inner);
         let outcome = world.run(IN, &encapsulated(&error));
         assert_eq!(outcome.verdict, Verdict::Redirect);
@@ -322,7 +322,7 @@ fn pod_on_another_node_gets_the_translated_packet_encapsulated() {
         assert_eq!(dual::quoted_ends(&outcome.frame), (client, vip));
         dual::assert_checksums(&outcome.frame);
 
-        // What answers nothing is the node's own.
+        // A packet that belongs to no translated flow is for the node itself.
         let own = dual::tcp(pod, site.node(50_000), ACK, b"answer");
         let outcome = world.run(IN, &encapsulated(&own));
         assert_eq!(outcome.verdict, Verdict::Pass);

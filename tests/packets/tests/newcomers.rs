@@ -1,4 +1,4 @@
-//! Flows that a pod has not taken yet, and what a flood of them costs those that it has: nothing.
+//! Flows that a pod has not accepted yet. A flood of them does not affect accepted flows.
 
 use fairlead_dataplane_common::{FlowKey, protocol};
 use packet_tests::frame::{self, ACK, FIN, NETWORK, RST, SYN};
@@ -73,7 +73,7 @@ fn open(world: &mut World, client: Client, port: u16) {
     assert_answers(world, client, &segment(client, port, ACK), TCP, port);
 }
 
-/// As many SYNs as `replies` holds twice, each from somebody else.
+/// Sends twice as many SYNs as `replies` holds, each from another client.
 fn flood(world: &mut World) {
     let mut frame = Client::V4.tcp(1, TCP, SYN);
     for number in 0..2 * CAPACITIES.connections {

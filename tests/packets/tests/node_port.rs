@@ -1,5 +1,5 @@
-//! Node ports: of services whose backends are machines outside, where packets for the node's own address are
-//! translated whatever the service's forwarding, and as pods ask for them at any node.
+//! Node ports. For real servers, packets to the node's own address use nat, whatever the service's forwarding mode.
+//! Pods can use a node port at any node.
 
 use std::net::Ipv4Addr;
 
@@ -49,7 +49,7 @@ fn packet_for_a_node_port_is_translated_for_a_server_and_its_answer_back() {
         assert_eq!(ends(&outcome.frame), ((NODE_1, NODE_PORT), client));
         assert_checksums(&outcome.frame);
 
-        // At the VIP the service's own forwarding holds, and nothing is noted.
+        // At the VIP the service's own forwarding mode applies, and no flow is tracked.
         let to_vip = tcp(client, (VIP, 7000), ACK, b"data");
         let outcome = world.run(XDP, &to_vip);
         assert_eq!(outcome.verdict, Verdict::Transmit);
@@ -66,7 +66,7 @@ fn pod_that_asks_its_own_node_at_a_node_port_is_balanced() {
     let Some(mut world) = World::open() else {
         return;
     };
-    // Backends on node 2, and on this node, which is the one that asks.
+    // Backends on node 2, and on this node, where the client pod runs.
     for (port, backend) in [(NODE_PORT, 2), (NODE_PORT + 1, 1)] {
         let slot = world.add_service(protocol::TCP, port, &[backend]);
         let key = FrontendKey::new(0, NODE_1.into(), protocol::TCP, port.to_be());
@@ -118,7 +118,7 @@ fn pod_that_asks_another_node_at_a_node_port_is_balanced_where_it_is() {
     let reply = world.run("tc_from_pod", &reply);
     assert_eq!(reply.verdict, Verdict::Redirect);
     assert_eq!(ends(&reply.frame), ((NODE_2, NODE_PORT), (POD_1, 5000)));
-    // What only this node has is for the other to look for.
+    // If only this node has a backend, the other node has to find it.
     let sent = world.run("tc_from_pod", &from_pod(NODE_PORT + 1));
     assert_eq!(sent.verdict, Verdict::Redirect);
     assert_eq!(sent.frame[OVERHEAD..][..6], mac::of_node(2));
@@ -130,7 +130,7 @@ fn pod_of_another_node_is_answered_at_a_port_of_this_one() {
         return;
     };
     let slot = world.add_service(protocol::TCP, NODE_PORT, &[1]);
-    // The policy is for the outside.
+    // The policy applies only to traffic from outside.
     world.set_flags(slot, SERVICE_EXTERNAL_LOCAL);
     let key = FrontendKey::new(0, NODE_1.into(), protocol::TCP, NODE_PORT.to_be());
     world.add_frontend(key, slot, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT);

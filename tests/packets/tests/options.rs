@@ -1,4 +1,4 @@
-//! IPv4 options of what is for a VIP are taken off by the stack's side, whatever becomes of the packet.
+//! TC removes the IPv4 options of packets for a VIP, whatever happens to the packet next.
 
 use fairlead_dataplane_common::{DropReason, SERVICE_GUE, SERVICE_NAT, checksum, mac, protocol};
 use packet_tests::frame::{self, ACK, NETWORK, echo, icmp_error, mend_ip, tcp, udp};
@@ -6,7 +6,7 @@ use packet_tests::{CLIENT, NODE_1, VIP, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
-/// The option that says nothing.
+/// The padding option.
 const NO_OPERATION: u8 = 1;
 const SLOT: u32 = 21;
 

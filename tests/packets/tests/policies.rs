@@ -1,4 +1,4 @@
-//! Who may use a service, and which backends it has for whom; and how refusals are counted.
+//! The clients that may use a service, the backends that each of them gets, and the counts of refusals.
 
 use fairlead_dataplane_common::{
     Address, DropReason, FRONTEND_NODE_PORT, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, maps,
@@ -128,7 +128,7 @@ fn sample_of_a_drop_shows_the_packet_of_each_service() {
         for (slot, port) in services.into_iter().zip(PORTS) {
             let frame = Client::V4.tcp(client_port, port, RST);
             let before = seen(&world, slot).map(|sample| sample.seen_jiffies);
-            // One a jiffy: the next may have to wait for the clock.
+            // At most one sample is taken per jiffy, so the next may have to wait for the clock.
             let sample = loop {
                 let outcome = world.run(hook, &frame);
                 assert_eq!(outcome.verdict, Verdict::Drop(reason));
@@ -167,7 +167,7 @@ fn samples_beyond_their_number_take_the_place_of_older_ones() {
             let outcome = world.run(hook, &Client::V6.tcp(1, port, RST));
             assert_eq!(outcome.verdict, Verdict::Drop(DropReason::NoBackend));
         }
-        // Of no service, and never the oldest.
+        // Refresh the sample without a service, so that it is never the oldest.
         world.run("tc_uplink_in", &Client::V4.tcp(1, 4444, SYN));
         last = Some(slot);
     }

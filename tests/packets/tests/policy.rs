@@ -1,4 +1,4 @@
-//! What policies let a pod, and the node itself, send and get.
+//! The packets that policies allow a pod, or the node itself, to send and receive.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -22,7 +22,7 @@ const TO_POD: &str = "tc_to_pod";
 
 /// The pod's veth is the loopback here.
 const VETH: u32 = 1;
-/// Who [`POD_1`] is to policies.
+/// The identity of [`POD_1`].
 const SUBJECT: u64 = 0x0011_2233_4455_6677;
 /// The same of [`POD_2`].
 const PEER: u64 = 0x1011_2233_4455_6677;
@@ -32,7 +32,7 @@ const CLASS: u64 = 0x2011_2233_4455_6677;
 use DropReason::{PolicyEgress, PolicyIngress, PolicyUnknown};
 use Verdict::{Drop, Pass, Redirect};
 
-/// Has policies say something of the pod.
+/// Makes the pod a subject of policies.
 fn isolate(world: &mut World, flags: u32, revision: u32) {
     let subject = SubjectEntry {
         identity: identity_words(SUBJECT),
@@ -217,7 +217,7 @@ fn isolated_pod_sends_what_rules_allow_and_answers() {
         &mut world,
         &rule(POLICY_EGRESS | POLICY_PEER_IDENTITY, PEER, Some(80)),
     );
-    // The other direction's rules are none of this one's.
+    // Rules of the other direction do not apply.
     allow(&mut world, &rule(POLICY_PEER_CLASS, CLASS, None));
     check(
         &mut world,
@@ -369,7 +369,7 @@ fn pods_own_node_reaches_it_whatever_policies_say() {
         ),
     ];
     check(&mut world, &cases);
-    // A pod of which nothing is known is no worse off.
+    // The same cases hold for a pod whose policies are not known yet.
     world.tables.subjects.remove(&VETH).unwrap();
     check(&mut world, &cases[..2]);
     let strangers = [

@@ -1,5 +1,5 @@
-//! VIPs that are prefixes in each other, and by every way to a backend: each of their addresses is asked
-//! and answers as itself.
+//! Nested prefixes as VIPs, and prefixes in every forwarding mode. Replies come from the address that the client
+//! used.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -28,7 +28,7 @@ struct Site {
     pod: IpAddr,
     /// Slot of the backend that the pod is.
     pod_slot: u32,
-    /// The widest prefix of them, of so many bits of 128.
+    /// The widest of the prefixes. Its length is counted out of 128 bits.
     network: IpAddr,
     bits: u32,
     /// Addresses in it.
@@ -118,12 +118,12 @@ fn each_port_is_the_longest_prefixs_that_has_somebody_there() {
         return;
     };
     for site in SITES {
-        // Each in the one before, all from the first address on, and the very address in them all.
+        // Nested prefixes that all begin at the first address, which is also a VIP by itself.
         let lengths = [0, 1, 2, 4].map(|more| site.bits + more);
         let first = site.inside[0];
         for (backend, &bits) in (40..).zip(&lengths) {
             world.add_backend(backend, 1);
-            // Port 100 is everybody's; 101 and on are each one's own, and that of those around it.
+            // Every prefix has port 100. Each has its own port from 101 on, which the prefixes around it also have.
             let own = (101..).zip(&lengths).filter(|(_, other)| **other >= bits);
             for port in own.map(|(port, _)| port).chain([100]) {
                 let slot = world.add_hidden(&[backend]);
@@ -269,7 +269,7 @@ fn errors_about_any_address_reach_its_backend_and_others_are_dropped() {
                 }
             }
         }
-        // About what another address has sent, or a port at which nobody answers.
+        // Errors about a packet from another address, or from a port without a service.
         for sender in [(other, 90), (first, 92)] {
             let about = dual::tcp(sender.into(), site.client(1000), ACK, b"an answer");
             let error = dual::error(Kind::Unreachable, site.client(0), (first, 0).into(), &about);

@@ -1,4 +1,4 @@
-//! VIPs that are whole prefixes: which of their addresses, ports and services.
+//! VIPs that are whole prefixes: the addresses, ports and services that they match.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -164,7 +164,7 @@ fn ports_of_a_prefix_at_which_nobody_answers_are_dropped() {
     let unknown = Verdict::Drop(DropReason::UnknownPort);
     for case in cases() {
         for to in case.inside {
-            // What is a single address's own is not the prefix's.
+            // The port of a single address does not apply to the rest of the prefix.
             let others = if to == case.network {
                 [94, 95]
             } else {

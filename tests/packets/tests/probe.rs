@@ -1,5 +1,5 @@
-//! Probes between nodes: a request for this node is answered with its mark, an answer to this node's own
-//! question is noted, and everything else passes as it is.
+//! Probes between nodes. A request for this node is answered with its mark, a reply to its own request is recorded,
+//! and everything else passes unchanged.
 
 use fairlead_dataplane_common::{Counter, Probe, ProbeEntry, mac};
 use packet_tests::frame::OWN_MAC;
@@ -17,24 +17,24 @@ const TAGS: [&[u8]; 3] = [
     &[0x88, 0xa8, 0, 7, 0x81, 0, 0, 100],
 ];
 
-/// What [`OTHER`] asks this node.
+/// A request from [`OTHER`] to this node.
 fn request() -> Probe {
     Probe::request(OTHER, OWN, NODE_2_MAC, NONCE)
 }
 
-/// What [`OTHER`] answers this node.
+/// A reply from [`OTHER`] to this node.
 fn reply() -> Probe {
     Probe::request(OWN, OTHER, OWN_MAC, NONCE).reply()
 }
 
-/// The frame with tags, and filled up as cards do (IEEE 802.3 §4.2.3.3).
+/// The frame with tags, padded as cards pad it (IEEE 802.3 §4.2.3.3).
 fn sent(frame: &[u8], tags: &[u8]) -> Vec<u8> {
     let mut sent = [&frame[..12], tags, &frame[12..]].concat();
     sent.resize(60, 0);
     sent
 }
 
-/// A node that has asked [`OTHER`].
+/// A node that has sent a probe to [`OTHER`].
 fn world() -> Option<World> {
     let mut world = World::open()?;
     let entry = ProbeEntry {

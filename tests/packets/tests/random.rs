@@ -1,8 +1,9 @@
-//! Random packets through the loaded programs: valid ones of every kind, changed at random, and
-//! noise; for services of pods and of real servers, and in tunnels of others. Some that were translated
-//! are answered. Whatever goes in, the verdict is one of those that a program may give; what is sent has
-//! right checksums if it came with right ones, fits the MTU, and goes to a backend of the service
-//! it was for. What is expected is reckoned without any of the programs' code.
+//! Runs random packets through the loaded programs: valid packets of every kind with random changes, and noise. They
+//! address services of pods and of real servers, also inside other balancers' tunnels. Some translated packets get a
+//! reply.
+//!
+//! Every verdict must be one that the program may give. A sent packet must keep valid checksums valid, fit the MTU,
+//! and go to a backend of its service. The expectations share no code with the programs.
 //!
 //! A failure prints the packet and the seed. Another seed gives other packets:
 //! `FAIRLEAD_RANDOM_SEED=7 FAIRLEAD_RANDOM_PACKETS=1000000 cargo nextest run -p packet-tests random`.
@@ -34,7 +35,7 @@ const PACKETS_LONG: u64 = 5_500_000;
 /// The default seed. It is fixed, so that a commit which passes once passes always.
 const SEED: u64 = 1;
 
-/// How far the programs are apart in the verdicts they may give.
+/// The verdicts that a program may give at its hook.
 struct Hook {
     programs: &'static [&'static str],
     drop: u32,
@@ -73,8 +74,7 @@ fn run(hook: &Hook) {
     if packet_tests::is_root_missing() {
         return;
     }
-    // What test runs pretend packets came in by is the loopback of the namespace; as an uplink has,
-    // it gets an MTU.
+    // Test runs report the namespace's loopback as the ingress interface. Give it an uplink's MTU.
     unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace of our own");
     let status = Command::new("ip")
         .args(["link", "set", "lo", "mtu", &generate::MTU.to_string(), "up"])
@@ -147,10 +147,10 @@ fn run(hook: &Hook) {
     assert_eq!(counted, dropped, "drops are counted, each once");
 }
 
-/// What `fates` call that which XDP has taken out of a tunnel, and TC gets then.
+/// The name in `fates` for packets that XDP decapsulates and passes to TC.
 const INSIDE: &str = "taken out";
 
-/// Gives TC what XDP has taken out of somebody else's tunnel: it stays on this node, or is dropped.
+/// Gives TC a packet that XDP took out of another balancer's tunnel. It must stay on this node, or be dropped.
 fn deliver(
     world: &mut World,
     services: &Services,
@@ -165,12 +165,12 @@ fn deliver(
     }
     let is_sent = verdict != TC.pass;
     let output = &out[..length];
-    // A pod's packet is its receiver's as it is, whatever it holds: nobody balances it.
+    // A packet between pods is delivered unchanged, whatever it holds. It is never balanced.
     if is_pods(inner) && output.get(NETWORK..) == inner.get(NETWORK..) {
         return Ok(Fate::Unwrapped);
     }
     let fate = judge(services, inner, output, is_sent, Place::EntryOfStack)?;
-    // Unless it goes to who may know its connection: that is marked.
+    // The exception is a second chance, which carries a mark.
     let is_second_chance = packet::layers(output).get(1).is_some_and(|inside| {
         let source = &output[inside.start - 8..inside.start - 2];
         (0..mac::SECOND_CHANCES_MAX).any(|left| source == mac::of_second_chance(1, left))
@@ -182,7 +182,7 @@ fn deliver(
     }
 }
 
-/// Whether the source of a frame says that it is one between pods.
+/// Whether a frame's source MAC address marks it as a pod frame.
 fn is_pods(frame: &[u8]) -> bool {
     let source = frame[6..12].try_into().expect("an Ethernet address");
     mac::pods_of(source).is_some()
@@ -196,8 +196,8 @@ fn place(program: &str) -> Place {
     }
 }
 
-/// The verdict, and the length of what is in `out` then. Nothing if the kernel does not take the frame:
-/// test runs of skbs want an IP header to be whole.
+/// Returns the verdict and the length of the packet in `out`. `None` if the kernel rejects the frame: test runs of
+/// skbs need a whole IP header.
 fn test_run(
     world: &mut World,
     name: &'static str,

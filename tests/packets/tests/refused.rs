@@ -1,5 +1,5 @@
-//! What the kernel refuses to do with a packet: it is dropped for that reason, counted for its service,
-//! and its sample shows it as it came.
+//! If the kernel refuses to change a packet, the packet is dropped with that reason and counted for its service. The
+//! sample shows it as it arrived.
 
 use fairlead_dataplane_common::{
     DropReason::{self, EncapsulationFailed, RewriteFailed},
@@ -34,7 +34,7 @@ fn world(backend: u32, flags: u32) -> Option<(World, u32)> {
     Some((world, service))
 }
 
-/// The one drop of `frame` is counted for the service, and shown.
+/// Asserts that the one drop of `frame` is counted for the service, and sampled.
 fn assert_told(world: &World, service: u32, reason: DropReason, frame: &[u8], what: &str) {
     assert_eq!(world.service_drops(service, reason), 1, "{what}");
     let sample = world.sample(Some(service), reason).expect(what);

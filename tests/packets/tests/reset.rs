@@ -1,5 +1,4 @@
-//! Segments that nobody takes, as their connection's backend is gone or the service has none: their
-//! senders are told.
+//! A segment is answered with a reset if its connection's backend is gone, or if the service has no backend.
 
 use fairlead_dataplane_common::{
     BACKEND_EMPTY, Counter, DropReason, LUT_EMPTY, LUT_SETTLING, SERVICE_EXTERNAL_LOCAL,
@@ -124,8 +123,8 @@ fn client_of_a_service_without_backends_gets_a_reset() {
         protocol: protocol::TCP,
         ..Service::default()
     };
-    // One whose backends have drained, one that has every flow noted, and one that may use backends of
-    // this node alone where no node has one.
+    // Services whose backends have drained, that track every flow, or that may use only local backends while no node
+    // has one.
     let cases: [(&str, &[u32], u32); 5] = [
         ("no table", &[], 0),
         ("an empty slot", &[LUT_EMPTY], 0),
@@ -229,7 +228,7 @@ fn what_must_not_be_answered_is_dropped_with_its_reason() {
                 assert_eq!(outcome.verdict, Verdict::Drop(reason), "{what}");
             }
         }
-        // A fragment shows no sequence number, or may not be all there is.
+        // A fragment has no sequence number, or may be incomplete.
         let mut fragment = Client::V4.tcp(1, 93, ACK);
         fragment[frame::NETWORK + 6] = 0x20;
         frame::mend_ip(&mut fragment);

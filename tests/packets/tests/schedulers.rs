@@ -173,11 +173,11 @@ fn connections_spread_by_load_alone() {
     assert_eq!(got, BTreeMap::from([(A, 100), (B, 200), (C, 400)]));
 }
 
-/// Where packets of a hash of one address went, by that address.
+/// The backends that packets reached, by the address that was hashed.
 type Places = BTreeMap<u32, BTreeSet<u32>>;
 
-/// Sends packets of client `number` from some ports to TCP 90 of VIP `vip`, in both families; where
-/// they went.
+/// Sends packets of client `number` from several ports to TCP 90 of VIP `vip`, in both families. Returns the
+/// backends that they reached.
 fn places(world: &mut World, vip: u8, number: u8) -> [BTreeSet<u32>; 2] {
     let (client, vip_v4) = (
         Ipv4Addr::new(198, 18, 7, number),
@@ -202,7 +202,7 @@ fn places(world: &mut World, vip: u8, number: u8) -> [BTreeSet<u32>; 2] {
 fn source_and_destination_hashes_look_at_one_address_only() {
     const CLIENTS: u8 = 200;
     const VIPS: u8 = 8;
-    // What one address is hashed to, which is one place each, and how often each place comes out.
+    // Checks that each address reaches one backend, and counts the addresses of each backend.
     let spread = |places: &Places| {
         let mut spread = BTreeMap::<u32, usize>::new();
         for (address, places) in places {

@@ -1,5 +1,5 @@
-//! Connections of which no note is left, of services whose backends no table tells: nodes are asked one after the
-//! other until one knows the connection.
+//! Connections that have lost their flow entry, in services whose table does not determine the backend. The packet
+//! visits one node after another until a node knows the connection.
 
 use fairlead_dataplane_common::{
     FLOW_GUESSED, LoadEntry, SERVICE_AFFINITY, SERVICE_IN_TURN, SERVICE_LEAST_LOAD,
@@ -19,7 +19,7 @@ const SECOND: u32 = 20;
 const SECOND_TOO: u32 = 21;
 const THIRD: u32 = 22;
 
-/// A world with a service whose backends take turns, these in a ring; and the service's slot.
+/// A world with a round-robin service whose backends form a ring, and the service's slot.
 fn world(flags: u32, table: &[u32]) -> Option<(World, u32)> {
     let mut world = World::open()?;
     for (slot, node) in [(SECOND, 1), (SECOND_TOO, 1), (THIRD, 2)] {
@@ -36,7 +36,7 @@ fn world(flags: u32, table: &[u32]) -> Option<(World, u32)> {
     Some((world, slot))
 }
 
-/// Says who is next to whom.
+/// Links the backends into a ring.
 fn join(world: &mut World, ring: &[u32]) {
     let next = ring.iter().cycle().skip(1);
     for (slot, next) in ring.iter().zip(next) {
@@ -55,7 +55,7 @@ fn sent(packet: &[u8], node: std::net::Ipv4Addr, named: u32, source: [u8; 6]) ->
     frame
 }
 
-/// The node that a packet goes to, the backend that it names, and as what.
+/// A packet's destination node, the backend that it names, and its mark.
 fn goes_to(outcome: &Outcome) -> (std::net::Ipv4Addr, Option<u32>, [u8; 6]) {
     assert_eq!(outcome.verdict, Verdict::Redirect);
     let label = outcome.frame[56..62].try_into().expect("six bytes");
@@ -73,14 +73,14 @@ fn packet_goes_back_if_no_backend_here_knows_its_connection() {
     let back = (NODE_2, Some(100 + HERE), mac::of_sent_back(1));
     assert_eq!(goes_to(&world.run(IN, &from_node_2(&ack))), back);
 
-    // Who has begun here is known.
+    // A connection that began on this node is known.
     let syn = Client::V4.tcp(1001, PORT, SYN);
     let outcome = world.run(IN, &from_node_2(&syn));
     assert_eq!(ends(&outcome.frame).1, (POD_1, 8080));
     let outcome = world.run(IN, &from_node_2(&Client::V4.tcp(1001, PORT, ACK)));
     assert_eq!(ends(&outcome.frame).1, (POD_1, 8080));
 
-    // Where there is no other node, the pod says what it thinks of it; and always to a reset.
+    // A reset always goes to the pod. So does any packet if there is no other node.
     let reset = Client::V4.tcp(1002, PORT, RST);
     let outcome = world.run(IN, &from_node_2(&reset));
     assert_eq!(ends(&outcome.frame).1, (POD_1, 8080));
@@ -117,7 +117,7 @@ fn nodes_are_asked_one_after_the_other_and_then_the_client_is_told() {
         let Some((mut world, slot)) = world(flags, &[SECOND_TOO]) else {
             return;
         };
-        // `loads` says who has the least as well.
+        // `loads` also holds the backend with the least load.
         join(&mut world, &[HERE, SECOND, SECOND_TOO, THIRD]);
         let load = world.tables.loads.get(SECOND_TOO).unwrap();
         let load = LoadEntry { weight: 1, ..load };
@@ -131,12 +131,12 @@ fn nodes_are_asked_one_after_the_other_and_then_the_client_is_told() {
         let tracked = world.flow(&flow).expect("tracked");
         assert_eq!(tracked.flags, FLOW_GUESSED);
 
-        // Of node 2 it was one of two: all of them have been asked. Node 3 is next.
+        // Node 2 has now tried both of its backends. Node 3 is next.
         let back = |node, id, named| sent(&ack, node, named, mac::of_sent_back(id));
         let second = world.run(IN, &back(NODE_2, 2, SECOND_TOO));
         assert_eq!(goes_to(&second), (NODE_3, Some(100 + THIRD), here));
         assert_eq!(world.flow(&flow).expect("tracked").backend, 100 + THIRD);
-        // What was on its way then, and all that follows, goes there at once.
+        // Packets that were in flight, and all later ones, go straight there.
         let late = world.run(IN, &back(NODE_2, 2, SECOND_TOO));
         assert_eq!(goes_to(&late), (NODE_3, Some(100 + THIRD), here));
         assert_eq!(
@@ -179,7 +179,7 @@ fn connection_of_a_pod_of_the_balancing_node_is_found_on_the_way_round() {
         return;
     };
     join(&mut world, &[HERE, SECOND, THIRD]);
-    // It was begun at the pod here, and the note is gone.
+    // The connection began at the local pod, and its flow entry is gone.
     let syn = Client::V4.tcp(1000, PORT, SYN);
     world.run(IN, &sent(&syn, NODE_2, HERE, mac::of_node(2)));
     let ack = Client::V4.tcp(1000, PORT, ACK);

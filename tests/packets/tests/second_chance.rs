@@ -1,5 +1,5 @@
-//! The second chance: a packet of a connection that is unknown at the node of one backend is passed to
-//! the others that may have it, one after the other.
+//! The second chance. If a backend's node does not know a connection, it forwards the packet to the other
+//! candidates, one after another.
 
 use fairlead_dataplane_common::{
     BACKEND_SILENT, BackendEntry, Counter, DropReason, LUT_MOVING, LUT_SETTLING, LUT_SLOT_MASK,
@@ -78,13 +78,13 @@ fn unknown_connection_goes_to_the_other_backend_of_its_slot_once() {
                 assert_eq!(outcome.frame[56..62], mac::of_second_chance(1, 0), "{what}");
                 assert_eq!(outcome.frame[64..], ack[14..], "{what}");
 
-                // Who comes with the mark stays.
+                // A packet that arrives with the mark stays.
                 let marked = passed(&ack, here, mac::of_second_chance(2, 0));
                 assert!(
                     is_delivered(&world.run(IN, &marked), client),
                     "{what}: marked"
                 );
-                // And is known from then on.
+                // Its connection is known from then on.
                 let again = world.run(IN, &passed(&ack, here, node));
                 assert!(is_delivered(&again, client), "{what}: known");
                 // A SYN begins here.
@@ -110,14 +110,14 @@ fn backend_on_a_silent_node_is_asked_last_and_asked_all_the_same() {
         base: &[ELSEWHERE],
         ..Service::default()
     });
-    // Its agent may be gone, and its pods as they were.
+    // Its agent may be gone while its pods still run.
     let ack = Client::V4.tcp(1000, 90, ACK);
     let outcome = world.run(IN, &passed(&ack, HERE[0], mac::of_node(2)));
     assert_eq!(outcome.named(), Some(100 + ELSEWHERE));
     assert_eq!(world.counter(Counter::SecondChance), 1);
 }
 
-/// Where a node passes the packets of an unknown connection that reach it for one of its own backends.
+/// A case: where a node forwards an unknown connection's packet that names one of its own backends.
 #[derive(Clone, Copy)]
 struct Passed {
     case: &'static str,
@@ -126,9 +126,9 @@ struct Passed {
     base: &'static [u32],
     formers: [u32; 2],
     silent: &'static [u32],
-    /// How often the packet may be passed on, if another node has passed it on already.
+    /// The remaining second chances, if another node has already forwarded the packet.
     marked: Option<u32>,
-    /// Whom it goes to, and how often it may be passed on from there; nowhere if it stays.
+    /// The next backend and the remaining second chances; `None` if the packet stays.
     goes_to: Option<(u32, u32)>,
 }
 
@@ -300,7 +300,7 @@ fn connection_that_another_pod_of_the_node_knows_is_delivered_to_that() {
     let Some(mut world) = World::open() else {
         return;
     };
-    // Two ports of one pod: what is known of the one is not of the other.
+    // Two ports of one pod. A connection to one is not known at the other.
     const OTHER: u32 = ELSEWHERE;
     let backend = BackendEntry {
         id: 100 + OTHER,
@@ -358,7 +358,7 @@ fn segment_for_a_backend_that_has_left_goes_to_who_may_have_its_connection_or_is
         assert_eq!(outcome.named(), Some(100 + ELSEWHERE), "{client:?}");
         assert_eq!(outcome.frame[56..62], mac::of_second_chance(1, 0));
 
-        // Nobody else takes it: the table, the mark, or that nothing is remembered says so.
+        // No other backend takes the packet. The table, the mark or the lack of former owners shows that.
         let settled = Service {
             table: &[ELSEWHERE],
             base: &[],
@@ -395,7 +395,7 @@ fn segment_for_a_backend_that_has_left_goes_to_who_may_have_its_connection_or_is
             assert_eq!(outcome.frame[transport + 13], RST, "{what}");
         }
 
-        // What begins a connection may be for one that this node is about to hear of.
+        // A SYN may be for a backend that this node is about to learn of.
         for flags in [SYN, RST] {
             let frame = passed(&client.tcp(1000, port, flags), LEFT, node);
             let dropped = Verdict::Drop(DropReason::UnknownBackend);

@@ -1,5 +1,5 @@
-//! Fragments for real servers outside: each goes by itself the way of the first, as it is or with outer
-//! headers of its own, by both hooks.
+//! Fragments for real servers, through both hooks. Each follows the first fragment, unchanged or with its own outer
+//! headers.
 
 use std::net::Ipv4Addr;
 
@@ -20,7 +20,7 @@ const SERVERS: [Ipv4Addr; 2] = [
 const SERVER_MAC: [u8; 6] = [0x02, 0, 0, 0, 0, 200];
 const PORT: u16 = 7000;
 
-/// How servers get packets: a name, the service's flags, and the bytes before each.
+/// The forwarding modes: a name, the service's flags, and the length of the outer headers.
 const MODES: [(&str, u32, usize); 3] = [
     ("dr", SERVICE_DR, 0),
     ("IP in IP", 0, 20),
@@ -56,8 +56,8 @@ fn datagrams(port: u16) -> [(&'static str, Vec<Vec<u8>>); 2] {
     ]
 }
 
-/// The server that a frame from XDP goes to, by its MAC address. Panics unless it is `fragment` with
-/// the outer headers of a way.
+/// The server that a frame from XDP goes to, by its MAC address. Panics unless the frame is `fragment` with the
+/// mode's outer headers.
 fn sent_by_xdp(out: &[u8], fragment: &[u8], flags: u32, overhead: usize) -> u8 {
     assert_eq!(out[..5], SERVER_MAC[..5]);
     assert_eq!(out[6..12], OWN_MAC);

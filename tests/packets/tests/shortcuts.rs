@@ -1,4 +1,4 @@
-//! What the first packets of a flow between pods leave to the next: these get the same, sooner.
+//! The shortcuts that the first packets of a flow between pods create. Later packets get the same result, faster.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -18,7 +18,7 @@ const NEIGHBOUR: [IpAddr; 2] = [
 const OWN: [IpAddr; 2] = [IpAddr::V4(POD_1), IpAddr::V6(POD_1_V6)];
 const FAR: [IpAddr; 2] = [IpAddr::V4(POD_2), IpAddr::V6(POD_2_V6)];
 
-/// The pods of node 1, of which one has a neighbour, and whether frames reach node 2 as they are.
+/// A world with a second pod on node 1. `is_adjacent` says whether node 2 is reached without a tunnel.
 fn world(is_adjacent: bool) -> Option<World> {
     let mut world = World::open()?;
     // Each CPU has its own shortcuts.
@@ -84,7 +84,7 @@ fn every_packet_of_a_flow_becomes_what_it_becomes_as_the_only_one() {
                     };
                     world.tables.change(|_| Ok(())).unwrap();
                     let alone = world.run(program, &packet);
-                    // Whatever else of the flow has passed meanwhile.
+                    // The result is the same whichever other packets of the flow came between.
                     let other = dual::tcp(from, to, ACK, b"other");
                     let other = if program == IN {
                         passed_on(other)

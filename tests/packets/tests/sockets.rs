@@ -1,5 +1,5 @@
-//! Sockets of this node that ask for services: real ones, in a network namespace of the test's own.
-//! Each test runs in a process of its own (nextest).
+//! Real sockets of this node that connect to services, in the test's own network namespace. nextest runs each test
+//! in its own process.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};
@@ -26,7 +26,7 @@ const CLUSTER_IP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 const CLUSTER_IP6: Ipv6Addr = Ipv6Addr::new(0xfd96, 0, 0, 0, 0, 0, 0, 0x10);
 const PORT: u16 = 80;
 
-/// How sockets name the service. The last is how one of IPv6 names an address of IPv4.
+/// The service's addresses as sockets give them. The last is the IPv4-mapped form for IPv6 sockets.
 const NAMES: [IpAddr; 3] = [
     IpAddr::V4(CLUSTER_IP),
     IpAddr::V6(CLUSTER_IP6),
@@ -36,7 +36,7 @@ const NAMES: [IpAddr; 3] = [
 const SERVERS: u32 = 3;
 /// How much higher the slots of IPv6 are.
 const V6: u32 = 10;
-/// The node slot of a server that is to be taken for another node's.
+/// The node slot for a server that should count as remote.
 const ELSEWHERE: u32 = 5;
 
 /// Servers on this machine, and a service of each family that is made of them.
@@ -58,7 +58,7 @@ struct Service<'a> {
 }
 
 impl Sockets {
-    /// Nothing, after printing why, without root.
+    /// Without root, prints the reason and returns `None`.
     fn new() -> Option<Self> {
         let node = Node::new()?;
         let loaded = Loaded::open(&node.place).expect("load and attach");
@@ -189,7 +189,7 @@ impl Sockets {
     fn connect(&self, name: IpAddr) -> io::Result<u32> {
         let client = TcpStream::connect((name, PORT))?;
         assert_eq!(client.peer_addr()?, SocketAddr::from((name, PORT)));
-        // Accepted by one, and the next look must not find it with another.
+        // Accept the connection, so that the next call does not find it.
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
             for (slot, listener) in &self.tcp {
@@ -418,7 +418,7 @@ fn sockets_get_the_server_with_the_least_load() {
     let Some(mut sockets) = Sockets::new() else {
         return;
     };
-    // Connections, weight of servers 1, 2 and 3; who gets the next.
+    // The connections and weights of servers 1, 2 and 3, and the server that gets the next connection.
     let cases = [
         (SCHEDULER_LEAST_CONNECTIONS, [(3, 9), (2, 1), (4, 9)], 2),
         (
@@ -586,7 +586,7 @@ fn sockets_stay_on_this_node_where_the_policy_says_so() {
             let got = sockets.connect_often(name, 6);
             assert_eq!(got, [3; 6], "{name}, flags {flags:#x}");
         }
-        // Rather none than one of another node.
+        // The connection fails rather than use another node's backend.
         sockets.serve(&Service {
             local: &[],
             ..service
@@ -628,8 +628,8 @@ const OTHER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
 const OTHER6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 2);
 
 impl Sockets {
-    /// Makes this a node with an address of each family, and another node beside it. Both services have a port
-    /// there, which is one of a frontend with `flags`.
+    /// Gives this node an address of each family, and adds a second node. Both services get a node port, whose
+    /// frontend has `flags`.
     fn add_nodes(&mut self, flags: u32) {
         let tables = &mut self.loaded.tables;
         let config = Config {
@@ -686,7 +686,7 @@ fn processes_find_a_node_port_at_every_node_and_at_the_loopback() {
         Ipv6Addr::UNSPECIFIED.into(),
     ];
     for name in names {
-        // It is also told whom it has asked.
+        // The socket also reports the requested address as its peer.
         assert_eq!(sockets.connect(name).expect("connect"), 2, "{name}");
     }
     let client = UdpSocket::bind("0.0.0.0:0").unwrap();
@@ -702,7 +702,7 @@ fn processes_find_a_node_port_at_every_node_and_at_the_loopback() {
     }
     let before = sockets.translated();
     for name in [OTHER.into(), IpAddr::from(OTHER6)] {
-        // What the other node has is its own to say. There is no way to it here.
+        // The other node picks its own backend. This test has no route to that node.
         assert!(sockets.connect(name).is_err(), "{name}");
     }
     assert_eq!(sockets.translated(), before);

@@ -1,4 +1,4 @@
-//! Traces: what is said to become of a packet is what becomes of it, and saying so changes nothing.
+//! A trace predicts what really happens to a packet, and changes nothing.
 
 use std::collections::hash_map::DefaultHasher;
 use std::fmt::Debug;
@@ -46,7 +46,7 @@ impl Pins {
 
 impl Drop for Pins {
     fn drop(&mut self) {
-        // What is left of it is found by its name.
+        // If this fails, the directory can still be found by its name.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
@@ -104,8 +104,7 @@ fn sentences(world: &World, trace: &Trace) -> Vec<(String, String)> {
     lines.map(|line| (line.subject, line.text)).collect()
 }
 
-/// One of each kind: what is balanced, in both families and all modes, what is dropped, what is
-/// answered, and what is none of ours.
+/// One packet of each kind: balanced in both families and all modes, dropped, answered, and unrelated.
 fn packets() -> Vec<Value> {
     let v4 = |to: &str, protocol: &str, flags: &str| {
         json!({
@@ -571,7 +570,7 @@ fn forwarding_modes_are_told_with_the_entries_they_create() {
         }
     }
 
-    // Who has been here goes where he was, though the table names another now.
+    // A known client keeps its backend, although the table now names another.
     let to = "198.18.100.1:7006";
     let (_, frame) = told(&world, 40_000, to);
     world.run("xdp_ingress", &frame);

@@ -1,4 +1,4 @@
-//! Just-enough tracking: what is noted of flows, and where they go while tables change.
+//! Flow tracking: which flows get an entry, and where flows go while tables change.
 
 use fairlead_dataplane_common::{
     BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_SILENT, Counter, FLOW_CLOSING, FLOW_DATAGRAMS,
@@ -111,12 +111,12 @@ fn connection_of_a_base_that_is_gone_goes_to_who_has_the_slot() {
 
 #[test]
 fn unknown_connection_of_a_base_on_a_silent_node_goes_to_who_has_the_slot() {
-    // Silent backends, and who is taken for the one that has the connection.
+    // The silent backends, and the backend that is presumed to own the connection.
     let cases: [(&[u32], u32); 4] = [
         (&[], OLD),
         (&[OLD], NEW),
         (&[NEW], OLD),
-        // Where nobody can be asked, the likelier one is waited for.
+        // If all are silent, the more likely owner gets the packet.
         (&[OLD, NEW], OLD),
     ];
     let Some((mut world, _)) = world(LUT_MOVING) else {
@@ -254,7 +254,7 @@ fn flow_with_a_colliding_hash_stays_untracked() {
         let flow = client.flow(protocol::TCP, 1, 90);
         world.track_another(&flow, OLD);
         for hook in [XDP, IN] {
-            // All of them to the base, as where there is no room.
+            // All packets follow the base table, as when the flow table is full.
             for flags in [SYN, ACK, ACK | FIN, RST] {
                 let outcome = world.run(hook, &client.tcp(1, 90, flags));
                 assert_eq!(outcome.named(), Some(100 + OLD), "{hook}, {flags:#x}");
@@ -335,7 +335,7 @@ fn leaving_backend_keeps_its_flows_and_gets_no_new_ones() {
     }
 }
 
-/// Leaves no room for a note of the flows from port 7 to the service at port 90.
+/// Leaves no room for an entry of the flows from port 7 to the service at port 90.
 fn fill_up(world: &mut World) {
     for client in Client::ALL {
         world.fill_bucket(&client.flow(protocol::TCP, 7, 90));
@@ -392,7 +392,7 @@ fn tracked_flow_keeps_its_backend_when_the_table_fills() {
     };
     let slots = cases.map(|(_, service)| world.add(&service));
     for client in Client::ALL {
-        // At the moving slot a SYN is for who has it now, which a full table does not say.
+        // At a moving slot, a SYN normally goes to the current owner. With a full flow table it cannot.
         let outcome = world.run(XDP, &client.tcp(7, 90, SYN));
         assert_eq!(outcome.named(), Some(100 + NEW));
         for (case, service) in &cases {
@@ -441,8 +441,8 @@ fn only_what_the_table_alone_says_is_passed_on_as_it_is() {
     let outcome = world.run(XDP, &Client::V4.tcp(1, 90, SYN));
     assert_eq!(outcome.frame[..6], NODE_2_MAC);
     assert_eq!(outcome.named(), None);
-    // The node of who has a moving slot may hear first that it moves once more, and would not find its
-    // connections by the table any longer.
+    // The owner's node may be the first to learn that the slot moves again. It could then no longer find its
+    // connections by the table.
     for state in [LUT_MOVING, LUT_SETTLING] {
         let table = [NEW | state];
         world.change(

@@ -1,5 +1,5 @@
-//! The traffic class (RFC 2474) and the marks of congestion (RFC 3168) of a packet are those of what is
-//! put around it: what the network did to one holds for the other.
+//! Outer and inner headers share the traffic class (RFC 2474) and the congestion marks (RFC 3168). A mark on one
+//! applies to the other.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -36,7 +36,7 @@ fn set_class(frame: &mut [u8], class: u8) {
     }
 }
 
-/// A world with the services of the test: their port, and what they put around packets.
+/// A world with the test's services, and the port and the tunnel of each.
 fn world() -> Option<(World, Vec<(u16, &'static str)>)> {
     let mut world = World::open()?;
     let config = world.tables.config.get(&0, 0).expect("read config");
@@ -113,7 +113,7 @@ fn congestion_met_in_a_tunnel_is_told_to_the_ends_inside() {
     ];
     let backends = [101, 111];
     for (number, (pods, client)) in pods.into_iter().zip(clients).enumerate() {
-        // From pod to pod XDP opens the tunnel; one that names a backend is TC's.
+        // XDP decapsulates packets between pods. TC decapsulates packets that name a backend.
         let to_pod = (pods, mac::of_node(1), "xdp_ingress", Verdict::Pass);
         let backend = mac::of_backend(backends[number]);
         let to_backend = (client, backend, "tc_uplink_in", Verdict::Redirect);

@@ -1,4 +1,4 @@
-//! `tc_uplink_in` and `tc_uplink_out`: what XDP handed up, and what leaves.
+//! `tc_uplink_in` and `tc_uplink_out`: packets that XDP passed, and packets that leave.
 
 use std::net::Ipv4Addr;
 
@@ -229,7 +229,7 @@ fn pods_packet_loses_its_outer_headers_before_the_kernel_merges_it_with_others()
     assert_eq!(outcome.verdict, Verdict::Redirect);
     assert_eq!(outcome.frame[NETWORK..], inner[NETWORK..]);
 
-    // One that claims more than its tunnel has room for.
+    // An inner packet that claims to be longer than its tunnel.
     let claimed = NETWORK + OVERHEAD + 2;
     encapsulated[claimed] = 0x12;
     let outcome = world.run("xdp_ingress", &encapsulated);
@@ -514,7 +514,7 @@ fn outside_reaches_a_pod_by_its_own_address() {
     };
     let outcome = world.run(IN, &tcp((CLIENT, 5000), (POD_1, 8080), SYN, b""));
     assert_eq!(outcome.verdict, Verdict::Redirect);
-    // Nodes send what pods say otherwise: the stack judges who only claims to be one.
+    // Nodes never send a pod's packet like this, so the stack decides about it.
     let outcome = world.run(IN, &tcp((POD_2, 5000), (POD_1, 8080), SYN, b""));
     assert_eq!(outcome.verdict, Verdict::Pass);
 }

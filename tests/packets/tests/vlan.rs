@@ -1,5 +1,5 @@
-//! VLAN tags in XDP: a tagged frame meets what an untagged one would, and keeps its tags unless it is
-//! sent on: the way to a node or a server has none, or is the stack's to find.
+//! VLAN tags in XDP. A tagged frame is handled like an untagged one. It loses its tags only if it is forwarded: the
+//! path to a node or server has no tags, or the stack adds them.
 
 use std::net::Ipv4Addr;
 

@@ -11,7 +11,7 @@ const TC: &str = "tc_uplink_in";
 const ASKER_MAC: [u8; 6] = [0x02, 0, 0, 0, 2, 0x10];
 const REQUEST: u8 = 1;
 
-/// A node that announces both VIPs, and passes frames for port 91 on to node 2 as they are.
+/// A node that announces both VIPs, and forwards port 91 to node 2 by dr.
 fn world() -> Option<World> {
     let mut world = World::open()?;
     world.set_uplink(1500);
@@ -116,7 +116,7 @@ fn merged_packet_goes_by_the_length_of_its_segments() {
     );
     assert_eq!(world.counter(Counter::TooBigAnswered), 1);
 
-    // What fits segment by segment is sent on, however long it is.
+    // A merged packet of any length is forwarded if each of its segments fits.
     let outcome = world.run_merged(
         1460,
         TC,

@@ -1,6 +1,6 @@
-//! Finds out whether an object concerns a node: its pods, and the objects that these name.
+//! Decides whether an object concerns a node: its pods, and the objects that they name.
 //!
-//! It reads the store for each question. Agents get their objects through their sessions, so few questions come.
+//! It reads the store for each check. Checks are rare, because agents get their objects through their sessions.
 
 use fairlead_store::{Entry, Key, Snapshot};
 use serde_json::Value;
@@ -47,7 +47,7 @@ pub(super) fn is_related(snapshot: &Snapshot, node: &str, objects: &Objects<'_>)
         let pods = snapshot.range(&Key::prefix("", "pods", Some(namespace)), None);
         pods.filter(|pod| is_on(pod, node))
             .map(|pod| decode(Some(pod)))
-            // The node itself has chosen what these say.
+            // The node itself wrote these pods, so they prove nothing.
             .filter(|pod| fairlead_api::kinds::pod::mirror::static_uid(pod).is_none())
             .any(|pod| {
                 names(&pod["spec"], resource, name) || (resource == CLAIMS && generates(&pod, name))

@@ -23,9 +23,9 @@ const SLACK_S: i64 = DAY_S;
 pub(super) struct KeyRecord {
     /// The key that signs.
     pub(super) pkcs8: String,
-    /// A record of a version without rotation has none.
+    /// Absent in records of versions without rotation.
     created_at: Option<i64>,
-    /// In such a record it is unknown, and the key is kept.
+    /// Unknown in records of versions without rotation, so their key is kept.
     #[serde(default = "for_ever")]
     needed_until: i64,
     #[serde(default)]

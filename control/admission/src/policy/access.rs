@@ -1,4 +1,4 @@
-//! A policy can reveal its parameters in messages, so whoever chooses them must be allowed to read them.
+//! A policy can reveal its parameters in messages, so the user who chooses them must be allowed to read them.
 
 use fairlead_access::{Action, Objects, Policy, User};
 use fairlead_api::{

@@ -17,7 +17,8 @@ use crate::attributes::Attributes;
 const ANNOTATION_BYTES_MAX: usize = 10 << 10;
 const FAILURE_ANNOTATION: &str = "validation.policy.admission.k8s.io/validation_failure";
 
-/// What a policy's expressions say of one request with one parameter. Errors appear only if the policy fails closed.
+/// The results of a policy's expressions for one request and one parameter. Errors appear only if the policy fails
+/// closed.
 #[derive(Default)]
 struct Findings<'p> {
     failures: Vec<Failure<'p>>,
@@ -138,7 +139,7 @@ fn examine<'p>(policy: &'p Policy, variables: &Variables<'_>) -> Findings<'p> {
     findings
 }
 
-/// A `messageExpression` that fails gives way to the fixed message.
+/// If a `messageExpression` fails, the fixed message is used.
 fn message<'a>(
     session: &mut Session<'a>,
     validation: &'a Validation,

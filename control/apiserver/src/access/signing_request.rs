@@ -63,7 +63,8 @@ pub(super) fn check_write(
 fn check_new(user: &User, name: &str, new: &mut Value) -> Result<(), Status> {
     let kind = &*CERTIFICATE_SIGNING_REQUEST;
     let refuse = |why: &str| Err(kind.forbidden_because(name, why));
-    // A POST was named before admission. This is an apply, or a mutation, and validators have seen its claim.
+    // A POST got its sender before admission. So this is an apply or a mutation, and validators have seen the
+    // claimed sender.
     if name_requester(user, new) {
         return refuse("spec.username, spec.uid, spec.groups and spec.extra must be the sender's");
     }

@@ -77,7 +77,7 @@ impl DeleteOptions {
         })
     }
 
-    /// The same for every object of a collection: preconditions are about one.
+    /// The options for each object of a collection. Preconditions apply only to a single object.
     pub(crate) fn without_preconditions(mut self) -> Self {
         self.deletion.uid = None;
         self.deletion.resource_version = None;

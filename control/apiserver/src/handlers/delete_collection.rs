@@ -36,7 +36,7 @@ pub(crate) async fn delete_collection(
         };
         match options.apply(api, &subject, request).await {
             Ok(outcome) => items.push(shown(outcome)?),
-            // Somebody else was faster, which is as good.
+            // Another request has already deleted it.
             Err(status) if status.code == 404 => {}
             Err(status) => return Err(status),
         }

@@ -60,8 +60,8 @@ pub(crate) async fn list(
     write(presentation, resource, snapshot.revision(), &page)
 }
 
-/// The snapshot that a list began with; or, when it is no longer kept, the answer that says so and
-/// carries a token for the rest as it is now.
+/// The snapshot that a list began with. If it is no longer kept, the response says so, with a token that continues
+/// the list at the current revision.
 async fn continued(api: &Api, token: &Continuation) -> Result<Result<Snapshot, Response>, Status> {
     let Some(revision) = token.revision else {
         return Ok(Ok(api.latest().await?));
@@ -97,8 +97,7 @@ async fn continued(api: &Api, token: &Continuation) -> Result<Result<Snapshot, R
 /// What one answer holds of a collection.
 struct Page<'a> {
     entries: Vec<Cow<'a, Entry>>,
-    /// Where the next page begins, and how many objects are behind, when that is known: nobody
-    /// counts what a selector would leave.
+    /// Where the next page begins, and the number of remaining objects. With a selector, that number is not counted.
     next: Option<(Continuation, Option<usize>)>,
 }
 

@@ -39,8 +39,7 @@ pub(crate) async fn log(
     connect::upgrade(api, request, handshake.headers, |io| output::serve(io, log))
 }
 
-/// A container that waits for its first start has written nothing, and the reason is what its
-/// reader wants to know.
+/// A container that waits for its first start has no log, so the error gives the reason for the wait.
 fn has_started(pod: &Value, container: &str) -> Result<(), Status> {
     for status in statuses(pod, container) {
         let ran_before = status.pointer("/lastState/terminated").is_some();

@@ -10,7 +10,7 @@ use crate::{
     response::{self, Response},
 };
 
-/// `/fairlead/v1/status`: how far each node is behind what it should hold.
+/// `/fairlead/v1/status`: how far each node lags behind its desired state.
 pub(crate) async fn status(api: &Api) -> Result<Response, Status> {
     api.require_leader()?;
     Ok(response::json_value(
@@ -19,7 +19,7 @@ pub(crate) async fn status(api: &Api) -> Result<Response, Status> {
     ))
 }
 
-/// `/fairlead/v1/nodes/<node>/<view>`: what a node's dataplane says about itself.
+/// `/fairlead/v1/nodes/<node>/<view>`: a view of a node's dataplane.
 pub(crate) async fn view(
     api: &Api,
     request: &Request,

@@ -48,7 +48,7 @@ impl Patch {
             .map_err(|error| Status::bad_request(format!("the patch is not valid JSON: {error}")))
     }
 
-    /// The patched document, and what its sender should know.
+    /// The patched document, and the warnings for its sender.
     pub(crate) fn apply(
         &self,
         resource: Option<&Resource>,
@@ -67,8 +67,8 @@ impl Patch {
         })
     }
 
-    /// The `resourceVersion` the patch itself names: a precondition. A JSON patch has `test` for
-    /// that, and its result may name one too.
+    /// The `resourceVersion` that the patch names as a precondition. A JSON patch uses `test` for that, and its
+    /// result may name one too.
     fn seen(&self, patched: &Value) -> Option<String> {
         match self {
             Self::Merge(patch) | Self::Strategic(patch) => {

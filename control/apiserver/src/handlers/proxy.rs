@@ -178,7 +178,7 @@ async fn of_service(
         Cause::NoService(_) => subject.not_found(),
         other => Status::unavailable(other.to_string()),
     })?;
-    // Otherwise whoever may write a namespace's endpoints could reach any pod or host.
+    // Otherwise a user who may write a namespace's endpoints could reach any pod or host.
     let own = ready.find_map(|endpoint| match endpoint {
         Endpoint::Pod(port) if port.namespace == namespace && is_allowed(port.address.ip()) => {
             Some(port)

@@ -1,4 +1,4 @@
-//! Reviews: questions about identities and permissions. The answer is the request's object with a status.
+//! Reviews: requests about identities and permissions. The response is the request's object with a status.
 
 use fairlead_access::{Action, Objects, User, node, token::ISSUER};
 use fairlead_api::{

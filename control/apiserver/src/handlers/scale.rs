@@ -22,7 +22,7 @@ use crate::{
     write::{self, Proposal},
 };
 
-/// `/scale`: an object's size, as autoscaling/v1 Scale, whatever the object looks like.
+/// `/scale`: the size of an object of any kind, as an autoscaling/v1 Scale.
 pub(crate) async fn scale(
     api: &Api,
     request: &Request,

@@ -27,11 +27,11 @@ use crate::{
     versions::View,
 };
 
-/// How often a watcher that wants bookmarks learns how far it is, though nothing happened.
+/// How often a watcher that asks for bookmarks gets one.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A watch without a timeout of its own ends at a random time of this many seconds, so that the
-/// watches of a cluster do not all return at once.
+/// A watch without its own timeout ends after a random number of seconds in this range, so that a cluster's watches
+/// do not all reconnect at once.
 const TIMEOUT_SECONDS: std::ops::Range<u64> = 1_800..3_600;
 
 /// Initial events are sent in pieces of about this size.
@@ -43,11 +43,11 @@ const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 /// Where a watch begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
-    /// Behind a revision the client has.
+    /// After a revision that the client has.
     After(Revision),
     /// Behind all that exists.
     Now,
-    /// With all that exists, then what happens; `marked` by a bookmark between the two.
+    /// First all existing objects, then their changes. If `marked`, a bookmark separates the two.
     Initial { freshness: Freshness, marked: bool },
 }
 
@@ -125,7 +125,7 @@ pub(crate) async fn watch(
     };
     let watch = match open(api, &prefix, after).await {
         Ok(watch) => watch,
-        // In a stream that has begun well, as a watch that falls behind later would see it.
+        // Report the error inside a successful stream, as for a watch that expires later.
         Err(status) if status.code == 410 => {
             let error = Encoder::error(&status);
             return Ok(response::events(stream::iter([Ok(error)])));
@@ -178,7 +178,7 @@ async fn open(api: &Api, prefix: &str, after: Revision) -> Result<Watch, Status>
 
 /// A watch under way.
 struct Following {
-    /// What exists, while it has not all been sent.
+    /// The existing objects that have not been sent yet.
     initial: Option<VecDeque<Entry>>,
     /// The revision of the bookmark that ends the initial events, until it is sent.
     mark: Option<Revision>,
@@ -282,8 +282,8 @@ struct Encoder {
 }
 
 impl Encoder {
-    /// `None` for what happened outside the selection. Entering it is ADDED and leaving it
-    /// DELETED, whatever happened to the object itself.
+    /// `None` for an event outside the selection. An object that enters the selection is ADDED, and one that leaves
+    /// it is DELETED, whatever the actual change was.
     fn event(&self, event: &Event) -> Option<Bytes> {
         let selected = |entry: &&Entry| self.selection.matches(&entry.index);
         let before = event.previous.as_ref().filter(selected);
@@ -306,8 +306,8 @@ impl Encoder {
             frame(piece, kind, object);
             return;
         }
-        // What the store holds was encoded by this program; were it not, the object as it is
-        // says more than silence.
+        // This program encoded what the store holds. If decoding fails anyway, send the object unchanged instead of
+        // dropping the event.
         let Ok(object) = serde_json::from_slice::<Value>(object) else {
             frame(piece, kind, object);
             return;
@@ -331,7 +331,7 @@ impl Encoder {
         )
     }
 
-    /// Tells how far the watch is; `end` that the initial events are over.
+    /// A bookmark at `revision`. With `end`, it also marks the end of the initial events.
     fn bookmark(&self, revision: Revision, end: bool) -> Bytes {
         let mut metadata = json!({
             "resourceVersion": revision.to_string(),
@@ -379,8 +379,8 @@ fn frame(piece: &mut Vec<u8>, kind: &str, object: &[u8]) {
     piece.extend_from_slice(b"}\n");
 }
 
-/// A deleted object as it was, at the revision of its deletion: a watch that goes on from there
-/// must not see the deletion again.
+/// A deleted object's last state, with the revision of its deletion. A watch that resumes from there must not see
+/// the deletion again.
 fn restamped(object: &[u8], revision: Revision) -> Vec<u8> {
     match serde_json::from_slice::<Value>(object) {
         Ok(mut value) => {

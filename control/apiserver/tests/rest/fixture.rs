@@ -31,11 +31,11 @@ use tokio_stream::wrappers::TcpListenerStream;
 /// Nothing in these tests takes so long unless it hangs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The nodes of the test: they say what they are told to, and remember what they were asked.
+/// The test's nodes. They send scripted replies, and record the requests.
 #[derive(Default)]
 pub(crate) struct ScriptedNodes {
-    /// Taken by the next question in place of `pieces`: what is sent into it while the answer is
-    /// being read.
+    /// The next request takes this stream instead of `pieces`, so the test can send while the response is being
+    /// read.
     pub(crate) live: Mutex<Option<Stream>>,
     pub(crate) pieces: Mutex<Vec<Result<Bytes, String>>>,
     pub(crate) asked: Mutex<Vec<(String, String, Value)>>,
@@ -89,7 +89,7 @@ impl Nodes for ScriptedNodes {
     }
 }
 
-/// What the members of one cluster share: who signs their certificates.
+/// The authorities that the members of one cluster share.
 pub(crate) struct Realm {
     authority: Authority,
     /// Signs the certificate that aggregated servers are shown.
@@ -124,7 +124,7 @@ impl Default for Setting {
             realm: Arc::default(),
             member: MemberId(1),
             service_cidr: "10.96.0.0/16",
-            // Who leads is part of what is tested: a busy machine must not bring about an election.
+            // Tests depend on which member leads, so a busy machine must not cause an election.
             timing: Timing {
                 election: PATIENCE,
                 ..Timing::default()
@@ -308,7 +308,7 @@ impl Server {
         self.connecting(Some(&leaf))
     }
 
-    /// A client with a certificate of somebody else's authority of the same name.
+    /// A client with a certificate from a foreign authority of the same name.
     pub(crate) fn foreigner(&self, user: &str, group: Option<&str>) -> Client {
         let subject = Subject {
             common_name: user,

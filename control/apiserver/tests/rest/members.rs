@@ -133,7 +133,7 @@ async fn rights_are_those_of_the_user_not_of_the_member_that_passes_on() {
     let message = status["message"].as_str().unwrap();
     assert!(message.contains("User \"jane\" cannot"), "{message}");
 
-    // A member's certificate speaks for whom it names, and for nobody by itself.
+    // A member's certificate acts as the user that it names, and has no rights of its own.
     let proxy = leader.client(FRONT_PROXY_USER, None);
     proxy.get("/fairlead/v1/status").await.expect(403);
     let in_the_name_of = [
@@ -143,7 +143,7 @@ async fn rights_are_those_of_the_user_not_of_the_member_that_passes_on() {
     ];
     let status = proxy.send("GET", "/fairlead/v1/status", &in_the_name_of, "");
     status.await.expect(200);
-    // Another's headers mean nothing, on any member.
+    // Every member ignores these headers from other clients.
     for server in [&leader, &follower] {
         let jane = server.client("jane", None);
         let status = jane.send("GET", "/fairlead/v1/status", &in_the_name_of, "");

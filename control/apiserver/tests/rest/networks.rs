@@ -45,7 +45,7 @@ async fn of_two_subnets_that_overlap_one_is_made() {
     let client = server.admin();
     vpc(&client, "shop").await;
     let subnets = format!("{GROUP}/subnets");
-    // All see the same state at first; whoever is late looks again.
+    // All see the same state at first, and the losers retry.
     let created = (0..8).map(|index| {
         let subnet = object(&format!("s{index}"), subnet("shop", "10.0.1.0/24"));
         let (client, subnets) = (&client, &subnets);
@@ -85,7 +85,7 @@ async fn what_is_in_use_is_deleted_last() {
     let refused = client.post(&subnets, &db).await.expect(422);
     let message = refused["message"].as_str().unwrap();
     assert!(message.ends_with("is being deleted: name another Vpc"));
-    // Who needs it already may change.
+    // An existing dependant may still change.
     let wider = json!({"spec": {"addresses": ["198.18.0.200", "198.18.0.201"]}});
     let out = format!("{gateways}/out");
     client.patch(&out, "merge", &wider).await.expect(200);

@@ -53,7 +53,7 @@ async fn service_of_a_protocol_that_is_not_balanced_is_taken_with_a_warning() {
     assert_eq!(warning(&tcp), "");
     let sctp = client.patch(&path, "merge", &spec("SCTP")).await;
     assert_eq!(warning(&sctp), expected);
-    // Who writes a status has not said what the ports are.
+    // A write to the status does not change the ports.
     let status = json!({"status": {"loadBalancer": {}}});
     let told = client
         .patch(&format!("{path}/status"), "merge", &status)

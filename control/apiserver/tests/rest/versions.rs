@@ -50,7 +50,7 @@ async fn webhook(
     (backend, config)
 }
 
-/// A webhook that renames `host` of v1 to `server` of v2, and notes how many objects each call has.
+/// A webhook that renames `host` of v1 to `server` of v2, and records the number of objects in each call.
 struct Renaming {
     backend: Backend,
     calls: Arc<Mutex<Vec<usize>>>,

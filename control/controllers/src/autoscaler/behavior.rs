@@ -17,7 +17,7 @@ const DOWN_WINDOW_S: i32 = 300;
 const MEMORY_S: i32 = 3600;
 const TOLERANCE: f64 = 0.1;
 
-/// What was proposed and done lately.
+/// The recent proposals and changes.
 #[derive(Default)]
 pub(super) struct History {
     proposals: Vec<(Timestamp, i32)>,
@@ -25,10 +25,10 @@ pub(super) struct History {
     changes: Vec<(Timestamp, i32)>,
 }
 
-/// Why the replicas are not those that were proposed: the reason and the message of a condition.
+/// Why the replicas differ from the proposal: the reason and the message of a condition.
 pub(super) type LimitReason = (&'static str, &'static str);
 
-/// What becomes of a proposal.
+/// The result of limiting a proposal.
 #[derive(Debug, PartialEq)]
 pub(super) struct Verdict {
     pub(super) replicas: i32,

@@ -162,7 +162,7 @@ impl Plan {
         self.resize.as_ref().map(|(replicas, _)| *replicas)
     }
 
-    /// Takes in whether the target was resized.
+    /// Records whether the target was resized.
     pub(super) fn conclude(&mut self, resized: Result<(), String>, history: &mut History) {
         let Some((replicas, reason)) = self.resize.take() else {
             return;

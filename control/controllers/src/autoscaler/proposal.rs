@@ -24,9 +24,9 @@ use crate::{
     workload::{after, count},
 };
 
-/// So long after its start, a pod's CPU usage may be that of starting.
+/// For this long after a pod's start, its CPU usage may be due to starting.
 const CPU_INITIALIZATION_S: i64 = 300;
-/// A pod whose readiness last changed so soon after its start was never ready.
+/// If a pod's readiness last changed within this time after its start, it was never ready.
 const READINESS_DELAY_S: i64 = 30;
 
 /// Where a metric comes from.
@@ -241,7 +241,7 @@ enum PodsTarget {
     Mean(i64),
 }
 
-/// Some pods together, in thousandths.
+/// The totals of some pods, in thousandths.
 #[derive(Clone, Copy, Default)]
 struct Sum {
     pods: i32,
@@ -284,7 +284,7 @@ impl PodsTarget {
         }
     }
 
-    /// Pods without a usable sample are assumed to speak against the change that the others ask for.
+    /// Pods without a usable sample are assumed to oppose the change that the other pods ask for.
     fn replicas(self, [measured, unready, missing]: [Sum; 3], basis: &Basis<'_>) -> i32 {
         let (ratio, current) = (self.ratio(measured), basis.scale.wanted);
         let all = if ratio > 1.0 {

@@ -44,7 +44,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 /// One of a Service's rates.
 type Pick = fn(&Traffic) -> u64;
 
-/// The metrics of a Service that the nodes' maps count. Names from Prometheus have no hyphens, so these hide none.
+/// The metrics of a Service that the nodes' maps count. Prometheus' names have no hyphens, so these names hide none
+/// of them.
 const OF_SERVICES: [(&str, Pick); 4] = [
     ("requests-per-second", |rates| rates.requests_per_second),
     ("packets-per-second", |rates| rates.packets_per_second),
@@ -65,7 +66,7 @@ pub(super) struct Readers {
 #[derive(Default)]
 struct Answers<T>(Mutex<HashMap<String, Answer<T>>>);
 
-/// With the time of the question. `None` if the node did not answer.
+/// A node's reply, with the time of the request. `None` if the node did not answer.
 type Answer<T> = (Instant, Option<Arc<T>>);
 
 impl<T: DeserializeOwned> Answers<T> {

@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 use crate::workload::{history::REVISION_LABEL, pod_of};
 
 const NODE_NAME: &str = "metadata.name";
-/// Daemons serve their node, so they stay in states that make other pods leave or keep away.
+/// Daemons serve their node, so they tolerate the states that evict or repel other pods.
 const TOLERATED: [(&str, &str); 6] = [
     ("not-ready", "NoExecute"),
     ("unreachable", "NoExecute"),

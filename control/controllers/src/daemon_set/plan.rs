@@ -46,7 +46,7 @@ struct Slot<'a> {
     pods: Vec<&'a Pod>,
 }
 
-/// How far an update may go at a time. Without a surge, an old pod stops before its successor starts.
+/// How many pods an update may replace at a time. Without a surge, an old pod stops before its successor starts.
 #[derive(Clone, Copy)]
 enum Pace {
     OnDelete,
@@ -213,7 +213,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Gives a node the pod that it lacks, and removes those that have ended or are too many.
+    /// Creates a node's missing pod, and removes its ended and surplus pods.
     fn plan_node(&mut self, slot: &Slot<'_>, pace: Pace, back_off: &mut BackOff) {
         if slot.fit == Fit::Unwanted {
             return self.delete(slot.pods.iter().copied());

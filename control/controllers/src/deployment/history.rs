@@ -24,8 +24,8 @@ pub(super) fn number(set: &ReplicaSet, key: &str) -> Option<i64> {
     set.metadata.annotations.as_ref()?.get(key)?.parse().ok()
 }
 
-/// The annotations the set of the current template should have: the Deployment's own that are
-/// worth keeping with the revision (`kubernetes.io/change-cause`), and the revision.
+/// The annotations for the set of the current template: its revision, and the Deployment's own annotations that
+/// belong to a revision, such as `kubernetes.io/change-cause`.
 pub(super) fn annotations(
     deployment: &Deployment,
     set: Option<&ReplicaSet>,

@@ -67,7 +67,7 @@ pub(super) fn plan(deployment: &Deployment, observed: &Observed, now: Timestamp)
 
     actions.extend(changes(&sets));
     let mut next = status::count(&noted, &sets, now);
-    // A change of size, or a pause, is no rollout that could stall.
+    // A resize or a pause is not a rollout, so it cannot stall.
     let again = if is_paused || is_resize {
         None
     } else {
@@ -112,8 +112,7 @@ fn push_status(deployment: &Deployment, status: DeploymentStatus, actions: &mut 
     }
 }
 
-/// The sets that are the Deployment's: orphans it selects are adopted, those it no longer selects
-/// are let go.
+/// The Deployment's sets. It adopts the orphans that it selects, and releases the sets that it no longer selects.
 fn owned(deployment: &Deployment, observed: &Observed, actions: &mut Vec<Action>) -> Sets {
     let mut all = Vec::new();
     for set in &observed.sets {
@@ -151,8 +150,8 @@ fn is_scaling(sets: &Sets) -> bool {
     })
 }
 
-/// Gives the set of the current template the newest revision, and makes that set if there is none
-/// and `create`.
+/// Gives the set of the current template the newest revision. If that set is missing and `create` is true, creates
+/// it.
 fn revise(
     deployment: &Deployment,
     noted: &mut Deployment,
@@ -253,7 +252,7 @@ fn roll(deployment: &Deployment, noted: &mut Deployment, sets: &mut Sets, now: T
     if spare <= 0 || old.iter().all(|index| sets.all[*index].size == 0) {
         return;
     }
-    // Pods that serve nobody go first: it costs no availability.
+    // Unavailable pods go first, because removing them costs no availability.
     let mut cleaned = 0;
     for &index in &old {
         let set = &sets.all[index];

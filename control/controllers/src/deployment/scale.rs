@@ -8,8 +8,8 @@ use super::{
     strategy::{is_recreate, replicas, surge_max},
 };
 
-/// Scales when a Deployment is paused or its `replicas` changed: no template moves forward, each
-/// set keeps its share.
+/// Scales a Deployment that is paused or whose `replicas` changed. The rollout does not advance, and each set keeps
+/// its share.
 pub(super) fn spread(deployment: &Deployment, sets: &mut Sets) {
     let desired = replicas(deployment);
     let active: Vec<usize> = (0..sets.all.len())
@@ -39,8 +39,8 @@ pub(super) fn spread(deployment: &Deployment, sets: &mut Sets) {
     }
 }
 
-/// The remainder that rounding leaves goes to the largest set; among equals growth prefers the
-/// newer and shrinking the older.
+/// The remainder from rounding goes to the largest set. Among equal sets, growth prefers the newer and shrinking the
+/// older.
 fn proportionally(deployment: &Deployment, sets: &mut Sets, mut active: Vec<usize>) {
     let desired = replicas(deployment);
     let allowed = if desired > 0 {

@@ -112,7 +112,7 @@ impl Sets {
             .find(|index| Some(*index) != self.new)
     }
 
-    /// Resizes a set, noting what the Deployment's size was then.
+    /// Resizes a set, and records the Deployment's size on it.
     pub(super) fn scale(&mut self, index: usize, size: i32) {
         let (desired, surge) = (self.desired, self.surge);
         let set = &mut self.all[index];

@@ -1,4 +1,4 @@
-//! What a Deployment says about itself.
+//! Computes a Deployment's status.
 
 use std::time::Duration;
 
@@ -58,8 +58,8 @@ pub(super) fn count(deployment: &Deployment, sets: &Sets, now: Timestamp) -> Dep
     status
 }
 
-/// Judges progress against the deadline and carries a set's failure over. Returns when to look
-/// again if nothing happens.
+/// Judges progress against the deadline, and copies a set's failure to the status. Returns when to check again if
+/// nothing changes.
 pub(super) fn progress(
     deployment: &Deployment,
     sets: &Sets,
@@ -122,7 +122,7 @@ pub(super) fn progress(
     check_again(deployment, status, deadline, now)
 }
 
-/// Notes that the new ReplicaSet cannot be created.
+/// Records that the new ReplicaSet cannot be created.
 pub(super) fn record_refusal(
     deployment: &Deployment,
     status: &mut DeploymentStatus,
@@ -134,7 +134,7 @@ pub(super) fn record_refusal(
     }
 }
 
-/// Notes that a rollout was paused or resumed, so that the pause does not count as a stall.
+/// Records that a rollout was paused or resumed, so that the pause does not count as a stall.
 pub(super) fn record_pause(deployment: &Deployment, status: &mut DeploymentStatus, now: Timestamp) {
     if deadline(deployment).is_none() {
         return;
@@ -167,7 +167,7 @@ pub(super) fn record_pause(deployment: &Deployment, status: &mut DeploymentStatu
     }
 }
 
-/// Notes that the set of the current template was made or found.
+/// Records that the set of the current template was created or found.
 pub(super) fn record_set(
     deployment: &Deployment,
     status: &mut DeploymentStatus,

@@ -1,4 +1,4 @@
-//! How many pods a Deployment may have too many, or too few, while it changes.
+//! How far a Deployment's pods may exceed or fall short of its replicas during a rollout.
 
 use k8s_openapi::{api::apps::v1::Deployment, apimachinery::pkg::util::intstr::IntOrString};
 
@@ -32,8 +32,8 @@ pub(super) fn unavailable_max(deployment: &Deployment) -> i32 {
     fence_posts(deployment).1.min(replicas(deployment))
 }
 
-/// Surge rounds up, unavailability down; were both zero nothing could ever move, so one pod may be
-/// unavailable then.
+/// The surge rounds up, and the unavailability down. If both are zero, one pod may be unavailable, or the rollout
+/// could never advance.
 fn fence_posts(deployment: &Deployment) -> (i32, i32) {
     let rolling = deployment
         .spec

@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 /// The label that tells the ReplicaSets of a Deployment apart.
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
 
-/// A short name for a template, the same on every member: FNV-1a of its JSON and the number of
-/// collisions so far, in upstream's alphabet of characters that spell nothing.
+/// A short name for a template, the same on every member. It is the FNV-1a of the JSON and the collision count, in
+/// upstream's alphabet, which cannot spell words.
 pub(crate) fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> String {
     const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     let json = serde_json::to_vec(template).expect("an API type always serialises");

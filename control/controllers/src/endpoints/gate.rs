@@ -110,7 +110,7 @@ impl Controller for GateController {
     }
 }
 
-/// Whether the pod has the gate, and it is not as it should be.
+/// Whether the pod has the gate, and its condition must change.
 fn is_due(pod: &Pod) -> bool {
     let is_wrong = || {
         if pod_state::holds(pod, IN_LOAD_BALANCER) {

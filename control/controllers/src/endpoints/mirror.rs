@@ -1,5 +1,5 @@
-//! Endpoints that somebody keeps by hand, mirrored to EndpointSlices: where a Service without a
-//! selector leads is read from slices alone.
+//! Mirrors manually kept Endpoints to EndpointSlices, because the backends of a Service without a selector are read
+//! only from slices.
 //!
 //! Source: upstream's `endpointslicemirroring` controller.
 
@@ -18,7 +18,7 @@ use super::slices::{Action, MANAGED_BY_LABEL, SERVICE_LABEL};
 use crate::replica_set::claim;
 
 const MANAGED_BY: &str = "endpointslicemirroring-controller.k8s.io";
-/// Whoever writes slices beside Endpoints says so.
+/// A writer that keeps its own slices sets this label on the Endpoints.
 pub(crate) const SKIP_LABEL: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// How many addresses of a subset are mirrored, as upstream.
 const ENDPOINTS_MAX: usize = 1000;

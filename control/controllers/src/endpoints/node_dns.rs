@@ -1,5 +1,5 @@
-//! What `kube-system/kube-dns` stands for: the process on each node that answers for that node's
-//! pods. The Service is internal to nodes, so each of them only ever asks its own.
+//! The endpoints of `kube-system/kube-dns`: the DNS process on each node. The Service is local to nodes, so each
+//! node's pods use only their own node's process.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -140,7 +140,7 @@ fn endpoint(node: &Node, address: IpAddr) -> Endpoint {
     let name = node.object_name().name;
     Endpoint {
         addresses: vec![address.to_string()],
-        // Nobody but the node itself asks it, and that does so whatever the others think of it.
+        // Only the node itself uses this endpoint, even while the cluster considers the node not ready.
         conditions: Some(EndpointConditions {
             ready: Some(true),
             serving: Some(true),

@@ -66,8 +66,8 @@ type Port = (Option<String>, Option<String>, Option<i32>, Option<String>);
 /// Slices of one kind share an address family and the pods' port numbers.
 type Kind = (String, Vec<Port>);
 
-/// The writes that make the slices name exactly the pods behind the Service, with the zones that their
-/// nodes are in. An endpoint stays in the slice that has it, so that one pod's change is one slice's change.
+/// The writes that make the slices list exactly the Service's pods, with their nodes' zones. An endpoint stays in
+/// its slice, so a change of one pod changes one slice.
 pub(super) fn plan(
     service: &Service,
     pods: &[&Pod],
@@ -117,7 +117,7 @@ pub(super) fn plan(
         let mut full = 0;
         for (slice, mut next) in slices {
             annotate(&mut next, &weights);
-            // One slice, even an empty one, says that the Service was looked at.
+            // Keep one slice, even an empty one, to show that the Service was reconciled.
             if count(&next) == 0 && (full > 0 || !left.is_empty()) {
                 actions.push(delete(slice));
                 continue;
@@ -159,7 +159,7 @@ fn weights(pods: &[&Pod]) -> Weights {
     weights
 }
 
-/// Says in a slice what its endpoints weigh.
+/// Writes the endpoints' weights into a slice.
 fn annotate(slice: &mut EndpointSlice, weights: &Weights) {
     let addresses = slice.endpoints.iter().flatten();
     let addresses = addresses.flat_map(|endpoint| &endpoint.addresses);
@@ -293,8 +293,8 @@ fn endpoint(
     }
 }
 
-/// Who an endpoint is close to, if the Service prefers that (KEP-2433, KEP-3015). Who prefers the same
-/// node takes another of its zone before one that is farther away.
+/// An endpoint's topology hints, if the Service asks for them (KEP-2433, KEP-3015). A preference for the same node
+/// falls back to the same zone.
 fn hints(service: &Service, node: Option<&str>, zone: Option<&str>) -> Option<EndpointHints> {
     let spec = service.spec.as_ref()?;
     let for_zones = || {

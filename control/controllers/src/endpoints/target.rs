@@ -1,4 +1,4 @@
-//! Which pods stand behind a Service, where, and in what condition.
+//! Selects a Service's pods, with their addresses, ports and readiness.
 
 use std::net::IpAddr;
 
@@ -66,8 +66,8 @@ pub(super) fn port_of(pod: &Pod, port: &ServicePort) -> Option<i32> {
     }
 }
 
-/// The families of a Service, the primary one first, as `IPv4` and `IPv6`. None if it does not say:
-/// then it is for the address that its pods have first.
+/// The families of a Service as `IPv4` and `IPv6`, the primary one first. If the Service names none, the list is
+/// empty and each pod's first address is used.
 pub(super) fn families(service: &Service) -> &[String] {
     let spec = service.spec.as_ref();
     spec.and_then(|spec| spec.ip_families.as_deref())
@@ -79,8 +79,8 @@ pub(super) fn family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
-/// The addresses at which a pod may stand behind a Service, one for each family of the Service that
-/// the pod has. None when it has ended.
+/// A pod's addresses for a Service: one for each of the Service's families that the pod has. A pod that has ended
+/// has none.
 pub(super) fn addresses(service: &Service, pod: &Pod) -> Vec<IpAddr> {
     let Some(status) = pod.status.as_ref().filter(|_| !pod_state::has_ended(pod)) else {
         return Vec::new();

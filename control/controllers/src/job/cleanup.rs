@@ -9,8 +9,8 @@ use k8s_openapi::{
 use super::{finished, is_foreign, pods};
 use crate::controller::{Context, Controller, Outcome};
 
-/// Removes the tracking finalizer from pods whose Job is gone, has finished or has let go of them, and from those
-/// of a namespace that is being deleted: its Jobs are deleted only after its pods.
+/// Removes the tracking finalizer from pods whose Job is gone, has finished or has released them. It also does so in
+/// a terminating namespace, whose Jobs are deleted only after its pods.
 pub(crate) struct JobPodCleanup;
 
 impl Controller for JobPodCleanup {

@@ -180,7 +180,7 @@ impl<'a> Ledger<'a> {
         }
     }
 
-    /// Notes whether a failed pod takes its index or the whole Job with it.
+    /// Records whether a failed pod also fails its index or the whole Job.
     fn judge(&mut self, spec: &JobSpec, pod: &Pod) {
         let is_last_try = spec
             .backoff_limit_per_index

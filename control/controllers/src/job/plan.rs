@@ -35,7 +35,7 @@ const FAILING: &str = "FailureTarget";
 /// The writes for one Job. The status comes first, because it records the pods that lose their finalizer.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// Whether the time that a finished Job is kept for is over.
+    /// Whether the finished Job's time to live is over.
     pub(super) has_expired: bool,
     /// `None` if the Job has finished, or is another controller's.
     pub(super) status: Option<JobStatus>,

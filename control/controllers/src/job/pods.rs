@@ -1,4 +1,4 @@
-//! The pods of a Job: how they are made, and what they say.
+//! Builds a Job's pods, and reads their state.
 
 use fairlead_objects::{Object, annotation, pod_state};
 use jiff::Timestamp;
@@ -131,7 +131,7 @@ fn is_running(container: &ContainerStatus) -> bool {
         .is_some_and(|state| state.running.is_some())
 }
 
-/// When the next pod may start, if the last of so many `failures` in a row was at the time `last`.
+/// When the next pod may start, after `failures` failures in a row that ended at `last`.
 pub(super) fn retry_at(last: Timestamp, failures: i32) -> Timestamp {
     after(
         last,

@@ -21,7 +21,7 @@ pub(super) struct Streak {
 }
 
 impl Streak {
-    /// Takes in the pods that have ended. A deleted pod without the finalizer was seen earlier, or was surplus.
+    /// Records the pods that have ended. A deleted pod without the finalizer was seen earlier, or was surplus.
     pub(super) fn observe(&mut self, spec: &JobSpec, owned: &[&Pod]) {
         for &pod in owned {
             if pods::has_succeeded(pod) {

@@ -1,4 +1,4 @@
-//! What a Service wants of addresses, and what it says that it has.
+//! The addresses that a Service wants, and those in its status.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::Con
 /// The condition that says whether a Service has its address.
 pub(super) const CONDITION: &str = "net.fairlead.io/AddressAllocated";
 
-/// Why a Service has not all the addresses it wants.
+/// Why a Service lacks an address that it wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Shortfall {
     pub(super) reason: &'static str,
@@ -20,7 +20,7 @@ pub(super) struct Shortfall {
 pub(super) enum Family {
     V4,
     V6,
-    /// A Service that does not say takes what there is.
+    /// A Service that names no family takes any.
     Any,
 }
 
@@ -57,17 +57,17 @@ pub(super) fn families(service: &Service) -> Vec<Family> {
     }
 }
 
-/// Whether it wants any, of whomever.
+/// Whether the Service wants an address from any load balancer.
 pub(super) fn is_balanced(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     spec.and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer")
 }
 
-/// Whether it wants any, of us.
+/// Whether the Service wants an address from this load balancer.
 pub(super) fn is_load_balancer(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     is_balanced(service)
-        // Another class is another implementation's to serve.
+        // A Service of another class belongs to another implementation.
         && spec
             .and_then(|spec| spec.load_balancer_class.as_deref())
             .is_none_or(|class| class == LOAD_BALANCER_CLASS)
@@ -101,7 +101,7 @@ pub(super) fn requested(service: &Service) -> Option<&str> {
         .filter(|address| !address.is_empty())
 }
 
-/// Whether the Service is content with one family where there is no address of the other.
+/// Whether the Service accepts one family if the other has no address.
 pub(super) fn prefers(service: &Service) -> bool {
     let spec = service.spec.as_ref();
     spec.and_then(|spec| spec.ip_family_policy.as_deref()) == Some("PreferDualStack")

@@ -23,8 +23,8 @@ pub(super) struct Holder {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) uid: String,
-    /// On which terms it shares the address, if it does. Where Services change so that they cannot share any more,
-    /// the one that has changed loses the address.
+    /// The terms on which it shares the address, if it does. If Services can no longer share, the one whose terms
+    /// changed loses the address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) terms: String,
 }
@@ -56,7 +56,7 @@ impl Holder {
 }
 
 impl Allocation {
-    /// To these, of which there is at least one.
+    /// An allocation to these Services. There must be at least one.
     fn of(services: &[&Service]) -> Self {
         let mut holders = services.iter().map(|service| {
             let terms = match services.len() {
@@ -90,7 +90,7 @@ impl Allocation {
 /// One step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Takes the addresses in `taken` and writes all of the Service's to it; with what it lacks.
+    /// Allocates the addresses in `taken`, and writes all the Service's addresses and its shortfall to its status.
     Assign {
         service: ObjectName,
         addresses: Vec<IpAddr>,
@@ -106,7 +106,7 @@ pub(super) enum Action {
     Clear { service: ObjectName },
     /// Frees an address.
     Release { address: IpAddr },
-    /// Notes who is left of those that share an address, or that their terms are others.
+    /// Updates the Services that share an address, or their terms.
     Hold {
         address: IpAddr,
         allocation: Allocation,
@@ -115,13 +115,13 @@ pub(super) enum Action {
 
 /// The addresses that somebody has.
 struct Taken<'a> {
-    /// Those of nobody who shares.
+    /// Addresses of other owners, which cannot be shared.
     reserved: &'a BTreeSet<IpAddr>,
     holders: BTreeMap<IpAddr, Vec<&'a Service>>,
 }
 
 impl<'a> Taken<'a> {
-    /// Why a Service cannot have an address; nothing if it can.
+    /// Why a Service cannot have an address; `None` if it can.
     fn obstacle(&self, address: IpAddr, service: &Service) -> Option<String> {
         if self.reserved.contains(&address) {
             return Some(format!("{address} is held by somebody else"));
@@ -139,7 +139,7 @@ impl<'a> Taken<'a> {
         !self.reserved.contains(&address) && !self.holders.contains_key(&address)
     }
 
-    /// An address that a Service may share, of those that Services have.
+    /// An allocated address that the Service may share.
     fn shared(&self, service: &Service, is_wanted: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
         if !Terms::of(service).may_share() {
             return None;
@@ -148,7 +148,7 @@ impl<'a> Taken<'a> {
         held.find(|address| is_wanted(*address) && self.obstacle(*address, service).is_none())
     }
 
-    /// Gives an address to one more Service, and says who has it now.
+    /// Gives an address to one more Service, and returns the new allocation.
     fn give(&mut self, address: IpAddr, service: &'a Service) -> Allocation {
         let holders = self.holders.entry(address).or_default();
         holders.push(service);
@@ -186,7 +186,7 @@ pub(super) fn plan(
                 may.then_some((holder, service))
             })
             .collect();
-        // Of those that cannot share any more, who has changed gives way.
+        // If Services can no longer share, those that changed lose the address.
         holders.sort_by_key(|(holder, service)| {
             !holder.terms.is_empty() && holder.terms != Terms::of(service).text()
         });
@@ -213,7 +213,7 @@ pub(super) fn plan(
             });
         }
     }
-    // Those that ask for a certain address first, or an earlier one might be given it.
+    // Services that request a specific address go first. Otherwise an earlier Service might get it.
     let mut turns: Vec<&Service> = wanting.values().copied().collect();
     turns.sort_by_key(|service| {
         let created = service
@@ -230,7 +230,7 @@ pub(super) fn plan(
     actions
 }
 
-/// Whether a Service may keep `address`, beside those it was found to keep already.
+/// Whether a Service may keep `address` in addition to `kept`.
 fn may_hold(service: &Service, address: IpAddr, kept: &[IpAddr]) -> bool {
     let is_wanted = families(service)
         .iter()
@@ -243,8 +243,8 @@ fn is_same_family(one: IpAddr, other: IpAddr) -> bool {
     one.is_ipv4() == other.is_ipv4()
 }
 
-/// Gives a Service that keeps `kept` an address of each family it wants. One that cannot be had does
-/// not take the others away.
+/// Gives a Service an address of each family that it wants and lacks in `kept`. A failure in one family does not
+/// affect the others.
 fn settle<'a>(
     service: &'a Service,
     kept: &[IpAddr],
@@ -344,7 +344,7 @@ fn choose(
         })
 }
 
-/// Not the network's own address and not its broadcast address, which some routers treat apart.
+/// Excludes the network address and the broadcast address, which some routers treat specially.
 fn is_usable(pool: &IpNetwork, address: IpAddr) -> bool {
     let is_single = matches!(
         (pool, pool.prefix()),

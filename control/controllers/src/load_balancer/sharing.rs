@@ -1,6 +1,6 @@
-//! Which Services may have one address together. The rules are MetalLB's: all name one key, no two have a port of one
-//! protocol, and all have one `externalTrafficPolicy`. With `Local` they also select the same pods, as only nodes
-//! that have some answer for the address.
+//! Decides which Services may share an address. The rules are MetalLB's: all name the same key, no two use the same
+//! port and protocol, and all have the same `externalTrafficPolicy`. With `Local` they must also select the same
+//! pods, because only nodes with such pods announce the address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +45,7 @@ impl<'a> Terms<'a> {
         self.key.is_some()
     }
 
-    /// Why two Services cannot have one address; nothing if they can.
+    /// Why two Services cannot share an address; `None` if they can.
     pub(super) fn obstacle(&self, other: &Self) -> Option<String> {
         if self.key.is_none() || self.key != other.key {
             return Some(format!(
@@ -64,7 +64,7 @@ impl<'a> Terms<'a> {
         })
     }
 
-    /// In one word, to be compared with later ones.
+    /// The terms as one word, to compare with later terms.
     pub(super) fn text(&self) -> String {
         format!("{:?} {:?} {:?}", self.key, self.ports, self.pods)
     }

@@ -1,9 +1,8 @@
-//! Which node has which blocks of a subnet's range.
+//! Assigns the blocks of a subnet's range to nodes, so that no two nodes ever give out the same address.
 //!
-//! A node gets a block when it has more pods than addresses. One that it does not need goes to another
-//! only when nothing is free, and in two steps: first the node is told to give no more addresses from it;
-//! once all pods that it may have given one before have said which, and none is of the block, the block
-//! is free. So no address is ever given by two nodes.
+//! A node gets a block when it has more pods than addresses. An unneeded block moves to another node only if no
+//! block is free, and in two steps. First the node is told to stop allocating from it. The block is free once all
+//! pods that may have got an address earlier have reported one outside the block.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,11 +15,11 @@ use ipnetwork::IpNetwork;
 
 use crate::pod_cidr::ranges;
 
-/// A pod that has an address of the subnet, or is to get one.
+/// A pod that has or needs an address of the subnet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SubnetPod {
     pub(super) pod: ObjectName,
-    /// Those it has said it has.
+    /// The addresses that it has reported.
     pub(super) addresses: Vec<IpAddr>,
 }
 
@@ -41,7 +40,7 @@ pub(super) struct Part {
     pub(super) releasing: bool,
 }
 
-/// Who has what from now on.
+/// The new assignment of blocks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Division {
     /// In the order of their addresses.
@@ -56,7 +55,7 @@ impl Demand {
     }
 }
 
-/// Divides `range` into blocks of `prefix`, beginning with who `held` what.
+/// Divides `range` into blocks of `prefix`, starting from the blocks that nodes already hold.
 pub(super) fn divide(range: IpNetwork, prefix: u8, held: &[Part], demand: &Demand) -> Division {
     let mut parts: Vec<Part> = held
         .iter()
@@ -99,7 +98,7 @@ pub(super) fn divide(range: IpNetwork, prefix: u8, held: &[Part], demand: &Deman
     Division { parts, left_out }
 }
 
-/// What becomes of a part before anybody gets more; `None`: it is free.
+/// The new state of a part, before any node gets more; `None` if it becomes free.
 fn keep(part: &Part, held: &[Part], demand: &Demand) -> Option<Part> {
     let subnet_pods = demand.of(&part.node);
     if subnet_pods
@@ -125,7 +124,7 @@ fn keep(part: &Part, held: &[Part], demand: &Demand) -> Option<Part> {
     })
 }
 
-/// Whether a node would do without a part, and nobody can have an address of it that is not known yet.
+/// Whether a node can do without a part, and no pod can have an unreported address in it.
 fn is_spare(part: &Part, parts: &[Part], demand: &Demand) -> bool {
     let subnet_pods = demand.of(&part.node);
     let is_free = |subnet_pod: &SubnetPod| {
@@ -147,7 +146,7 @@ fn has_any(subnet_pod: &SubnetPod, range: IpNetwork) -> bool {
     subnet_pod.addresses.iter().any(|one| range.contains(*one))
 }
 
-/// Whether a pod has said which address of the range's family it has.
+/// Whether a pod has reported its address of the range's family.
 fn is_informed(subnet_pod: &SubnetPod, range: IpNetwork) -> bool {
     let mut addresses = subnet_pod.addresses.iter();
     addresses.any(|address| address.is_ipv4() == range.is_ipv4())
@@ -220,13 +219,13 @@ mod tests {
             ("a=0", "a:1,2,?", "a=0 a=1", ""),
             ("a=0 a=1", "a:1", "a=0 a=1", ""),
             ("", "a:?,?,? b:?", "a=0 a=1 b=2", ""),
-            // What nobody uses is given up when others need it, in two steps.
+            // An unused block is given up in two steps when other nodes need it.
             ("a=0 a=1 a=2 a=3", "a:1 b:?", "a=0 a=1! a=2 a=3", "b0"),
             ("a=0 a=1! a=2 a=3", "a:1 b:?", "a=0 b=1 a=2 a=3", ""),
-            // Not while a pod may have an address of it that it has not told.
+            // It is not given up while a pod may have an unreported address in it.
             ("a=0 a=1 a=2 a=3", "a:1,? b:?", "a=0 a=1 a=2 a=3", "b0"),
             ("a=0 a=1! a=2 a=3", "a:1,? b:?", "a=0 a=1! a=2 a=3", "b0"),
-            // It turned out to be in use, or to be missed.
+            // The block turned out to be in use, or needed.
             ("a=0 a=1! a=2 a=3", "a:1,5 b:?", "a=0 a=1 a=2! a=3", "b0"),
             (
                 "a=0 a=1! b=2 b=3",
@@ -237,7 +236,7 @@ mod tests {
             // A node that is gone leaves its blocks when its pods are gone.
             ("a=0 b=1", "(a): b:5", "b=1", ""),
             ("a=0 b=1", "(a):2 b:5,6,?", "a=0 b=1 b=2", ""),
-            // Full: who has no address is named, once for each that is missing.
+            // The range is full, so each pod without an address is named.
             (
                 "a=0 a=1 a=2 a=3",
                 "a:1,2,5,6,9,10,13,14,?,? b:?",

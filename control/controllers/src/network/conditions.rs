@@ -9,7 +9,7 @@ pub(crate) struct Finding {
     pub(crate) is_true: bool,
     /// In CamelCase, for programs.
     pub(crate) reason: &'static str,
-    /// For people; says what to do where something can be done.
+    /// For users. It says what to do, if anything can be done.
     pub(crate) message: String,
 }
 
@@ -33,7 +33,7 @@ impl Finding {
     }
 }
 
-/// Writes a condition. Its time stays for as long as its status does.
+/// Writes a condition. Its transition time changes only with its status.
 pub(crate) fn set(
     conditions: &mut Vec<Condition>,
     kind: &str,

@@ -41,7 +41,7 @@ impl Controller for FloatingIpController {
     }
 }
 
-/// Whom an address stands for.
+/// The status of a floating IP, with the pod behind it.
 fn status(cache: &Cache, floating: &FloatingIp) -> FloatingIpStatus {
     let found = cache.floating(floating);
     let finding = if found.is_some() {

@@ -8,8 +8,7 @@ use tracing::info;
 use super::conditions::{Finding, set};
 use crate::controller::{Context, Controller, Outcome, everything};
 
-/// The controller of NAT gateways: which node has which. It looks at all of them at once, so that they
-/// spread.
+/// Assigns NAT gateways to nodes. It reconciles all gateways at once, so that they spread.
 pub(crate) struct GatewayController;
 
 impl Controller for GatewayController {
@@ -55,7 +54,7 @@ impl Controller for GatewayController {
     }
 }
 
-/// Where a gateway is from now on.
+/// A gateway's new node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Place {
     /// Empty: nowhere.
@@ -83,9 +82,9 @@ fn is_selected(node: &Node, gateway: &NatGateway) -> bool {
     gateway.spec.node_selector.iter().all(has)
 }
 
-/// A place for each gateway, in their order. One stays where it is for as long as its node can serve; a new
-/// one goes to the node that has the fewest. Where nobody can take over, it stays too: the node may
-/// still forward.
+/// A node for each gateway, in the gateways' order. A gateway stays as long as its node can serve, and a new one
+/// goes to the node with the fewest. If no node can take over, the gateway stays, because its node may still
+/// forward.
 fn plan(gateways: &[&NatGateway], nodes: &[&Node]) -> Vec<Place> {
     let able: BTreeMap<String, &Node> = nodes
         .iter()
@@ -149,7 +148,7 @@ fn status(gateway: &NatGateway, place: &Place) -> NatGatewayStatus {
     status
 }
 
-/// Tells people where a gateway is now.
+/// Records an event about a gateway's new node.
 async fn tell(context: &Context, gateway: &NatGateway, place: &Place) {
     let (before, now) = (&gateway.status.node, &place.node);
     let recorder = context.recorder.speaking_as("nat-gateway-controller", None);

@@ -1,4 +1,4 @@
-//! Counts of pods are written now and then, not for each pod.
+//! Limits how often counts of pods are written.
 
 use std::{
     collections::HashMap,
@@ -9,7 +9,7 @@ use std::{
 use fairlead_objects::ObjectName;
 use tokio::time::Instant;
 
-/// Between two writes of an object that differ in counts only.
+/// The shortest time between two writes that change only counts.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// When each object was written last.

@@ -11,8 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::conditions::{Finding, set};
 use crate::controller::{Context, Controller, Outcome};
 
-/// The controller of deleted networks: they go when nobody needs them any more, and say until then who does.
-/// It looks at all of a VPC at once.
+/// Removes deleted networks once nothing needs them, and until then reports what does. It reconciles a whole VPC at
+/// once.
 pub(crate) struct RemovalController;
 
 impl Controller for RemovalController {
@@ -71,17 +71,17 @@ impl Controller for RemovalController {
     }
 }
 
-/// Whether a deleted network waits for who needs it.
+/// Whether a deleted network still waits for its dependants.
 fn is_held<K: Object>(network: &K) -> bool {
     let finalizers = network.metadata().finalizers.iter().flatten();
     network.is_terminating() && finalizers.into_iter().any(|own| own == IN_USE_FINALIZER)
 }
 
-/// One look at the networks of a VPC, all as of one state of the store.
+/// One pass over a VPC's networks, at one revision of the store.
 struct Pass<'a> {
     writer: &'a Writer,
     needs: Needs,
-    /// Writes the ledger, unless others did since.
+    /// Writes the ledger, unless another writer has changed it.
     ledger: Op,
     outcome: Outcome,
 }
@@ -98,7 +98,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Lets a network go, or writes down who needs it.
+    /// Releases a network, or records its dependants.
     async fn settle<K: Object>(
         &mut self,
         network: &K,
@@ -128,7 +128,7 @@ impl<'a> Pass<'a> {
         };
         match written {
             Ok(revision) => self.outcome.wrote(revision),
-            // Somebody wrote about networks meanwhile, and may need this one.
+            // A network object was written meanwhile, and may need this one.
             Err(WriteError::Store {
                 source: CommitError::Conflict { .. },
                 ..

@@ -165,7 +165,7 @@ fn subnet_pod(pod: &Pod) -> Option<(String, SubnetPod)> {
     has_own_address(pod).then_some((node, subnet_pod))
 }
 
-/// What there is of a subnet from now on, and the pods for which there is no address, with their nodes.
+/// A subnet's new status, and the pods that get no address, with their nodes.
 fn plan(subnet: &Subnet, demand: &Demand) -> (SubnetStatus, BTreeMap<ObjectName, String>) {
     let held: Vec<Part> = subnet.status.blocks.iter().filter_map(part).collect();
     let mut status = SubnetStatus {
@@ -213,7 +213,7 @@ fn room(range: IpNetwork, prefix: u8) -> u64 {
     let block = IpNetwork::new(range.network(), prefix);
     let each = block.map_or(0, pod_addresses);
     let blocks = 1_u64 << (prefix - range.prefix()).min(32);
-    // Nobody has as many pods, and clients read it as a signed number.
+    // No cluster has more pods, and clients read the value as a signed number.
     each.saturating_mul(blocks).min(1 << 32)
 }
 

@@ -57,7 +57,7 @@ impl Controller for VpcController {
     }
 }
 
-/// What there is of a VPC.
+/// The status of a VPC.
 fn status(cache: &Cache, vpc: &Vpc) -> VpcStatus {
     let name = vpc.object_name().name;
     let namespaces = cache.namespaces.iter().map(|one| one.object_name().name);

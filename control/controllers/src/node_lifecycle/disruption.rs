@@ -1,6 +1,6 @@
-//! Whether the pods of a node that is not ready leave it, by how its zone and the cluster are: one
-//! node that fails has died, and its pods are needed elsewhere; where most fail at once, it is more
-//! likely that they cannot be heard, and their pods run on.
+//! Decides by the health of the zone and the cluster whether pods leave a node that is not ready. A single failed
+//! node has probably died, and its pods are needed elsewhere. If most nodes fail at once, they probably just cannot
+//! be heard, and their pods still run.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::Node;
 use super::health::{self, Health};
 use crate::EvictionRates;
 
-/// As many nodes as may fail in any zone before it counts as disrupted.
+/// This many nodes may fail in any zone before it counts as disrupted.
 const FEW_NODES: u32 = 2;
 
 /// Nodes with this label are not counted.
@@ -58,7 +58,7 @@ impl Count {
     }
 }
 
-/// How many nodes are ready. In an outage every node asks, so it follows changes instead of counting anew.
+/// How many nodes are ready. It is updated incrementally, because in an outage every node needs it.
 #[derive(Default)]
 pub(super) struct ReadyCounts {
     counted: Table<Node>,
@@ -93,7 +93,7 @@ pub(super) enum Pods {
     Leave { next_after: Duration },
     /// They stay for now: most of the zone is not ready.
     Wait,
-    /// They stay, also those that were told to leave: no node of the cluster is ready.
+    /// They stay, even those that were told to leave, because no node of the cluster is ready.
     Stay,
 }
 
@@ -115,7 +115,7 @@ pub(super) fn plan(node: &Node, ready_counts: &ReadyCounts, rates: &EvictionRate
     };
     match Duration::try_from_secs_f64(nodes_per_second.recip()) {
         Ok(next_after) => Pods::Leave { next_after },
-        // Never, or not in any time that can be told.
+        // The rate is zero, or too low to give a duration.
         Err(_) => Pods::Wait,
     }
 }
@@ -130,8 +130,7 @@ fn is_excluded(node: &Node) -> bool {
 pub(super) struct Turns(HashMap<Zone, Timestamp>);
 
 impl Turns {
-    /// Gives a node its turn, if the last one of its zone was at least `apart` ago; otherwise says how
-    /// long to wait.
+    /// Gives a node its turn if the zone's last turn was at least `apart` ago. Otherwise returns how long to wait.
     pub(super) fn take(
         &mut self,
         node: &Node,

@@ -13,7 +13,7 @@ pub(super) enum Eviction {
     Now,
 }
 
-/// Whether a node has taints that pods must leave it for, so that each has to be judged.
+/// Whether a node has taints that evict pods, so that each of its pods must be judged.
 pub(super) fn is_due(node: &Node) -> bool {
     no_execute_taints(node).next().is_some()
 }
@@ -45,7 +45,7 @@ pub(super) fn judge(node: &Node, pod: &Pod, now: Timestamp) -> Eviction {
             // The pod was stored before admission added these tolerations.
             Some(default_tolerations::SECONDS)
         } else {
-            // The shortest of those that limit it; one without a limit tolerates for ever.
+            // The shortest limit wins. A toleration without a limit tolerates for ever.
             matching
                 .iter()
                 .filter_map(|toleration| toleration.toleration_seconds)

@@ -25,7 +25,7 @@ pub(super) enum Health {
     Unreachable,
 }
 
-/// What becomes of the taint by which pods leave a node that is not ready.
+/// The change to the taint that evicts pods from a node that is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TaintChange {
     /// It is set.
@@ -36,7 +36,7 @@ pub(super) enum TaintChange {
     Ends,
 }
 
-/// Judges a node by its lease and its own word.
+/// Judges a node by its lease and its reported status.
 pub(super) fn judge(node: &Node, is_lease_over: bool) -> Health {
     let conditions = node
         .status
@@ -246,7 +246,7 @@ mod tests {
                 TaintChange::Begins,
                 &["NoSchedule", "NoExecute"],
             ),
-            // Whoever was told stays told, whatever keeps the node from being ready.
+            // A node that evicts its pods keeps doing so, whichever way it is not ready.
             (
                 Health::Unreachable,
                 TaintChange::Unchanged,

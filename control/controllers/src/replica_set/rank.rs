@@ -71,8 +71,8 @@ fn created(pod: &Pod) -> Option<Timestamp> {
     pod.metadata.creation_timestamp.as_ref().map(|time| time.0)
 }
 
-/// The younger first, but ages are only told apart by their order of magnitude, so that a set does
-/// not lose all pods of one moment (one node's, one zone's) before any other.
+/// Younger pods go first, but ages are compared only by their order of magnitude. So a set does not lose all pods of
+/// one moment, such as those of one node or zone, before any other.
 fn by_age(a: Option<Timestamp>, b: Option<Timestamp>, now: Timestamp) -> Ordering {
     let magnitude = |at: Option<Timestamp>| {
         at.map(|at| {

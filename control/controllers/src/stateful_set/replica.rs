@@ -124,7 +124,7 @@ pub(super) fn owners(
     (!owners.is_empty()).then_some(owners)
 }
 
-/// The object with which a claim is to be deleted. `surplus` is its pod, if scaling removes that.
+/// The owner with which a claim is deleted. `surplus` is the claim's pod, if scaling removes that pod.
 fn keeper(set: &StatefulSet, surplus: Option<&Pod>) -> Option<OwnerReference> {
     let policy = set.spec.persistent_volume_claim_retention_policy.as_ref()?;
     match surplus {

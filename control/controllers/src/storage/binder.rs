@@ -13,7 +13,7 @@ use crate::{
     workload::PlannedEvent,
 };
 
-/// Leaves the cache time to get the write that came in between.
+/// Gives the cache time to receive the conflicting write.
 const REPLAN_WAIT: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// The controller of claims and volumes. A key without a namespace is a volume's.
@@ -21,7 +21,7 @@ pub(crate) struct Binder;
 
 impl Controller for Binder {
     const NAME: &'static str = "persistent-volume-binder";
-    /// One, so that each plan knows which volumes the plans before it took.
+    /// Only one, so that each plan sees the volumes that earlier plans took.
     const WORKERS: usize = 1;
 
     fn account() -> String {

@@ -1,4 +1,4 @@
-//! Carries out the plan for one object: the writes, and the events that tell of them.
+//! Executes the plan for one object: its writes, and the events that report them.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     replica_set::claim::{self, Claims},
 };
 
-/// Timers do not follow the wall clock when it is set, so a long wait is taken in steps.
+/// Timers ignore changes of the wall clock, so a long wait is split into steps.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
 /// A creation or deletion that an event reports.
@@ -128,7 +128,7 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Creates objects in batches that double while they succeed: a template that is refused costs one attempt, not
+    /// Creates objects in batches that double while they succeed. A refused template then costs one attempt, not
     /// hundreds.
     pub(crate) async fn create<K: Object>(&mut self, objects: &[K]) -> Result<(), WriteError> {
         let (mut left, mut size) = (objects, 1);

@@ -1,4 +1,4 @@
-//! What goes with an owner, a namespace, a network or a definition.
+//! The objects that are deleted with an owner, a namespace, a network or a definition.
 
 use fairlead_api::{
     k8s_openapi::api::{

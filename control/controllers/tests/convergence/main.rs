@@ -1,4 +1,4 @@
-//! Controllers and scheduler on a real store of one member: what is asked for comes about.
+//! Controllers and the scheduler on a real store of one member: the cluster converges to what its objects ask for.
 
 mod admission;
 mod api_defaults;
@@ -29,7 +29,7 @@ use fairlead_registry::Registry;
 use fairlead_store::{Key, MemberId, Store};
 use serde_json::{Value, json};
 
-/// How long anything may take to come about on a busy machine.
+/// The timeout of every wait, which allows for a busy machine.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 struct Cluster {

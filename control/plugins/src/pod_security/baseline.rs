@@ -1,4 +1,4 @@
-//! The rules of the level `baseline`, which prevents known ways to the node.
+//! The rules of the level `baseline`, which prevents known privilege escalations.
 
 use std::collections::BTreeSet;
 

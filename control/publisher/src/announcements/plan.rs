@@ -7,17 +7,17 @@ use fairlead_objects::ObjectName;
 
 use crate::liveness::Standing;
 
-/// An address that one node answers for.
+/// An address that one node announces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Vip {
-    /// Whose it is. Several may share it.
+    /// The Services that share it.
     pub(crate) services: BTreeSet<ObjectName>,
     /// The nodes that can serve it; `None` for all.
     pub(crate) only_on: Option<BTreeSet<String>>,
 }
 
 impl Vip {
-    /// Makes it another's as well, on nodes that can serve both if there are any.
+    /// Adds the Services of `other`. The VIP is limited to nodes that can serve both, if there are any.
     pub(crate) fn share_with(&mut self, other: &Self) {
         self.services.extend(other.services.iter().cloned());
         self.only_on = match (self.only_on.take(), &other.only_on) {
@@ -33,7 +33,7 @@ impl Vip {
         };
     }
 
-    /// The names of whose it is: "shop/web", or "shop/dns-tcp,shop/dns-udp".
+    /// The names of its Services: "shop/web", or "shop/dns-tcp,shop/dns-udp".
     pub(crate) fn names(&self) -> String {
         let names: Vec<String> = self.services.iter().map(ToString::to_string).collect();
         names.join(",")
@@ -46,20 +46,20 @@ impl Vip {
     }
 }
 
-/// A change of who answers for an address.
+/// A change of a VIP's holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Move {
     pub(crate) address: IpAddr,
     pub(crate) from: Option<String>,
-    /// `None` when nobody should any more.
+    /// `None` if the VIP needs no holder any more.
     pub(crate) to: Option<String>,
-    /// For people: why not who did before.
+    /// Why the previous holder lost the VIP, for users.
     pub(crate) why: &'static str,
 }
 
-/// The moves that give each VIP a holder. A holder stays for as long as it can serve; a new one is
-/// chosen by rendezvous hashing, so that VIPs spread over the nodes and few would move if nodes
-/// were chosen anew. Where nobody can take over, the holder stays too: it may still forward.
+/// The moves that give each VIP a holder. A holder stays as long as it can serve. A new one is chosen by rendezvous
+/// hashing, so VIPs spread over the nodes and few would move if all were chosen again. If no node can take over, the
+/// holder stays, because it may still forward.
 pub(super) fn plan(
     vips: &BTreeMap<IpAddr, Vip>,
     nodes: &BTreeMap<String, Standing>,

@@ -37,9 +37,11 @@ pub(super) fn service_of(slice: &EndpointSlice) -> Option<ObjectName> {
     Some(ObjectName::new(slice.object_name().namespace, service))
 }
 
-/// The endpoints behind a port: address, port number, and whose they are. One address and port is
-/// one endpoint, however many slices name it. They are of the port's family. Where none is, machines
-/// outside the cluster may be of the other: a tunnel takes packets of either to them.
+/// The endpoints of a port: address, port number and owner. An address and port appear once, however many slices
+/// list them.
+///
+/// The endpoints have the port's family. If there are none, real servers of the other family are used, because a
+/// tunnel can carry either family to them.
 pub(super) fn endpoints<'a>(
     slices: &Slices<'a>,
     service: &ObjectName,
@@ -82,8 +84,8 @@ pub(super) fn endpoints<'a>(
         .map(|((address, number), endpoint)| (address, number, endpoint))
 }
 
-/// Ready ones take new connections. Those that end keep the ones they have, even if they fail their readiness probe
-/// meanwhile, as many servers do on purpose.
+/// Ready endpoints take new connections. Terminating ones keep their connections even if they fail their readiness
+/// probe, as many servers do on purpose.
 pub(super) fn backend_state(endpoint: &Endpoint) -> Option<node::BackendState> {
     let conditions = endpoint.conditions.clone().unwrap_or_default();
     if conditions.ready.unwrap_or(true) {

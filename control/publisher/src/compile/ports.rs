@@ -21,7 +21,7 @@ use crate::{
     set_aside::Problem,
 };
 
-/// The VPC that a Service is in, and those whose pods find it inside the cluster.
+/// A Service's own VPC, and the VPCs whose pods can reach it inside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) home: u32,
@@ -141,7 +141,7 @@ pub(super) fn unusable_address(
         .or_else(|| slices.iter().find_map(of_slice))
 }
 
-/// Whether packets for the Service are the dataplane's business: a headless one is only names.
+/// Whether the dataplane handles the Service. A headless Service has only DNS names.
 pub(super) fn is_forwarded(service: &Service) -> bool {
     !frontend_addresses(service).is_empty()
 }

@@ -16,7 +16,7 @@ impl Referrers {
         nodes.flatten().cloned().collect()
     }
 
-    /// Notes that a node's references have changed.
+    /// Records that a node's references have changed.
     pub(super) fn replace(&mut self, node: &str, before: &BTreeSet<Key>, now: &BTreeSet<Key>) {
         for key in before.difference(now) {
             if let Some(nodes) = self.0.get_mut(key) {

@@ -57,9 +57,9 @@ struct Published {
 /// The old and new ports and names of the Services that changed.
 #[derive(Default)]
 pub(super) struct ServiceChanges {
-    /// The ids of the ports that they had.
+    /// The ids of their previous ports.
     pub(super) then: Vec<u32>,
-    /// The ports that they have.
+    /// Their current ports.
     pub(super) services: BTreeMap<u32, Arc<node::Service>>,
     pub(super) dns_names_then: Vec<DnsKey>,
     pub(super) dns_names: BTreeMap<DnsKey, Arc<node::DnsName>>,

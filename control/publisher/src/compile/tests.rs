@@ -240,7 +240,7 @@ fn pod_departs_when_it_is_asked_to_go_and_not_when_that_is_old_news() {
             );
         }
         assert!(compiled_with(&cache, &mut memory).departures.is_empty());
-        // Who begins to lead now knows nothing of how it was.
+        // A new leader does not know the previous state.
         assert!(compiled(&cache).departures.is_empty());
     }
 }

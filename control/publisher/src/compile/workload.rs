@@ -32,7 +32,7 @@ pub(super) struct KnownNode {
 
 type KnownPods = HashMap<ObjectName, (Arc<Pod>, PublishedPod)>;
 
-/// The nodes of which pods or volumes came, went or changed.
+/// The nodes whose pods or volumes were added, removed or changed.
 pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String> {
     let changed = now.pods.since(&before.pods);
     let sides = changed.flat_map(|(_, then, now)| then.into_iter().chain(now));
@@ -70,7 +70,7 @@ pub(super) fn compile_node(
         };
         pods.insert(object.clone(), (Arc::clone(pod), message.clone()));
         let vpc = home.vpc;
-        // A pod in its node's network is in no other.
+        // A pod in the host's network belongs to no other network.
         let message = if has_own_address(pod) {
             PublishedPod {
                 vpc: home.vpc,
@@ -103,7 +103,7 @@ pub(super) fn compile_node(
     }
 }
 
-/// Whether a pod was asked to go between the two.
+/// Whether the pod's deletion began between the two states.
 fn is_departure(before: &Pod, now: &Pod) -> bool {
     before.uid() == now.uid() && !before.is_terminating() && now.is_terminating()
 }

@@ -195,7 +195,7 @@ fn routes_that_lead_somewhere_count_by_their_metric() {
             vec![("a", 100, near, json!({"natGateway": "none"}))],
             "blackhole (vpcroute/a)",
         ),
-        // A gateway has what nobody says anything else of.
+        // A gateway gets the prefixes that no other route has.
         (vec![("a", 100, far, hop(5))], "5 (vpcroute/a)"),
         (vec![], "out (natgateway/out)"),
     ] {

@@ -44,8 +44,8 @@ impl Group {
         }
     }
 
-    /// The number by which nodes know the group's pods. Hashers may differ from release to release: a node
-    /// takes all identities from one member at a time, so nobody compares those of two.
+    /// The identity of the group's pods. The hash may differ between releases. That is safe, because a node gets all
+    /// identities from one member at a time.
     pub(super) fn identity(&self, seed: &[u8], vpc: u32) -> u64 {
         let mut hasher = DefaultHasher::new();
         (seed, vpc, self).hash(&mut hasher);

@@ -12,17 +12,17 @@ use super::{
 
 const DIRECTIONS: [Direction; 2] = [Direction::Ingress, Direction::Egress];
 
-/// A policy and the groups that it selects. Whoever holds it while it changes keeps what it was.
+/// A policy and the groups that it selects. A change copies it, so other holders keep the old value.
 #[derive(Clone)]
 pub(super) struct Matched {
     pub(super) policy: Arc<Policy>,
-    /// Whom it is about; nobody's if that is nodes.
+    /// The identities of its subjects. Empty for a policy about nodes.
     pub(super) subjects: BTreeSet<u64>,
     /// By direction and rule.
     peers: [Vec<BTreeSet<u64>>; 2],
 }
 
-/// Where an identity stands in a [`Matched`].
+/// The role of an identity in a [`Matched`].
 enum Place {
     Subjects,
     Peers(Direction, usize),
@@ -45,7 +45,7 @@ impl Matched {
         matched
     }
 
-    /// Takes in what groups came and went. It is the same one afterwards if that was nothing to it.
+    /// Applies the added and removed groups. If none concerns the policy, `matched` stays the same `Arc`.
     pub(super) fn update(matched: &mut Arc<Self>, came: &[(u64, &Group)], went: &[u64]) {
         for (identity, group) in came {
             for place in matched.places_of(group) {
@@ -81,7 +81,7 @@ impl Matched {
             for (index, rule) in policy.rules(direction).iter().enumerate() {
                 let mut pods = rule.pods.iter();
                 let is_peer = pods.any(|pods| pods.select(group, &policy.name.namespace));
-                // Who has a port of that name has to be known where it is anyone who does.
+                // If a rule allows any peer at a named port, the groups that have that port must be known.
                 let is_anyone = direction == Direction::Egress
                     && !rule.named_ports.is_empty()
                     && rule.is_for_anyone();
@@ -105,7 +105,7 @@ impl Matched {
         self.policy.rules(direction).iter().zip(peers)
     }
 
-    /// Who may reach `subject`, whose named ports count. A node has none.
+    /// The ingress rules for `subject`. Named ports are the subject's, and a node has none.
     pub(super) fn ingress(&self, subject: Option<&Group>) -> Vec<PolicyRule> {
         let rules = self.rules(Direction::Ingress).filter_map(|(rule, peers)| {
             let named = rule.named_ports.iter().filter_map(|(name, protocol)| {
@@ -118,7 +118,7 @@ impl Matched {
         self.named(Direction::Ingress, rules.collect())
     }
 
-    /// Whom it allows to be reached. Named ports are those of the pods there.
+    /// The egress rules. Named ports are those of the destination pods.
     pub(super) fn egress(&self, groups: &BTreeMap<u64, Arc<Group>>) -> Vec<PolicyRule> {
         let mut messages = Vec::new();
         for (rule, peers) in self.rules(Direction::Egress) {
@@ -145,7 +145,7 @@ impl Matched {
         self.named(Direction::Egress, messages)
     }
 
-    /// The same; of a policy that isolates and allows nothing, a rule that allows nothing says so.
+    /// Returns `rules`. If the policy isolates but allows nothing, returns one empty rule that names it.
     fn named(&self, direction: Direction, rules: Vec<PolicyRule>) -> Vec<PolicyRule> {
         if !rules.is_empty() || !self.policy.isolates(direction) {
             return rules;
@@ -156,7 +156,7 @@ impl Matched {
         }]
     }
 
-    /// The rule with these ports; `None` if it allows nothing to anybody.
+    /// The rule with these ports; `None` if it allows nothing.
     fn message(
         &self,
         rule: &Rule,

@@ -1,5 +1,5 @@
-//! What NodePolicies say of each node, and what no policy may take from it: the control plane. Nodes reach
-//! each other in any case; their agents see to that.
+//! Compiles NodePolicies for each node. No policy can cut a node off from the control plane. The agents themselves
+//! keep traffic between nodes open.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,10 +13,10 @@ use k8s_openapi::api::core::v1::Node;
 
 use super::{Input, Memory, NODE, matched::Matched, subject_policy};
 
-/// Whose these rules are, for people.
+/// The name of these rules, for users.
 const CONTROL_PLANE: &str = "the control plane's own";
 
-/// By the names of the nodes that any policy is about; those of `before` that say the same stay.
+/// The rules of each node that a policy selects, by node name. Unchanged rules are reused from `before`.
 pub(super) fn of_nodes(
     input: &Input<'_>,
     before: &BTreeMap<String, Arc<SubjectPolicy>>,
@@ -67,7 +67,7 @@ fn members(input: &Input<'_>) -> BTreeSet<(IpAddr, u16)> {
         .collect()
 }
 
-/// Adds what a node could not be managed without: a policy that was a mistake has to be taken back somehow.
+/// Adds the rules that keep a node manageable, so that a mistaken policy can be reverted.
 fn protect(
     policy: &mut SubjectPolicy,
     node: &Node,

@@ -21,7 +21,7 @@ pub(super) enum Direction {
     Egress = 1,
 }
 
-/// Whom a policy is about.
+/// The kind of subject that a policy selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     Pods,
@@ -53,7 +53,7 @@ impl Written {
 /// A policy, read.
 pub(super) struct Policy {
     written: Written,
-    /// Whose it is, for people.
+    /// The policy's name, for users.
     pub(super) name: ObjectName,
     /// Selects pods of its namespace, or nodes.
     pub(super) subjects: Selector,
@@ -61,7 +61,7 @@ pub(super) struct Policy {
     rules: [Option<Vec<Rule>>; 2],
 }
 
-/// Selects nobody if it cannot be read, which admission has made sure of.
+/// An unreadable selector selects nothing. Admission refuses such selectors.
 #[derive(Debug)]
 pub(super) struct Selector(Option<LabelSelector>);
 
@@ -79,13 +79,13 @@ impl Selector {
 /// Some peers and some ports.
 #[derive(Debug)]
 pub(super) struct Rule {
-    /// Without any, and without blocks, it is about anyone.
+    /// If this and the blocks are empty, the rule matches any peer.
     pub(super) pods: Vec<Pods>,
     pub(super) blocks: Vec<IpBlock>,
-    /// Whether it says nothing of ports: then all count.
+    /// Whether the rule names no port, and so matches all.
     pub(super) has_all_ports: bool,
     pub(super) ports: Vec<PortRange>,
-    /// Ports that the pods at which connections arrive have a number for.
+    /// Ports by name. The destination pod gives the number.
     pub(super) named_ports: Vec<(String, Protocol)>,
 }
 
@@ -98,7 +98,7 @@ impl Rule {
 /// Pods by their labels and their namespaces'.
 #[derive(Debug)]
 pub(super) struct Pods {
-    /// `None`: those of the policy's own.
+    /// `None` selects the policy's own namespace.
     namespaces: Option<Selector>,
     /// `None`: all.
     pods: Option<Selector>,
@@ -165,7 +165,7 @@ impl Policy {
         matches!(self.written, Written::Node(_))
     }
 
-    /// Whether only what policies allow passes in that direction.
+    /// Whether the policy isolates its subjects in that direction.
     pub(super) fn isolates(&self, direction: Direction) -> bool {
         self.rules[direction as usize].is_some()
     }
@@ -182,7 +182,7 @@ fn rules(
     egress: &[NetworkPolicyEgressRule],
 ) -> [Option<Vec<Rule>>; 2] {
     let isolates = |direction: &str| types.iter().any(|one| one == direction);
-    // As admission fills it in.
+    // The same default as in admission.
     let isolates_ingress = types.is_empty() || isolates("Ingress");
     let isolates_egress = isolates("Egress") || types.is_empty() && !egress.is_empty();
     let ingress = ingress

@@ -82,7 +82,7 @@ fn compiled(cache: &Cache, memory: &mut Memory) -> Policies {
     compile(&input, memory)
 }
 
-/// What a node makes of it.
+/// Evaluates the rules as a node would.
 fn allows(
     policy: Option<&Arc<node::SubjectPolicy>>,
     direction: Direction,

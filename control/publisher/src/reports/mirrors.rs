@@ -96,7 +96,7 @@ impl Reports {
     }
 }
 
-/// Whether a node means this pod by `uid`: it is the pod's own, or that of the static pod that it mirrors.
+/// Whether `uid` is the pod's own, or that of the static pod that it mirrors.
 pub(super) fn stands_for(pod: &Pod, uid: &str) -> bool {
     let annotations = pod.metadata.annotations.as_ref();
     let mirrored = annotations.and_then(|all| all.get(MIRROR_ANNOTATION));

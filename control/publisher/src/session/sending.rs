@@ -69,7 +69,7 @@ impl<'a> Sender<'a> {
             if self.outgoing.reserve().await.is_err() {
                 return End::Gone;
             }
-            // Looked at only now that there is room: whatever came meanwhile is in it.
+            // Read the state only now that the queue has room, so that it includes all changes so far.
             departed.mark_unchanged();
             let next = match &*states.borrow_and_update() {
                 Some(compiled) => compiled.of_node(self.node),
@@ -78,7 +78,7 @@ impl<'a> Sender<'a> {
                 None => continue,
             };
             has_seen_state = true;
-            // The agent would refuse a state without its own node. One with it follows its registration.
+            // The agent would refuse a state without its own node. Such a node appears once it has registered.
             let Some(mut next) = next else { continue };
             next.workload = departures.hold_back(&next.workload);
             if let Err(end) = self.send(next).await {

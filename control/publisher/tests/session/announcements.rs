@@ -1,4 +1,4 @@
-//! What depends on how often nodes are heard, and on what all of them say together.
+//! The features that depend on the nodes' heartbeats and on their combined reports.
 
 use std::time::{Duration, Instant};
 
@@ -63,7 +63,7 @@ async fn vip_is_announced_by_one_node_and_by_another_once_that_is_silent() {
     let at = usize::from(first == "n2");
     let other = if at == 0 { "n2" } else { "n1" };
 
-    // Its agent stops, as a machine does that dies: without a word.
+    // Its agent stops without closing the session, as on a dead machine.
     beats[at].abort_all();
     let silent = Instant::now();
     control

@@ -1,4 +1,4 @@
-//! Pods that are to go, and the nodes that may still send them new connections.
+//! Terminating pods, and the nodes that may still send them new connections.
 
 use std::time::Duration;
 

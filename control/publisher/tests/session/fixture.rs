@@ -27,7 +27,7 @@ use tonic::{
 /// How long anything may take on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Lets nobody in, and tells a node that renews its certificate who it was taken for.
+/// Refuses every join. A renewal returns the name of the authenticated node.
 struct NoEnrollment;
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! What a session begins with, and what makes a pod's node hear of it again.
+//! The first messages of a session, and the changes that resend a pod to its node.
 
 use fairlead_api::k8s_openapi::api::core::v1::{Pod, Service};
 use fairlead_objects::Object;

@@ -370,7 +370,7 @@ async fn node_that_dies_without_a_word_is_silent_and_not_waited_for() {
     let control = Control::start().await;
     let mut agent = control.agent("n1").await;
     agent.snapshot().await;
-    // Its connection stays, as that of a machine without power does, and nothing more is said.
+    // The connection stays open but silent, as on a machine without power.
     let frames = control
         .publisher
         .open(&NodeName::new("n1"), "query", json!({}))

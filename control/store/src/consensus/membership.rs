@@ -38,8 +38,7 @@ impl Consensus {
             .collect()
     }
 
-    /// Has the cluster that `endpoint` belongs to add this member: first as a learner that copies
-    /// the state, then as a voter.
+    /// Asks the cluster at `endpoint` to add this member: first as a learner that copies the state, then as a voter.
     pub(crate) async fn join(&self, endpoint: &str) -> Result<(), JoinError> {
         let newcomer = !self.takes_part();
         let mut request = AddMember {
@@ -55,8 +54,8 @@ impl Consensus {
             match self.ask_to_add(&ask, &request, deadline).await {
                 Ok(Ok(())) if request.only_ask => {
                     self.take_part();
-                    // It keeps what it promises from here on. A try whose answer is lost may make
-                    // it a voter, and the next must not take it for one that has forgotten.
+                    // From here on, this member keeps its votes and entries. An attempt whose reply is lost may make
+                    // it a voter, and the next attempt must not look like a voter that lost its disk.
                     request.pristine = false;
                     request.only_ask = false;
                     continue;
@@ -68,7 +67,7 @@ impl Consensus {
                     leader: Some(leader),
                 }))) => {
                     reason = format!("member {} leads", leader.id);
-                    // Others may know before this member does that it was elected itself.
+                    // Others may learn that this member was elected before it does.
                     ask = match leader.id == self.shared.member {
                         true => endpoint.to_owned(),
                         false => leader.endpoint,
@@ -97,8 +96,8 @@ impl Consensus {
         Err(JoinError::Unavailable(reason))
     }
 
-    /// Asks whoever is at `endpoint`; nobody else, if this member was elected before it heard that
-    /// it had joined.
+    /// Asks the member at `endpoint`. If this member was elected before it learned that it had joined, it asks no
+    /// other member.
     async fn ask_to_add(
         &self,
         endpoint: &str,
@@ -114,11 +113,11 @@ impl Consensus {
         peer.add_member(request, remaining(deadline)).await
     }
 
-    /// Adds a member, if this one leads. Asking again for one that is there changes nothing, but
-    /// ends a change that was left halfway.
+    /// Adds a member, if this one leads. Repeating the request changes nothing, except that it completes an
+    /// interrupted change.
     pub(crate) async fn add_member_as_leader(&self, new: AddMember) -> Result<(), NotChanged> {
         let _alone = self.shared.changing.lock().await;
-        // Only a leader that a quorum follows knows every voter; to refuse one, any member will do.
+        // Only a leader with a quorum knows every voter. Any member can refuse a request, though.
         let leads = self.read_index_as_leader().await;
         let known = self.members().into_iter().find(|m| m.id == new.id);
         let votes = known.as_ref().is_some_and(|known| known.voter);
@@ -139,8 +138,8 @@ impl Consensus {
             .map_err(NotChanged::NotLeader)?;
         let id = new.id.0;
         if new.only_ask {
-            // A learner promises nothing and may lose what it had; but openraft, which counts on
-            // that, must forget it first.
+            // A learner may lose its data, because it has promised nothing. But openraft assumes that it has the
+            // data, so openraft must forget it first.
             return match known {
                 Some(_) => {
                     let gone = BTreeSet::from([id]);
@@ -164,16 +163,16 @@ impl Consensus {
             .await
     }
 
-    /// Adds a learner and waits until it has on its disk what added it. So no voter's disk was
-    /// ever empty, and a quorum never needs a member that cannot be reached from here. openraft's
-    /// own wait is for a lag, which in a short log nothing at all is within.
+    /// Adds a learner, and waits until the entry that added it is on its disk. So no voter ever has an empty disk,
+    /// and a quorum never needs a member that the leader cannot reach. openraft's own wait only bounds the lag, and
+    /// in a short log an empty learner is within that bound.
     async fn add_learner(&self, id: u64, node: BasicNode) -> Result<(), NotChanged> {
         let raft = &self.shared.raft;
         let added = raft.add_learner(id, node, false).await;
         let added = Some(added.map_err(not_changed)?.log_id);
         let holds_it = |metrics: &RaftMetrics<TypeConfig>| match &metrics.replication {
             Some(matched) => matched.get(&id).is_some_and(|matched| *matched >= added),
-            // Another leads; the next step says so.
+            // Another member leads, and the next step reports that.
             None => true,
         };
         let progress = raft.wait(None);
@@ -185,7 +184,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// Whether the members this one sees are committed, and no step between two memberships.
+    /// Whether the membership that this member sees is committed, and is not a joint one.
     fn is_settled(&self) -> bool {
         let metrics = self.shared.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -194,7 +193,7 @@ impl Consensus {
             && seen.membership().get_joint_config().len() == 1
     }
 
-    /// Has a member taken out for good. Its id must never be used again.
+    /// Removes a member permanently. Its id must never be used again.
     pub(crate) async fn remove_member(&self, id: MemberId) -> Result<(), CommitError> {
         let deadline = self.deadline();
         self.with_leader(deadline, |leader| async move {
@@ -213,7 +212,7 @@ impl Consensus {
         .await
     }
 
-    /// Takes a member out, if this one leads. One that is not there is out already.
+    /// Removes a member, if this one leads. Removing an unknown member succeeds.
     pub(crate) async fn remove_member_as_leader(&self, id: MemberId) -> Result<(), NotChanged> {
         let _alone = self.shared.changing.lock().await;
         if !self.shared.leadership.borrow().is_leader {

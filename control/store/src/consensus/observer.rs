@@ -4,7 +4,7 @@ use tracing::info;
 
 use crate::{Leadership, Member, MemberId, raft::Raft, raft_types::TypeConfig};
 
-/// Follows who leads, until the consensus stops; then nobody does, and the channel is closed.
+/// Tracks the leader. When the consensus stops, it reports no leader and closes the channel.
 pub(super) fn spawn(raft: &Raft, own: MemberId) -> watch::Receiver<Leadership> {
     let mut metrics = raft.metrics();
     let (sender, receiver) = watch::channel(observe(&metrics.borrow_watched(), own));

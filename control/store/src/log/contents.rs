@@ -8,7 +8,7 @@ use crate::{
     raft_types::{LogEntry, LogId, Vote},
 };
 
-/// What the log says, in memory: the outcome of all its records.
+/// The log in memory, after all its records are applied.
 #[derive(Debug, Default)]
 pub(super) struct LogContents {
     pub(super) vote: Option<Vote>,
@@ -18,7 +18,7 @@ pub(super) struct LogContents {
 }
 
 impl LogContents {
-    /// Takes in the next record.
+    /// Applies the next record.
     pub(super) fn apply(&mut self, record: &Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(*vote),

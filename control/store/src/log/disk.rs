@@ -4,21 +4,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// One change of the log's directory. The machine can stop behind any of them, so whatever a step
-/// leaves has to open: `tests/crashes.rs` stops behind each.
+/// One change to the log's directory. The machine can crash after any step, so the log must open after each.
+/// `tests/crashes.rs` checks that.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Makes an empty file; what follows is about it.
+    /// Creates an empty file. The following steps apply to it.
     Create(PathBuf),
-    /// What follows is about this file.
+    /// Opens a file. The following steps apply to it.
     Open(PathBuf),
-    /// Removes the bytes of the file behind this many.
+    /// Truncates the file to this many bytes.
     Cut(u64),
     /// Appends to the file.
     Append(Vec<u8>),
     /// Makes the file's bytes durable.
     Sync,
-    /// Gives a file another name, in place of the one that has it.
+    /// Renames a file, and replaces any file that has the new name.
     Rename { from: PathBuf, to: PathBuf },
     /// Removes a file.
     Remove(PathBuf),
@@ -42,7 +42,7 @@ impl Disk {
         }
     }
 
-    /// Carries steps out in their order, up to one that fails.
+    /// Performs the steps in order, and stops at the first failure.
     pub(super) fn perform(&mut self, steps: &[Step]) -> io::Result<()> {
         steps.iter().try_for_each(|step| self.step(step))
     }

@@ -1,6 +1,5 @@
-//! The form of a frame: `payload length | payload CRC | header CRC | payload`, all integers `u32`
-//! little-endian. The header's CRC also covers where the frame is, so that bytes which look like a
-//! frame are one only in their own place.
+//! The layout of a frame: `payload length | payload CRC | header CRC | payload`. All integers are little-endian
+//! `u32`. The header's CRC also covers the frame's position, so a copy of a frame elsewhere is not valid.
 
 use std::{borrow::Cow, io, ops::Range};
 
@@ -87,8 +86,7 @@ pub(super) fn read(bytes: &[u8], segment: u64, offset: usize) -> Found {
     Found::Frame(begin..begin + length)
 }
 
-/// Whether a good frame stands anywhere behind `offset`. Only looked for when the one at `offset`
-/// is bad.
+/// Whether there is a good frame anywhere after `offset`. It is called only if the frame at `offset` is bad.
 pub(super) fn any_behind(bytes: &[u8], segment: u64, offset: usize) -> bool {
     (offset + 1..bytes.len()).any(|at| matches!(read(bytes, segment, at), Found::Frame(_)))
 }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{Keys, OpenError, codec, encryption::Seal};
 
-/// Reads the log in a directory. The steps cut its torn tail and make it ready to be written on.
+/// Reads the log in a directory. The returned steps cut its torn tail and prepare it for writing.
 pub(super) fn read(
     dir: &Path,
     segment_bytes: u64,
@@ -76,7 +76,7 @@ pub(super) fn read(
     Ok((contents, segments, steps))
 }
 
-/// Hands out a segment's records; returns where its good part ends, 0 if it has none.
+/// Passes each record of a segment to the caller. Returns the end of the segment's valid part, or 0 if it has none.
 fn replay(
     segment: &mut Segment,
     bytes: &[u8],
@@ -85,7 +85,7 @@ fn replay(
     take: &mut dyn FnMut(&Record),
 ) -> Result<u64, OpenError> {
     if !bytes.starts_with(header(seal)) {
-        // A crash while it was made leaves part of the first bytes, or zeros in their place.
+        // A crash during its creation leaves a partial header, or zeros.
         let part = MAGIC.starts_with(bytes) || bytes.iter().all(|&byte| byte == 0);
         if is_last && part {
             return Ok(0);

@@ -50,7 +50,8 @@ pub(super) fn reseal(dir: &Path, keys: &Keys) -> Result<bool, OpenError> {
     Ok(has_rewritten)
 }
 
-/// The steps that replace a segment by one with the same frames. Its name always leads to one of the two.
+/// The steps that replace a segment with one that has the same frames. At every moment, the name refers to one of
+/// the two.
 fn rewritten(
     segment: &Segment,
     bytes: &[u8],

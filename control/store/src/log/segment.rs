@@ -46,7 +46,7 @@ impl Segment {
         Ok(segments)
     }
 
-    /// Where it is written before it has its name.
+    /// The temporary path at which it is written.
     pub(super) fn unfinished(&self) -> PathBuf {
         self.path.with_extension("new")
     }

@@ -17,8 +17,7 @@ use crate::{
     raft_types::{LogId, Vote},
 };
 
-/// The files of the log, as the steps that were planned leave them: decides which steps make records
-/// durable.
+/// Plans the steps that make records durable. It models the log's files as the planned steps leave them.
 #[derive(Debug)]
 pub(super) struct Segments {
     dir: PathBuf,
@@ -35,7 +34,7 @@ pub(super) struct Segments {
     seal: Option<Seal>,
 }
 
-/// What a new segment repeats, so that the ones before it can go.
+/// The records that each new segment repeats, so that earlier segments can be removed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SegmentPreamble {
     vote: Option<Vote>,
@@ -51,14 +50,14 @@ pub(super) struct Last {
     pub(super) end: u64,
     /// Bytes behind that.
     pub(super) torn: u64,
-    /// What it says itself of what segments repeat.
+    /// The preamble according to this segment alone.
     pub(super) own: SegmentPreamble,
     pub(super) seal: Option<Seal>,
 }
 
 impl Segments {
-    /// Goes on with what was found, where all segments together say `preamble`. The steps mend what a
-    /// crash left; nothing else may be written before them.
+    /// Resumes a log that was read from disk. `preamble` is the result of all its segments. The returned steps
+    /// repair what a crash left, and must run before any other write.
     pub(super) fn resume(
         dir: &Path,
         full: Vec<Segment>,
@@ -102,7 +101,7 @@ impl Segments {
         (segments, steps)
     }
 
-    /// Where the next record is written, for whoever reports that it cannot be.
+    /// The file that receives the next record, for error messages.
     pub(super) fn current(&self) -> &Path {
         &self.current.path
     }
@@ -125,9 +124,9 @@ impl Segments {
         steps
     }
 
-    /// Makes the current segment, with what it repeats and its first records. It has its name only
-    /// when all of that is durable: were there a moment between the two, a crash in it would leave a
-    /// segment that repeats nothing, and the vote would go with the segments before it.
+    /// Creates the current segment, with its preamble and its first records. It gets its name only when all of that
+    /// is durable. Otherwise a crash could leave a segment without a preamble, and the vote would be removed with
+    /// the earlier segments.
     fn begin(&mut self, records: &[Record]) -> Vec<Step> {
         let unfinished = self.current.unfinished();
         self.seal = self.keys.new_seal();
@@ -173,8 +172,8 @@ impl Segments {
         bytes
     }
 
-    /// Removes full segments all of whose entries are purged, oldest first and without a gap: a
-    /// later one may hold the record that truncated an earlier one's entries.
+    /// Removes full segments whose entries are all purged. It goes oldest first and leaves no gap, because a later
+    /// segment may hold the record that truncated an earlier one's entries.
     fn remove_purged(&mut self) -> Vec<Step> {
         let purged = self.preamble.purged.map(|purged| purged.index);
         let gone = self
@@ -195,7 +194,7 @@ impl Segments {
 }
 
 impl SegmentPreamble {
-    /// Takes in the next record.
+    /// Applies the next record.
     pub(super) fn take(&mut self, record: &Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(*vote),

@@ -101,7 +101,7 @@ impl Log {
             .expect("nobody panics with the lock held")
     }
 
-    /// Shows records to readers at once, and queues them for the disk.
+    /// Makes records visible to readers at once, and queues them for the disk.
     fn put(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
         let mut contents = self
             .contents
@@ -206,8 +206,8 @@ impl RaftLogStorage<TypeConfig> for Log {
         self.put(records, Done::Flushed(callback))
     }
 
-    // Neither of these need wait for the disk: what is written after them is written behind them,
-    // and a crash before that leaves a log that openraft truncates or purges again.
+    // Neither truncating nor purging waits for the disk. Later records are written after these, and if a crash comes
+    // first, openraft truncates or purges again.
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         self.put(vec![Record::TruncateAfter(last_log_id)], Done::Nobody)

@@ -24,7 +24,7 @@ use crate::{
 
 const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Entries in `testdata/earlier.wal`, which the version before segments appeared whole wrote.
+/// The entries in `testdata/earlier.wal`. It was written by a version that did not create segments atomically.
 const LAST_VERSION_ENTRIES: u64 = 19;
 
 pub(super) fn id(term: u64, index: u64) -> LogId {
@@ -226,7 +226,7 @@ async fn log_of_the_last_version_opens_whole_and_goes_on() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let written = include_bytes!("../../testdata/earlier.wal");
     fs::write(dir.path().join("0000000000000001.wal"), written).expect("writable");
-    // Whoever goes on with it begins another segment at once.
+    // The next writer begins a new segment at once.
     let mut log = Log::open(dir.path(), 1000, &Keys::default()).expect("its log");
     let member = 641_873_568_645_673;
     let vote = Vote::new_committed(1, member);

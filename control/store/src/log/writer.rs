@@ -18,7 +18,7 @@ const FRAME_BYTES: usize = 4 << 20;
 /// of an idle member loses none.
 const IDLE: Duration = Duration::from_millis(20);
 
-/// Records to write, in this order behind all before them.
+/// Records to write in this order, after all earlier jobs.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) records: Vec<Record>,
@@ -43,7 +43,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Goes on where `segments` end, once `disk` has done all that they planned.
+    /// Continues where `segments` end. `disk` must have performed all their planned steps.
     pub(super) fn new(segments: Segments, disk: Disk) -> Self {
         Self { segments, disk }
     }
@@ -123,7 +123,7 @@ impl Done {
         match self {
             Self::Nobody => {}
             Self::Flushed(flushed) => flushed.io_completed(result),
-            // Whoever asked has gone; the record is written all the same.
+            // If the caller has gone, the record is still written.
             Self::Reply(reply) => drop(reply.send(result)),
         }
     }

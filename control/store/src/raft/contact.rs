@@ -1,4 +1,4 @@
-//! Whether other members answer: told when it changes, not at each of several tries a second.
+//! Logs when another member stops or resumes answering, instead of each of several failures a second.
 
 use std::{
     collections::HashMap,
@@ -11,25 +11,25 @@ use tracing::{info, warn};
 
 use crate::MemberId;
 
-/// Failures that last shorter than this are nothing to tell: a busy machine, a restart.
+/// Shorter failures are not logged. They come from a busy machine or a restart.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
-/// What is known of all members that were asked for something.
+/// The reachability of each member that got a request.
 #[derive(Debug, Default)]
 pub(super) struct Contacts(Mutex<HashMap<MemberId, Contact>>);
 
-/// What is known of one.
+/// The reachability of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Contact {
     #[default]
     Answers,
-    /// It has not answered since then, which may be a moment.
+    /// It has not answered since this time. Nothing is logged yet.
     Fails(Instant),
-    /// It has not for so long that it was told.
+    /// It has not answered for so long that this was logged.
     Silent,
 }
 
-/// What is to be told.
+/// A change to log.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Change {
     Lost,
@@ -53,7 +53,7 @@ impl Contact {
 }
 
 impl Contacts {
-    /// Takes in what became of a request to a member.
+    /// Records the outcome of a request to a member.
     pub(super) fn saw<T>(&self, member: MemberId, outcome: &Result<T, Status>) {
         let mut contacts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let contact = contacts.entry(member).or_default();
@@ -77,7 +77,7 @@ mod tests {
     fn member_is_reported_once_when_lost_and_once_when_back() {
         let mut contact = Contact::default();
         let begin = Instant::now();
-        // (milliseconds, whether it answered, what is told)
+        // (milliseconds, whether it answered, the logged change)
         for (at, answered, told) in [
             (0, true, None),
             (100, false, None),

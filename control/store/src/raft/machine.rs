@@ -22,7 +22,7 @@ use crate::{
     state::{Outcome, State},
 };
 
-/// Drives the state with what is committed, and shows it.
+/// Applies committed entries to the state, and publishes the result.
 #[derive(Debug)]
 pub(crate) struct Machine {
     state: State,
@@ -33,13 +33,13 @@ pub(crate) struct Machine {
     latest: Arc<std::sync::Mutex<Option<RaftSnapshotParts>>>,
     bytes_since_snapshot: u64,
     snapshot_bytes: u64,
-    /// Told when the log has grown by bytes rather than entries.
+    /// Notified when the log needs a snapshot because of its bytes, not its number of entries.
     large: Arc<Notify>,
 }
 
 type RaftSnapshotParts = (SnapshotMeta, SnapshotFile);
 
-/// Writes one snapshot: of the state when it was made, whatever is applied meanwhile.
+/// Writes one snapshot of the state at the writer's creation. Later entries do not affect it.
 #[derive(Debug)]
 pub(crate) struct SnapshotWriter {
     meta: SnapshotMeta,
@@ -118,7 +118,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let (outcome, events) = self.apply_entry(&entry);
-            // Shown before it is answered: whoever has the answer finds it here.
+            // Publish before replying, so that a caller that has the reply can read its write.
             self.published
                 .advance(&self.state, events, entry.log_id.index);
             if let Some(responder) = responder {
@@ -205,7 +205,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
 /// process can raise a thread's priority again.
 fn in_background<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     let lowered = || {
-        // On Linux this concerns the calling thread alone. Where it is refused, the work is merely more urgent.
+        // On Linux this affects only the calling thread. If it fails, the work runs at normal priority.
         let _ = rustix::process::nice(10);
         work()
     };

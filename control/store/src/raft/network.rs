@@ -43,42 +43,40 @@ use crate::{
     state::Command,
 };
 
-/// Largest message taken from a peer. A single object is at most 1.5 MiB; what follows bounds what
-/// a transaction of several may be.
+/// The largest message accepted from a peer. One object is at most 1.5 MiB, so this bounds a transaction of several.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const CHUNK_BYTES: usize = 256 << 10;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// For a connection with its TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a peer's machine may leave what it was sent unacknowledged (`TCP_USER_TIMEOUT`, tcp(7)).
-/// TCP waits longer before each retry, so that a connection that was cut off for ten seconds stalls
-/// for up to ten more when the network is whole again: just when its peer may be needed to elect.
+/// How long sent data may stay unacknowledged (`TCP_USER_TIMEOUT`, tcp(7)). TCP backs off between retries, so a
+/// connection that was cut for ten seconds can stall for ten more after the network recovers. An election may need
+/// the peer just then.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
-/// After this long without a word a peer is asked whether it is there, also when nobody wants
-/// anything from it: followers talk to each other only when the leader is gone.
+/// A peer is pinged after this much silence, also on an idle connection. Followers talk to each other only when the
+/// leader is gone.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long it may take to say so.
+/// How long the peer may take to answer the ping.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// Before a vote is asked for again.
 const VOTE_RETRY_PAUSE: Duration = Duration::from_millis(25);
 
-/// Who this member is when it talks to others. Connections are shared by everything that talks to
-/// the same peer and are made when first needed.
+/// This member's identity and its connections. There is one connection for each peer, opened on first use.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     cluster_id: Arc<str>,
     member: MemberId,
     tls: Option<ClientTlsConfig>,
     channels: Arc<Mutex<HashMap<String, Channel>>>,
-    /// Where members are, as far as the consensus has asked for them.
+    /// The endpoints of the members that the consensus has asked for.
     endpoints: Arc<Mutex<HashMap<MemberId, String>>>,
     contacts: Arc<Contacts>,
 }
 
-/// A member as the consensus sees it: wherever it is now. openraft keeps one for as long as this
-/// member leads, also when the other moves meanwhile.
+/// A member for the consensus, at its current endpoint. openraft keeps this value while this member leads, even if
+/// the other member moves.
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
     id: MemberId,
@@ -107,7 +105,7 @@ impl Network {
         }
     }
 
-    /// From now on the consensus finds a member here.
+    /// Sets the endpoint at which the consensus reaches a member.
     pub(crate) fn locate(&self, id: MemberId, endpoint: &str) {
         self.endpoints().insert(id, endpoint.to_owned());
     }
@@ -288,8 +286,8 @@ impl Follower {
         self.network.peer(self.id, &endpoint)
     }
 
-    /// Waits for an answer of this member, and notes whether there is one. The time is measured here
-    /// as well: a request waits for its connection without a limit of its own.
+    /// Waits for this member's reply, and records whether it came. It also enforces the timeout, because a request
+    /// waits for its connection without a limit.
     async fn hear<T: DeserializeOwned>(
         &self,
         within: Duration,
@@ -305,8 +303,8 @@ impl Follower {
         answer(outcome)
     }
 
-    /// Asks for a vote, again where there was no connection: a candidate asks once, and the next
-    /// election is a second away.
+    /// Asks for a vote, and retries if there was no connection. A candidate asks only once, and the next election is
+    /// a second away.
     async fn ask_for_vote<F>(
         &self,
         rpc: &VoteRequest<TypeConfig>,
@@ -338,8 +336,8 @@ impl RaftNetworkV2<TypeConfig> for Follower {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // openraft allows the time of a heartbeat, which a message full of entries may need to be
-        // written to the other's disk alone.
+        // openraft allows one heartbeat interval. The peer may need that long just to write a full message to its
+        // disk.
         let within = match rpc.entries.is_empty() {
             true => option.soft_ttl(),
             false => option.soft_ttl().max(APPEND_TIMEOUT),
@@ -410,7 +408,7 @@ fn answer<T: DeserializeOwned>(answer: Result<Response<Payload>, Status>) -> Res
     codec::decode(&body).map_err(|e| Status::internal(format!("unreadable answer: {e}")))
 }
 
-/// Everything but a lost race against the clock is a reason to wait before the next try.
+/// Every error except a timeout makes openraft back off before the next attempt.
 fn rpc_error(status: Status) -> RPCError<TypeConfig> {
     match status.code() {
         Code::DeadlineExceeded | Code::Cancelled => NetworkError::new(&status).into(),
@@ -432,8 +430,8 @@ mod tests {
     use super::*;
     use crate::{Config, Limits, Store, Timing};
 
-    /// Passes connections on to a member. Through those that there are when it is cut nothing comes
-    /// any more, but both ends stay open; tells when the near end has given one up.
+    /// Relays connections to a member. A cut stalls the existing connections, but leaves both ends open. The relay
+    /// reports when the near end closes one.
     async fn relay(
         listener: TcpListener,
         member: SocketAddr,

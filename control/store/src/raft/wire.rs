@@ -7,10 +7,10 @@ use crate::{Member, MemberId};
 /// The index of a log entry.
 pub(crate) type LogIndex = u64;
 
-/// Who was asked is not the leader.
+/// The asked member is not the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NotLeader {
-    /// Who is, as far as it knows.
+    /// The leader, as far as that member knows.
     pub(crate) leader: Option<Member>,
 }
 
@@ -21,11 +21,11 @@ pub(crate) struct AddMember {
     pub(crate) id: MemberId,
     /// How its peers reach it.
     pub(crate) endpoint: String,
-    /// Whether its disk is empty and it was not told yet that it may take part.
+    /// Whether its disk is empty and it has no permission to take part yet.
     pub(crate) pristine: bool,
-    /// Only asks. A voter whose disk is empty has forgotten its promises and must not come back
-    /// under the same identity; so a member with an empty disk takes no part, not even by
-    /// receiving entries, before it has been told that it may.
+    /// Only asks for permission. A voter whose disk is empty has lost its votes and entries, and must not return
+    /// under the same id. So a member with an empty disk needs permission before it takes part, even to receive
+    /// entries.
     pub(crate) only_ask: bool,
 }
 

@@ -124,7 +124,7 @@ impl NewFile {
         Ok(())
     }
 
-    /// Makes all of it durable. Its name is the caller's to settle.
+    /// Syncs the file's content. The caller must rename it and sync the directory.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.write_chunk()?;
         self.file.into_inner()?.sync_all()

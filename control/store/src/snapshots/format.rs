@@ -37,7 +37,7 @@ struct Head {
     proposers: ProposersImage,
 }
 
-/// Writes a snapshot to a new file and makes it durable (its name is the caller's to settle).
+/// Writes a snapshot to a new file and syncs it. The caller must rename it and sync the directory.
 pub(crate) fn write(mut file: NewFile, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
     file.append(MAGIC)?;
     let snapshot = state.snapshot();

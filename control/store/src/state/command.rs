@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Committed, Expect, Key, Transaction};
 
-/// One opening of one member's store. Chosen at random when the store is opened, so that a
-/// restarted member never takes up the sequence of its former life.
+/// Identifies one run of one member's store. It is random, so a restarted member never continues its previous
+/// sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct ProposerId(pub(crate) u64);
 
@@ -37,16 +37,16 @@ impl fmt::Display for Command {
     }
 }
 
-/// What became of a command.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// All of it was done.
     Applied(Committed),
     /// Nothing was done.
     Refused(Refusal),
-    /// It came again after its proposer had said that it would not; nothing was done.
+    /// The command came again after its proposer had released it. Nothing was done.
     Forgotten,
-    /// The log entry was no command but the consensus' own.
+    /// The log entry was internal to the consensus, not a command.
     NoCommand,
 }
 

@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Outcome, ProposerId};
 
-/// Proposers whose results are kept; the one silent for longest goes first. A live proposer could
-/// only be among them after this many stores were opened within one request's time-out.
+/// The most proposers whose results are kept. The one that has been silent longest is dropped first. A live proposer
+/// is dropped only if this many stores are opened within one request's timeout.
 const PROPOSERS_MAX: usize = 64;
 
-/// The results of commands that their proposers may send again. Each proposer's part is bounded by
-/// what it has in flight: every command says how far the answers have arrived.
+/// The results of commands that their proposers may send again. Each command says which results its proposer has
+/// received, so only the commands in flight are kept.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Proposers {
     records: OrdMap<ProposerId, ProposerRecord>,
-    /// Commands recorded so far: the clock by which proposers grow old.
+    /// The number of commands recorded so far. It measures the proposers' age.
     recorded: u64,
 }
 

@@ -159,7 +159,7 @@ async fn member_that_was_away_briefly_catches_up_from_the_log() {
         create(cluster.store(leader), i).await;
     }
     cluster.restart(away).await;
-    // What it had applied it has at once; the rest arrives.
+    // The member has its applied entries at once. The rest arrives later.
     assert!(
         cluster
             .store(away)

@@ -22,8 +22,8 @@ use tonic::{
 
 use crate::support::{Cluster, config, eventually, pod, put, shows};
 
-/// A member whose answer to the second question of a newcomer is lost: the first is whether it may
-/// be added, the second adds it.
+/// A member that loses its reply to a new member's second request. The first request asks for permission, and the
+/// second adds the member.
 #[derive(Clone)]
 struct LosesAnswer<S> {
     member: S,

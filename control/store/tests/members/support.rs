@@ -118,7 +118,7 @@ impl Cluster {
         store.shutdown().await;
     }
 
-    /// Stops a member as a signal does that it cannot catch: its disk stays as it is now.
+    /// Stops a member as SIGKILL would: its disk stays as it is now.
     pub(crate) async fn kill(&mut self, member: usize) {
         let data_dir = self.members[member].data_dir.clone();
         let left = data_dir.with_extension("left");
@@ -187,7 +187,7 @@ impl Cluster {
         panic!("nobody leads");
     }
 
-    /// All but one. Who is told from the leader like this stays so when another is elected.
+    /// All members but one. A later election does not change the returned list.
     pub(crate) fn others(&self, member: usize) -> Vec<usize> {
         (0..self.members.len()).filter(|&i| i != member).collect()
     }
@@ -255,7 +255,7 @@ pub(crate) async fn shows(store: &Store, key: &str) {
     eventually(&format!("{key} arrives"), shown).await;
 }
 
-/// Waits until something holds that is told to a member in the background.
+/// Waits for a condition that a member reaches in the background.
 pub(crate) async fn eventually(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {

@@ -702,11 +702,11 @@ pub struct Service {
     /// "gue".
     #[prost(string, tag = "11")]
     pub tunnel: ::prost::alloc::string::String,
-    /// Whether every flow is noted, also where the pick alone would do ("always"), or only where it has
+    /// Whether every flow is tracked, also where the pick alone would do ("always"), or only where it has
     /// to be ("auto", the default).
     #[prost(string, tag = "12")]
     pub tracking: ::prost::alloc::string::String,
-    /// How long a noted flow lives after its last packet. 0: the default, as in IPVS.
+    /// How long a tracked flow lives after its last packet. 0: the default, as in IPVS.
     #[prost(message, optional, tag = "13")]
     pub timeouts: ::core::option::Option<Timeouts>,
     /// Seconds for which a client keeps its backend (sessionAffinity: ClientIP); 0: not at all.

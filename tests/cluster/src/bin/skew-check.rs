@@ -19,7 +19,7 @@ fn main() -> Result<()> {
     let vip = earlier.apply_hello(&progress)?.vip;
     update_pods(&earlier, "earlier", &progress)?;
 
-    // The same hosts. A program that starts from here on is today's.
+    // The hosts stay the same. Programs that start from here on have the current version.
     let mut cluster = Cluster::open(&workspace, NAME)?;
     let load = Running::<MixedReport>::start(&cluster, &format!("mixed {vip}:80"))?;
     let mut members = Vec::from_iter(cluster.spec().control_hosts());

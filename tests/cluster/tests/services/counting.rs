@@ -1,4 +1,4 @@
-//! A scheduler that counts connections, which nodes do together.
+//! A scheduler that counts connections across all nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use super::{in_all_tables, number, reset};
 
 /// The connections that one pod has through the first node.
 const HELD: u32 = 60;
-/// As many as go through the second node then: too few for the other two pods to become as busy.
+/// The connections that then go through the second node. They are too few to make the other two pods as busy.
 const NEW: u32 = 40;
 
 pub(crate) fn nodes_count_together(cluster: &mut Cluster) -> Result<()> {
@@ -66,7 +66,7 @@ pub(crate) fn nodes_count_together(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Makes a Service of its own for the example's pods, of which nobody has counted anything yet.
+/// Creates a new Service for the example's pods, so its counters start at zero.
 fn publish(cluster: &Cluster) -> Result<Value> {
     let manifest = json!({
         "apiVersion": "v1", "kind": "Service",
@@ -85,7 +85,7 @@ fn publish(cluster: &Cluster) -> Result<Value> {
     kubectl.json("get service counted -n hello -o json")
 }
 
-/// The pod that has all held connections on other nodes, as far as a node was told.
+/// The pod that holds all the held connections on other nodes, according to `node`.
 fn told_as_busy(cluster: &Cluster, node: Host) -> Result<Option<String>> {
     let backends = cluster.node_view(node, "backends?service=hello/counted")?;
     let backends = backends.as_array().context("an array of backends")?;

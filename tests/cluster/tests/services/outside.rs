@@ -12,8 +12,7 @@ use testbed::{Deadline, ProcessId};
 
 use super::{in_all_tables, names};
 
-/// A control host is no node: for the load balancer it is a machine like any other, here one with two
-/// servers.
+/// A control host is not a node, so the load balancer treats it as an outside machine. It runs two servers.
 const MACHINE: Host = Host::Control(1);
 /// The ports of its servers.
 const PORTS: [u16; 2] = [8080, 8081];
@@ -124,7 +123,7 @@ fn weight_takes_new_connections(cluster: &Cluster, vip: &str) -> Result<()> {
 
 /// Stops the second server and starts it again.
 fn checks_decide(cluster: &Cluster, vip: &str, servers: &mut [ProcessId; 2]) -> Result<()> {
-    /// For a check under way, and a machine with more to do.
+    /// Allows for a running check and a busy machine.
     const MARGIN: Duration = Duration::from_secs(3);
     stop(servers[1])?;
     let stopped = Instant::now();

@@ -1,4 +1,4 @@
-//! Connections whose client says nothing for longer than nodes remember them.
+//! Connections that stay idle for longer than their flow entries live.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ use testbed::cluster::{CLIENT, Cluster, Host};
 
 /// Enough for all pods to have some.
 const CONNECTIONS: usize = 12;
-/// Their picks are no function of the packet: by turn, and by load.
+/// These schedulers pick by turn and by load, so the packet does not determine the backend.
 const SCHEDULERS: [&str; 2] = ["rr", "lc"];
 
 pub(crate) fn connections_go_on(cluster: &mut Cluster) -> Result<()> {

@@ -1,8 +1,7 @@
-//! Whether the programs work in the kernel that runs this: they load, and a packet or a socket goes
-//! through each. `cargo xtask kernels` runs it as the first process of a virtual machine; see there
-//! for what is around it.
+//! Checks that the programs work on the running kernel: they load, and a packet or a socket passes through each.
+//! `cargo xtask kernels` runs this as the first process of a virtual machine, and sets that machine up.
 //!
-//! Ends with one line that begins with [`VERDICT`], and then waits to be switched off.
+//! It prints a last line that begins with [`VERDICT`], and then waits to be switched off.
 
 #![forbid(unsafe_code)]
 
@@ -25,7 +24,7 @@ use packet_tests::{
     CLIENT, CLIENT_V6, NODE_1, NODE_2, POD_1, POD_2, VIP, VIP_V6, Verdict, World, frame_v6,
 };
 
-/// What the last line begins with: `xtask/src/kernels` waits for it.
+/// The prefix of the last line. `xtask/src/kernels` waits for it.
 const VERDICT: &str = "kernel-check:";
 
 /// Where cgroup v2 is mounted.
@@ -52,7 +51,7 @@ fn main() {
     }
 }
 
-/// Mounts what the kernel shows of itself, and brings up the loopback.
+/// Mounts the kernel's pseudo file systems, and brings up the loopback.
 fn prepare() -> io::Result<()> {
     for (kind, point) in [
         ("proc", "/proc"),
@@ -74,7 +73,7 @@ fn prepare() -> io::Result<()> {
     fs::write("/sys/class/net/lo/flags", UP)
 }
 
-/// Panics unless everything works; answers what was done.
+/// Panics unless everything works. Returns a summary of the checks.
 fn check() -> String {
     let object = object::embedded().expect("the object is built before this program");
     let (programs, tables) = match Programs::load(object, None) {
@@ -104,7 +103,7 @@ fn check() -> String {
     )
 }
 
-/// A packet for each way through the programs on packets.
+/// One packet for each path through the packet programs.
 fn packets() -> Vec<(&'static str, &'static str, Vec<u8>, Verdict)> {
     let to_vip = |port| tcp((CLIENT, 40_000), (VIP, port), SYN, b"");
     vec![
@@ -165,7 +164,7 @@ fn packets() -> Vec<(&'static str, &'static str, Vec<u8>, Verdict)> {
     ]
 }
 
-/// Real sockets that ask for a service's address, and are shown it again.
+/// Checks that real sockets reach a service's address, and see that address as their peer.
 fn sockets(world: &mut World) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("listen");
     let port = listener.local_addr().expect("its address").port();

@@ -1,4 +1,4 @@
-//! ICMP errors about what is translated, and resets.
+//! ICMP errors and resets of translated flows.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn check_errors(world: &mut World, program: &'static str, site: Site) {
     let (client, vip) = (site.client(40_000), site.vip());
     let before = world.tables.nat.get(&site.key(node.port()), 0);
     for kind in dual::Kind::ALL {
-        // Somebody before the client, and the client itself, about an answer.
+        // Errors about a reply, from a router before the client and from the client itself.
         let about = dual::tcp(vip, client, ACK, b"answer");
         for (reporter, seen_as) in [(site.hop(), site.hop), (client, site.node)] {
             let error = dual::error(kind, reporter, vip, &about);
@@ -26,7 +26,7 @@ fn check_errors(world: &mut World, program: &'static str, site: Site) {
             assert_eq!(dual::hops(&outcome.frame), dual::hops(&error) - 1);
             dual::assert_checksums(&outcome.frame);
         }
-        // Somebody before the server, and the server itself, about a question.
+        // Errors about a request, from a router before the server and from the server itself.
         let about = dual::tcp(node, server, ACK, b"question");
         for (reporter, seen_as) in [(site.hop(), site.hop), (server, site.vip)] {
             let error = dual::error(kind, reporter, node, &about);
@@ -45,7 +45,7 @@ fn check_errors(world: &mut World, program: &'static str, site: Site) {
         before.expect("entered"),
         "an error leaves no trace"
     );
-    // About what the node itself has sent.
+    // An error about the node's own packet.
     let about = dual::tcp(site.node(50_000), server, ACK, b"question");
     let error = dual::error(dual::Kind::Unreachable, site.hop(), node, &about);
     let outcome = world.run(program, &error);

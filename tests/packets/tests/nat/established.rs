@@ -1,4 +1,4 @@
-//! Flows that are noted: one look settles their packets, and has to see all that may have changed.
+//! Tracked flows. One lookup decides their packets, so it must notice every change.
 
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_EMPTY, FLOW_CLOSING, FLOW_ESTABLISHED, FLOW_OPENING,
@@ -11,7 +11,7 @@ use super::*;
 /// The slot of the service that a site's flow is for.
 fn service(world: &World, site: &Site) -> u32 {
     let tracked = world.flow(&site.flow(40_000)).expect("tracked");
-    // Its id is one more.
+    // The id is the slot plus one.
     tracked.service - 1
 }
 
@@ -163,7 +163,7 @@ fn packet_of_an_established_flow_that_does_not_fit_is_answered() {
             IpAddr::V4(_) => 20,
             IpAddr::V6(_) => 40,
         };
-        // The MTU of the way is 1500, of which VXLAN takes 50.
+        // The path MTU is 1500, of which VXLAN takes 50.
         for (length, fits) in [(100, true), (1450, true), (1451, false)] {
             let data = vec![0x5a; length - ip - 20];
             let outcome = world.run(XDP, &dual::tcp(client, vip, ACK, &data));

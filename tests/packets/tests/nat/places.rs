@@ -77,7 +77,7 @@ fn client_and_server_may_be_in_different_vlans() {
                 assert_eq!(dual::ends(&out), (site.vip(), site.client(port)));
                 dual::assert_checksums(&out);
             }
-            // The client's next packet comes without, and so do answers go.
+            // The client's next packet has no tags, so later replies have none either.
             world.run(XDP, &request);
             let out = world.run(XDP, &tagged(&reply, tags));
             let ends = (site.vip(), site.client(port));
@@ -90,9 +90,9 @@ fn client_and_server_may_be_in_different_vlans() {
 fn client_in_a_vlan_is_answered_there_by_tc() {
     let Some(mut world) = world(None) else { return };
     for site in SITES {
-        // The kernel takes the outer tag off before TC sees a packet, and `BPF_PROG_TEST_RUN` does not:
-        // the outer of the two that a client's packet has is the one before, and what TC puts on goes
-        // out beside the packet, but for an inner one.
+        // The kernel removes the outer tag before TC sees a packet, but `BPF_PROG_TEST_RUN` does not. So the frame's
+        // first tag plays the client's second one. An outer tag that TC adds is stored beside the packet; only an
+        // inner one appears in the bytes.
         let [one, two] = TAGS;
         for tags in [one, two] {
             let outcome = world.run(IN, &tagged(&site.request(), tags));

@@ -17,7 +17,7 @@ fn flows_get_ports_of_their_own_until_none_is_left() {
             ..NatEntry::default()
         };
         for port in NAT_PORT_MIN..=NAT_PORT_MAX {
-            // Those of the flows above stay theirs.
+            // The flows above keep their ports.
             let _ = world.tables.nat.insert(site.key(port), taken, 1);
         }
         let one_more = dual::tcp(site.client(30_000), site.vip(), SYN, b"");

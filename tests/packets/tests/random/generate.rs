@@ -41,7 +41,7 @@ impl Generator {
         for (vip, protocol, port) in services.backends.keys() {
             ports_at.entry((*vip, *protocol)).or_default().push(*port);
         }
-        // By their order a seed gives the same packets again.
+        // Sort them, so that a seed always gives the same packets.
         ports_at
             .values_mut()
             .for_each(|ports| ports.sort_unstable());
@@ -57,7 +57,7 @@ impl Generator {
         }
     }
 
-    /// Remembers what a program has sent on, translated: sometimes its answer comes next.
+    /// Remembers a translated packet that a program sent. Sometimes its reply comes next.
     pub(crate) fn reply(&mut self, sent: &[u8]) {
         if !self.rng.one_in(3) {
             return;
@@ -89,7 +89,7 @@ impl Generator {
         self.reply = Some(self.error_about(&reply).unwrap_or(reply));
     }
 
-    /// Instead of a server's answer, sometimes what a hop on the way to it says of the question.
+    /// Sometimes replaces a server's reply with a router's ICMP error about the request.
     fn error_about(&mut self, reply: &[u8]) -> Option<Vec<u8>> {
         if !self.rng.one_in(8) {
             return None;
@@ -141,7 +141,7 @@ impl Generator {
         }
     }
 
-    /// Bytes that mean nothing, behind an EtherType that often means something.
+    /// Random bytes, often behind a valid EtherType.
     fn noise(&mut self, frame: &mut Vec<u8>) {
         let length = SHORTEST + self.rng.below(150);
         frame.extend((0..length).map(|_| self.rng.byte()));
@@ -299,7 +299,7 @@ impl Generator {
         }
     }
 
-    /// Makes the packet look like a part of one.
+    /// Makes the packet look like a fragment.
     fn fragment(&mut self, frame: &mut Vec<u8>, ip: &packet::Ip) {
         let offset = *self.rng.choose(&[0, 0, 1, 2, 185, 8191]);
         let more = self.rng.below(2) as u16;
@@ -345,12 +345,12 @@ impl Generator {
         frame[ip.start + 4..ip.start + 6].copy_from_slice(&length.to_be_bytes());
     }
 
-    /// How often a packet may be passed on by the mark in it.
+    /// A number of remaining second chances, for a mark.
     fn chances(&mut self) -> u32 {
         self.rng.below(mac::SECOND_CHANCES_MAX as usize) as u32
     }
 
-    /// As another node, or somebody who claims to be one, encapsulates it.
+    /// Wraps the frame in VXLAN, as a real or a forged node would.
     fn wrap_vxlan(&mut self, frame: &mut Vec<u8>) {
         let inner_destination = match self.rng.below(4) {
             0 => mac::of_node(1),
@@ -369,7 +369,7 @@ impl Generator {
         frame[40..42].fill(0);
     }
 
-    /// IP in IP, or GUE, as a balancer that is none of ours would.
+    /// Wraps the packet in IP in IP or GUE, as a foreign balancer would.
     fn wrap_ip(&mut self, frame: &mut Vec<u8>, as_gue: bool) {
         let Some((ethertype, start)) = packet::network(frame) else {
             return;
@@ -404,7 +404,7 @@ impl Generator {
         };
     }
 
-    /// Lets the outermost packet's payload grow, often to what just fits or just does not.
+    /// Grows the outermost packet's payload, often to just below or just above the MTU.
     fn grow(&mut self, frame: &mut Vec<u8>, ip: &packet::Ip) {
         if packet::network(frame).is_none_or(|(_, start)| start != ip.start)
             || frame.len() != ip.end
@@ -464,7 +464,7 @@ fn valid_packets() -> Vec<Vec<u8>> {
             packets.push(frame_v6::tcp((from, 40_000), (to, 80), flags, b"a payload"));
         }
     }
-    // What a pod answers, which finds a note if the flow that it answers was delivered.
+    // A pod's reply. It finds a reply entry if its request was delivered.
     packets.push(frame::tcp((POD_1, 8080), (CLIENT, 40_000), ACK, b"answer"));
     packets.push(frame_v6::tcp(
         (POD_1_V6, 8080),

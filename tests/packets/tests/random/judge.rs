@@ -1,4 +1,4 @@
-//! What has to hold of whatever comes out, by what went in.
+//! The properties that a program's output must have, given its input.
 
 use fairlead_dataplane_common::checksum;
 use packet_tests::dual::traffic_class;
@@ -14,15 +14,15 @@ pub(crate) enum Fate {
     Dropped,
     /// Handed on as it was.
     Untouched,
-    /// Answered in the VIP's name.
+    /// Answered with the VIP as the source.
     Answered,
-    /// Passed on as it was, to another machine of the segment.
+    /// Forwarded unchanged to another machine of the segment.
     PassedOn,
     /// Encapsulated.
     Encapsulated,
     /// With another destination.
     Translated,
-    /// A backend's answer, in the VIP's name again.
+    /// A backend's reply, with the VIP restored as its source.
     Returned,
     /// Taken out of a tunnel.
     Unwrapped,
@@ -35,7 +35,7 @@ pub(crate) enum Fate {
 pub(crate) enum Place {
     /// Where packets for VIPs enter the node, in XDP.
     Entry,
-    /// Behind that, in TC: whom a frame goes to is the stack's to find out.
+    /// The same in TC, where the stack resolves a frame's next hop.
     EntryOfStack,
     /// Where nothing is balanced.
     Elsewhere,
@@ -72,7 +72,7 @@ pub(crate) fn judge(
         return Err(fault.to_owned());
     }
 
-    // What is not sent on by a balancer's choice is whole, without the headers around it.
+    // A packet that was not balanced is unchanged, except that its outer headers are gone.
     let left = &output[outmost.start..outmost.end];
     let is_inside = before
         .windows(2)
@@ -85,8 +85,7 @@ pub(crate) fn judge(
     if !is_ours(&before[0]) && *left == input[before[0].start..before[0].end] {
         return Ok(Fate::Other);
     }
-    // What was asked for is in the frame, or in the one tunnel that may be around it; whatever that
-    // holds is its payload.
+    // The request is in the frame, or inside one tunnel. Any further headers are its payload.
     let place = usize::from(before.len() > 1);
     let asked = &before[place];
     if at == Place::Elsewhere {
@@ -130,9 +129,9 @@ pub(crate) fn judge(
     Ok(Fate::Translated)
 }
 
-/// A packet that was in another one, as it is without that: marked as congested if that was (RFC 6040).
+/// The inner packet after decapsulation. It is marked as congested if the outer one was (RFC 6040).
 fn taken_out(input: &[u8], outer: &Ip, inner: &Ip) -> Vec<u8> {
-    /// The bits of the traffic class that say so.
+    /// The ECN bits of a congested packet.
     const MARKED: u8 = 0b11;
     let mut packet = input[inner.start..inner.end].to_vec();
     let marks = |ip: &Ip| traffic_class(&input[ip.start..]) & MARKED;
@@ -164,7 +163,8 @@ fn is_translated_source(services: &Services, now: &Ip, asked: &Ip) -> bool {
     services.is_own(now.source) && now.destination != asked.destination
 }
 
-/// A packet for an address that is no VIP. In a VIP's name it may only be sent if it answers for it.
+/// Judges a packet for an address that is no VIP. It may have a VIP as its source only if it is a reply for that
+/// VIP.
 fn judge_answer(
     services: &Services,
     (input, asked): (&[u8], &Ip),
@@ -199,7 +199,7 @@ fn judge_answer(
     }
 }
 
-/// A frame without IP: sent only if it is an answer to a question about neighbours.
+/// Judges a frame without IP. It may be sent only as a reply to a neighbour request.
 fn judge_other(input: &[u8], output: &[u8]) -> Result<Fate, String> {
     const ARP: u16 = 0x0806;
     match packet::network(output) {
@@ -214,7 +214,7 @@ fn judge_other(input: &[u8], output: &[u8]) -> Result<Fate, String> {
 /// The backends that a packet for a VIP may reach.
 fn backends_for(services: &Services, input: &[u8], asked: &Ip) -> Vec<Backend> {
     if asked.is_error(input) {
-        // It belongs to whoever sent what it quotes, in the VIP's name.
+        // An error belongs to the backend that sent the quoted packet from the VIP.
         let Some(quoted) = asked.quoted(input) else {
             return Vec::new();
         };

@@ -1,4 +1,4 @@
-//! What a packet says, read and reckoned without any of the programs' code.
+//! Parses packets and computes their checksums, without any of the programs' code.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -49,7 +49,7 @@ pub(crate) fn be16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 
-/// The EtherType behind all tags, and where what it announces begins.
+/// The EtherType behind all tags, and the offset of its payload.
 pub(crate) fn network(frame: &[u8]) -> Option<(u16, usize)> {
     let mut start = ETHERNET;
     loop {
@@ -140,7 +140,7 @@ fn ipv6(frame: &[u8], start: usize) -> Option<Ip> {
 }
 
 impl Ip {
-    /// What the extension header that is next in an IPv6 packet is followed by, and its length.
+    /// Reads the next IPv6 extension header. Returns the type of the header behind it, and its own length.
     fn extension(&mut self, frame: &[u8]) -> Option<(u8, usize)> {
         let header = &frame[self.transport..self.end];
         match self.protocol {
@@ -207,7 +207,7 @@ impl Ip {
         }
     }
 
-    /// The packet that an ICMP error quotes, as far as it does: its end is where the quote ends.
+    /// The packet that an ICMP error quotes. It ends where the quote ends.
     pub(crate) fn quoted(&self, frame: &[u8]) -> Option<Ip> {
         if !self.is_error(frame) {
             return None;
@@ -247,7 +247,7 @@ impl Ip {
                 GUE => {
                     let start = self.transport + 8;
                     match bytes.get(start..start + 4)? {
-                        // Variant 0, of which only this much is taken off.
+                        // GUE variant 0. Only this form of it is decapsulated.
                         [0, IPIP, 0, 0] => ipv4(bytes, start + 4),
                         [0, IP6IP, 0, 0] => ipv6(bytes, start + 4),
                         _ => ipv4(bytes, start).or_else(|| ipv6(bytes, start)),
@@ -259,7 +259,7 @@ impl Ip {
         }
     }
 
-    /// Whether it carries another packet the way that real servers take it off.
+    /// Whether it is a tunnel that real servers can decapsulate.
     pub(crate) fn is_server_tunnel(&self, frame: &[u8], inner: &Ip) -> bool {
         match self.protocol {
             IPIP => inner.is_v4(),
@@ -274,7 +274,7 @@ impl Ip {
         self.protocol == UDP && self.ports(frame).is_some_and(|(_, to)| to == VXLAN)
     }
 
-    /// What is wrong with the checksums of this header and of what it announces.
+    /// The first wrong checksum of this header or of its payload.
     fn fault(&self, frame: &[u8]) -> Option<&'static str> {
         if self.is_v4()
             && sum(

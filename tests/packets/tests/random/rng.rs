@@ -1,4 +1,4 @@
-//! Numbers that look random and come again with their seed.
+//! A seeded random number generator.
 
 /// SplitMix64 (Steele, Lea and Flood 2014).
 pub(crate) struct Rng(u64);

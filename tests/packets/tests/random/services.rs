@@ -1,5 +1,4 @@
-//! The services that random packets meet: one for each thing that a service may ask for, in both
-//! families; and what the checks know of them.
+//! The services that random packets address, one for each feature in both families, and the checks' model of them.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -24,7 +23,7 @@ pub(crate) enum Holder {
     Here,
     /// Another node: its address, and where frames for it go.
     Node { address: IpAddr, mac: [u8; 6] },
-    /// A machine outside the cluster: where frames for it go, and whether that is itself.
+    /// A machine outside the cluster: its next hop's MAC address, and whether it is that hop itself.
     Server { mac: [u8; 6], is_adjacent: bool },
 }
 
@@ -39,7 +38,7 @@ pub(crate) struct Backend {
 /// Address, protocol and port.
 pub(crate) type Frontend = (IpAddr, u8, u16);
 
-/// All services, as whoever configured them knows them.
+/// The expected configuration of all services.
 pub(crate) struct Services {
     pub(crate) backends: HashMap<Frontend, Vec<Backend>>,
     pub(crate) by_id: HashMap<u32, Backend>,
@@ -125,7 +124,7 @@ impl Services {
         };
         world.tables.config.set(0, config, 0).expect("write config");
         world.limit_tracking(0, 75);
-        // Whoever it comes from is another balancer.
+        // Accept tunnels from every source.
         world.allow_source(SourceRangeKey::TUNNELS, Address::UNSPECIFIED, 0);
         for server in SERVERS {
             services.add_server(world, server);
@@ -246,7 +245,7 @@ impl Services {
                 .map(|(index, slot)| slot | states[index % 2])
                 .collect()
         };
-        // The table, this node's own of it, what it was before, and who had its slots in between.
+        // The table, the local list, the base table and the former owners.
         let turned: Vec<u32> = backends.iter().rev().copied().collect();
         let local = if [1, 11].contains(&backends[0]) {
             list(&backends[..1], 0)

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// More evictions than this that the controller has not confirmed mean that it is stuck.
+/// If the controller has left more evictions than this unconfirmed, it is stuck.
 const DISRUPTED_PODS_MAX: usize = 2000;
 const RETRY_AFTER_S: u64 = 10;
 

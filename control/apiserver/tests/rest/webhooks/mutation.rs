@@ -1,4 +1,4 @@
-//! What becomes of a mutating webhook's patch.
+//! How a mutating webhook's patch is applied.
 
 use serde_json::{Value, json};
 

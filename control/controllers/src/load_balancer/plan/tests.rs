@@ -279,7 +279,7 @@ fn sharing(name: &str, protocol: &str, port: u16) -> Service {
     service
 }
 
-/// What the store holds of addresses, and what Services say that they have, after all is done.
+/// Applies one plan to the allocations and to the Services' statuses.
 fn run(services: &mut [Service], held: &mut Vec<(IpAddr, Allocation)>, pool: &str) -> Vec<String> {
     let mut told = Vec::new();
     for action in check(services, held, pool) {

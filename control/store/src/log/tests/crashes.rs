@@ -1,5 +1,5 @@
-//! The machine stops behind every change of a file in turn. What is left must open with everything
-//! that was acknowledged, and still have it when the segments before are gone.
+//! Simulates a crash after each change of a file. The log must then open with everything that was acknowledged, and
+//! keep it after the earlier segments are removed.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -34,7 +34,7 @@ struct Machine {
     files: Vec<File>,
     /// The file that steps are about.
     open: usize,
-    /// The names on the disk, then after each change since: the disk may have got as far as any.
+    /// The durable names, followed by the names after each later change. A crash may leave any of these states.
     names: Vec<Names>,
 }
 
@@ -45,8 +45,8 @@ struct File {
 }
 
 impl File {
-    /// What a crash may leave of it: all, what was made durable, half of the rest, or zeros where
-    /// only its length got to the disk.
+    /// The contents that a crash may leave: all bytes, the synced bytes, half of the rest, or zeros if only the
+    /// length reached the disk.
     fn remains(&self) -> [Vec<u8>; 4] {
         let Self { shown, durable } = self;
         let (mut half, mut zeros) = (durable.clone(), durable.clone());
@@ -163,8 +163,8 @@ fn history() -> Vec<Vec<Record>> {
     history
 }
 
-/// Opens what a crash left, also after another crash while it was mended; then goes on until no
-/// segment of before is left.
+/// Opens what a crash left, also after a second crash during the repair. Then writes until all old segments are
+/// gone.
 fn check(image: &Image, allowed: &[&Said]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let install = |image: &Image| {

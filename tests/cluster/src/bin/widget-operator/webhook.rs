@@ -1,4 +1,4 @@
-//! A mutating admission webhook that notes the creator of a pod in an annotation.
+//! A mutating admission webhook that records the creator of a pod in an annotation.
 
 use std::fs::read_to_string;
 use std::sync::Arc;
