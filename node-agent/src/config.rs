@@ -89,12 +89,13 @@ fn resolv_conf() -> PathBuf {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "GivenFlows")]
 pub(crate) struct Flows {
-    /// The size of the flow table, from 1024 to 4194304 entries. Default: 65536 to 262144, by the
-    /// machine's CPUs and memory.
+    /// The size of the flow table, from 1024 to 4194304 entries.
+    /// [default: 65536 to 262144, by the machine's CPUs and memory]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) capacity: Option<Capacity<1_024>>,
     /// The most connections from clients to local pods, from 16384 to 4194304. It also sizes the
-    /// other maps of connections. Default: 65536 to 262144, by the machine's CPUs and memory.
+    /// other maps of connections.
+    /// [default: 65536 to 262144, by the machine's CPUs and memory]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) connections: Option<Capacity<16_384>>,
     /// The most new flow entries per second; 0 means no limit.
