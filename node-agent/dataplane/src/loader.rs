@@ -130,13 +130,12 @@ impl Loaded {
         let configured = Sizes::of(place.capacities);
         for map in [maps::FLOW_CELLS, maps::REPLIES] {
             let (capacity, configured) = (sizes.get(map), configured.get(map));
-            if capacity != configured {
-                tracing::warn!(
-                    map,
-                    capacity,
-                    configured,
-                    "a map keeps its capacity until the node reboots"
-                );
+            let text = "a map keeps its capacity until the node reboots";
+            // A map with room to spare needs nobody's attention.
+            if capacity < configured {
+                tracing::warn!(map, capacity, configured, "{text}");
+            } else if capacity > configured {
+                tracing::info!(map, capacity, configured, "{text}");
             }
         }
         if let Some(inherited) = inherited {
@@ -186,7 +185,7 @@ impl Loaded {
             .filter(|folder| *folder != own)
             .collect();
         for other in &others {
-            tails::share(&other.programs(), &own.programs())?;
+            programs::share_pins(&other.programs(), &own.programs())?;
             self.links.adopt(&other.links())?;
         }
         let adopted = self.tables.flows.adopt();

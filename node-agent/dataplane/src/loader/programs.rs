@@ -1,6 +1,7 @@
 //! Loads the object's programs into the kernel.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::num::NonZero;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
@@ -14,9 +15,10 @@ use fairlead_dataplane_common::{Tail, maps};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::source_ports::SourcePorts;
 
-use super::error::Error;
+use super::error::{Error, files};
 use super::open_maps::{self, open_object, replace_pin};
 use super::source_ports::local_ports;
+use super::succession::names;
 use super::tails;
 use crate::maps::{EventMaps, Tables};
 
@@ -138,6 +140,21 @@ impl Programs {
         }
         tails::unpin_earlier(&self.ebpf, directory)
     }
+}
+
+/// Pins the programs and arrays of tails of the directory `from` in `to` as well, unless `to` has its own.
+///
+/// Links that move to another version's folder run their old programs until these are replaced. If the agent exits
+/// before that, the next one needs the old programs for its pods.
+pub(super) fn share_pins(from: &Path, to: &Path) -> Result<(), Error> {
+    for name in names(from)? {
+        let path = to.join(&name);
+        let is_needed = PROGRAMS.contains(&name.as_str()) || name.starts_with(Tail::MAP);
+        if is_needed && !path.exists() {
+            fs::hard_link(from.join(&name), &path).map_err(files("pin", &path))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the named program of `ebpf`. Loads it if necessary, with the tails that it calls.

@@ -46,16 +46,6 @@ pub(super) fn pin(ebpf: &Ebpf, directory: &Path) -> Result<(), Error> {
     unless_present(sys::pin(array.fd().as_fd(), &path)).map_err(files("pin map", &path))
 }
 
-/// Pins the arrays of the directory `from` in `to` as well. Links that move to another version's
-/// folder run their old programs until these are replaced.
-pub(super) fn share(from: &Path, to: &Path) -> Result<(), Error> {
-    for name in pinned(from)? {
-        let path = to.join(&name);
-        unless_present(fs::hard_link(from.join(&name), &path)).map_err(files("pin map", &path))?;
-    }
-    Ok(())
-}
-
 /// Removes the arrays of earlier instances from `directory`. No hook may still have their programs.
 pub(super) fn unpin_earlier(ebpf: &Ebpf, directory: &Path) -> Result<(), Error> {
     let (_, own) = array(ebpf)?;
