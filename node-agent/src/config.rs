@@ -66,11 +66,14 @@ pub(crate) struct Config {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) labels: BTreeMap<String, String>,
     /// How the node runs its pods.
-    #[serde(default, skip_serializing_if = "fairlead_pods::Settings::is_default")]
-    pub(crate) pods: fairlead_pods::Settings,
+    #[serde(
+        default,
+        skip_serializing_if = "fairlead_runtime::Settings::is_default"
+    )]
+    pub(crate) pods: fairlead_runtime::Settings,
     /// A CRI runtime. `NAME` is the handler of the RuntimeClass that selects it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) runtimes: BTreeMap<String, fairlead_pods::RuntimeSettings>,
+    pub(crate) runtimes: BTreeMap<String, fairlead_runtime::RuntimeSettings>,
 }
 
 pub(crate) fn default_xdp() -> bool {
@@ -386,7 +389,7 @@ mod tests {
                 "xdp": default_xdp(),
                 "flows": Flows::default(),
                 "images": Settings::default(),
-                "pods": fairlead_pods::Settings::default(),
+                "pods": fairlead_runtime::Settings::default(),
             }),
         };
         file.check();

@@ -4,14 +4,13 @@
 
 use std::io;
 
+use fairlead_http::Upgraded;
 use fairlead_shim::protocol::ContainerRecord;
 use fairlead_stream::pod::{Input, Output, StdioOptions};
 use fairlead_stream::spdy::{Codec, Frame};
 use fairlead_stream::{Receiver, Sender, Stream};
 use futures::{Sink, SinkExt, StreamExt};
 use http::{Request, StatusCode, Uri, header};
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use k8s_cri::v1 as cri;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -102,25 +101,20 @@ pub(super) async fn relay(url: &str, stdio: StdioOptions, Stream { sender, recei
     }
 }
 
-async fn open(url: &str, stdio: StdioOptions) -> io::Result<Framed<TokioIo<Upgraded>, Codec>> {
+async fn open(url: &str, stdio: StdioOptions) -> io::Result<Framed<Upgraded, Codec>> {
     let url: Uri = url.parse().map_err(io::Error::other)?;
     let server = url.authority().filter(|_| url.scheme_str() == Some("http"));
     let server = server
         .ok_or_else(|| io::Error::other("the runtime's streaming server must use plain HTTP"))?;
     let socket = TcpStream::connect(server.as_str()).await?;
     socket.set_nodelay(true)?;
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
-    let (mut requests, connection) = handshake.await.map_err(io::Error::other)?;
-    tokio::spawn(connection.with_upgrades());
     let request = Request::post(url.path())
         .header(header::HOST, server.as_str())
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "SPDY/3.1")
         .header("x-stream-protocol-version", "v4.channel.k8s.io")
         .body(String::new());
-    let response = requests
-        .send_request(request.map_err(io::Error::other)?)
-        .await;
+    let response = fairlead_http::send(socket, request.map_err(io::Error::other)?).await;
     let response = response.map_err(io::Error::other)?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(io::Error::other(format!(
@@ -128,10 +122,10 @@ async fn open(url: &str, stdio: StdioOptions) -> io::Result<Framed<TokioIo<Upgra
             response.status()
         )));
     }
-    let upgraded = hyper::upgrade::on(response)
+    let upgraded = fairlead_http::upgrade(response)
         .await
         .map_err(io::Error::other)?;
-    let mut frames = Framed::new(TokioIo::new(upgraded), Codec::default());
+    let mut frames = Framed::new(upgraded, Codec::default());
     for (stream, kind, is_wanted) in [
         (STATUS, "error", true),
         (STDIN, "stdin", stdio.stdin),
