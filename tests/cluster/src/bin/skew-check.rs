@@ -1,6 +1,8 @@
 //! Upgrades a cluster of an earlier release under load: the members first, then the agents, one at a time. Every mix
 //! of versions that an operator passes through has to serve, and to update pods. `cargo xtask skew` runs it.
 
+use std::fs;
+
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Running, check_lossless, leader};
 use testbed::cluster::{Cluster, Host, KUBECTL, NO_DISK_EVICTION, Spec, TestCluster};
@@ -70,7 +72,10 @@ fn upgrade_agent(cluster: &mut Cluster, node: Host) -> Result<()> {
         kubectl.ok("-n hello get pods -o jsonpath={.items[*].status.containerStatuses[*].state.running.startedAt}")
     };
     let before = containers()?;
-    cluster.reconfigure(node, NO_DISK_EVICTION)?;
+    // The first release knew no eviction, so its settings lack the table.
+    let settings = fs::read_to_string(cluster.layout().data(node).join("agent.toml"))?;
+    let has_table = settings.contains(NO_DISK_EVICTION);
+    cluster.reconfigure(node, if has_table { "" } else { NO_DISK_EVICTION })?;
     cluster.wait_published("hello", "hello", &Progress::quiet())?;
     let after = containers()?;
     ensure!(before == after, "containers of {before} are now of {after}");

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use testbed::NetNsHandle;
-use testbed::cluster::{Cluster, Host, address};
+use testbed::cluster::{Cluster, Host, NO_DISK_EVICTION, address};
 
 pub(crate) const MEMBER: Host = Host::Control(1);
 pub(crate) const NODE: Host = Host::Node(1);
@@ -35,6 +35,9 @@ pub(crate) fn restore(cluster: &Cluster) -> Result<()> {
         fs::rename(layout.folder().join(folder), layout.data(host))?;
     }
     replace_paths(cluster)?;
+    // Otherwise the test would fail on a machine whose disk is 90 % full.
+    let settings = layout.data(NODE).join("agent.toml");
+    fs::write(&settings, fs::read_to_string(&settings)? + NO_DISK_EVICTION)?;
     for host in [Host::Router, MEMBER, NODE] {
         let [.., number] = address(host).context("a host has an address")?.octets();
         cluster.netns(host)?.ip(&format!(
