@@ -7,7 +7,7 @@ mod times;
 use std::fs::{self, File};
 use std::thread;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use testbed::{Progress, Workspace};
 
@@ -56,7 +56,10 @@ fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Resul
         let lints = times.phase("rest of clippy", || lints.join().expect("no panic"));
         (tests, lints)
     });
-    tests.and(lints)?;
+    match (tests, lints) {
+        (Err(tests), Err(lints)) => bail!("{tests:#}\n{lints:#}"),
+        (tests, lints) => tests.and(lints)?,
+    }
     crates::save(workspace, progress)
 }
 
