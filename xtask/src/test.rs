@@ -86,6 +86,9 @@ fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
 /// The file in the target folder that lists the built test programs.
 const TEST_PROGRAMS: &str = "test-programs.json";
 
+/// The size of the group `clusters` in `.config/nextest.toml`. These tests mostly wait, so they get threads of their own.
+const CLUSTERS_AT_ONCE: usize = 2;
+
 /// Runs built tests as one phase.
 fn nextest(
     workspace: &Workspace,
@@ -98,6 +101,8 @@ fn nextest(
     let _ = fs::remove_file(&report);
     let mut nextest = cargo::command(workspace, "nextest run --profile ci --binaries-metadata");
     nextest.arg(workspace.target().join(TEST_PROGRAMS));
+    let cpus = thread::available_parallelism().map_or(1, usize::from);
+    nextest.arg(format!("--test-threads={}", cpus + CLUSTERS_AT_ONCE));
     nextest.args(arguments).envs(variables.iter().copied());
     // A test that would skip itself fails instead.
     nextest.env("CI", "true");
