@@ -19,7 +19,7 @@ pub const FORWARDING: &str = "net.fairlead.io/forwarding";
 pub const TUNNEL: &str = "net.fairlead.io/tunnel";
 /// Whether every flow is tracked.
 pub const TRACKING: &str = "net.fairlead.io/tracking";
-/// How long a noted flow lives after its last packet: `established=900s,fin=120s,udp=300s`.
+/// How long a tracked flow lives after its last packet: `established=900s,fin=120s,udp=300s`.
 pub const TIMEOUTS: &str = "net.fairlead.io/timeouts";
 /// How long a backend that drains keeps its connections: `30s`; 0 until they end.
 pub const DRAIN: &str = "net.fairlead.io/drain";
@@ -73,7 +73,7 @@ pub struct Balancing {
     pub tunnel: Tunnel,
     /// Selects the flows that get a flow entry.
     pub tracking: Tracking,
-    /// How long noted flows live.
+    /// How long tracked flows live.
     pub timeouts: Timeouts,
     /// How long a backend that drains keeps its connections; 0: until they end.
     pub drain_seconds: u32,
@@ -87,7 +87,7 @@ pub struct Balancing {
     pub gates_pods: bool,
 }
 
-/// Seconds a noted flow lives after its last packet; 0: the dataplane's default.
+/// Seconds a tracked flow lives after its last packet; 0: the dataplane's default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timeouts {
     /// Of an established TCP connection.

@@ -22,7 +22,7 @@ mod versions;
 pub use configuration::Configuration;
 pub use managers::Manager;
 pub use tracker::Tracker;
-pub use versions::{Question, Versions};
+pub use versions::{Versions, WebhookCall};
 
 #[cfg(test)]
 mod tests;

@@ -122,7 +122,7 @@ pub enum Scope {
     Namespaced,
 }
 
-/// The question that a review asks. The API server has one answer for each variant.
+/// What a review asks for. The API server has one handler for each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Review {
     /// The sender's name and groups.

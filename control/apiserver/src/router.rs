@@ -218,8 +218,8 @@ async fn of_resource(
     if path.has_watch_prefix && !matches!(request.method, Method::GET | Method::HEAD) {
         return Err(Status::method_not_allowed());
     }
-    if let Some(question) = resource.review {
-        return review::review(api, request, resource, question, path).await;
+    if let Some(kind) = resource.review {
+        return review::review(api, request, resource, kind, path).await;
     }
     if resource.read_only && (watch || !matches!(request.method, Method::GET | Method::HEAD)) {
         return Err(Status::method_not_allowed());

@@ -259,12 +259,12 @@ async fn decide(
                 };
                 let draft =
                     Draft::update_across(&context, Some(&versions), part, &current, proposed);
-                let Some(question) = versions.take_question() else {
+                let Some(call) = versions.take_call() else {
                     break draft?;
                 };
                 // A failed webhook must not block a write that needs it only for the record of owners.
-                let converted = convert(&api.outbound, question.conversion()).await;
-                versions.answer(question, converted.unwrap_or_default().pop());
+                let converted = convert(&api.outbound, call.conversion()).await;
+                versions.resolve(call, converted.unwrap_or_default().pop());
             };
             let mut decision = chain.write(&context, request, draft).await?;
             decision.warnings.splice(..0, proposal.warnings);
@@ -281,11 +281,11 @@ async fn decide(
                     configuration,
                     force,
                 );
-                let Some(question) = versions.take_question() else {
+                let Some(call) = versions.take_call() else {
                     break draft?;
                 };
-                let converted = convert(&api.outbound, question.conversion()).await?.pop();
-                versions.answer(question, converted);
+                let converted = convert(&api.outbound, call.conversion()).await?.pop();
+                versions.resolve(call, converted);
             };
             chain.write(&context, request, draft).await
         }

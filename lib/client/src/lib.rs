@@ -1,8 +1,7 @@
-//! Small clients: JSON over HTTP to the API server (by a kubeconfig) or to an agent (by its
-//! socket), the one question a newcomer asks a cluster, and a node's connections to the members.
+//! Small clients: JSON over HTTP to the API server or to an agent's socket, the request that joins a cluster, and a
+//! node's connections to the members.
 //!
-//! Refuses to know: what the documents mean. Whoever needs watches, retries or types uses a
-//! Kubernetes client.
+//! They do not interpret the documents. For watches, retries or types, use a Kubernetes client.
 
 #![forbid(unsafe_code)]
 

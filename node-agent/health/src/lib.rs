@@ -1,9 +1,7 @@
-//! Whether servers answer: asks them, again and again, and believes an answer only after so many of
-//! the same kind in a row, as keepalived does.
+//! Health checks of servers. As with keepalived, a server's health changes only after several equal results in a row.
 //!
-//! Owns the questions (a TCP connection, an HTTP document, an echo), when they are asked, and what
-//! is made of the answers ([`Verdict`], a pure state machine). Refuses to know what servers are for,
-//! and what becomes of one that does not answer.
+//! This crate has the probes (TCP, HTTP, ICMP echo), their schedule, and the pure state machine [`Verdict`]. The
+//! caller decides what happens to an unhealthy server.
 
 #![forbid(unsafe_code)]
 
@@ -18,23 +16,23 @@ pub use verdict::{Health, Verdict};
 
 use std::{net::IpAddr, time::Duration};
 
-/// What is checked, and how. Two that are equal are one: the server is asked once for both.
+/// A server and its check. Equal targets share their probes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Target {
-    /// Who is asked.
+    /// The server.
     pub address: IpAddr,
-    /// What.
+    /// The kind of probe.
     pub probe: Probe,
-    /// When, and how much it takes to be believed.
+    /// The schedule and the thresholds.
     pub timing: Timing,
 }
 
-/// When a server is asked, and how much it takes to be believed.
+/// How often a server is probed, and how many results change its health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Timing {
-    /// From one question to the next.
+    /// From one probe to the next.
     pub interval: Duration,
-    /// How long an answer may take; no answer by then is a failure.
+    /// A probe that takes longer fails.
     pub timeout: Duration,
     /// So many successes in a row make it healthy.
     pub rise: u32,

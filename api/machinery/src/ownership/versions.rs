@@ -1,8 +1,8 @@
 //! The other versions of a written kind. An entry of `managedFields` spells its paths in the version that its
 //! manager used, so a write is compared in each such version.
 //!
-//! The rules for a write do no I/O. If they need a conversion webhook, they note the [`Question`] and go on without
-//! it. The caller asks the webhook, and runs the rules again.
+//! The rules for a write do no I/O. If they need a conversion webhook, they record a [`WebhookCall`] and go on
+//! without its result. The caller calls the webhook, and runs the rules again.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -24,7 +24,7 @@ pub struct Versions {
 
 /// A conversion that only a webhook can do.
 #[derive(PartialEq)]
-pub struct Question {
+pub struct WebhookCall {
     source: Resource,
     target: Resource,
     object: Value,
@@ -32,12 +32,12 @@ pub struct Question {
 
 #[derive(Default)]
 struct Exchange {
-    open: Option<Question>,
-    answered: Vec<(Question, Option<Value>)>,
+    open: Option<WebhookCall>,
+    resolved: Vec<(WebhookCall, Option<Value>)>,
 }
 
-impl Question {
-    /// The work that answers it.
+impl WebhookCall {
+    /// The conversion to run.
     pub fn conversion(&self) -> Conversion<'_> {
         Conversion::between(&self.source, &self.target, self.object.clone())
     }
@@ -53,13 +53,13 @@ impl Versions {
     }
 
     /// The first conversion that the rules have missed. If there is one, their result does not count.
-    pub fn take_question(&self) -> Option<Question> {
+    pub fn take_call(&self) -> Option<WebhookCall> {
         self.exchange().open.take()
     }
 
-    /// Without a converted object, the rules compare paths as if both versions had the same fields.
-    pub fn answer(&self, question: Question, converted: Option<Value>) {
-        self.exchange().answered.push((question, converted));
+    /// Records the result of a call. Without one, the rules compare paths as if both versions had the same fields.
+    pub fn resolve(&self, call: WebhookCall, converted: Option<Value>) {
+        self.exchange().resolved.push((call, converted));
     }
 
     /// The version `api_version` of a kind, if its fields can differ from those of `resource`.
@@ -110,23 +110,19 @@ impl Versions {
     }
 
     fn convert(&self, source: &Resource, target: &Resource, object: &Value) -> Option<Value> {
-        let question = Question {
+        let call = WebhookCall {
             source: source.clone(),
             target: target.clone(),
             object: object.clone(),
         };
         if target.custom().is_none() {
-            return question.conversion().finish().ok()?.pop();
+            return call.conversion().finish().ok()?.pop();
         }
         let mut exchange = self.exchange();
-        if let Some((_, answer)) = exchange
-            .answered
-            .iter()
-            .find(|(asked, _)| *asked == question)
-        {
-            return answer.clone();
+        if let Some((_, converted)) = exchange.resolved.iter().find(|(made, _)| *made == call) {
+            return converted.clone();
         }
-        exchange.open.get_or_insert(question);
+        exchange.open.get_or_insert(call);
         None
     }
 

@@ -36,8 +36,8 @@ pub(crate) async fn review(
     if request.method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let question = read_question(request, resource, path.namespace)?;
-    let spec = &question.value["spec"];
+    let posted = read_unstored(request, resource, path.namespace)?;
+    let spec = &posted.value["spec"];
     let status = match review {
         Review::OwnIdentity => json!({"userInfo": request.user}),
         Review::OwnAccess => access(api, &request.user, spec).await?,
@@ -45,11 +45,11 @@ pub(crate) async fn review(
         Review::Access => access(api, &typed(spec)?, spec).await?,
         Review::Token => token(api, spec).await?,
     };
-    Ok(answer(question, status))
+    Ok(answer(posted, status))
 }
 
 /// Decodes and validates an object that is not stored.
-pub(super) fn read_question(
+pub(super) fn read_unstored(
     request: &Request,
     resource: &Resource,
     namespace: Option<&str>,
@@ -67,10 +67,10 @@ pub(super) fn read_question(
     Ok(decoded)
 }
 
-pub(super) fn answer(mut question: Decoded, status: Value) -> Response {
-    question.value["status"] = status;
-    let response = response::json_value(StatusCode::CREATED, &question.value);
-    response::with_warnings(response, &question.warnings)
+pub(super) fn answer(mut posted: Decoded, status: Value) -> Response {
+    posted.value["status"] = status;
+    let response = response::json_value(StatusCode::CREATED, &posted.value);
+    response::with_warnings(response, &posted.warnings)
 }
 
 pub(super) fn typed<'a, T: Deserialize<'a>>(spec: &'a Value) -> Result<T, Status> {

@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::review::{answer, read_question, typed};
+use super::review::{answer, read_unstored, typed};
 use crate::{
     admission,
     api::Api,
@@ -28,9 +28,9 @@ pub(crate) async fn create(
     request: &Request,
     account: Subject<'_>,
 ) -> Result<Response, Status> {
-    let mut question = read_question(request, &TOKEN_REQUEST, account.namespace)?;
-    question.value = admission::post(api, request, account, "token", question.value).await?;
-    let object = &mut question.value;
+    let mut posted = read_unstored(request, &TOKEN_REQUEST, account.namespace)?;
+    posted.value = admission::post(api, request, account, "token", posted.value).await?;
+    let object = &mut posted.value;
     if metadata::text(object, "name").is_some_and(|name| name != account.name) {
         return Err(Status::bad_request(
             "metadata.name must match the service account name if specified",
@@ -72,7 +72,7 @@ pub(crate) async fn create(
     };
     let expires = metadata::timestamp(claims.expires());
     Ok(answer(
-        question,
+        posted,
         json!({"token": token, "expirationTimestamp": expires}),
     ))
 }

@@ -43,7 +43,7 @@ pub(super) struct Plan {
 pub(super) fn plan(deployment: &Deployment, observed: &Observed, now: Timestamp) -> Plan {
     let mut actions = Vec::new();
     let mut sets = owned(deployment, observed, &mut actions);
-    let mut noted = deployment.clone();
+    let mut updated = deployment.clone();
     if deployment.is_terminating() {
         let status = status::count(deployment, &sets, now);
         push_status(deployment, status, &mut actions);
@@ -52,26 +52,26 @@ pub(super) fn plan(deployment: &Deployment, observed: &Observed, now: Timestamp)
             again: None,
         };
     }
-    status::record_pause(deployment, noted.status.get_or_insert_default(), now);
+    status::record_pause(deployment, updated.status.get_or_insert_default(), now);
 
     let is_paused = status::is_paused(deployment);
     let is_resize = is_scaling(&sets);
     if is_paused || is_resize {
-        revise(deployment, &mut noted, &mut sets, false, now);
+        revise(deployment, &mut updated, &mut sets, false, now);
         scale::spread(deployment, &mut sets);
     } else if is_recreate(deployment) {
-        recreate(deployment, &mut noted, observed, &mut sets, now);
+        recreate(deployment, &mut updated, observed, &mut sets, now);
     } else {
-        roll(deployment, &mut noted, &mut sets, now);
+        roll(deployment, &mut updated, &mut sets, now);
     }
 
     actions.extend(changes(&sets));
-    let mut next = status::count(&noted, &sets, now);
+    let mut next = status::count(&updated, &sets, now);
     // A resize or a pause is not a rollout, so it cannot stall.
     let again = if is_paused || is_resize {
         None
     } else {
-        status::progress(&noted, &sets, &mut next, now)
+        status::progress(&updated, &sets, &mut next, now)
     };
     if is_paused || status::is_complete(deployment, &next) {
         actions.extend(forget_old(deployment, &sets));
@@ -154,7 +154,7 @@ fn is_scaling(sets: &Sets) -> bool {
 /// it.
 fn revise(
     deployment: &Deployment,
-    noted: &mut Deployment,
+    updated: &mut Deployment,
     sets: &mut Sets,
     create: bool,
     now: Timestamp,
@@ -164,7 +164,7 @@ fn revise(
         .into_iter()
         .map(|index| history::revision(&sets.all[index].object));
     let newest = old.max().unwrap_or(0) + 1;
-    let status = noted.status.get_or_insert_default();
+    let status = updated.status.get_or_insert_default();
     match sets.new {
         Some(index) => {
             let set = &mut sets.all[index];
@@ -236,8 +236,8 @@ fn new_size(deployment: &Deployment, sets: &Sets, index: usize) -> i32 {
     }
 }
 
-fn roll(deployment: &Deployment, noted: &mut Deployment, sets: &mut Sets, now: Timestamp) {
-    revise(deployment, noted, sets, true, now);
+fn roll(deployment: &Deployment, updated: &mut Deployment, sets: &mut Sets, now: Timestamp) {
+    revise(deployment, updated, sets, true, now);
     let Some(new) = sets.new else { return };
     let size = new_size(deployment, sets, new);
     if size != sets.all[new].size || sets.all[new].is_created {
@@ -277,12 +277,12 @@ fn roll(deployment: &Deployment, noted: &mut Deployment, sets: &mut Sets, now: T
 
 fn recreate(
     deployment: &Deployment,
-    noted: &mut Deployment,
+    updated: &mut Deployment,
     observed: &Observed,
     sets: &mut Sets,
     now: Timestamp,
 ) {
-    revise(deployment, noted, sets, false, now);
+    revise(deployment, updated, sets, false, now);
     let old = sets.old();
     let mut is_shrinking = false;
     for &index in &old {
@@ -295,7 +295,7 @@ fn recreate(
     if is_shrinking || old.iter().any(is_running) {
         return;
     }
-    revise(deployment, noted, sets, true, now);
+    revise(deployment, updated, sets, true, now);
     if let Some(new) = sets.new {
         let desired = sets.desired;
         sets.scale(new, desired);
