@@ -59,7 +59,11 @@ pub(crate) fn ebpf(workspace: &Workspace, progress: &Progress) -> Result<()> {
         )?;
     }
     progress.step(format!("build: deepest stack {}", built.deepest));
-    progress.step(format!("build: maps of each program {:?}", built.maps));
+    if let Some((program, maps)) = built.maps.iter().max_by_key(|(_, maps)| **maps) {
+        progress.step(format!(
+            "build: most maps in one program: {maps}, {program}"
+        ));
+    }
     progress.step(format!("build: {}", folder.display()));
     Ok(())
 }
