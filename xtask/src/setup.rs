@@ -108,6 +108,22 @@ const NEEDS_OF_KERNELS: [Need; 3] = [
     },
 ];
 
+const CROSS_TOOLS: &[&str] = &[
+    "gcc-aarch64-linux-gnu",
+    "libc6-dev-arm64-cross",
+    "rustc-web",
+    "rust-web-src",
+    "rust-web-clippy",
+];
+
+/// What only the build for arm64 needs.
+const NEED_OF_ARM64: Need = Need {
+    name: "cross tools",
+    purpose: "compile and lint for arm64",
+    find: |_| packages::find(CROSS_TOOLS),
+    install: |_| packages::install(CROSS_TOOLS),
+};
+
 /// The tools that only the tests need.
 const NEEDS_OF_TESTS: [Need; 11] = [
     Need {
@@ -210,6 +226,14 @@ pub(crate) fn ensure_kernels(workspace: &Workspace, progress: &Progress) -> Resu
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_tests(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_TESTS, workspace, progress, false)
+}
+
+/// Finds or installs what the build for arm64 needs, and reports only what changed.
+///
+/// # Errors
+/// Something could not be installed; the error says what to do.
+pub(crate) fn ensure_arm64(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_ARM64], workspace, progress, false)
 }
 
 fn provide(

@@ -1,5 +1,6 @@
 //! `cargo xtask test`: the checks and the short suite, as CI runs them, or the [`long`] suite.
 
+mod arm64;
 mod lints;
 mod long;
 mod times;

@@ -20,6 +20,8 @@ pub(super) enum Part {
     Kernels,
     /// An upgrade from the last release, under load.
     Skew,
+    /// The shipped programs are built and linted for arm64.
+    Arm64,
 }
 
 /// Runs every part, even after one has failed.
@@ -33,7 +35,9 @@ pub(super) fn run(
     times: &mut Times,
 ) -> Result<()> {
     times.phase("set-up", || setup::ensure(workspace, progress))?;
-    times.phase("build", || super::build(workspace, progress))?;
+    if parts != [Part::Arm64] {
+        times.phase("build", || super::build(workspace, progress))?;
+    }
     let mut failures = Vec::new();
     for part in parts {
         let name = part.to_possible_value().expect("no part is hidden");
@@ -49,6 +53,7 @@ pub(super) fn run(
             Part::Kernels => times.phase(name, || {
                 kernels::run(&kernels::Options::default(), workspace, progress)
             }),
+            Part::Arm64 => times.phase(name, || super::arm64::build(workspace, progress)),
             Part::Skew => times.phase(name, || {
                 skew::run(&skew::Options::default(), workspace, progress)
             }),
