@@ -428,7 +428,7 @@ fn agent_is_killed(cluster: &mut Cluster) -> Result<()> {
         "{log}"
     );
     dig(cluster, &pod, &ask)?.check("NOERROR", &["10.96.0.77"])?;
-    // News reach it again.
+    // Changes reach it again.
     let kubectl = cluster.kubectl()?;
     kubectl.ok("create service clusterip later -n names --tcp=80 --clusterip=10.96.0.78")?;
     wait_for(
