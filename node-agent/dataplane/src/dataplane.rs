@@ -35,7 +35,7 @@ use crate::pod_network::ipam::Subnet;
 use crate::pod_network::{self, PodNetwork, encapsulation_bytes};
 use crate::state::State;
 use crate::state::pods::recover_pods;
-use crate::state::shared::{lock, settle_soon, with_state};
+use crate::state::shared::{apply, lock, settle_soon, with_state};
 use crate::tasks::announce::Announcer;
 use crate::tasks::follow::{follow_addresses, follow_neighbours, follow_uplinks, keep_up};
 use crate::tasks::orphans::Orphans;
@@ -285,10 +285,7 @@ impl Dataplane {
         let concerns_nodes =
             changes.is_whole || !changes.nodes.is_empty() || !changes.services.is_empty();
         let own = self.config.node_name.clone();
-        // Building tables is CPU-bound, and a first state has thousands of them.
-        let actions = self
-            .with_state(move |state| state.apply(&changes, &own, generation))
-            .await?;
+        let actions = apply(Arc::clone(&self.state), changes, own, generation).await?;
         if concerns_nodes {
             self.follow_nodes();
         }

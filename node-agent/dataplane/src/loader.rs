@@ -40,6 +40,7 @@ use crate::maps::{EventMaps, Tables};
 use crate::object;
 pub(crate) use constants::Constants;
 pub use error::Error;
+pub(crate) use growth::Growth;
 pub use open_maps::open_object;
 pub use programs::Programs;
 pub(crate) use programs::load_program;
@@ -108,6 +109,10 @@ impl Loaded {
             predecessor = Folder::serving(&place.bpffs)?;
             let compatible = Folder::compatible(&place.bpffs).filter(|folder| *folder != own);
             source = predecessor.clone().or(compatible);
+        }
+        if let Some(predecessor) = &predecessor {
+            // An agent of 0.1.0 may have moved our links without their programs, and exited before replacing them.
+            programs::share_pins(&own.programs(), &predecessor.programs())?;
         }
         if source.is_some() {
             // Discard the pins of any earlier agent of this version that exited before taking over.
@@ -190,7 +195,8 @@ impl Loaded {
         }
         let adopted = self.tables.flows.adopt();
         adopted.map_err(files("prepare the flow table in", &own.maps()))?;
-        self.attach(&self.place.uplinks.clone())?;
+        let uplinks = self.place.uplinks.clone();
+        self.attach(&uplinks, &uplinks)?;
         self.programs.pin(&own.programs())?;
         for other in &others {
             other.remove()?;
@@ -205,13 +211,13 @@ impl Loaded {
         Ok(())
     }
 
-    /// Puts the programs at all hooks. Tries XDP only on the uplinks in `with_xdp`.
-    fn attach(&mut self, with_xdp: &[String]) -> Result<(), Error> {
+    /// Puts the programs at the hooks of `uplinks`, pods and sockets. Tries XDP only on the uplinks in `with_xdp`.
+    fn attach(&mut self, uplinks: &[String], with_xdp: &[String]) -> Result<(), Error> {
         let programs = &self.programs;
         tails::pin(&programs.ebpf, &self.place.folder().programs())?;
         let cgroup = File::open(&self.place.cgroup).map_err(files("open", &self.place.cgroup))?;
         let mut hooks = Vec::new();
-        for uplink in &self.place.uplinks {
+        for uplink in uplinks {
             let ifindex = links::interface_index(uplink)?;
             hooks.push(Hook::Ingress { ifindex });
             hooks.push(Hook::Egress { ifindex });

@@ -21,7 +21,7 @@ use crate::dataplane::Applied;
 use crate::loader::Loaded;
 use crate::maps::Error as MapsError;
 use crate::state::State;
-use crate::state::shared::{lock, settle_soon, with_state};
+use crate::state::shared::{apply, lock, settle_soon};
 
 /// A placeholder, since there is no uplink.
 const MTU: u32 = 1500;
@@ -52,10 +52,7 @@ impl MapsOnly {
         generation: Generation,
     ) -> Result<Applied, Error> {
         let own = self.own.clone();
-        let applied = with_state(Arc::clone(&self.state), move |state| {
-            state.apply(&changes, &own, generation)
-        });
-        let actions = applied.await?;
+        let actions = apply(Arc::clone(&self.state), changes, own, generation).await?;
         settle_soon(&self.state);
         Ok(Applied {
             generation,

@@ -23,7 +23,7 @@ use fairlead_plan::local::drains::Drains;
 use fairlead_plan::local::host_ports::HostPorts;
 use fairlead_plan::local::source_ports::LocalPorts;
 use fairlead_plan::observed::Observed;
-use fairlead_plan::planner::{self, PlanTime};
+use fairlead_plan::planner::{self, Plan, PlanTime};
 use fairlead_plan::policies::{CutOff, Extent};
 use fairlead_plan::probing::Proofs;
 use fairlead_plan::sweep::Swept;
@@ -33,7 +33,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::Error;
 use crate::kernel::sys;
-use crate::loader::Loaded;
+use crate::loader::{Growth, Loaded};
 
 /// See the [module](self).
 pub(crate) struct State {
@@ -80,6 +80,15 @@ pub(crate) struct State {
     pub(crate) backends_left: Arc<Notify>,
 }
 
+/// The outcome of [`State::apply`].
+pub(crate) enum Attempt {
+    Applied {
+        actions: usize,
+    },
+    /// The previous state is still in force. Try again after this growth.
+    TooSmall(Growth),
+}
+
 impl State {
     /// Adopts what the maps hold.
     pub(crate) fn read(loaded: Loaded, local: Local) -> Result<Self, Error> {
@@ -112,14 +121,14 @@ impl State {
         Ok(state)
     }
 
-    /// Applies `changes` for the node `own` to the maps, and returns the number of actions. Entries
+    /// Applies `changes` for the node `own` to the maps, if they are large enough. Entries
     /// that the previous state needs stay until [`Self::settle`].
     pub(crate) fn apply(
         &mut self,
         changes: &Changes,
         own: &NodeName,
         generation: Generation,
-    ) -> Result<usize, Error> {
+    ) -> Result<Attempt, Error> {
         let held = self.observed.generation;
         if generation < held {
             return Err(Error::Older {
@@ -159,16 +168,23 @@ impl State {
             };
             actions += self.enter_policies(&desired, &extent)?;
         }
-        let entered = self.enter(&desired, scope, generation, None);
-        // After a failure, the policy maps may be ahead of the current state.
-        self.is_unsure |= entered.is_err();
-        actions += entered?;
+        let plan = self.plan(&desired, scope, generation, None);
+        // Until the plan has run, the policy maps may be ahead of the current state.
+        self.is_unsure = true;
+        let plan = plan?;
+        if let Some(growth) = self
+            .loaded
+            .growth_before(TableSizes::needed_by(&plan.enter))?
+        {
+            return Ok(Attempt::TooSmall(growth));
+        }
+        actions += self.carry_out(plan)?;
         self.desired = Some(desired);
         if self.loaded.served_by().is_some() {
             // The previous state's entries still exist, so the programs find all that they need.
             self.loaded.take_over()?;
         }
-        Ok(actions)
+        Ok(Attempt::Applied { actions })
     }
 
     /// Seconds since this state was created.
@@ -223,6 +239,18 @@ impl State {
         generation: Generation,
         swept: Option<&Swept>,
     ) -> Result<usize, Error> {
+        let plan = self.plan(desired, scope, generation, swept)?;
+        self.loaded.reserve(TableSizes::needed_by(&plan.enter))?;
+        self.carry_out(plan)
+    }
+
+    fn plan(
+        &self,
+        desired: &Desired,
+        scope: Scope,
+        generation: Generation,
+        swept: Option<&Swept>,
+    ) -> Result<Plan, Error> {
         let now = self.now();
         let scope = if self.is_unsure {
             Scope::Everything
@@ -239,9 +267,11 @@ impl State {
             unused: Some(&unused),
         };
         let (local, observed) = (&self.local, &self.observed);
-        let plan = planner::plan(desired, &scope, local, observed, generation, plan_time)
-            .map_err(Error::Full)?;
-        self.loaded.reserve(TableSizes::needed_by(&plan.enter))?;
+        planner::plan(desired, &scope, local, observed, generation, plan_time).map_err(Error::Full)
+    }
+
+    /// Runs a plan for which the maps are large enough. Returns the number of actions.
+    fn carry_out(&mut self, plan: Plan) -> Result<usize, Error> {
         self.execute(&plan.enter)?;
         self.is_unsure = false;
         self.changed

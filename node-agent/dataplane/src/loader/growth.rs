@@ -20,6 +20,7 @@ use super::open_maps::{open_sized, pins_in};
 use super::sizes::Sizes;
 use super::succession::Folder;
 use super::{Loaded, Programs, footprint, possible_cpus};
+use crate::hooks::links;
 use crate::kernel::sys;
 use crate::maps::Tables;
 use crate::object;
@@ -85,13 +86,17 @@ impl Loaded {
     /// Enlarges the maps now, unless they have the `needed` slots. The attached programs then see
     /// every write to [`Self::tables`].
     pub(crate) fn reserve(&mut self, needed: TableSizes) -> Result<(), Error> {
-        self.finish_switch()?;
-        if self.sizes.raised_to(needed).is_some()
-            && let Some(growth) = self.growth_for(needed)
-        {
-            self.switch_to(growth.load()?)?;
+        match self.growth_before(needed)? {
+            Some(growth) => self.switch_to(growth.load()?),
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    /// The growth that must happen before the `needed` slots are written. Finishes an interrupted one first.
+    pub(crate) fn growth_before(&mut self, needed: TableSizes) -> Result<Option<Growth>, Error> {
+        self.finish_switch()?;
+        let is_too_small = self.sizes.raised_to(needed).is_some();
+        Ok(self.growth_for(needed).filter(|_| is_too_small))
     }
 
     /// The growth that leaves headroom beyond the `used` slots. `None` if there is enough.
@@ -137,9 +142,14 @@ impl Loaded {
         self.readers = None;
         // If another version is serving, the takeover attaches the programs.
         if self.predecessor.is_none() {
-            let with_xdp = self.xdp.values().filter(|(_, xdp)| xdp.is_attached());
+            // An uplink that was removed must not keep the node from applying its state.
+            let mut uplinks = self.place.uplinks.clone();
+            uplinks.retain(|name| links::interface_index(name).is_ok());
+            let with_xdp = self.xdp.values();
+            let with_xdp =
+                with_xdp.filter(|(name, xdp)| xdp.is_attached() && uplinks.contains(name));
             let with_xdp: Vec<String> = with_xdp.map(|(name, _)| name.clone()).collect();
-            self.attach(&with_xdp)?;
+            self.attach(&uplinks, &with_xdp)?;
             sys::wait_for_programs();
             self.programs.pin(&folder.programs())?;
         }

@@ -3,8 +3,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fairlead_plan::capacity::TableSizes;
+use fairlead_plan::desired::Changes;
+use fairlead_types::{Generation, NodeName};
 
-use super::State;
+use super::{Attempt, State};
 use crate::Error;
 use crate::kernel::sys;
 
@@ -50,6 +52,27 @@ pub(crate) fn clear_away(state: &Mutex<State>, left: u64) -> Result<(), Error> {
         left = state.unsettled();
     }
     Ok(())
+}
+
+/// Applies `changes`, and returns the number of actions. If the maps must grow first, it does not
+/// hold the lock while the kernel verifies the programs: that takes longer than a node may be silent.
+pub(crate) async fn apply(
+    state: Arc<Mutex<State>>,
+    changes: Arc<Changes>,
+    own: NodeName,
+    generation: Generation,
+) -> Result<usize, Error> {
+    let applying = tokio::task::spawn_blocking(move || {
+        loop {
+            let attempt = lock(&state).apply(&changes, &own, generation)?;
+            let enlarged = match attempt {
+                Attempt::Applied { actions } => return Ok(actions),
+                Attempt::TooSmall(growth) => growth.load()?,
+            };
+            lock(&state).loaded.switch_to(enlarged)?;
+        }
+    });
+    applying.await.map_err(|_| Error::Panicked)?
 }
 
 /// Enlarges the maps that are nearly full, so that no plan has to wait for that. Does not hold the

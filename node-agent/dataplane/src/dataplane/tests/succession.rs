@@ -419,6 +419,21 @@ fn takeover_cut_short_is_finished_by_the_next_agent_of_either_version() {
 /// The tracked datagrams need a tail call, and the kernel empties an array of tails that lost its pin.
 #[test]
 fn programs_whose_links_have_moved_keep_their_tails() {
+    tails_survive_a_move_of_the_links(|_| {});
+}
+
+#[test]
+fn programs_keep_their_tails_after_an_interrupted_downgrade_to_0_1_0() {
+    // That version moves only the links.
+    tails_survive_a_move_of_the_links(|programs| {
+        for pin in fs::read_dir(programs).unwrap() {
+            fs::remove_file(pin.unwrap().path()).unwrap();
+        }
+    });
+}
+
+/// `change` gets the folder of programs of the version that has moved the links.
+fn tails_survive_a_move_of_the_links(change: impl Fn(PathBuf)) {
     let Some(served) = Served::new(Tc::of_kernel()) else {
         return;
     };
@@ -435,6 +450,7 @@ fn programs_whose_links_have_moved_keep_their_tails() {
             loaded.take_over().unwrap_err();
         });
         assert_eq!(served.attachments(OLD), Attachments::new());
+        change(served.folder(NEW).join("programs"));
         // This agent discards the pins of its own version, whose programs still serve.
         served.succeed(OLD, NEW, 6);
     });

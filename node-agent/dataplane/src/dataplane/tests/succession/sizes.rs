@@ -153,6 +153,22 @@ fn growth_cut_short_is_finished_by_the_same_agent_or_the_next() {
     }
 }
 
+#[test]
+fn maps_grow_after_an_uplink_was_removed() {
+    let Some(mut served) = Served::by(OLD, TINY, Tc::of_kernel()) else {
+        return;
+    };
+    served.fixture.config.uplinks.push("eth1".to_owned());
+    let host = &served.fixture.host;
+    host.ip("link add eth1 type veth peer name eth2").unwrap();
+    life(&served.fixture, OLD, async |dataplane| {
+        host.ip("link delete eth1").unwrap();
+        let applied = dataplane.apply(with_services(20, 1), Generation(6)).await;
+        applied.unwrap();
+        served.assert_echoes(1_019);
+    });
+}
+
 /// Version 9 has today's layouts, and created each map with its largest capacity.
 #[test]
 fn large_maps_of_version_9_are_shared_as_they_are() {
