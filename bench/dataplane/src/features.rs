@@ -306,6 +306,7 @@ fn other_paths(world: &mut World) -> Result<Vec<Case>> {
         let family = family_of(client);
         cases.push(case("node_port", "plain_tun", family, frame, Action::Tx));
     }
+    world.allow_source(SourceRangeKey::TUNNELS, CLIENT.into(), 128);
     let inner = &segment(Client::V4, PORT_TUN, ACK)[NETWORK..];
     let ipip = frame::ipv4(CLIENT, NODE_1, protocol::IPIP, inner);
     cases.push(case("decap_ipip", "plain_pass", V4, ipip, Action::Pass));
