@@ -41,6 +41,23 @@ pub(crate) struct Row {
     pub(crate) over: Option<&'static str>,
 }
 
+impl Row {
+    /// Sums up the `times` of a case's trials.
+    pub(crate) fn new(case: &Case, services: u32, mut times: Vec<u128>) -> Result<Self> {
+        times.sort_unstable();
+        Ok(Self {
+            case: case.name,
+            family: case.family,
+            services,
+            flows: case.flows,
+            ns_min: times.first().copied().context("at least one trial")?,
+            ns_median: times[times.len() / 2],
+            method: case.program.method(),
+            over: case.over,
+        })
+    }
+}
+
 /// How long a case is run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effort {
@@ -67,14 +84,8 @@ impl Measured {
         })
     }
 
-    /// Runs a case in timed runs, after one that warms up. Its flows are forgotten before and after.
-    pub(crate) fn run(
-        &mut self,
-        world: &mut World,
-        case: &Case,
-        services: u32,
-        effort: Effort,
-    ) -> Result<Row> {
+    /// Times one run of a case, in nanoseconds a packet. It leaves no flow entries.
+    pub(crate) fn trial(&mut self, world: &mut World, case: &Case, packets: u32) -> Result<u128> {
         self.set_whole(case)?;
         if let Program::Leaving { are_subjects } | Program::Arriving { are_subjects } = case.program
         {
@@ -84,38 +95,18 @@ impl Measured {
             // More would find the flows of the first.
             case.flows
         } else {
-            effort.packets.max(case.flows)
+            // This run warms the caches, and creates the flows' entries.
+            self.time(world, case, case.flows)?;
+            packets.max(case.flows)
         };
-        forget_flows(world)?;
-        let mut times = Vec::with_capacity(effort.trials);
-        for trial in 0..=effort.trials {
-            let time = self.time(world, case, packets).context(case.name)?;
-            if trial > 0 {
-                times.push(time);
-            }
-            let tracked = world.flows();
-            ensure!(
-                tracked == case.tracked as usize,
-                "{}: {tracked} flows were tracked, not {}",
-                case.name,
-                case.tracked
-            );
-            if case.begins {
-                forget_flows(world)?;
-            }
-        }
-        forget_flows(world)?;
-        times.sort_unstable();
-        Ok(Row {
-            case: case.name,
-            family: case.family,
-            services,
-            flows: case.flows,
-            ns_min: times.first().copied().context("at least one trial")?,
-            ns_median: times[times.len() / 2],
-            method: case.program.method(),
-            over: case.over,
-        })
+        let time = self.time(world, case, packets)?;
+        let tracked = forget_flows(world)?;
+        ensure!(
+            tracked == case.tracked as usize,
+            "{tracked} flows were tracked, not {}",
+            case.tracked
+        );
+        Ok(time)
     }
 
     /// Nanoseconds a packet of one run.
@@ -175,13 +166,15 @@ impl Measured {
     }
 }
 
-/// Removes all flow entries.
-fn forget_flows(world: &mut World) -> Result<()> {
+/// Removes all flow entries, and returns their number.
+pub(crate) fn forget_flows(world: &mut World) -> Result<usize> {
     let flows = &world.tables.flows;
+    let mut count = 0;
     for (key, _) in flows.all().context("read flows")? {
         flows.remove_if(key, |_| true).context("forget a flow")?;
+        count += 1;
     }
-    Ok(())
+    Ok(count)
 }
 
 /// Whether all is as it was but the MAC addresses, where the cheapest way leaves the inner Ethernet header

@@ -52,15 +52,21 @@ pub(crate) fn measure(
         }
         cases.retain(|case| selection.has(case));
         let mut programs = Measured::load(object, &pins.directory)?;
-        for (number, case) in (1..).zip(&cases) {
+        measure::forget_flows(&mut world)?;
+        // The cases take turns, so that a slow spell of the machine does not spoil all trials of one.
+        let mut times = vec![Vec::new(); cases.len()];
+        for trial in 1..=effort.trials {
+            let trials = effort.trials;
             progress.state(format!(
-                "measure: {} {}, services: {count}, flows: {} ({number} of {})",
-                case.name,
-                case.family,
-                case.flows,
-                cases.len()
+                "measure: {count} services, trial {trial} of {trials}"
             ));
-            rows.push(programs.run(&mut world, case, count, effort)?);
+            for (case, times) in cases.iter().zip(&mut times) {
+                let time = programs.trial(&mut world, case, effort.packets);
+                times.push(time.context(case.name)?);
+            }
+        }
+        for (case, times) in cases.iter().zip(times) {
+            rows.push(Row::new(case, count, times)?);
         }
     }
     Ok(rows)
