@@ -13,7 +13,7 @@ use testbed::{Progress, Workspace};
 use crate::{cargo, setup};
 
 /// The profile of Cargo.toml that makes small programs.
-pub(crate) const PROFILE: &str = "release-small";
+const PROFILE: &str = "release-small";
 
 /// The programs of a deployment. The eBPF object is inside the agent.
 const PROGRAMS: [&str; 3] = ["fairlead-control", "fairlead-agent", "netctl"];

@@ -19,7 +19,7 @@ use testbed::table::{Style, Table};
 use testbed::{Deadline, Progress, Workspace};
 
 use self::pull::Upstream;
-use crate::{build, cargo, dist, image, setup};
+use crate::{build, cargo, image, setup};
 
 const NODE: Host = Host::Node(1);
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -74,7 +74,8 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         cargo::run(workspace, "build --workspace --bins")?;
         workspace.clone().with_profile("debug")
     } else {
-        build_optimised(workspace)?
+        cargo::run(workspace, "build --release --workspace --bins")?;
+        workspace.clone().with_profile("release")
     };
     image::build(workspace, progress)?;
     let mut cluster = TestCluster::up_in(&built, Spec::named("bench-pods").nodes(1))?;
@@ -121,26 +122,6 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         }
     );
     Ok(())
-}
-
-/// Builds release programs, but the agent as the packages have it, because half of its memory is code.
-fn build_optimised(workspace: &Workspace) -> Result<Workspace> {
-    cargo::run(workspace, "build --release --workspace --bins")?;
-    let small = format!("build --profile {} --package fairlead-agent", dist::PROFILE);
-    cargo::run(workspace, &small)?;
-    let gathered = workspace.clone().with_profile("bench/pods");
-    fs::create_dir_all(gathered.binaries()).context("make a folder for the programs")?;
-    for (profile, name) in [
-        (dist::PROFILE, "fairlead-agent"),
-        ("release", "fairlead-control"),
-        ("release", "netctl"),
-        ("release", "traffic"),
-    ] {
-        let program = workspace.clone().with_profile(profile).binary(name)?;
-        fs::copy(program, gathered.binaries().join(name))
-            .with_context(|| format!("copy {name}"))?;
-    }
-    Ok(gathered)
 }
 
 fn table(both: [&Measured; 2], count: usize) -> Table {
