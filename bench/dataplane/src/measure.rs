@@ -18,6 +18,9 @@ use serde::Serialize;
 use crate::cases::{Case, Program, V4};
 use crate::pods;
 
+/// The packets of each flow before a timed run.
+const WARMING_PACKETS: u32 = 8;
+
 /// What a case cost.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
@@ -95,8 +98,8 @@ impl Measured {
             // More would find the flows of the first.
             case.flows
         } else {
-            // This run warms the caches, and creates the flows' entries.
-            self.time(world, case, case.flows)?;
+            // This run creates the flows' entries, and brings them into the caches.
+            self.time(world, case, WARMING_PACKETS * case.flows)?;
             packets.max(case.flows)
         };
         let time = self.time(world, case, packets)?;
