@@ -28,6 +28,10 @@ pub const DRAIN: &str = "net.fairlead.io/drain";
 pub const HEALTH_CHECK: &str = "net.fairlead.io/health-check";
 /// Where a node is, on the node: what Services that prefer close endpoints go by.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The label of a Service that another proxy implements.
+pub const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
+/// The label of an EndpointSlice that serves only the DNS.
+pub const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 /// The weights of endpoints, on a Service or an `EndpointSlice`: `192.0.2.1=3,192.0.2.2=0`.
 pub const WEIGHTS: &str = "net.fairlead.io/weights";
 /// The weight of a pod, on the pod.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use fairlead_cel::parse_duration as parse_go_nanos;
+
 /// The reason why a text is not a duration. The message continues a sentence about the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

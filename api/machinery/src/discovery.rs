@@ -1,7 +1,9 @@
 //! Discovery documents: which groups, versions and resources there are, in the old form (one
 //! document a group version) and the aggregated one (`apidiscovery.k8s.io/v2`).
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::catalog::Catalog;
 use crate::resource::{Resource, Subresource};
@@ -115,6 +117,10 @@ fn api_resources(resource: &Resource) -> Vec<Value> {
     if !resource.categories.is_empty() {
         own.insert("categories".to_owned(), json!(resource.categories));
     }
+    if resource.review.is_none() && !resource.read_only {
+        let hash = storage_version_hash(resource.stored());
+        own.insert("storageVersionHash".to_owned(), hash.into());
+    }
     let below = resource.subresources.iter().map(|sub| {
         let [group, version, body] = body_kind(resource, sub);
         let mut entry = Map::from_iter([
@@ -134,6 +140,14 @@ fn api_resources(resource: &Resource) -> Vec<Value> {
         Value::Object(entry)
     });
     std::iter::once(Value::Object(own)).chain(below).collect()
+}
+
+/// Changes with the storage version, which tells a migrator to rewrite the objects.
+///
+/// Source: `StorageVersionHash` in `k8s.io/apiserver/pkg/endpoints/discovery`.
+fn storage_version_hash(stored: &Resource) -> String {
+    let name = format!("{}/{}/{}", stored.group, stored.version, stored.kind);
+    STANDARD.encode(&Sha256::digest(name)[..8])
 }
 
 fn aggregated_group(catalog: &Catalog, name: &str) -> Value {

@@ -68,21 +68,16 @@ fn add_paths(paths: &mut Map<String, Value>, resource: &Resource) {
         Schema::OpenApi(_) => "application/merge-patch+json",
     };
     let create = operation(resource, "post", "application/json");
+    let mut of_collection = json!({ "post": create });
+    if resource.is_namespaced() {
+        of_collection["parameters"] = json!(parameters[1..]);
+    }
     if resource.review.is_some() {
-        paths.insert(
-            collection,
-            json!({ "post": create, "parameters": parameters[1..] }),
-        );
+        paths.insert(collection, of_collection);
         return;
     }
-    paths.insert(
-        collection.clone(),
-        json!({
-            "get": operation(resource, "list", ""),
-            "post": create,
-            "parameters": parameters[1..],
-        }),
-    );
+    of_collection["get"] = operation(resource, "list", "");
+    paths.insert(collection.clone(), of_collection);
     paths.insert(
         format!("{collection}/{{name}}"),
         json!({

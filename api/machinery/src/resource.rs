@@ -91,7 +91,7 @@ pub struct Definition {
     pub inherit: Box<dyn Fn(&Value, &mut Value) + Send + Sync>,
     /// Fills in defaults, on create and on update.
     pub default: Box<dyn Fn(&mut Value) + Send + Sync>,
-    /// Completes a new object, for example with its first status.
+    /// Completes a new object. It needs to set a first status only if that differs from the empty one.
     pub prepare: Box<dyn Fn(&mut Value) + Send + Sync>,
     /// Checks an object, including its metadata. On update, the second argument is the old object.
     pub validate: Box<dyn Fn(&Value, Option<&Value>) -> Vec<FieldError> + Send + Sync>,
@@ -100,6 +100,9 @@ pub struct Definition {
     /// Checks a valid object against other objects and allocates addresses or numbers for it. The returned
     /// records are committed with the object.
     pub admit: Box<dyn Fn(&Admission<'_>, &mut Value) -> Result<Vec<Record>, Status> + Send + Sync>,
+    /// Whether `validate` and `admit` can take long even for a small object, because they run CEL or read many
+    /// other objects.
+    pub checks_take_long: fn(&Value) -> bool,
     /// Returns the keys of the records that an object holds. A record is deleted when the object no longer
     /// lists it, or is removed.
     pub claims: Box<dyn Fn(&Value) -> Vec<String> + Send + Sync>,
@@ -210,6 +213,7 @@ impl Definition {
             validate: Box::new(|_, _| Vec::new()),
             warnings: Box::new(|_| Vec::new()),
             admit: Box::new(|_, _| Ok(Vec::new())),
+            checks_take_long: |_| false,
             claims: Box::new(|_| Vec::new()),
             begin_deletion: Box::new(|_, _| Ok(Vec::new())),
             grace_seconds: Box::new(|_| None),
@@ -244,6 +248,18 @@ impl Resource {
     /// Whether its objects have the Rust type `K`.
     pub fn is<K: k8s_openapi::Resource>(&self) -> bool {
         self.kind == K::KIND && self.group == K::GROUP && self.version == K::VERSION
+    }
+
+    /// The type by which objects get [Go's spelling](crate::schema::spell_as_go). `None` if no Go type defines the
+    /// kind, and for CustomResourceDefinitions, which have that spelling once they are decoded.
+    pub fn go_type(&self) -> Option<&'static Type> {
+        match self.schema {
+            Schema::Builtin(kind) => {
+                let package = kind.name.split('.').next();
+                (!matches!(package, Some("fairlead" | "apiextensions"))).then_some(kind)
+            }
+            Schema::OpenApi(_) => None,
+        }
     }
 
     /// Whether `/status` is a subresource. If so, a write to the object ignores `status`.

@@ -10,6 +10,7 @@ mod members;
 mod normalize;
 mod parse;
 mod reduce;
+mod spelling;
 mod union;
 
 use std::collections::HashMap;
@@ -21,6 +22,7 @@ pub use go_form::go_form;
 pub use normalize::normalize;
 pub(crate) use reduce::drop_zero_fraction;
 pub use reduce::reduce;
+pub use spelling::{empty_status, keep_spelling, spell_as_go};
 
 /// The group whose types are in `fairlead.txt`.
 pub const FAIRLEAD_GROUP: &str = "net.fairlead.io";

@@ -7,7 +7,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, list, text};
 use super::defaults::{object, set};
@@ -39,7 +39,6 @@ pub(super) fn validating(base: Definition) -> Resource {
     Resource::new(Definition {
         subresources: vec![Subresource::Status],
         status_keeps: ALL_METADATA,
-        prepare: Box::new(|policy| set(policy, "status", json!({}))),
         ..either(base, validations, validating_rules)
     })
 }

@@ -10,7 +10,6 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, or_none, text};
-use super::defaults::set;
 use super::definition::{Builtin, builtin, field};
 use super::validation::{metadata, one_of};
 use crate::names;
@@ -31,7 +30,6 @@ pub static CERTIFICATE_SIGNING_REQUEST: Builtin = Builtin::new(|| {
         selectable_fields: vec![field("spec.signerName", "/spec/signerName")],
         columns: COLUMNS.to_vec(),
         inherit: Box::new(|old, new| new["spec"] = old["spec"].clone()),
-        prepare: Box::new(|request| set(request, "status", serde_json::Map::new())),
         validate: Box::new(validate),
         warnings: Box::new(warnings),
         ..builtin::<CertificateSigningRequest>()

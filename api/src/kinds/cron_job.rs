@@ -3,7 +3,7 @@
 //! Source: `ValidateCronJobCreate` in `k8s.io/kubernetes/pkg/apis/batch/validation`.
 
 use k8s_openapi::api::batch::v1::CronJob;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{
     AGE, NAME, column, containers, count, list, or_none, selector, text, typed, wide,
@@ -28,7 +28,6 @@ pub static CRON_JOB: Builtin = Builtin::new(|| {
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),
         default: Box::new(default),
-        prepare: Box::new(|new| set(new, "status", json!({}))),
         validate: Box::new(validate),
         warnings: Box::new(|new| job_warnings(new, "spec.jobTemplate.spec")),
         ..builtin::<CronJob>()

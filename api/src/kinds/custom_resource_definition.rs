@@ -42,6 +42,7 @@ pub static CUSTOM_RESOURCE_DEFINITION: Builtin = Builtin::new(|| {
             note_storage_version(new);
         }),
         validate: Box::new(validation::validate),
+        checks_take_long: |_| true,
         warnings: Box::new(columns::warnings),
         claims: Box::new(|definition| {
             let key = || deletion_key(metadata::name(definition));

@@ -28,13 +28,6 @@ pub static DAEMON_SET: Builtin = Builtin::new(|| {
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),
         default: Box::new(default),
-        prepare: Box::new(|new| {
-            set(
-                new,
-                "status",
-                Value::from_iter(REQUIRED_COUNTS.map(|key| (key, 0))),
-            )
-        }),
         validate: Box::new(validate),
         warnings: Box::new(workload_warnings),
         ..builtin::<DaemonSet>()

@@ -23,6 +23,7 @@ pub static FLOATING_IP: Builtin = Builtin::new(|| {
         columns: COLUMNS.to_vec(),
         normalize: Box::new(through::<FloatingIp>),
         validate: Box::new(validate),
+        checks_take_long: |_| true,
         admit: Box::new(|write, new| world::admit_spec(write, new, World::check_floating_ip)),
         ..builtin::<FloatingIp>()
     })

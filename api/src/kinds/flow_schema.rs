@@ -3,10 +3,10 @@
 //! Source: `k8s.io/kubernetes/pkg/apis/flowcontrol/validation`.
 
 use k8s_openapi::api::flowcontrol::v1::FlowSchema;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, number, or_none, text};
-use super::defaults::{object, set, set_number};
+use super::defaults::{object, set_number};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::validation::{broken_rules, metadata};
 use crate::flow_control::{EXEMPT, SCHEMAS, fixed_spec};
@@ -21,7 +21,6 @@ pub static FLOW_SCHEMA: Builtin = Builtin::new(|| {
         status_keeps: ALL_METADATA,
         generation: Some(generation::content),
         default: Box::new(default),
-        prepare: Box::new(|schema| set(schema, "status", Map::new())),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
         ..builtin::<FlowSchema>()

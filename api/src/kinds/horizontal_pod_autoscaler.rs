@@ -25,7 +25,6 @@ pub static HORIZONTAL_POD_AUTOSCALER: Builtin = Builtin::new(|| {
         subresources: vec![Subresource::Status],
         columns: COLUMNS.to_vec(),
         default: Box::new(default),
-        prepare: Box::new(|new| set(new, "status", json!({"desiredReplicas": 0}))),
         validate: Box::new(validate),
         ..builtin::<HorizontalPodAutoscaler>()
     })

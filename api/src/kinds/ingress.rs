@@ -6,10 +6,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use k8s_openapi::api::networking::v1::Ingress;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, or_none, text};
-use super::defaults::set;
 use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::status_rules;
@@ -25,7 +24,6 @@ pub static INGRESS: Builtin = Builtin::new(|| {
         subresources: vec![Subresource::Status],
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),
-        prepare: Box::new(|new| set(new, "status", json!({"loadBalancer": {}}))),
         validate: Box::new(validate),
         warnings: Box::new(warnings),
         ..builtin::<Ingress>()

@@ -30,6 +30,7 @@ pub static NAMESPACE: Builtin = Builtin::new(|| {
         validate: Box::new(validate),
         inherit: Box::new(inherit),
         prepare: Box::new(prepare),
+        checks_take_long: names_network,
         admit: Box::new(admit),
         begin_deletion: Box::new(|_, namespace| {
             namespace["status"]["phase"] = "Terminating".into();
@@ -114,12 +115,15 @@ fn inherit(old: &Value, new: &mut Value) {
 
 /// Checks the network that a new namespace joins. Its labels for that are immutable.
 fn admit(write: &Admission<'_>, new: &mut Value) -> Result<Vec<Record>, Status> {
-    let labels = &new["metadata"]["labels"];
-    let names_network = !(labels[VPC_LABEL].is_null() && labels[SUBNET_LABEL].is_null());
-    if write.old.is_some() || !names_network {
+    if write.old.is_some() || !names_network(new) {
         return Ok(Vec::new());
     }
     world::admit(write, &new["metadata"], World::check_namespace)
+}
+
+fn names_network(namespace: &Value) -> bool {
+    let labels = &namespace["metadata"]["labels"];
+    !(labels[VPC_LABEL].is_null() && labels[SUBNET_LABEL].is_null())
 }
 
 #[cfg(test)]

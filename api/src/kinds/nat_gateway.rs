@@ -29,6 +29,7 @@ pub static NAT_GATEWAY: Builtin = Builtin::new(|| {
         normalize: Box::new(through::<NatGateway>),
         default: Box::new(default),
         validate: Box::new(validate),
+        checks_take_long: |_| true,
         admit: Box::new(|write, new| {
             in_use::keep_finalizer(write, new)?;
             world::admit_spec(write, new, World::check_gateway)

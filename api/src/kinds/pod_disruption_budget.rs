@@ -6,7 +6,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, shown_or};
-use super::defaults::{object, set};
+use super::defaults::object;
 use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::status_rules;
@@ -24,7 +24,6 @@ pub static POD_DISRUPTION_BUDGET: Builtin = Builtin::new(|| {
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),
         default: Box::new(|budget| _ = object(budget, "spec")),
-        prepare: Box::new(|new| set(new, "status", Value::from_iter(COUNTS.map(|key| (key, 0))))),
         validate: Box::new(validate),
         update_needs_revision: true,
         ..builtin::<PodDisruptionBudget>()

@@ -3,7 +3,7 @@
 //! Source: `k8s.io/kubernetes/pkg/apis/flowcontrol/validation`.
 
 use k8s_openapi::api::flowcontrol::v1::PriorityLevelConfiguration;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, number, text};
 use super::defaults::{set, set_number};
@@ -22,7 +22,6 @@ pub static PRIORITY_LEVEL_CONFIGURATION: Builtin = Builtin::new(|| {
         status_keeps: ALL_METADATA,
         generation: Some(generation::content),
         default: Box::new(default),
-        prepare: Box::new(|level| set(level, "status", Map::new())),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
         ..builtin::<PriorityLevelConfiguration>()

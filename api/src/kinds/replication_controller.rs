@@ -3,7 +3,7 @@
 //! Source: `ValidateReplicationController` in `k8s.io/kubernetes/pkg/apis/core/validation`.
 
 use k8s_openapi::api::core::v1::ReplicationController;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{labels, wide};
 use super::defaults::{object, set};
@@ -24,7 +24,6 @@ pub static REPLICATION_CONTROLLER: Builtin = Builtin::new(|| {
         short_names: vec!["rc".into()],
         orphans_by_default: true,
         default: Box::new(default),
-        prepare: Box::new(|new| set(new, "status", json!({"replicas": 0}))),
         validate: Box::new(validate),
         ..replicated(builtin::<ReplicationController>(), SELECTOR)
     })

@@ -2,10 +2,10 @@
 
 mod status;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list};
-use super::defaults::{object, set};
+use super::defaults::object;
 use super::definition::{ALL_METADATA, Builtin};
 use super::device::{self, requests};
 use super::located::Located;
@@ -27,7 +27,6 @@ pub static RESOURCE_CLAIM: Builtin = Builtin::new(|| {
                 .into_iter()
                 .for_each(requests::default)
         }),
-        prepare: Box::new(|claim| set(claim, "status", json!({}))),
         validate: Box::new(validate),
         admit: Box::new(admit),
         ..device::kind("ResourceClaim", "resourceclaims")

@@ -8,7 +8,6 @@ use k8s_openapi::api::core::v1::ResourceQuota;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, list, text};
-use super::defaults::set;
 use super::definition::{Builtin, builtin};
 use super::resource_names::{is_standard_for_quota, quota_name, resource_list};
 use super::validation::{IMMUTABLE, metadata};
@@ -22,7 +21,6 @@ pub static RESOURCE_QUOTA: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         short_names: vec!["quota".into()],
         subresources: vec![Subresource::Status],
-        prepare: Box::new(|quota| set(quota, "status", serde_json::Map::new())),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
         answers_delete_with_object: true,

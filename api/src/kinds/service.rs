@@ -35,6 +35,7 @@ pub static SERVICE: Builtin = Builtin::new(|| {
         validate: Box::new(validation::service),
         warnings: Box::new(validation::warnings),
         inherit: Box::new(inherit::inherit),
+        checks_take_long: |service| service["spec"]["externalIPs"].is_array(),
         admit: Box::new(admit),
         claims: Box::new(|service| Claim::of_service(service).iter().map(Claim::key).collect()),
         answers_delete_with_object: true,

@@ -1,17 +1,18 @@
-//! A range of ClusterIPs. The control plane keeps one, `kubernetes`, that shows its configured ranges.
+//! A range of ClusterIPs. The control plane keeps one that shows its configured ranges, and users can add more.
 //!
 //! Source: `ValidateServiceCIDR` in `k8s.io/kubernetes/pkg/apis/networking/validation`.
 
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, joined, list};
-use super::defaults::set;
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
+use super::network::world::{self, World};
 use super::validation::{IMMUTABLE, cidr, metadata};
 use crate::names;
+use crate::network::ranges;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 
@@ -21,14 +22,25 @@ pub static SERVICE_CIDR: Builtin = Builtin::new(|| {
         subresources: vec![Subresource::Status],
         status_keeps: ALL_METADATA,
         columns: COLUMNS.to_vec(),
-        prepare: Box::new(|new| set(new, "status", json!({}))),
         validate: Box::new(validate),
-        warnings: Box::new(|_| vec![NOT_ENFORCED.to_owned()]),
+        checks_take_long: |_| true,
+        admit: Box::new(|write, new| world::admit_spec(write, new, World::check_service_cidr)),
         ..builtin::<ServiceCIDR>()
     })
 });
 
-const NOT_ENFORCED: &str = "ServiceCIDR is stored but not enforced yet: ClusterIPs come from the control plane's configured ranges";
+/// The name of the ServiceCIDR that shows the configured ranges.
+pub const CONFIGURED: &str = "kubernetes";
+
+/// The ranges that a ServiceCIDR adds to the configured ones.
+pub fn added_ranges(object: &ServiceCIDR) -> impl Iterator<Item = IpNetwork> {
+    let is_added = object.metadata.name.as_deref() != Some(CONFIGURED);
+    let spec = object.spec.as_ref().filter(|_| is_added);
+    ranges(
+        spec.and_then(|spec| spec.cidrs.as_deref())
+            .unwrap_or_default(),
+    )
+}
 
 const COLUMNS: &[Column] = &[
     NAME,

@@ -31,13 +31,6 @@ pub static STATEFUL_SET: Builtin = Builtin::new(|| {
         generation: Some(generation::content),
         columns: COLUMNS.to_vec(),
         default: Box::new(default),
-        prepare: Box::new(|new| {
-            set(
-                new,
-                "status",
-                json!({"availableReplicas": 0, "replicas": 0}),
-            )
-        }),
         validate: Box::new(validate),
         warnings: Box::new(workload_warnings),
         ..builtin::<StatefulSet>()

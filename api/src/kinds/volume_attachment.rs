@@ -3,10 +3,9 @@
 //! Source: `ValidateVolumeAttachment` in `k8s.io/kubernetes/pkg/apis/storage/validation`.
 
 use k8s_openapi::api::storage::v1::VolumeAttachment;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, text, typed};
-use super::defaults::set;
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
 use super::persistent_volume::validate_inline_spec;
@@ -22,7 +21,6 @@ pub static VOLUME_ATTACHMENT: Builtin = Builtin::new(|| {
         subresources: vec![Subresource::Status],
         status_keeps: ALL_METADATA,
         columns: COLUMNS.to_vec(),
-        prepare: Box::new(|new| set(new, "status", json!({"attached": false}))),
         validate: Box::new(validate),
         answers_delete_with_object: true,
         ..builtin::<VolumeAttachment>()

@@ -27,6 +27,7 @@ pub static VPC: Builtin = Builtin::new(|| {
         normalize: Box::new(through::<Vpc>),
         default: Box::new(default),
         validate: Box::new(validate),
+        checks_take_long: |_| true,
         admit: Box::new(admit),
         begin_deletion: Box::new(begin_deletion),
         deletion_warning: Box::new(in_use::warning::<Vpc>),

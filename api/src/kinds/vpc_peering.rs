@@ -22,6 +22,7 @@ pub static VPC_PEERING: Builtin = Builtin::new(|| {
         columns: COLUMNS.to_vec(),
         normalize: Box::new(through::<VpcPeering>),
         validate: Box::new(validate),
+        checks_take_long: |_| true,
         admit: Box::new(|write, new| world::admit_spec(write, new, World::check_peering)),
         ..builtin::<VpcPeering>()
     })

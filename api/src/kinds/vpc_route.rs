@@ -29,6 +29,7 @@ pub static VPC_ROUTE: Builtin = Builtin::new(|| {
         normalize: Box::new(through::<VpcRoute>),
         default: Box::new(default),
         validate: Box::new(validate),
+        checks_take_long: |_| true,
         admit: Box::new(|write, new| world::admit_spec(write, new, World::check_route)),
         ..builtin::<VpcRoute>()
     })

@@ -69,3 +69,20 @@ fn the_aggregated_form_says_the_same() {
         catalog.named_groups()[0]
     );
 }
+
+#[test]
+fn storage_version_hash_is_that_of_kubernetes() {
+    let catalog = &kinds::catalog();
+    let hash = |group, version, plural: &str| {
+        let document = resources(catalog, group, version).expect("served");
+        let mut listed = document["resources"].as_array().expect("a list").iter();
+        listed.find(|one| one["name"] == plural).expect("listed")["storageVersionHash"].clone()
+    };
+    assert_eq!(hash("", "v1", "pods"), "xPOwRZ+Yhw8=");
+    assert_eq!(hash("apps", "v1", "deployments"), "8aSe+NMegvE=");
+    assert_eq!(
+        hash("events.k8s.io", "v1", "events"),
+        hash("", "v1", "events")
+    );
+    assert_eq!(hash("", "v1", "pods/status"), json!(null));
+}

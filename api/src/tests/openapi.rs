@@ -76,3 +76,25 @@ fn patch_markers_are_published() {
     let spec = &document["components"]["schemas"]["io.k8s.api.core.v1.Pod"]["properties"]["spec"];
     assert!(spec["description"].is_string() && spec["allOf"][0]["$ref"].is_string());
 }
+
+/// Go's types omit such members, so a client that reads and writes the document would get another one.
+#[test]
+fn no_member_is_empty_unless_it_is_a_schema() {
+    fn check(value: &Value) {
+        value.as_array().into_iter().flatten().for_each(check);
+        for (key, member) in value.as_object().into_iter().flatten() {
+            let is_empty = *member == json!([]) || *member == json!({});
+            let is_omitted = matches!(key.as_str(), "parameters" | "properties" | "required");
+            assert!(!(is_empty && is_omitted), "{key} in {value}");
+            // The keys below `properties` are names of fields.
+            match member.as_object().filter(|_| key == "properties") {
+                Some(fields) => fields.values().for_each(check),
+                None => check(member),
+            }
+        }
+    }
+    let catalog = &kinds::catalog();
+    for (group, version) in catalog.group_versions() {
+        check(&document(catalog, group, version).expect("served"));
+    }
+}

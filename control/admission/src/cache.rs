@@ -9,6 +9,7 @@ use std::{
 };
 
 use fairlead_api::Revision;
+use fairlead_registry::step_aside;
 use fairlead_store::{Entry, Key, Snapshot};
 
 /// The API group of webhook configurations, policies and their bindings.
@@ -43,7 +44,8 @@ impl<T> Cache<T> {
             let known: HashMap<_, _> = latest.iter().cloned().collect();
             let compiled = stored().map(|entry| {
                 let known = known.get(&entry.revision).cloned();
-                let compiled = known.unwrap_or_else(|| Arc::new((self.compile)(entry)));
+                let compiled =
+                    known.unwrap_or_else(|| Arc::new(step_aside(|| (self.compile)(entry))));
                 (entry.revision, compiled)
             });
             *latest = compiled.collect();

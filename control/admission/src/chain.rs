@@ -177,10 +177,10 @@ impl Chain {
             }
         }
 
-        let decision = draft.decide(context)?;
+        let (decision, late_refusal) = draft.decide_for_validators(context)?;
         attributes.subject.name = metadata::name(&decision.object);
         self.validate(&attributes, &show(&decision.object)).await?;
-        Ok(decision)
+        late_refusal.map_or(Ok(decision), Err)
     }
 
     async fn mutate_and_validate(

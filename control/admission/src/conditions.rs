@@ -1,6 +1,7 @@
 //! `matchConditions`: CEL expressions that narrow the requests of a webhook or a policy.
 
 use fairlead_cel::{Budget, Declarations, Program, Variables};
+use fairlead_registry::step_aside_if;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -38,6 +39,10 @@ impl Conditions {
 
     /// Whether all conditions hold. One that is false decides, even if others fail.
     pub(crate) fn hold(&self, variables: &Variables<'_>) -> Result<bool, String> {
+        step_aside_if(!self.is_empty(), || self.evaluate(variables))
+    }
+
+    fn evaluate(&self, variables: &Variables<'_>) -> Result<bool, String> {
         let mut budget = Budget::for_match_conditions();
         let mut errors = Vec::new();
         for (source, program) in &self.0 {

@@ -165,14 +165,24 @@ pub(crate) fn check_write(
         .snapshot
         .get(&context.subject.key())
         .map(|entry| &*entry.value);
-    let old = || stored.map_or(Ok(Value::Null), response::decode);
+    let old = || {
+        let mut old = stored.map_or(Ok(Value::Null), response::decode)?;
+        context.spell_as_go(&mut old);
+        Ok::<_, Status>(old)
+    };
     if is_signing_request {
         return signing_request::check_write(&policy, user, context, &old()?, &mut decision.object);
     }
     if let Some(name) = user.node_name() {
         node::restrict_write(name, context.subject, &old()?, &decision.object)?;
     }
-    check_grant(&policy, user, context.subject, stored, &decision.object)
+    check_grant(
+        &policy,
+        user,
+        context.subject,
+        stored,
+        &decision.as_stored(),
+    )
 }
 
 /// The checks of one request. They share one linearizable read, so a revocation holds on every member as soon

@@ -4,12 +4,13 @@ use fairlead_api::{
     generation, metadata,
     ownership::Tracker,
     resource::Resource,
+    schema,
     status::{FieldError, Status},
 };
 use rand::RngExt;
 use serde_json::Value;
 
-use crate::{Author, Context, Decision, Draft, Effect, Subject, draft::Base, lifecycle};
+use crate::{Context, Decision, Draft, Effect, Subject, draft::Base, lifecycle};
 
 /// The characters of a generated suffix: no vowels and nothing that looks like another character.
 const SUFFIX_ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
@@ -72,13 +73,11 @@ pub(crate) fn begin<'a>(
         name => name,
     };
     let checks = Vec::from_iter(lifecycle::check_namespace(&context.named(shown_name))?);
-    let mut warnings = Vec::new();
-    if let Author::Client { .. } = context.author {
-        if metadata::text(&object, "resourceVersion").is_some() {
-            return Err(Status::bad_request(
-                "resourceVersion should not be set on objects to be created",
-            ));
-        }
+    let (mut warnings, mut late_refusal) = (Vec::new(), None);
+    if context.is_client() {
+        late_refusal = metadata::text(&object, "resourceVersion").map(|_| {
+            Status::bad_request("resourceVersion should not be set on objects to be created")
+        });
         warnings = (resource.warnings)(&object);
     }
     let mut object = restrict(context, !name.is_empty(), object);
@@ -90,6 +89,8 @@ pub(crate) fn begin<'a>(
         warnings,
         checks,
         is_replaced: false,
+        respelled: None,
+        late_refusal,
     }
     .mutated_by_plugins(context)
 }
@@ -101,7 +102,7 @@ pub(crate) fn restrict(context: &Context<'_>, takes_name: bool, mut object: Valu
         namespace,
         name,
     } = context.subject;
-    if let Author::Client { .. } = context.author
+    if context.is_client()
         && resource.has_status()
         && !resource.status_on_create
         && let Some(members) = object.as_object_mut()
@@ -124,12 +125,28 @@ pub(crate) fn restrict(context: &Context<'_>, takes_name: bool, mut object: Valu
         metadata::set(&mut object, field, None);
     }
     (resource.default)(&mut object);
+    let has_status = object.get("status").is_some();
+    context.spell_as_go(&mut object);
+    // The empty status comes later, so that it gets no owner.
+    if let Some(members) = object.as_object_mut().filter(|_| !has_status) {
+        members.shift_remove("status");
+    }
     object
 }
 
-pub(crate) fn decide(context: &Context<'_>, draft: Draft<'_>) -> Result<Decision, Status> {
+/// See [`Draft::decide_for_validators`].
+pub(crate) fn decide(
+    context: &Context<'_>,
+    draft: Draft<'_>,
+) -> Result<(Decision, Option<Status>), Status> {
     let (resource, mut object) = (context.subject.resource, draft.object);
-    let name = free_name(context, &object)?;
+    let (name, is_free) = free_name(context, &object)?;
+    let taken = (!is_free).then(|| resource.already_exists(&name));
+    let late_refusal = match draft.late_refusal.or(taken) {
+        // Controllers create in order to ensure that an object exists. That must not call a webhook each time.
+        Some(refusal) if !context.is_client() => return Err(refusal),
+        refusal => refusal,
+    };
     let context = context.named(&name);
     if metadata::name(&object).is_empty() {
         metadata::set(&mut object, "name", Some(name.as_str().into()));
@@ -142,31 +159,44 @@ pub(crate) fn decide(context: &Context<'_>, draft: Draft<'_>) -> Result<Decision
     metadata::set(&mut object, "creationTimestamp", Some(now.into()));
     generation::begin(resource, &mut object);
     (resource.prepare)(&mut object);
-    let records = context.admit(None, &mut object, Vec::new(), draft.is_replaced)?;
-    Ok(Decision {
+    if object.get("status").is_none()
+        && let Some(status) = resource.go_type().and_then(schema::empty_status)
+    {
+        object["status"] = status;
+    }
+    context.validate(None, &object, Vec::new(), draft.is_replaced)?;
+    let records = match late_refusal {
+        // The object might conflict with the one that has its name.
+        Some(_) => Vec::new(),
+        None => context.admit(None, &mut object)?,
+    };
+    let decision = Decision {
         effect: Effect::Put,
         object,
         warnings: draft.warnings,
         audit_annotations: Vec::new(),
         is_subject_to_quota: false,
+        old_spelling: None,
         managed_fields: draft.tracker.finish(true)?,
         checks: draft.checks,
         records,
         released: Vec::new(),
-    })
+    };
+    Ok((decision, late_refusal))
 }
 
-fn free_name(context: &Context<'_>, object: &Value) -> Result<String, Status> {
+/// A name for the object, and whether that name is free.
+fn free_name(context: &Context<'_>, object: &Value) -> Result<(String, bool), Status> {
     let resource = context.subject.resource;
     let mut name = String::new();
     for _ in 0..NAME_ATTEMPTS_MAX {
         name = name_for(resource, object)?;
         let key = context.named(&name).subject.key();
         if context.snapshot.get(&key).is_none() {
-            return Ok(name);
+            return Ok((name, true));
         }
     }
-    Err(resource.already_exists(&name))
+    Ok((name, false))
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
 //! The input and the result of a write, and the steps that all verbs share.
 
+use std::borrow::Cow;
+
 use fairlead_api::{
     FamilyRanges, metadata, object,
     ownership::{Manager, Tracker},
     resource::{Admission, Resource, Subresource},
+    schema::{self, Type},
     state::Record,
     status::{FieldError, Status},
 };
@@ -12,7 +15,7 @@ use fairlead_store::{Check, Expect, Key, Op, Snapshot, Transaction};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::{Part, SnapshotState, Subject, put_record};
+use crate::{Part, SnapshotState, Subject, put_record, step_aside_if};
 
 /// The origin of a write.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +68,8 @@ pub struct Decision {
     /// Keys and values for the request's event in the audit log.
     pub audit_annotations: Vec<(String, String)>,
     pub(crate) is_subject_to_quota: bool,
+    /// The stored object and the same in Go's spelling, if they differ.
+    pub(crate) old_spelling: Option<(Value, Value)>,
     /// The new `managedFields` as JSON; `None` keeps the stored ones.
     pub(crate) managed_fields: Option<String>,
     pub(crate) checks: Vec<Check>,
@@ -116,45 +121,79 @@ impl<'a> Context<'a> {
         stored.map_or("", |entry| object::managed_fields(&entry.value))
     }
 
-    /// Validates and admits a client's object. The control plane's is only validated, and only if a mutation has
-    /// replaced it. `errors` are those that the caller has already found.
-    pub(crate) fn admit(
+    /// Gives a client's object Go's spelling. The control plane's objects keep their spelling, so that a controller
+    /// reads back what it has written.
+    pub fn spell_as_go(&self, object: &mut Value) {
+        if let Some(kind) = self.go_type() {
+            schema::spell_as_go(kind, object);
+        }
+    }
+
+    /// `stored` in Go's spelling, if this write is a client's and that spelling differs.
+    pub(crate) fn respelled(&self, stored: &Value) -> Option<Value> {
+        let (kind, mut object) = (self.go_type()?, stored.clone());
+        schema::spell_as_go(kind, &mut object).then_some(object)
+    }
+
+    pub(crate) fn is_client(&self) -> bool {
+        matches!(self.author, Author::Client { .. })
+    }
+
+    fn go_type(&self) -> Option<&'static Type> {
+        self.subject.resource.go_type().filter(|_| self.is_client())
+    }
+
+    /// Validates a client's object, and the control plane's if a mutation has replaced it. `errors` are those that
+    /// the caller has already found.
+    pub(crate) fn validate(
         &self,
         old: Option<(&Value, Part)>,
-        new: &mut Value,
+        new: &Value,
         mut errors: Vec<FieldError>,
         is_replaced: bool,
+    ) -> Result<(), Status> {
+        if !is_replaced && !self.is_client() {
+            return Ok(());
+        }
+        let Subject { resource, name, .. } = self.subject;
+        errors.extend(step_aside_if((resource.checks_take_long)(new), || {
+            let found = match old {
+                Some((old, Part::Section(section))) => (section.validate)(new, old),
+                _ => (resource.validate)(new, old.map(|(old, _)| old)),
+            };
+            resource.new_errors(found, old.map(|(old, _)| old))
+        }));
+        match errors.is_empty() {
+            true => Ok(()),
+            false => Err(resource.invalid(name, errors)),
+        }
+    }
+
+    /// Checks a client's valid object against other objects, and allocates what it needs.
+    pub(crate) fn admit(
+        &self,
+        old: Option<&Value>,
+        new: &mut Value,
     ) -> Result<Vec<Record>, Status> {
+        let Author::Client { service_cidr } = self.author else {
+            return Ok(Vec::new());
+        };
         let Subject {
             resource,
             namespace,
             name,
         } = self.subject;
-        if is_replaced || matches!(self.author, Author::Client { .. }) {
-            let found = match old {
-                Some((old, Part::Section(section))) => (section.validate)(new, old),
-                _ => (resource.validate)(new, old.map(|(old, _)| old)),
-            };
-            errors.extend(resource.new_errors(found, old.map(|(old, _)| old)));
-            if !errors.is_empty() {
-                return Err(resource.invalid(name, errors));
-            }
-        }
-        let Author::Client { service_cidr } = self.author else {
-            return Ok(Vec::new());
+        let admission = Admission {
+            state: &SnapshotState(self.snapshot),
+            service_cidr,
+            resource,
+            namespace,
+            name,
+            old,
         };
-        let state = &SnapshotState(self.snapshot);
-        (resource.admit)(
-            &Admission {
-                state,
-                service_cidr,
-                resource,
-                namespace,
-                name,
-                old: old.map(|(old, _)| old),
-            },
-            new,
-        )
+        step_aside_if((resource.checks_take_long)(new), || {
+            (resource.admit)(&admission, new)
+        })
     }
 }
 
@@ -184,6 +223,7 @@ impl Decision {
             warnings: Vec::new(),
             audit_annotations: Vec::new(),
             is_subject_to_quota: false,
+            old_spelling: None,
             managed_fields: None,
             checks: Vec::new(),
             records,
@@ -193,9 +233,18 @@ impl Decision {
 
     /// The object with its `managedFields`, for an answer that does not come from the store.
     pub fn whole_object(&self, context: &Context<'_>) -> Value {
-        let mut object = self.object.clone();
+        let mut object = self.as_stored().into_owned();
         let list = serde_json::from_str(self.managed_fields(context)).ok();
         metadata::set(&mut object, "managedFields", list);
+        object
+    }
+
+    /// The object as the store gets it: its unchanged parts keep the spelling that they have there.
+    pub fn as_stored(&self) -> Cow<'_, Value> {
+        let mut object = Cow::Borrowed(&self.object);
+        if let Some((stored, as_go)) = &self.old_spelling {
+            schema::keep_spelling(stored, as_go, object.to_mut());
+        }
         object
     }
 
@@ -216,7 +265,7 @@ impl Decision {
             Effect::Put | Effect::Unchanged => {
                 let encoded = object::encode(
                     context.subject.resource,
-                    &self.object,
+                    &self.as_stored(),
                     self.managed_fields(context),
                 );
                 Op::Put {

@@ -40,9 +40,16 @@ pub(crate) fn prefix() -> String {
 }
 
 impl Definitions {
+    /// Whether every definition in the store is compiled.
+    pub(crate) fn are_current(&mut self) -> bool {
+        self.watch
+            .take_if(|watch| !matches!(watch.try_next(), Ok(None)));
+        self.watch.is_some()
+    }
+
     pub(crate) fn catch_up(&mut self, store: &Store) -> Change {
         let mut change = Change::default();
-        if let Some(Ok(None)) = self.watch.as_mut().map(Watch::try_next) {
+        if self.are_current() {
             return change;
         }
         let (snapshot, prefix) = (store.snapshot(), prefix());

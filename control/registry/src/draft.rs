@@ -16,6 +16,10 @@ pub struct Draft<'a> {
     pub(crate) checks: Vec<Check>,
     /// Whether a webhook or a policy has changed the object.
     pub(crate) is_replaced: bool,
+    /// The stored object in Go's spelling, if that differs. The write is judged against it.
+    pub(crate) respelled: Option<Value>,
+    /// A refusal that must wait for the answer of admission.
+    pub(crate) late_refusal: Option<Status>,
 }
 
 /// The starting point of a draft.
@@ -31,18 +35,24 @@ pub(crate) enum Base<'a> {
     },
 }
 
-impl<'a> Draft<'a> {
+impl<'a> Base<'a> {
+    fn stored(self) -> Option<&'a Value> {
+        match self {
+            Self::Absent { .. } => None,
+            Self::Stored { current, .. } => Some(current),
+        }
+    }
+}
+
+impl Draft<'_> {
     /// The object as it stands. A new one has no uid yet, and no name if it uses `generateName`.
     pub fn object(&self) -> &Value {
         &self.object
     }
 
-    /// The stored object; `None` for a create.
-    pub fn current(&self) -> Option<&'a Value> {
-        match self.base {
-            Base::Absent { .. } => None,
-            Base::Stored { current, .. } => Some(current),
-        }
+    /// The stored object, in the same spelling as the new one; `None` for a create.
+    pub fn current(&self) -> Option<&Value> {
+        self.respelled.as_ref().or(self.base.stored())
     }
 
     /// Takes the normalised outcome of a mutation. It can change no more than the request itself could, and it is
@@ -59,9 +69,7 @@ impl<'a> Draft<'a> {
             Base::Absent { is_named_by_path } => {
                 create::restrict(context, is_named_by_path, mutated)
             }
-            Base::Stored { current, part } => {
-                update::restrict(context.subject.resource, part, current, mutated)
-            }
+            Base::Stored { current, part } => update::restrict(context, part, current, mutated),
         };
         let before = self.object.clone();
         self.run_plugins(context)?;
@@ -75,11 +83,29 @@ impl<'a> Draft<'a> {
     /// `AlreadyExists` if a new object's name is taken, and the errors of validation, of the kind's admission and of
     /// the built-in plugins.
     pub fn decide(self, context: &Context<'_>) -> Result<Decision, Status> {
-        let (old, passes_plugins) = (self.current(), self.passes_plugins(context));
-        let mut decision = match self.base {
-            Base::Absent { .. } => create::decide(context, self),
-            Base::Stored { current, part } => update::decide(context, part, current, self),
-        }?;
+        let (decision, late_refusal) = self.decide_for_validators(context)?;
+        late_refusal.map_or(Ok(decision), Err)
+    }
+
+    /// As [`decide`](Self::decide), but returns the refusals that Kubernetes makes only when it stores an object
+    /// beside the decision: the name is taken, or a new object has a `resourceVersion`. The refusal of a validating
+    /// policy or webhook comes first. A decision with a refusal must not be committed.
+    ///
+    /// # Errors
+    /// The other errors of [`decide`](Self::decide).
+    pub fn decide_for_validators(
+        mut self,
+        context: &Context<'_>,
+    ) -> Result<(Decision, Option<Status>), Status> {
+        let (respelled, passes_plugins) = (self.respelled.take(), self.passes_plugins(context));
+        let old = respelled.as_ref().or(self.base.stored());
+        let (mut decision, late_refusal) = match self.base {
+            Base::Absent { .. } => create::decide(context, self)?,
+            Base::Stored { current, part } => {
+                let decision = update::decide(context, part, current, respelled.as_ref(), self)?;
+                (decision, None)
+            }
+        };
         if passes_plugins {
             let state = SnapshotState(context.snapshot);
             let write = context
@@ -90,7 +116,7 @@ impl<'a> Draft<'a> {
             decision.audit_annotations = remarks.audit_annotations;
             decision.is_subject_to_quota = true;
         }
-        Ok(decision)
+        Ok((decision, late_refusal))
     }
 
     pub(crate) fn mutated_by_plugins(mut self, context: &Context<'_>) -> Result<Self, Status> {
@@ -101,7 +127,8 @@ impl<'a> Draft<'a> {
     fn run_plugins(&mut self, context: &Context<'_>) -> Result<(), Status> {
         if self.passes_plugins(context) {
             let state = SnapshotState(context.snapshot);
-            let write = context.plugin_input(&state, self.current());
+            let old = self.respelled.as_ref().or(self.base.stored());
+            let write = context.plugin_input(&state, old);
             fairlead_plugins::mutate(&write, &mut self.object)?;
         }
         Ok(())

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod aside;
 mod create;
 mod decision;
 mod definitions;
@@ -29,6 +30,7 @@ mod storage;
 mod subject;
 mod update;
 
+pub use aside::{step_aside, step_aside_if};
 pub use create::create;
 pub use decision::{Author, Context, Decision, Effect};
 pub use delete::{Deletion, FOREGROUND, ORPHAN, Propagation, delete};

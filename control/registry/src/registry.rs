@@ -8,7 +8,10 @@ use fairlead_api::{
 use fairlead_store::{Store, WatchError};
 use tokio::sync::watch;
 
-use crate::definitions::{self, Definitions};
+use crate::{
+    definitions::{self, Definitions},
+    step_aside,
+};
 
 /// The kinds that a member serves. It starts with the built-in kinds, and clones share all changes.
 #[derive(Clone, Debug)]
@@ -40,16 +43,23 @@ impl Registry {
     /// Serves the custom kinds of every definition that this member's store has applied. Takes constant time if no
     /// definition has changed since the last call.
     pub fn catch_up(&self, store: &Store) {
-        let mut definitions = self
-            .definitions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let change = definitions.catch_up(store);
-        if !change.removed.is_empty() || !change.added.is_empty() {
-            self.catalog.send_modify(|catalog| {
-                *catalog = Arc::new(catalog.replacing(&change.removed, &change.added));
-            });
+        let definitions = self.definitions.try_lock();
+        if definitions.is_ok_and(|mut definitions| definitions.are_current()) {
+            return;
         }
+        // Compiling takes long, and so does waiting for another thread that compiles.
+        step_aside(|| {
+            let mut definitions = self
+                .definitions
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            let change = definitions.catch_up(store);
+            if !change.removed.is_empty() || !change.added.is_empty() {
+                self.catalog.send_modify(|catalog| {
+                    *catalog = Arc::new(catalog.replacing(&change.removed, &change.added));
+                });
+            }
+        });
     }
 
     /// Calls [`catch_up`](Self::catch_up) whenever a definition changes, until the store closes.

@@ -101,8 +101,9 @@ pub(crate) fn begin<'a>(
     context
         .subject
         .check_precondition(current, ("UID", "uid"), uid)?;
-    let mut object = restrict(context.subject.resource, part, current, proposed);
-    tracker.compare(Some(current), &mut object)?;
+    let mut object = restrict(context, part, current, proposed);
+    let respelled = context.respelled(current);
+    tracker.compare(respelled.as_ref().or(Some(current)), &mut object)?;
     Draft {
         object,
         base: Base::Stored { current, part },
@@ -110,30 +111,42 @@ pub(crate) fn begin<'a>(
         warnings: Vec::new(),
         checks: Vec::new(),
         is_replaced: false,
+        respelled,
+        late_refusal: None,
     }
     .mutated_by_plugins(context)
 }
 
 /// Undoes the changes that a write to `part` cannot make, and fills in the defaults.
-pub(crate) fn restrict(resource: &Resource, part: Part, current: &Value, proposed: Value) -> Value {
+pub(crate) fn restrict(
+    context: &Context<'_>,
+    part: Part,
+    current: &Value,
+    proposed: Value,
+) -> Value {
+    let resource = context.subject.resource;
     let mut next = merge(resource, part, current, proposed);
     keep_system_metadata(current, &mut next);
     (resource.default)(&mut next);
+    context.spell_as_go(&mut next);
     next
 }
 
 pub(crate) fn decide(
     context: &Context<'_>,
     part: Part,
-    current: &Value,
+    stored: &Value,
+    respelled: Option<&Value>,
     draft: Draft<'_>,
 ) -> Result<Decision, Status> {
+    let current = respelled.unwrap_or(stored);
     let (resource, mut next) = (context.subject.resource, draft.object);
     if matches!(part, Part::Main | Part::Section(_) | Part::Any) {
         generation::advance(resource, current, &mut next);
     }
     let errors = new_finalizers(current, &next);
-    let records = context.admit(Some((current, part)), &mut next, errors, draft.is_replaced)?;
+    context.validate(Some((current, part)), &next, errors, draft.is_replaced)?;
+    let records = context.admit(Some(current), &mut next)?;
     let mut decision = Decision::replace(resource, current, next, records);
     decision.managed_fields = draft.tracker.finish(decision.effect != Effect::Unchanged)?;
     if decision.effect == Effect::Unchanged && decision.managed_fields.is_some() {
@@ -144,6 +157,7 @@ pub(crate) fn decide(
         decision.records.clear();
     }
     decision.warnings = draft.warnings;
+    decision.old_spelling = respelled.map(|as_go| (stored.clone(), as_go.clone()));
     if part == Part::Main {
         decision
             .warnings

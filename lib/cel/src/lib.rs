@@ -36,6 +36,7 @@ pub use budget::Budget;
 pub use declarations::Declarations;
 pub use error::{CompileError, EvalError};
 pub use evaluate::Session;
+pub use library::time::parse_duration;
 pub use message::message_line;
 pub use pattern::Pattern;
 pub use patterns::Patterns;

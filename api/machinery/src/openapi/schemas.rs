@@ -104,7 +104,10 @@ fn structure(kind: &Type, prefix: &str) -> Value {
         .filter(|field| field.required)
         .filter_map(|field| field.name)
         .collect();
-    let mut schema = json!({ "type": "object", "properties": properties });
+    let mut schema = json!({ "type": "object" });
+    if !properties.is_empty() {
+        schema["properties"] = properties.into();
+    }
     if let (Value::Object(members), false) = (&mut schema, required.is_empty()) {
         members.insert("required".to_owned(), json!(required));
     }

@@ -64,6 +64,7 @@ pub fn json_patch(base: &Value, patch: &Value) -> Result<Value, Status> {
                 "operation '/{index}': too many operations on long lists; replace the lists instead"
             )));
         }
+        add_missing_member(operation, &mut patched);
         // It leaves a half-changed document behind an error, and that is dropped here.
         json_patch::patch_unsafe(&mut patched, std::slice::from_ref(operation)).map_err(
             |mut error| {
@@ -106,6 +107,16 @@ fn items_shifted_by(operation: &PatchOperation, document: &Value) -> usize {
     }
 }
 
+/// As in Kubernetes, `replace` accepts a member that is absent, because a zero value is not stored.
+fn add_missing_member(operation: &PatchOperation, document: &mut Value) {
+    if let PatchOperation::Replace(replace) = operation
+        && let Some((parent, key)) = replace.path.split_back()
+        && let Some(Value::Object(members)) = document.pointer_mut(parent.as_str())
+    {
+        members.entry(key.decoded()).or_insert(Value::Null);
+    }
+}
+
 fn depth(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
@@ -130,6 +141,21 @@ mod tests {
         ] {
             let patch = json!([{ "op": "test", "path": path, "value": null }]);
             assert_eq!(json_patch(&base, &patch).is_ok(), passes, "{path}");
+        }
+    }
+
+    #[test]
+    fn replace_needs_the_parent_but_not_the_member() {
+        let base = json!({ "spec": { "list": [] } });
+        for (path, passes) in [
+            ("/spec/paused", true),
+            ("/status/replicas", false),
+            ("/spec/list/0", false),
+        ] {
+            let patch = json!([{ "op": "replace", "path": path, "value": 1 }]);
+            let patched = json_patch(&base, &patch).ok();
+            let value = patched.as_ref().and_then(|patched| patched.pointer(path));
+            assert_eq!(value, passes.then_some(&json!(1)), "{path}");
         }
     }
 

@@ -3,7 +3,8 @@
 use serde_json::{Map, Value};
 
 use super::members::{self, zero};
-use super::{Scalar, Shape, Type};
+use super::spelling::is_go_struct;
+use super::{Shape, Type};
 
 /// Returns `object` as Go serialises it: without the zero values that Go cannot tell from absent ones, and with
 /// every struct that is no pointer. Two objects mean the same if these forms are equal.
@@ -19,12 +20,11 @@ fn structure(type_name: &str, object: &Value) -> Value {
             continue;
         }
         let value = value(&field.shape, given);
-        let is_go_struct = matches!(
-            field.shape,
-            Shape::Struct(_) | Shape::Scalar(Scalar::Quantity | Scalar::IntOrString)
-        );
         if !value.is_null()
-            && (field.pointer || field.always || is_go_struct || value != zero(&field.shape))
+            && (field.pointer
+                || field.always
+                || is_go_struct(&field.shape)
+                || value != zero(&field.shape))
         {
             kept.insert(member.name.to_owned(), value);
         }

@@ -74,6 +74,12 @@ impl Structural {
         Some(Typed::of_tree(self)?.ty)
     }
 
+    /// Whether this node or one below it has `x-kubernetes-validations`.
+    pub fn has_rules(&self) -> bool {
+        let mut below = self.properties.values().chain(self.members());
+        !self.rules.is_empty() || below.any(Self::has_rules)
+    }
+
     /// The schema of a list's items or of a map's values.
     fn members(&self) -> Option<&Self> {
         (self.items.as_deref()).or(self.additional_properties.as_deref())

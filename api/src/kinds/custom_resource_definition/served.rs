@@ -180,6 +180,10 @@ fn enforce(definition: Definition, version: &Version, patterns: Patterns) -> Def
             errors
         }),
         warnings: Box::new(finalizer_warnings),
+        checks_take_long: match version.schema.has_rules() {
+            true => |_| true,
+            false => |_| false,
+        },
         admit: Box::new(|write, _| admit(write)),
         ..definition
     }

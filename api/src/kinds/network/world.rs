@@ -4,10 +4,12 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::{Endpoints, Node, Service};
+use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::{Metadata, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::kinds::service_cidr::added_ranges;
 use crate::network::{
     DEFAULT_VPC, FloatingIp, Ledger, Member, NatGateway, Needs, SUBNET_LABEL, Subnet, VPC_LABEL,
     Vpc, VpcPeering, VpcRoute, addresses, age, is_within, overlap, ranges,
@@ -70,7 +72,8 @@ pub(in crate::kinds) fn admit_spec<K: DeserializeOwned>(
 }
 
 impl World {
-    fn of(state: &dyn State, service_ranges: Vec<IpNetwork>) -> Self {
+    fn of(state: &dyn State, mut service_ranges: Vec<IpNetwork>) -> Self {
+        service_ranges.extend(list::<ServiceCIDR>(state).iter().flat_map(added_ranges));
         let nodes = list::<Node>(state).into_iter().flat_map(|node| {
             let what = format!("Node {}", name(&node.metadata));
             let listed = node.status.and_then(|status| status.addresses);
@@ -376,6 +379,30 @@ impl World {
                 Some(FieldError::invalid(field, address.to_string(), &rule))
             })
             .collect()
+    }
+
+    /// Checks a further range of ClusterIPs. Nodes treat every address in it as a Service's.
+    pub(in crate::kinds) fn check_service_cidr(&self, object: &ServiceCIDR) -> Vec<FieldError> {
+        let vpcs = self.vpcs.iter().map(|vpc| name(&vpc.metadata));
+        let of_pods: Vec<_> = vpcs.flat_map(|vpc| self.ranges_of(vpc)).collect();
+        let check = |(position, range): (usize, IpNetwork)| {
+            let mut machines = self.nodes.iter().chain(&self.control);
+            let rule = match of_pods.iter().find(|(other, _)| overlap(range, *other)) {
+                Some((other, what)) => {
+                    format!("overlaps {other}, the range for the pods of {what}")
+                }
+                None => {
+                    let (address, what) = machines.find(|(one, _)| range.contains(*one))?;
+                    format!("contains {address}, the address of {what}")
+                }
+            };
+            let (field, rule) = (
+                format!("spec.cidrs[{position}]"),
+                rule + ": give another range",
+            );
+            Some(FieldError::invalid(field, range.to_string(), &rule))
+        };
+        added_ranges(object).enumerate().filter_map(check).collect()
     }
 
     /// Checks where a new namespace says that it belongs.

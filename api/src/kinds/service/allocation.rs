@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use k8s_openapi::api::networking::v1::ServiceCIDR;
 use serde_json::{Value, json};
 
 use super::families;
@@ -11,9 +12,10 @@ use super::spec::{
     texts,
 };
 use crate::claims::{Claim, Holder};
+use crate::kinds::service_cidr::added_ranges;
 use crate::metadata;
 use crate::resource::Admission;
-use crate::state::Record;
+use crate::state::{Record, list};
 use crate::status::{FieldError, Status};
 
 /// Fills in the missing families, addresses and node ports, and returns the records that claim them.
@@ -80,11 +82,25 @@ impl Allocation<'_> {
     }
 
     fn chosen(&mut self, range: &AddressRange) -> Result<IpAddr, Refused> {
-        let address = range
-            .choose(|address| self.is_taken(&Claim::Address(address)))
+        let choose = |range: &AddressRange| range.choose(|one| self.is_taken(&Claim::Address(one)));
+        let address = choose(range)
+            .or_else(|| self.added_to(range).iter().find_map(choose))
             .ok_or(Refused::Exhausted("failed to allocate a serviceIP"))?;
         self.taken.insert(Claim::Address(address));
         Ok(address)
+    }
+
+    /// The ranges that ServiceCIDRs add to a configured one. One that is being deleted gives no more addresses.
+    fn added_to(&self, configured: &AddressRange) -> Vec<AddressRange> {
+        let objects = list::<ServiceCIDR>(self.write.state);
+        let lasting = objects
+            .iter()
+            .filter(|one| one.metadata.deletion_timestamp.is_none());
+        lasting
+            .flat_map(added_ranges)
+            .filter(|range| range.is_ipv4() == configured.network().is_ipv4())
+            .map(AddressRange::new)
+            .collect()
     }
 
     fn requested(
@@ -104,7 +120,8 @@ impl Allocation<'_> {
         if self.held.contains(&claim) {
             return Ok(address);
         }
-        if !range.contains(address) {
+        let contains = |range: &AddressRange| range.contains(address);
+        if !contains(range) && !self.added_to(range).iter().any(contains) {
             return Err(refuse(format!(
                 "failed to allocate IP {asked}: the provided IP ({asked}) is not in the valid range. \
                  The range of valid IPs is {}",

@@ -8,6 +8,7 @@ use fairlead_api::{
     status::Status,
 };
 use fairlead_cel::{Budget, Session};
+use fairlead_registry::step_aside;
 use serde_json::Value;
 
 use super::{
@@ -58,7 +59,7 @@ pub(super) async fn run(
             }
             let before = invocation.object.clone();
             for mutation in &policy.expressions.mutations {
-                match mutate(policy, mutation, attributes, &invocation, params) {
+                match step_aside(|| mutate(policy, mutation, attributes, &invocation, params)) {
                     Ok(mutated) => invocation.object = Cow::Owned(mutated),
                     Err(why) => failed(Some(binding), why)?,
                 }

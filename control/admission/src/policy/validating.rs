@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fairlead_api::{policy::Validation, status::Status};
 use fairlead_cel::{Budget, Session, Variables, message_line};
+use fairlead_registry::step_aside;
 use serde_json::{Value, json};
 
 use super::{
@@ -58,7 +59,7 @@ pub(super) async fn run(
             deny("", why);
         }
         for params in parameters.iter().flatten() {
-            let findings = examine(policy, &invocation.variables(params));
+            let findings = step_aside(|| examine(policy, &invocation.variables(params)));
             for failure in &findings.failures {
                 if report(attributes, policy, binding, failure) {
                     deny(failure.reason, &failure.message);

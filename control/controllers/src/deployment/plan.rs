@@ -14,7 +14,7 @@ use super::{
     action::Action,
     history::{self, DESIRED_REPLICAS, REVISION},
     scale,
-    sets::{Set, Sets},
+    sets::{Set, Sets, current},
     status,
     strategy::{is_recreate, replicas, surge_max, unavailable_max},
     template::{self, HASH_LABEL},
@@ -132,7 +132,7 @@ fn owned(deployment: &Deployment, observed: &Observed, actions: &mut Vec<Action>
         }
     }
     all.sort_by(|a, b| a.created().cmp(&b.created()));
-    let new = all.iter().position(|set| set.template_is(deployment));
+    let new = current(&all, deployment);
     Sets {
         all,
         new,

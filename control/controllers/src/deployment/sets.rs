@@ -1,11 +1,14 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
+use k8s_openapi::api::{
+    apps::v1::{Deployment, ReplicaSet},
+    core::v1::PodTemplateSpec,
+};
 
 use super::{
     action::Action,
-    history::{self, DESIRED_REPLICAS, MAX_REPLICAS},
+    history::{self, DESIRED_REPLICAS, MAX_REPLICAS, REVISION},
     template,
 };
 
@@ -87,11 +90,22 @@ impl Set {
         let annotated = history::number(&self.object, DESIRED_REPLICAS);
         self.size == desired && annotated == Some(i64::from(desired)) && self.available() == desired
     }
+}
 
-    pub(super) fn template_is(&self, deployment: &Deployment) -> bool {
-        let own = self.object.spec.template.as_ref();
-        own.is_some_and(|own| template::is_same(&deployment.spec.template, own))
-    }
+/// The index of the set that has the Deployment's template.
+///
+/// Older versions made a set for each spelling of a template. Among those, the one in use must win: it has the same
+/// spelling, or else the highest revision.
+pub(super) fn current(all: &[Set], deployment: &Deployment) -> Option<usize> {
+    let matching = |is_same: fn(&PodTemplateSpec, &PodTemplateSpec) -> bool| {
+        (0..all.len()).filter(move |index| {
+            let own = all[*index].object.spec.template.as_ref();
+            own.is_some_and(|own| is_same(&deployment.spec.template, own))
+        })
+    };
+    let revision = |index: &usize| history::number(&all[*index].object, REVISION);
+    let literal = matching(template::is_same).next();
+    literal.or_else(|| matching(template::means_same).max_by_key(revision))
 }
 
 /// A Deployment's ReplicaSets, oldest first, and which one has the current template.

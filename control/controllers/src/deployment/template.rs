@@ -1,6 +1,8 @@
 //! Which pod template a ReplicaSet was made from.
 
+use fairlead_api::schema;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
+use serde_json::json;
 
 /// The label that tells the ReplicaSets of a Deployment apart.
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
@@ -24,6 +26,13 @@ pub(crate) fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> Strin
 /// Whether two templates are the same but for the hash label.
 pub(super) fn is_same(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
     without_hash(one) == without_hash(other)
+}
+
+/// As [`is_same`], but zero values that Go cannot tell from absent ones are no difference.
+pub(super) fn means_same(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
+    let kind = schema::type_named("core.v1.PodTemplateSpec").expect("it is in the table of types");
+    let go_form = |template| schema::go_form(kind, &json!(without_hash(template)));
+    go_form(one) == go_form(other)
 }
 
 fn without_hash(template: &PodTemplateSpec) -> PodTemplateSpec {

@@ -153,7 +153,7 @@ pub(crate) fn format_duration(nanos: i64) -> String {
 }
 
 /// Reads Go's form, such as `-1h30.5m`, in nanoseconds.
-pub(crate) fn parse_duration(text: &str) -> Option<i64> {
+pub fn parse_duration(text: &str) -> Option<i64> {
     sum_of_units(text, go_unit)
 }
 

@@ -338,3 +338,29 @@ fn plan_of_what_the_plan_asked_for_is_empty() {
     settled.metadata.annotations = Some(BTreeMap::from([(REVISION.to_owned(), "1".to_owned())]));
     assert_eq!(plan(&settled, &observed(sets), now()), Plan::default());
 }
+
+#[test]
+fn template_in_another_spelling_keeps_the_set_in_use() {
+    let spelled = |mut set: ReplicaSet, uid: &str, tty, stdin| {
+        let spec = set
+            .spec
+            .template
+            .as_mut()
+            .and_then(|template| template.spec.as_mut());
+        let container = &mut spec.unwrap().containers[0];
+        (container.tty, container.stdin) = (tty, stdin);
+        set.metadata.uid = Some(uid.to_owned());
+        set
+    };
+    let idle = spelled(set("v1", 1, 0, 0, 3, 1), "uid-idle", Some(false), None);
+    let in_use = spelled(set("v1", 2, 3, 3, 3, 1), "uid-in-use", None, Some(false));
+    let plan = plan(
+        &deployment(3, "v1", json!({})),
+        &observed([idle, in_use]),
+        now(),
+    );
+    let mut sizes = sizes(&plan);
+    sizes.retain(|uid, size| (uid.as_str(), *size) != ("in-use", 3));
+    assert_eq!(sizes, BTreeMap::new());
+    assert_eq!(status(&plan).updated_replicas, Some(3));
+}
