@@ -13,6 +13,7 @@ mod options;
 mod rotate;
 mod run;
 mod token;
+mod workers;
 
 use std::{io::IsTerminal, net::IpAddr, path::PathBuf, time::Duration};
 

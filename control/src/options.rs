@@ -82,12 +82,19 @@ options! {
         /// A KubeSchedulerConfiguration with the scheduler's profiles [default: default-scheduler alone].
         #[arg(long, value_name = "FILE")]
         scheduler_config_file: Option<PathBuf>,
+        /// Give the items of every list a kind and an apiVersion, not only those of custom kinds [default: false].
+        #[arg(long, value_name = "BOOL")]
+        kind_in_list_items: Option<bool>,
     }
 }
 
 impl Options {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    pub(crate) fn has_kind_in_list_items(&self) -> bool {
+        self.kind_in_list_items.unwrap_or(false)
     }
 
     /// Opens the audit log, if there is one.

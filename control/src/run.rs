@@ -34,6 +34,7 @@ use crate::{
     enrollment::Enroller,
     nodes::ConnectedNodes,
     options::Options,
+    workers::Workers,
 };
 
 /// The Kubernetes release whose API is spoken, then our own.
@@ -125,7 +126,8 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         },
     );
     let scheduler_metrics = Arc::new(SchedulerMetrics::default());
-    let mut scheduler = tokio::spawn(fairlead_scheduler::run(
+    let workers = Workers::start().context("cannot start the controllers' threads")?;
+    let mut scheduler = workers.spawn(fairlead_scheduler::run(
         store.clone(),
         informer.clone(),
         fairlead_scheduler::Config {
@@ -134,7 +136,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         },
         stopped(stop.clone()),
     ));
-    let mut controllers = tokio::spawn(fairlead_controllers::run(
+    let mut controllers = workers.spawn(fairlead_controllers::run(
         store.clone(),
         registry.clone(),
         informer,
@@ -154,6 +156,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         service_cidr: config.cluster.service_cidr,
         version: API_VERSION.to_owned(),
         write_metrics: Box::new(move |page| scheduler_metrics.write(page)),
+        kind_in_list_items: options.has_kind_in_list_items(),
         audit,
         oidc,
         outbound,

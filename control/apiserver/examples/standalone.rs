@@ -87,6 +87,7 @@ async fn main() -> anyhow::Result<()> {
         service_cidr: "10.96.0.0/16".parse()?,
         write_metrics: Box::new(|_| {}),
         version: concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION")).to_owned(),
+        kind_in_list_items: false,
         audit: None,
         oidc: None,
         outbound: Outbound::new(store.clone(), fairlead_outbound::Config::default()),

@@ -7,11 +7,15 @@ use fairlead_api::status::Status;
 pub(crate) enum Form {
     /// As it is.
     Object,
-    /// As `meta.k8s.io/v1` Table.
+    /// As a Table of `meta.k8s.io`.
     Table,
-    /// Its metadata alone, as `meta.k8s.io/v1` PartialObjectMetadata.
+    /// Its metadata alone, as PartialObjectMetadata of `meta.k8s.io`.
     Metadata,
 }
+
+/// The `apiVersion` of Tables and PartialObjectMetadata, unless the client asks for the older one.
+pub(crate) const META_V1: &str = "meta.k8s.io/v1";
+const META_V1BETA1: &str = "meta.k8s.io/v1beta1";
 
 /// The media type of an object or a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +35,15 @@ impl Media {
             Self::Protobuf => "application/vnd.kubernetes.protobuf",
         }
     }
+}
+
+/// One way to write an object or a list.
+#[derive(Clone, Copy)]
+pub(crate) struct Representation {
+    pub(crate) form: Form,
+    pub(crate) media: Media,
+    /// The `apiVersion` of a Table or of PartialObjectMetadata.
+    pub(crate) meta_version: &'static str,
 }
 
 /// One element of an `Accept` header.
@@ -76,17 +89,24 @@ impl<'a> MediaRange<'a> {
     }
 
     /// `None` if the server cannot write this form in this media type.
-    fn representation(&self) -> Option<(Form, Media)> {
+    fn representation(&self) -> Option<Representation> {
         let media = self.media()?;
-        let form = match (self.parameter("as"), self.parameter("v")) {
-            (None, _) => Form::Object,
-            (Some("Table"), Some("v1")) if media != Media::Protobuf => Form::Table,
-            (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some("v1")) => {
-                Form::Metadata
-            }
+        let form = match self.parameter("as") {
+            None => Form::Object,
+            Some("Table") if media != Media::Protobuf => Form::Table,
+            Some("PartialObjectMetadata" | "PartialObjectMetadataList") => Form::Metadata,
+            Some(_) => return None,
+        };
+        let meta_version = match (form, self.parameter("v")) {
+            (Form::Object, _) | (_, Some("v1")) => META_V1,
+            (_, Some("v1beta1")) if media != Media::Protobuf => META_V1BETA1,
             _ => return None,
         };
-        Some((form, media))
+        Some(Representation {
+            form,
+            media,
+            meta_version,
+        })
     }
 }
 
@@ -103,15 +123,16 @@ fn ranges(header: Option<&str>) -> Vec<MediaRange<'_>> {
         .map(MediaRange::parse)
         .filter(|range| range.quality > 0)
         .collect();
-    // Objects are stored as JSON, so protobuf comes last among equals. Otherwise the order of the header counts.
+    // Objects are stored as JSON, so whole objects in protobuf come last among equals. Otherwise the order of the
+    // header counts.
     ranges.sort_by_key(|range| {
-        let is_protobuf = range.media == Media::Protobuf.name();
+        let is_protobuf = range.media == Media::Protobuf.name() && range.parameter("as").is_none();
         (std::cmp::Reverse(range.quality), is_protobuf)
     });
     ranges
 }
 
-fn representations(header: Option<&str>) -> impl Iterator<Item = (Form, Media)> {
+fn representations(header: Option<&str>) -> impl Iterator<Item = Representation> {
     let ranges = ranges(header).into_iter();
     ranges.filter_map(|range| range.representation())
 }
@@ -120,25 +141,24 @@ fn not_acceptable() -> Status {
     Status::not_acceptable(&Media::ALL.map(Media::name))
 }
 
-/// The form of an object or a list; 406 when none that is asked for can be made.
-pub(crate) fn form(header: Option<&str>) -> Result<Form, Status> {
-    let (form, _) = representations(header).next().ok_or_else(not_acceptable)?;
-    Ok(form)
+/// The representation that the client prefers; 406 if the server can write none that it accepts.
+pub(crate) fn preferred(header: Option<&str>) -> Result<Representation, Status> {
+    representations(header).next().ok_or_else(not_acceptable)
 }
 
-/// The media type that goes with [`form`]. An error about the header itself is JSON.
+/// The media type of the [`preferred`] representation. An error about the header itself is JSON.
 pub(crate) fn media_of_objects(header: Option<&str>) -> Media {
     // Most requests name neither of the other two, and need no parsing.
     if !header.is_some_and(|text| text.contains("yaml") || text.contains("protobuf")) {
         return Media::Json;
     }
     let first = representations(header).next();
-    first.map_or(Media::Json, |(_, media)| media)
+    first.map_or(Media::Json, |first| first.media)
 }
 
 /// Answers 406 unless the client accepts the plain object. Reviews have no metadata and no columns.
 pub(crate) fn object_only(header: Option<&str>) -> Result<(), Status> {
-    let is_taken = representations(header).any(|(form, _)| form == Form::Object);
+    let is_taken = representations(header).any(|one| one.form == Form::Object);
     is_taken.then_some(()).ok_or_else(not_acceptable)
 }
 
@@ -213,7 +233,9 @@ mod tests {
         ];
         for (header, expected) in cases {
             assert_eq!(
-                form(header).map_err(|status| status.code),
+                preferred(header)
+                    .map(|one| one.form)
+                    .map_err(|status| status.code),
                 expected,
                 "{header:?}"
             );

@@ -26,6 +26,8 @@ pub(crate) struct Api {
     pub(crate) nodes: Arc<dyn Nodes>,
     /// Where ClusterIPs come from.
     pub(crate) service_cidr: FamilyRanges,
+    /// See [`Config::kind_in_list_items`](crate::Config::kind_in_list_items).
+    pub(crate) kind_in_list_items: bool,
     /// Discovery, OpenAPI and version.
     pub(crate) discovery: Discovery,
     /// Reaches webhooks, pods and the leader.

@@ -24,7 +24,7 @@ use jiff::Timestamp;
 use crate::{
     api::Api,
     body,
-    request::{Request, Target},
+    request::{LONG_RUNNING, Request, Target},
     response::{self, Response},
 };
 
@@ -32,8 +32,6 @@ use crate::{
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// A header's text is cut here.
 const HEADER_BYTES_MAX: usize = 1024;
-/// The subresources whose responses last as long as the client wants.
-const LONG_RUNNING: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
 /// What is known about one request.
 pub(crate) struct Trail {

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fairlead_api::{catalog::Catalog, status::Status};
+use fairlead_registry::step_aside_if;
 use http::Method;
 use tokio::time::timeout;
 
@@ -49,7 +50,14 @@ pub(crate) async fn document(
         is_current = matches!(timeout(LEADER_WAIT, api.latest()).await, Ok(Ok(_)));
         api.registry.catch_up(&api.store);
     }
-    aggregation::discover(api, request, path).map_err(|status| match status.code {
+    // After a change of the kinds, the next request renders the document. With many custom kinds, OpenAPI takes seconds.
+    let is_openapi = path.first() == Some(&"openapi");
+    let _turn = match is_openapi {
+        true => Some(api.discovery.turn_to_render().await),
+        false => None,
+    };
+    let answer = step_aside_if(is_openapi, || aggregation::discover(api, request, path));
+    answer.map_err(|status| match status.code {
         404 if !is_current => {
             Status::unavailable("cannot tell whether this group exists: no leader answers")
         }

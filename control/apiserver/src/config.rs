@@ -26,6 +26,8 @@ pub struct Config {
     pub outbound: Outbound,
     /// Adds the member's other figures to `/metrics`.
     pub write_metrics: Box<dyn Fn(&mut Page) + Send + Sync>,
+    /// Whether the items of every list have `kind` and `apiVersion`. Kubernetes gives them only to custom kinds.
+    pub kind_in_list_items: bool,
     /// Where requests are recorded, if anywhere.
     pub audit: Option<AuditLog>,
     /// The OpenID Connect provider whose users are accepted, if any.

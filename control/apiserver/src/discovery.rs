@@ -38,6 +38,8 @@ pub(crate) struct Discovery {
     version: String,
     registry: Registry,
     documents: Mutex<Arc<Documents>>,
+    /// Held while OpenAPI is rendered, so that all clients together use one core.
+    rendering: tokio::sync::Mutex<()>,
 }
 
 impl Discovery {
@@ -47,7 +49,13 @@ impl Discovery {
             version,
             registry,
             documents,
+            rendering: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Waits until no other request renders OpenAPI. The caller must hold the guard while it asks for such a document.
+    pub(crate) async fn turn_to_render(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.rendering.lock().await
     }
 
     /// The document at a path, given by its segments.

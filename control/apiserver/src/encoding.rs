@@ -18,7 +18,7 @@ use http_body_util::BodyExt;
 use serde_json::Value;
 
 use crate::{
-    accept::{self, Media},
+    accept::{self, Form, Media},
     query::Query,
     request::Request,
     response::{self, Content, Response},
@@ -101,11 +101,14 @@ impl Encoding {
 
 /// Answers 406 before a request has any effect, if its answer cannot have the media type that it asks for.
 pub(crate) fn check(request: &Request, resource: &Resource, watch: bool) -> Result<(), Status> {
+    let is_metadata =
+        || accept::preferred(request.header(ACCEPT)).is_ok_and(|one| one.form == Form::Metadata);
     let is_served = |media: &Media| match media {
         Media::Json => true,
         Media::Yaml => !watch,
         Media::Protobuf => {
             schema::protobuf_type_of(&resource.api_version(), &resource.kind).is_some()
+                || is_metadata()
         }
     };
     if is_served(&accept::media_of_objects(request.header(ACCEPT))) {

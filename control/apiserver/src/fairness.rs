@@ -25,6 +25,8 @@ const UID_HEADERS: [HeaderName; 2] = [
 ];
 /// A list takes one seat for this many objects.
 const OBJECTS_PER_SEAT: usize = 100;
+/// Decoding and checking this much JSON takes about a millisecond. A request that handles more steps aside.
+const INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// The class of a request.
 pub(crate) fn classify(
@@ -62,16 +64,16 @@ pub(crate) async fn seated(
     target: Target<'_>,
     work: Pin<&mut impl Future<Output = Result<Response, Status>>>,
 ) -> Result<Response, Status> {
-    let width = match target {
-        Target::Object(path) if path.name.is_none() && request.method != Method::POST => {
-            collection_width(api, request, path)
-        }
-        Target::Object(_) | Target::Path(_) => 1,
+    let (width, stored_bytes) = match target {
+        Target::Object(path) => weigh(api, request, path),
+        Target::Path(_) => (1, 0),
     };
     let seats = Arc::new(admit(api, flow, request, width).await?);
     let unless_given_up = Arc::downgrade(&seats);
     holding(seats, async {
-        let is_long = width > 1 && request.method != Method::DELETE;
+        // A deletion of many objects handles one at a time, and waits for each commit.
+        let is_long = (width > 1 && request.method != Method::DELETE)
+            || stored_bytes + request.body.len() > INLINE_BYTES_MAX;
         let mut response = if is_long {
             aside(work).await?
         } else {
@@ -116,8 +118,24 @@ pub(crate) fn mark(flow: &Flow, answered: Result<Response, Status>) -> Response 
     response
 }
 
-/// Estimates by the number of objects that the request reads.
-fn collection_width(api: &Api, request: &Request, path: ObjectPath<'_>) -> u32 {
+/// The seats of a request, and its work on stored objects, as the bytes of JSON that take as long to decode.
+fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize) {
+    let is_read = matches!(request.method, Method::GET | Method::HEAD);
+    let is_light = match path.name {
+        Some(_) => is_read,
+        None => request.method == Method::POST,
+    };
+    if is_light {
+        return (1, 0);
+    }
+    let (catalog, snapshot) = (api.registry.catalog(), api.store.snapshot());
+    let Some(stored) = path.resource(&catalog).map(|resource| resource.stored()) else {
+        return (1, 0);
+    };
+    if let Some(name) = path.name {
+        let key = Key::object(&stored.group, &stored.plural, path.namespace, name);
+        return (1, snapshot.get(&key).map_or(0, |entry| entry.value.len()));
+    }
     let query = &request.query;
     let has_selector = query
         .get("labelSelector")
@@ -128,11 +146,12 @@ fn collection_width(api: &Api, request: &Request, path: ObjectPath<'_>) -> u32 {
         Ok(Some(limit @ 1..)) if !has_selector => most.min(limit as usize),
         _ => most,
     };
-    let catalog = api.registry.catalog();
-    let Some(stored) = path.resource(&catalog).map(|resource| resource.stored()) else {
-        return 1;
-    };
     let prefix = Key::prefix(&stored.group, &stored.plural, path.namespace);
-    let objects = api.store.snapshot().range(&prefix, None).take(most).count();
-    objects.div_ceil(OBJECTS_PER_SEAT) as u32
+    let entries = snapshot.range(&prefix, None).take(most);
+    let (objects, bytes) = entries.fold((0_usize, 0), |(objects, bytes), entry| {
+        (objects + 1, bytes + entry.value.len())
+    });
+    let seats = objects.div_ceil(OBJECTS_PER_SEAT) as u32;
+    // Most lists only copy the stored bytes, which is far cheaper than decoding them.
+    (seats, if is_read { bytes / 8 } else { 0 })
 }

@@ -1,4 +1,6 @@
-use fairlead_api::status::Status;
+use std::time::Duration;
+
+use fairlead_api::{duration, status::Status};
 
 /// A request's query parameters, decoded, in their order.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +58,19 @@ impl Query {
                 })
             })
             .transpose()
+    }
+
+    /// The parameter `timeout`, in Go's form. `None` unless it is positive.
+    pub(crate) fn timeout(&self) -> Result<Option<Duration>, Status> {
+        let Some(text) = self.get("timeout") else {
+            return Ok(None);
+        };
+        let nanos = duration::parse_go_nanos(text).ok_or_else(|| {
+            Status::bad_request(format!(
+                "invalid timeout specified in the request URL - time: invalid duration {text:?}; give one such as 30s"
+            ))
+        })?;
+        Ok((nanos > 0).then(|| Duration::from_nanos(nanos.unsigned_abs())))
     }
 
     /// All parameters, as they came.

@@ -15,6 +15,9 @@ use hyper::upgrade::OnUpgrade;
 
 use crate::query::Query;
 
+/// The subresources whose responses last as long as the client wants.
+pub(crate) const LONG_RUNNING: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
+
 /// One request, with its line parsed and its sender known.
 pub(crate) struct Request {
     /// Who sent it.
@@ -120,6 +123,12 @@ impl ObjectPath<'_> {
     pub(crate) fn resource<'c>(&self, catalog: &'c Catalog) -> Option<&'c Resource> {
         let resource = catalog.by_path(self.group, self.version, self.plural);
         resource.filter(|_| !(self.has_watch_prefix && self.subresource.is_some()))
+    }
+
+    /// Whether it names one of the [`LONG_RUNNING`] subresources.
+    pub(crate) fn is_long_running(&self) -> bool {
+        self.subresource
+            .is_some_and(|name| LONG_RUNNING.contains(&name))
     }
 
     /// Whether the path or the query asks for a watch. A subresource has none, and a proxy's query is the pod's.

@@ -14,7 +14,10 @@ use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
 use serde_json::{Value, json};
 
-use crate::{accept::Form, request::Request};
+use crate::{
+    accept::{self, Form},
+    request::Request,
+};
 
 /// What is sent back: whole, or as it comes.
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
@@ -105,7 +108,8 @@ pub(crate) fn failure(status: &Status) -> Response {
         .as_ref()
         .and_then(|details| details.get("retryAfterSeconds"))
         .and_then(Value::as_u64)
-        .or(matches!(status.code, 429 | 503).then_some(1));
+        // Clients repeat a request whenever this header is there, so a 429 gets it only if waiting helps.
+        .or((status.code == 503).then_some(1));
     if let Some(seconds) = retry_after {
         response
             .headers_mut()
@@ -133,24 +137,18 @@ pub(crate) fn success(code: StatusCode, details: Value) -> Response {
 #[derive(Clone, Copy)]
 pub(crate) struct Presentation {
     pub(crate) form: Form,
-    pub(crate) include: IncludeObject,
+    include: IncludeObject,
+    meta_version: &'static str,
 }
 
 impl Presentation {
     /// Reads `Accept` and `includeObject`.
     pub(crate) fn of(request: &Request) -> Result<Self, Status> {
+        let preferred = accept::preferred(request.header(header::ACCEPT))?;
         Ok(Self {
-            form: crate::accept::form(request.header(header::ACCEPT))?,
-            include: match request.query.get("includeObject") {
-                None | Some("Metadata") => IncludeObject::Metadata,
-                Some("Object") => IncludeObject::Object,
-                Some("None") => IncludeObject::None,
-                Some(other) => {
-                    return Err(Status::bad_request(format!(
-                        "unrecognized includeObject value: {other:?}"
-                    )));
-                }
-            },
+            form: preferred.form,
+            include: IncludeObject::parse(request.query.get("includeObject"))?,
+            meta_version: preferred.meta_version,
         })
     }
 
@@ -176,21 +174,60 @@ impl Presentation {
     ) -> Result<Response, Status> {
         let value = match self.form {
             Form::Object => object,
-            Form::Metadata => partial(object),
-            Form::Table => {
-                let metadata = json!({
-                    "resourceVersion": object.pointer("/metadata/resourceVersion"),
-                });
-                table::render(
-                    resource,
-                    &[object],
-                    jiff::Timestamp::now(),
-                    self.include,
-                    metadata,
-                )
-            }
+            Form::Metadata => self.partial(object),
+            Form::Table => self.row(resource, &object, true),
         };
         Ok(json_value(code, &value))
+    }
+
+    /// A Table of one object.
+    pub(crate) fn row(self, resource: &Resource, object: &Value, with_columns: bool) -> Value {
+        let now = jiff::Timestamp::now();
+        self.versioned(table::render_event(
+            resource,
+            object,
+            now,
+            self.include,
+            with_columns,
+        ))
+    }
+
+    /// A Table of a list with this `metadata`.
+    pub(crate) fn table(self, resource: &Resource, items: &[Value], metadata: Value) -> Value {
+        let now = jiff::Timestamp::now();
+        self.versioned(table::render(resource, items, now, self.include, metadata))
+    }
+
+    /// The metadata of an object, as PartialObjectMetadata.
+    pub(crate) fn partial(self, mut object: Value) -> Value {
+        json!({
+            "kind": "PartialObjectMetadata",
+            "apiVersion": self.meta_version,
+            "metadata": object.get_mut("metadata").map(Value::take),
+        })
+    }
+
+    /// The same of a list with this `metadata`.
+    pub(crate) fn partial_list(self, items: Vec<Value>, metadata: Value) -> Value {
+        let mut list = json!({
+            "kind": "PartialObjectMetadataList",
+            "apiVersion": self.meta_version,
+            "metadata": metadata,
+        });
+        list["items"] = items.into_iter().map(|item| self.partial(item)).collect();
+        list
+    }
+
+    fn versioned(self, mut table: Value) -> Value {
+        if self.meta_version != accept::META_V1 {
+            table["apiVersion"] = self.meta_version.into();
+            if self.include == IncludeObject::Metadata {
+                for row in fairlead_api::json::items(&mut table, "rows") {
+                    row["object"]["apiVersion"] = self.meta_version.into();
+                }
+            }
+        }
+        table
     }
 }
 
@@ -198,15 +235,6 @@ impl Presentation {
 pub(crate) fn decode(bytes: &[u8]) -> Result<Value, Status> {
     serde_json::from_slice(bytes)
         .map_err(|error| Status::internal(format!("a stored object is not JSON: {error}")))
-}
-
-/// The metadata of an object, as PartialObjectMetadata.
-pub(crate) fn partial(mut object: Value) -> Value {
-    json!({
-        "kind": "PartialObjectMetadata",
-        "apiVersion": "meta.k8s.io/v1",
-        "metadata": object.get_mut("metadata").map(Value::take),
-    })
 }
 
 /// Adds `Warning: 299` headers, which kubectl prints.

@@ -126,6 +126,8 @@ async fn try_answer(
         ));
         return Ok(fairness::mark(&flow, forwarding.await));
     }
+    let is_stream = watch || matches!(target, Target::Object(object) if object.is_long_running());
+    let timeout = if is_stream { None } else { query.timeout()? };
     let request = Request {
         user,
         method: parts.method,
@@ -144,7 +146,17 @@ async fn try_answer(
             Target::Path(path) => own_paths(api, &request, path).await,
         }
     });
-    let answered = fairness::seated(api, &flow, &request, target, work).await;
+    let seated = pin!(fairness::seated(api, &flow, &request, target, work));
+    let answered = match timeout {
+        None => seated.await,
+        Some(limit) => tokio::time::timeout(limit, seated)
+            .await
+            .unwrap_or_else(|_| {
+                Err(Status::timeout(
+                    "request did not complete within the allotted timeout",
+                ))
+            }),
+    };
     if let Some(trail) = Trail::of(&parts.extensions) {
         trail.handled(&request);
     }

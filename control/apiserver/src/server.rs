@@ -90,6 +90,7 @@ async fn run(
         store,
         nodes,
         service_cidr: config.service_cidr,
+        kind_in_list_items: config.kind_in_list_items,
         discovery: Discovery::new(config.version, config.registry.clone()),
         registry: config.registry,
         outbound: config.outbound,

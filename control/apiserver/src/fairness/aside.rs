@@ -5,11 +5,8 @@
 
 use std::{num::NonZero, pin::Pin, sync::LazyLock, task::Poll, thread};
 
-use tokio::{
-    runtime::{Handle, RuntimeFlavor},
-    sync::Semaphore,
-    task::block_in_place,
-};
+use fairlead_registry::step_aside;
+use tokio::sync::Semaphore;
 
 /// More threads would finish no more lists, and would leave the runtime's threads less of the cores.
 static CORES: LazyLock<Semaphore> =
@@ -18,14 +15,10 @@ static CORES: LazyLock<Semaphore> =
 /// Runs `work` while another thread takes over this one's other tasks. It holds a core only while it
 /// computes, so it may wait for anything.
 pub(super) async fn aside<F: Future>(mut work: Pin<&mut F>) -> F::Output {
-    if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
-        return work.await;
-    }
     loop {
         let core = CORES.acquire().await;
-        let step = std::future::poll_fn(|context| {
-            Poll::Ready(block_in_place(|| work.as_mut().poll(context)))
-        });
+        let step =
+            std::future::poll_fn(|context| Poll::Ready(step_aside(|| work.as_mut().poll(context))));
         if let Poll::Ready(output) = step.await {
             return output;
         }

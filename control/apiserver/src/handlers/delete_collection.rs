@@ -1,9 +1,10 @@
+use bytes::Bytes;
 use fairlead_api::{metadata, resource::Resource, status::Status};
 use fairlead_registry::{Subject, key_prefix};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::delete::DeleteOptions;
+use super::{delete::DeleteOptions, list};
 use crate::{
     api::Api,
     request::Request,
@@ -35,24 +36,27 @@ pub(crate) async fn delete_collection(
             name: entry.key.name(),
         };
         match options.apply(api, &subject, request).await {
-            Ok(outcome) => items.push(shown(outcome)?),
+            Ok(outcome) => items.push(shown(resource, outcome)),
             // Another request has already deleted it.
             Err(status) if status.code == 404 => {}
             Err(status) => return Err(status),
         }
     }
-    let list = json!({
-        "kind": resource.list_kind(),
-        "apiVersion": resource.api_version(),
-        "metadata": { "resourceVersion": api.store.snapshot().revision().to_string() },
-        "items": items,
-    });
-    Ok(response::json_value(StatusCode::OK, &list))
+    let metadata = json!({ "resourceVersion": api.store.snapshot().revision().to_string() });
+    let body = list::of_objects(api, resource, &metadata, items.iter().map(|item| &**item));
+    Ok(response::whole(StatusCode::OK, "application/json", body))
 }
 
-fn shown(outcome: Outcome) -> Result<Value, Status> {
+/// The object's JSON, which begins as a stored object does.
+fn shown(resource: &Resource, outcome: Outcome) -> Bytes {
     match outcome {
-        Outcome::Stored(entry) => response::decode(&entry.value),
-        Outcome::Unstored(object) | Outcome::Removed(object) => Ok(object),
+        Outcome::Stored(entry) => entry.value,
+        Outcome::Unstored(object) | Outcome::Removed(object) => {
+            let mut shown = json!({"kind": resource.kind, "apiVersion": resource.api_version()});
+            if let (Value::Object(shown), Value::Object(members)) = (&mut shown, object) {
+                shown.extend(members);
+            }
+            shown.to_string().into()
+        }
     }
 }

@@ -1,7 +1,11 @@
 use std::borrow::Cow;
 
 use fairlead_api::{
-    Revision, continuation::Continuation, resource::Resource, status::Status, table,
+    Revision,
+    continuation::Continuation,
+    network,
+    resource::{Resource, Schema},
+    status::Status,
 };
 use fairlead_registry::key_prefix;
 use fairlead_store::{Entry, RevisionError, Snapshot};
@@ -57,7 +61,7 @@ pub(crate) async fn list(
         .select(&snapshot, range, &selection, count)
         .await?;
     let page = Page::new(&snapshot, &prefix, entries, &selection, limit);
-    write(presentation, resource, snapshot.revision(), &page)
+    write(api, presentation, resource, snapshot.revision(), &page)
 }
 
 /// The snapshot that a list began with. If it is no longer kept, the response says so, with a token that continues
@@ -140,6 +144,7 @@ impl<'a> Page<'a> {
 }
 
 fn write(
+    api: &Api,
     presentation: Presentation,
     resource: &Resource,
     revision: Revision,
@@ -154,43 +159,59 @@ fn write(
     };
     let body = match presentation.form {
         Form::Object => {
-            let size: usize = page.entries.iter().map(|entry| entry.value.len() + 1).sum();
-            let mut body = Vec::with_capacity(size + 256);
-            let head = format!(
-                r#"{{"kind":"{}","apiVersion":"{}","metadata":{metadata},"items":["#,
-                resource.list_kind(),
-                resource.api_version()
-            );
-            body.extend_from_slice(head.as_bytes());
-            for (index, entry) in page.entries.iter().enumerate() {
-                if index > 0 {
-                    body.push(b',');
-                }
-                body.extend_from_slice(&entry.value);
-            }
-            body.extend_from_slice(b"]}\n");
-            body
+            let items = page.entries.iter().map(|entry| &*entry.value);
+            of_objects(api, resource, &metadata, items)
         }
-        Form::Table => table::render(
-            resource,
-            &decoded()?,
-            jiff::Timestamp::now(),
-            presentation.include,
-            metadata,
-        )
-        .to_string()
-        .into_bytes(),
+        Form::Table => {
+            let table = presentation.table(resource, &decoded()?, metadata);
+            table.to_string().into_bytes()
+        }
         Form::Metadata => {
-            let items: Vec<Value> = decoded()?.into_iter().map(response::partial).collect();
-            json!({
-                "kind": "PartialObjectMetadataList",
-                "apiVersion": "meta.k8s.io/v1",
-                "metadata": metadata,
-                "items": items,
-            })
-            .to_string()
-            .into_bytes()
+            let list = presentation.partial_list(decoded()?, metadata);
+            list.to_string().into_bytes()
         }
     };
     Ok(response::whole(StatusCode::OK, "application/json", body))
+}
+
+/// The JSON of a list of stored objects. As in Kubernetes, only the items of a custom kind repeat the `kind` and
+/// `apiVersion` that the list implies.
+pub(super) fn of_objects<'a>(
+    api: &Api,
+    resource: &Resource,
+    metadata: &Value,
+    items: impl Iterator<Item = &'a [u8]> + Clone,
+) -> Vec<u8> {
+    let (kind, api_version) = (&resource.kind, resource.api_version());
+    let is_repeated = api.kind_in_list_items || is_custom(resource);
+    let repetition = format!(r#"{{"kind":"{kind}","apiVersion":"{api_version}","#);
+    let size: usize = items.clone().map(|item| item.len() + 1).sum();
+    let mut body = Vec::with_capacity(size + 256);
+    let head = format!(
+        r#"{{"kind":"{}","apiVersion":"{api_version}","metadata":{metadata},"items":["#,
+        resource.list_kind(),
+    );
+    body.extend_from_slice(head.as_bytes());
+    for (index, item) in items.enumerate() {
+        if index > 0 {
+            body.push(b',');
+        }
+        match item.strip_prefix(repetition.as_bytes()) {
+            Some(rest) if !is_repeated => {
+                body.push(b'{');
+                body.extend_from_slice(rest);
+            }
+            Some(_) | None => body.extend_from_slice(item),
+        }
+    }
+    body.extend_from_slice(
+        b"]}
+",
+    );
+    body
+}
+
+/// Clients know Fairlead's own kinds as custom ones.
+fn is_custom(resource: &Resource) -> bool {
+    matches!(resource.schema, Schema::OpenApi(_)) || resource.group == network::GROUP
 }

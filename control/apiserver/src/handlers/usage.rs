@@ -8,6 +8,7 @@ use fairlead_api::{
     status::Status,
 };
 use fairlead_outbound::ask_nodes;
+use fairlead_registry::step_aside;
 use fairlead_store::{Entry, Key};
 use fairlead_views::usage::{Rates, USAGE, Usage};
 use http::{Method, StatusCode};
@@ -81,11 +82,13 @@ pub(crate) async fn answer(
 
     let (kind, version) = (&resource.kind, format!("{GROUP}/{}", path.version));
     let Some(name) = path.name else {
-        let list = json!({
-            "kind": format!("{kind}MetricsList"), "apiVersion": version,
-            "metadata": {}, "items": Vec::from_iter(items),
-        });
-        return Ok(response::json_value(StatusCode::OK, &list));
+        return Ok(step_aside(|| {
+            let list = json!({
+                "kind": format!("{kind}MetricsList"), "apiVersion": version,
+                "metadata": {}, "items": Vec::from_iter(items),
+            });
+            response::json_value(StatusCode::OK, &list)
+        }));
     };
     let mut item = items.next().ok_or_else(|| Status {
         message: format!(
@@ -106,8 +109,8 @@ fn node_of(entry: &Entry) -> &str {
 }
 
 fn item(entry: &Entry, usage: &Usage) -> Option<Value> {
-    let object = response::decode(&entry.value).ok()?;
-    let mut metadata = response::partial(object)["metadata"].take();
+    let mut object = response::decode(&entry.value).ok()?;
+    let mut metadata = object["metadata"].take();
     let shown = ["name", "namespace", "labels", "creationTimestamp"];
     metadata
         .as_object_mut()?

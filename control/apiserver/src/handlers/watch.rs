@@ -1,11 +1,10 @@
-use std::{borrow::Cow, collections::VecDeque, io, time::Duration};
+use std::{borrow::Cow, collections::VecDeque, io, mem, time::Duration};
 
 use bytes::Bytes;
 use fairlead_api::{
     Revision,
     resource::Resource,
     status::{FieldError, Status},
-    table,
 };
 use fairlead_outbound::Outbound;
 use fairlead_registry::key_prefix;
@@ -112,6 +111,7 @@ pub(crate) async fn watch(
         resource: resource.clone(),
         presentation,
         selection,
+        has_sent_columns: false,
     };
 
     let (snapshot, after, marked) = match start {
@@ -279,12 +279,14 @@ struct Encoder {
     resource: Resource,
     presentation: Presentation,
     selection: Selection,
+    /// Only the first Table of a watch names the columns.
+    has_sent_columns: bool,
 }
 
 impl Encoder {
     /// `None` for an event outside the selection. An object that enters the selection is ADDED, and one that leaves
     /// it is DELETED, whatever the actual change was.
-    fn event(&self, event: &Event) -> Option<Bytes> {
+    fn event(&mut self, event: &Event) -> Option<Bytes> {
         let selected = |entry: &&Entry| self.selection.matches(&entry.index);
         let before = event.previous.as_ref().filter(selected);
         let after = event.current.as_ref().filter(selected);
@@ -301,7 +303,7 @@ impl Encoder {
         Some(piece.into())
     }
 
-    fn write(&self, piece: &mut Vec<u8>, kind: &str, object: &[u8]) {
+    fn write(&mut self, piece: &mut Vec<u8>, kind: &str, object: &[u8]) {
         if self.presentation.form == Form::Object {
             frame(piece, kind, object);
             return;
@@ -312,27 +314,22 @@ impl Encoder {
             frame(piece, kind, object);
             return;
         };
-        let shown = match self.presentation.form {
-            Form::Object | Form::Metadata => response::partial(object),
-            Form::Table => self.table(object),
-        };
-        frame(piece, kind, shown.to_string().as_bytes());
+        frame(piece, kind, self.shown(object).to_string().as_bytes());
     }
 
-    fn table(&self, object: Value) -> Value {
-        let metadata = json!({ "resourceVersion": object.pointer("/metadata/resourceVersion") });
-        let now = jiff::Timestamp::now();
-        table::render(
-            &self.resource,
-            &[object],
-            now,
-            self.presentation.include,
-            metadata,
-        )
+    fn shown(&mut self, object: Value) -> Value {
+        match self.presentation.form {
+            Form::Object => object,
+            Form::Metadata => self.presentation.partial(object),
+            Form::Table => {
+                let with_columns = !mem::replace(&mut self.has_sent_columns, true);
+                self.presentation.row(&self.resource, &object, with_columns)
+            }
+        }
     }
 
     /// A bookmark at `revision`. With `end`, it also marks the end of the initial events.
-    fn bookmark(&self, revision: Revision, end: bool) -> Bytes {
+    fn bookmark(&mut self, revision: Revision, end: bool) -> Bytes {
         let mut metadata = json!({
             "resourceVersion": revision.to_string(),
             "creationTimestamp": null,
@@ -340,24 +337,11 @@ impl Encoder {
         if end {
             metadata["annotations"] = json!({ INITIAL_EVENTS_END: "true" });
         }
-        let object = match self.presentation.form {
-            Form::Object => json!({
-                "kind": self.resource.kind,
-                "apiVersion": self.resource.api_version(),
-                "metadata": metadata,
-            }),
-            Form::Metadata => response::partial(json!({ "metadata": metadata })),
-            Form::Table => {
-                let list = json!({ "resourceVersion": revision.to_string() });
-                let now = jiff::Timestamp::now();
-                let mut table =
-                    table::render(&self.resource, &[], now, self.presentation.include, list);
-                if end {
-                    table["metadata"]["annotations"] = metadata["annotations"].take();
-                }
-                table
-            }
-        };
+        let object = self.shown(json!({
+            "kind": self.resource.kind,
+            "apiVersion": self.resource.api_version(),
+            "metadata": metadata,
+        }));
         let mut piece = Vec::new();
         frame(&mut piece, "BOOKMARK", object.to_string().as_bytes());
         piece.into()

@@ -1,6 +1,6 @@
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 
-use crate::fixture::Server;
+use crate::fixture::{Server, Setting};
 
 const AGGREGATED: &str =
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
@@ -85,4 +85,37 @@ async fn schema_of_version_two_is_served_as_protobuf() {
         "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
     );
     assert!(answer.text.contains("2.0"));
+}
+
+#[tokio::test]
+async fn timeout_must_be_a_duration() {
+    let server = Server::start().await;
+    let client = server.admin();
+    for timeout in ["0", "0s", "3m", "1m30.5s"] {
+        client
+            .get(&format!("/version?timeout={timeout}"))
+            .await
+            .expect(200);
+    }
+    let refused = client.get("/version?timeout=invalid").await;
+    assert!(
+        refused
+            .text
+            .contains("invalid timeout specified in the request URL")
+    );
+    refused.expect(400);
+}
+
+#[tokio::test]
+async fn request_ends_at_its_timeout() {
+    let server = Server::without_leader(Setting::default()).await;
+    let path = "/api/v1/namespaces?timeout=10ms";
+    let status = server.admin().get(path).await.expect(504);
+    assert!(
+        status["message"]
+            .as_str()
+            .unwrap()
+            .ends_with("the allotted timeout"),
+        "{status}"
+    );
 }

@@ -109,3 +109,27 @@ async fn only_large_answers_are_compressed() {
         assert_eq!(answer.headers().get(CONTENT_ENCODING), None, "{path}");
     }
 }
+
+#[tokio::test]
+async fn metadata_of_any_kind_comes_in_protobuf_if_that_is_first() {
+    let (_server, admin) = with_map("yes").await;
+    let vpcs = "/apis/net.fairlead.io/v1alpha1/vpcs";
+    let vpc = json!({"metadata": {"name": "a"}, "spec": {"cidrs": ["10.0.0.0/16"]}});
+    admin.post(vpcs, &vpc).await.expect(201);
+    let accept = |kind| {
+        let form = format!("as={kind};g=meta.k8s.io;v=v1");
+        format!("{PROTOBUF};{form},application/json;{form},application/json")
+    };
+    for path in [MAPS, vpcs] {
+        let (one, all) = (
+            accept("PartialObjectMetadata"),
+            accept("PartialObjectMetadataList"),
+        );
+        let list = get(&admin, path, ("accept", &all)).await;
+        assert_eq!(list.headers()[CONTENT_TYPE], PROTOBUF);
+        let path = format!("{path}/a");
+        let object = decode::protobuf(get(&admin, &path, ("accept", &one)).await.body()).unwrap();
+        assert_eq!(object["kind"], "PartialObjectMetadata");
+        assert_eq!(object["metadata"], admin.get(&path).await.body["metadata"]);
+    }
+}

@@ -56,6 +56,11 @@ async fn of_evictions_at_once_the_budget_grants_its_number() {
     };
     for (_, answer) in refused {
         assert_eq!(
+            answer.header(http::header::RETRY_AFTER),
+            "",
+            "clients would repeat it"
+        );
+        assert_eq!(
             answer.expect(429)["details"]["causes"][0]["reason"],
             "DisruptionBudget"
         );

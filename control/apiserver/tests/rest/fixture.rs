@@ -114,6 +114,7 @@ pub(crate) struct Setting {
     pub(crate) service_cidr: &'static str,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
+    pub(crate) kind_in_list_items: bool,
     pub(crate) audit: Option<AuditLog>,
     pub(crate) oidc: Option<Provider>,
 }
@@ -130,6 +131,7 @@ impl Default for Setting {
                 ..Timing::default()
             },
             limits: Limits::default(),
+            kind_in_list_items: false,
             audit: None,
             oidc: None,
         }
@@ -144,7 +146,7 @@ pub(crate) struct Server {
     pub(crate) nodes: Arc<ScriptedNodes>,
     pub(crate) outbound: Outbound,
     pub(crate) registry: Registry,
-    store: Store,
+    pub(crate) store: Store,
     /// How other members reach its store.
     pub(crate) endpoint: String,
     peers: JoinHandle<()>,
@@ -238,6 +240,7 @@ impl Server {
             write_metrics: Box::new(|_| {}),
             version: "1.37.0+fairlead-test".to_owned(),
             outbound: outbound.clone(),
+            kind_in_list_items: setting.kind_in_list_items,
             audit: setting.audit,
             oidc: setting.oidc,
         };

@@ -224,3 +224,45 @@ async fn token_that_is_forgotten_is_exchanged_for_one_of_now() {
     let rest = client.get(&page(token)).await.expect(200);
     assert_eq!(names(&rest), ["b", "c", "d"]);
 }
+
+#[tokio::test]
+async fn items_repeat_their_kind_only_if_the_setting_asks() {
+    for kind_in_list_items in [false, true] {
+        let setting = Setting {
+            kind_in_list_items,
+            ..Setting::default()
+        };
+        let server = Server::with(setting).await;
+        let client = server.admin();
+        with_config_maps(&client, &["a"]).await;
+        for answer in [
+            client.get(CONFIG_MAPS).await,
+            client.delete(CONFIG_MAPS).await,
+        ] {
+            let list = answer.expect(200);
+            assert_eq!(names(&list), ["a"]);
+            let has = ["kind", "apiVersion"].map(|key| list["items"][0].get(key).is_some());
+            assert_eq!(has, [kind_in_list_items; 2]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn table_comes_in_the_version_asked_for() {
+    let server = Server::start().await;
+    let client = server.admin();
+    with_config_maps(&client, &["a"]).await;
+    let accept = [(
+        "accept",
+        "application/json;as=Table;v=v1beta1;g=meta.k8s.io",
+    )];
+    for path in [CONFIG_MAPS, &format!("{CONFIG_MAPS}/a")] {
+        let table = client.send("GET", path, &accept, "").await.expect(200);
+        assert_eq!(table["apiVersion"], "meta.k8s.io/v1beta1");
+        assert_eq!(
+            table["rows"][0]["object"]["apiVersion"],
+            "meta.k8s.io/v1beta1"
+        );
+        assert_eq!(table["columnDefinitions"][0]["name"], "Name");
+    }
+}

@@ -433,3 +433,30 @@ async fn failed_mutation_follows_the_failure_policy() {
         .expect(201);
     assert_eq!(created["data"], json!({"k": "v"}));
 }
+
+#[tokio::test]
+async fn policy_refuses_a_create_before_the_store_does() {
+    let server = Server::start().await;
+    let admin = server.admin();
+    let map = |name, revision| json!({"metadata": {"name": name, "resourceVersion": revision}});
+    for name in ["allowed", "denied"] {
+        admin.post(MAPS, &map(name, "")).await.expect(201);
+    }
+    validate(
+        &admin,
+        "configmaps",
+        holds("object.metadata.name != 'denied'"),
+        json!({}),
+    )
+    .await;
+    for (name, revision, code) in [
+        ("denied", "7", 422),
+        ("denied", "", 422),
+        ("allowed", "7", 400),
+        ("allowed", "", 409),
+        ("new", "7", 400),
+    ] {
+        admin.post(MAPS, &map(name, revision)).await.expect(code);
+    }
+    admin.get(&format!("{MAPS}/new")).await.expect(404);
+}

@@ -222,3 +222,25 @@ async fn version_that_is_forgotten_is_told_in_the_stream() {
     assert_eq!(error["object"]["reason"], "Expired");
     assert_eq!(watch.next().await, None);
 }
+
+#[tokio::test]
+async fn tables_name_the_columns_once_and_mark_their_end_in_a_row() {
+    let server = Server::start().await;
+    let client = server.admin();
+    for name in ["a", "b"] {
+        create(&client, name, "x").await;
+    }
+    let path =
+        format!("{CONFIG_MAPS}?watch&sendInitialEvents=true&resourceVersionMatch=NotOlderThan");
+    let mut watch = client
+        .watch_as(&path, "application/json;as=Table;v=v1;g=meta.k8s.io")
+        .await;
+    for has_columns in [true, false] {
+        let event = watch.next().await.unwrap();
+        assert_eq!(event["object"]["columnDefinitions"].is_array(), has_columns);
+    }
+    let end = watch.next().await.unwrap();
+    assert_eq!(end["type"], "BOOKMARK");
+    let annotations = &end["object"]["rows"][0]["object"]["metadata"]["annotations"];
+    assert_eq!(annotations["k8s.io/initial-events-end"], "true");
+}

@@ -72,7 +72,6 @@
 
 - path: /apis/networking.k8s.io/v1/servicecidrs
   object: {spec: {cidrs: [10.1.0.0/16]}}
-  warning: not enforced
   invalid:
     - [{spec: null}, 'spec.cidrs: Required value: at least one CIDR required']
     - [{spec: {cidrs: [10.1.0.1/16]}}, 'spec.cidrs[0]: Invalid value: "10.1.0.1/16": must not have bits set beyond the prefix length']
