@@ -6,6 +6,7 @@ mod node_dns;
 mod slices;
 mod subsets;
 mod target;
+mod topology;
 
 use fairlead_api::{balancing::ZONE_LABEL, kinds};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
@@ -44,13 +45,23 @@ impl Controller for EndpointsController {
                 .collect(),
             Changed::Node(delta) => {
                 // Heartbeats change nodes as well.
-                let mut zones = delta.sides().map(|node| zone(node));
-                let first = zones.next();
-                if zones.next().is_none_or(|other| Some(other) == first) {
-                    return Vec::new();
+                let (before, after) = (delta.previous.as_deref(), delta.current.as_deref());
+                let mut affected = Vec::new();
+                if before
+                    .zip(after)
+                    .is_some_and(|(before, after)| zone(before) != zone(after))
+                {
+                    let pods = cache.pods_on(&change.name.name);
+                    affected.extend(pods.flat_map(|pod| services_of(cache, pod)));
                 }
-                let pods = cache.pods_on(&change.name.name);
-                pods.flat_map(|pod| services_of(cache, pod)).collect()
+                if before.and_then(topology::capacity) != after.and_then(topology::capacity) {
+                    let automatic = cache
+                        .services
+                        .iter()
+                        .filter(|one| topology::is_automatic(one));
+                    affected.extend(automatic.map(|service| service.object_name()));
+                }
+                affected
             }
             _ => Vec::new(),
         }
@@ -91,7 +102,15 @@ impl Controller for EndpointsController {
             let node = cache.nodes.get(&ObjectName::new("", node))?;
             zone(node).map(str::to_owned)
         };
-        for action in slices::plan(service, &pods, &zone_of, &present) {
+        let shares = topology::is_automatic(service).then(|| {
+            topology::shares(
+                cache
+                    .nodes
+                    .iter()
+                    .filter_map(|node| topology::capacity(node)),
+            )
+        });
+        for action in slices::plan(service, &pods, &zone_of, shares.as_ref(), &present) {
             outcome.wrote(apply(context, action).await?);
         }
         outcome.wrote(write_endpoints(context, &cache, service, &pods).await?);

@@ -35,6 +35,7 @@ mod resource_quota;
 mod role_aggregation;
 mod root_ca;
 mod scale;
+mod service_cidr;
 mod signer;
 mod stateful_set;
 mod storage;

@@ -1,6 +1,7 @@
 //! Addresses for load balancer Services, from the cluster's pools.
 
 mod demand;
+mod finalizer;
 mod plan;
 mod sharing;
 
@@ -33,8 +34,9 @@ impl Controller for LoadBalancerController {
     const WORKERS: usize = 1;
 
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
+        let matters = |service: &Service| is_concerned(service) || finalizer::is_left_over(service);
         match &change.changed {
-            Changed::Service(delta) if delta.sides().any(|service| is_concerned(service)) => {
+            Changed::Service(delta) if delta.sides().any(|service| matters(service)) => {
                 everything()
             }
             // One of their addresses may be free now.
@@ -54,10 +56,23 @@ impl Controller for LoadBalancerController {
                 Some((address, allocation))
             })
             .collect();
-        let services: Vec<&Service> = cache.services.iter().map(|service| &**service).collect();
+        let mut services: Vec<&Service> = cache.services.iter().map(|service| &**service).collect();
         let mut outcome = Outcome::default();
         let reserved = reserved(&cache);
-        for action in plan(&services, &held, &context.config.vip_pools, &reserved) {
+        let actions = plan(&services, &held, &context.config.vip_pools, &reserved);
+        let (assignments, others): (Vec<_>, Vec<_>) = actions
+            .into_iter()
+            .partition(|action| matches!(action, Action::Assign { .. }));
+        for action in others {
+            apply(context, &cache, action, &mut outcome).await?;
+        }
+        // A deleted Service goes after its addresses are free, and before another Service gets them.
+        services.retain(|service| finalizer::is_left_over(service));
+        for service in services {
+            let (name, uid) = (service.object_name(), Some(service.uid()));
+            outcome.wrote(context.writer.update(&name, uid, finalizer::remove).await?);
+        }
+        for action in assignments {
             apply(context, &cache, action, &mut outcome).await?;
         }
         Ok(outcome)
@@ -119,6 +134,7 @@ async fn apply(
                         ingress: Some(ingress.clone()),
                     });
                     tell(status, shortfall.as_ref(), generation);
+                    finalizer::add(service);
                 })
                 .await?;
             info!(service = %name, ?addresses, ?shortfall, "load balancer addresses assigned");

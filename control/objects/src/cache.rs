@@ -23,7 +23,7 @@ use k8s_openapi::{
             ReplicationController, ResourceQuota, Service, ServiceAccount,
         },
         discovery::v1::EndpointSlice,
-        networking::v1::NetworkPolicy,
+        networking::v1::{NetworkPolicy, ServiceCIDR},
         policy::v1::PodDisruptionBudget,
         rbac::v1::ClusterRole,
         storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment},
@@ -309,6 +309,8 @@ cache! {
     pods: Pod,
     /// Services.
     services: Service,
+    /// ServiceCIDRs.
+    service_cidrs: ServiceCIDR,
     /// EndpointSlices.
     endpoint_slices: EndpointSlice,
     /// Endpoints.

@@ -189,16 +189,22 @@ impl Informer {
     async fn change_kinds(&self, previous: &Catalog, catalog: &Catalog, snapshot: &Snapshot) {
         let observers = self.shared.observers.lock().await;
         self.shared.is_listing.send_replace(true);
-        let gone = previous
+        let gone: Vec<_> = previous
             .stored()
-            .filter(|kind| catalog.by_plural(&kind.group, &kind.plural).is_none());
+            .filter(|kind| catalog.by_plural(&kind.group, &kind.plural).is_none())
+            .collect();
         for kind in gone {
-            for entry in snapshot.range(&key_prefix(kind, None), None) {
+            for entry in Vec::from_iter(snapshot.range(&key_prefix(kind, None), None)) {
                 self.apply(&observers, previous, &entry.key, None, snapshot.revision());
+                consume_budget().await;
             }
         }
-        for kind in catalog.stored().filter(|kind| !previous.contains(kind)) {
-            for entry in snapshot.range(&key_prefix(kind, None), None) {
+        let added: Vec<_> = catalog
+            .stored()
+            .filter(|kind| !previous.contains(kind))
+            .collect();
+        for kind in added {
+            for entry in Vec::from_iter(snapshot.range(&key_prefix(kind, None), None)) {
                 self.apply(
                     &observers,
                     catalog,
@@ -206,6 +212,7 @@ impl Informer {
                     Some(&entry.value),
                     entry.revision,
                 );
+                consume_budget().await;
             }
         }
         self.shared.is_listing.send_replace(false);

@@ -129,6 +129,7 @@ pub fn mark_disrupted(pod: &mut Pod, reason: &str, message: &str, now: Timestamp
         status: "True".to_owned(),
         reason: Some(reason.to_owned()),
         message: Some(message.to_owned()),
+        observed_generation: pod.metadata.generation,
         ..PodCondition::default()
     };
     set_condition(pod, condition, now);

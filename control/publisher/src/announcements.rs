@@ -33,7 +33,7 @@ use tracing::{info, warn};
 
 use self::plan::plan;
 pub(crate) use self::plan::{Move, Vip};
-use crate::{addresses::is_usable, liveness::Standing};
+use crate::{addresses::is_usable, balancing::has_other_proxy, liveness::Standing};
 
 const NAMESPACE: &str = "kube-system";
 /// Marks the Leases that are about VIPs.
@@ -93,7 +93,7 @@ pub(crate) fn is_at(port: &node::Service, address: IpAddr) -> bool {
 }
 
 fn addresses(service: &Service) -> BTreeSet<IpAddr> {
-    let Some(spec) = &service.spec else {
+    let Some(spec) = service.spec.as_ref().filter(|_| !has_other_proxy(service)) else {
         return BTreeSet::new();
     };
     let mut addresses = BTreeSet::new();

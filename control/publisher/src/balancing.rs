@@ -12,6 +12,12 @@ use k8s_openapi::api::{
 /// The annotation that held source ranges before they had a field.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
+/// Whether the Service leaves its traffic to another proxy. It still has its DNS names.
+pub(crate) fn has_other_proxy(service: &Service) -> bool {
+    let labels = service.metadata.labels.as_ref();
+    labels.is_some_and(|labels| labels.contains_key(fairlead_api::balancing::PROXY_NAME_LABEL))
+}
+
 /// The settings that all ports of a Service share. An unreadable annotation counts as absent; admission refuses
 /// those.
 pub(crate) fn settings(service: &Service) -> node::Service {

@@ -16,8 +16,9 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::{Generation, Revision};
+use fairlead_api::{Generation, Revision, kinds::service_cidr::added_ranges};
 use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_proto::node::Parameters;
 use k8s_openapi::api::core::v1::Node;
 
 pub(crate) use self::input::Input;
@@ -118,7 +119,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     let announcements = announcements::announcements(input.cache, &vips);
     let mut dataplane = Dataplane {
         endpoints: policies.endpoints.clone(),
-        parameters: input.parameters.clone(),
+        parameters: parameters(input),
         services: replaced(&told.services, &then, services),
         nodes: carried(&told.nodes, nodes),
         routes: networks.routes.clone(),
@@ -190,6 +191,21 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         announcers,
         set_aside,
     }
+}
+
+/// The configured parameters, with the further ranges of ClusterIPs.
+fn parameters(input: &Input<'_>) -> Parameters {
+    let mut parameters = input.parameters.clone();
+    if let Some(dns) = &mut parameters.dns {
+        let objects = input.cache.service_cidrs.iter();
+        for range in objects.flat_map(|object| added_ranges(object)) {
+            let text = range.to_string();
+            if !dns.service_cidrs.contains(&text) {
+                dns.service_cidrs.push(text);
+            }
+        }
+    }
+    parameters
 }
 
 /// Lists the nodes, ports and backends that need an id. With `before`, skips unchanged Services.

@@ -103,14 +103,17 @@ fn dataplane_delta(old: &Dataplane, new: &Dataplane) -> node::Delta {
     delta
 }
 
-/// The delta from `previous` to `next`, or `None` if no change concerns the node. It omits the parameters, which
-/// never change while a member leads.
+/// The delta from `previous` to `next`, or `None` if no change concerns the node. A delta cannot carry
+/// parameters, so if those differ, the result is a snapshot.
 pub(crate) fn diff(
     previous: &NodeState,
     next: &NodeState,
     encodings: &Encodings,
 ) -> Option<Update> {
     let (old, new) = (&previous.dataplane, &next.dataplane);
+    if old.parameters != new.parameters {
+        return Some(snapshot(next, encodings));
+    }
     let encode = || dataplane_delta(old, new).encode_to_vec();
     let shared = encodings.between(Some(old), new, encode);
     let mut delta = node::Delta {

@@ -11,8 +11,8 @@ use std::{
 
 use fairlead_api::Revision;
 use fairlead_objects::{Cache, Change, Changed, Informer, Object, Observer};
+use fairlead_registry::{step_aside, step_aside_if};
 use tokio::{
-    runtime::{Handle, RuntimeFlavor},
     sync::Notify,
     time::{Instant, sleep_until},
 };
@@ -206,7 +206,7 @@ impl Term<'_> {
     ) -> Result<(), crate::identities::Error> {
         let cache = informer.cache();
         let before = memory.cluster().filter(|_| !identities.is_short());
-        let wanted = compile::wanted(&cache, before);
+        let wanted = step_aside_if(before.is_none(), || compile::wanted(&cache, before));
         identities.ensure(&wanted, &self.shared.store).await?;
         let input = Input {
             cache: &cache,
@@ -214,13 +214,8 @@ impl Term<'_> {
             parameters: &self.shared.config.parameters,
             node_port: self.shared.config.node_port,
         };
-        // The first compilation of a large cluster is long, and comes while all nodes ask for sessions.
-        let can_step_aside = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-        let compiled = if memory.cluster().is_none() && can_step_aside {
-            tokio::task::block_in_place(|| compile::compile(&input, memory))
-        } else {
-            compile::compile(&input, memory)
-        };
+        // The first compilation covers the whole cluster, and so does one after a change of the networks.
+        let compiled = step_aside(|| compile::compile(&input, memory));
         self.shared
             .progress
             .retain(|node| compiled.workloads.contains_key(node));
@@ -262,6 +257,7 @@ impl PendingChanges {
 fn concerns_nodes(change: &Change) -> bool {
     match &change.changed {
         Changed::Service(_)
+        | Changed::ServiceCIDR(_)
         | Changed::EndpointSlice(_)
         | Changed::Namespace(_)
         | Changed::NetworkPolicy(_)

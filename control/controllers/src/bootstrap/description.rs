@@ -1,5 +1,6 @@
 //! The objects from which clients learn about the control plane: its range of ClusterIPs, and its health.
 
+use fairlead_api::kinds::service_cidr::CONFIGURED;
 use fairlead_objects::WriteError;
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -21,7 +22,7 @@ pub(super) async fn ensure(context: &Context) -> Result<(), WriteError> {
     let writer = &context.writer;
     let ranges = context.config.service_cidr.iter();
     let service_cidr = ServiceCIDR {
-        metadata: named("kubernetes"),
+        metadata: named(CONFIGURED),
         spec: Some(ServiceCIDRSpec {
             cidrs: Some(ranges.map(|range| range.to_string()).collect()),
         }),

@@ -3,7 +3,7 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_api::balancing::{WEIGHTS, Weights, weight_of_pod, weights_text};
+use fairlead_api::balancing::{HEADLESS_LABEL, WEIGHTS, Weights, weight_of_pod, weights_text};
 use fairlead_objects::{Object, ObjectName, pod_state};
 use k8s_openapi::{
     api::{
@@ -16,7 +16,10 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-use super::target;
+use super::{
+    target,
+    topology::{self, Shares},
+};
 use crate::replica_set::claim;
 
 /// The label that names a slice's Service.
@@ -67,14 +70,21 @@ type Port = (Option<String>, Option<String>, Option<i32>, Option<String>);
 type Kind = (String, Vec<Port>);
 
 /// The writes that make the slices list exactly the Service's pods, with their nodes' zones. An endpoint stays in
-/// its slice, so a change of one pod changes one slice.
+/// its slice, so a change of one pod changes one slice. With `shares`, those decide the hints.
 pub(super) fn plan(
     service: &Service,
     pods: &[&Pod],
     zone_of: &dyn Fn(&str) -> Option<String>,
+    shares: Option<&Shares>,
     present: &[&EndpointSlice],
 ) -> Vec<Action> {
     let mut wanted = desired(service, pods, zone_of);
+    if let Some(shares) = shares {
+        for family in ["IPv4", "IPv6"] {
+            let groups = wanted.iter_mut().filter(|((own, _), _)| own == family);
+            topology::hint(shares, groups.flat_map(|(_, (_, endpoints))| endpoints));
+        }
+    }
     let labels = labels(service);
     let weights = weights(pods);
     let mut actions = Vec::new();
@@ -332,7 +342,9 @@ fn labels(service: &Service) -> BTreeMap<String, String> {
         .and_then(|spec| spec.cluster_ip.as_deref())
         == Some("None");
     if is_headless {
-        labels.insert("service.kubernetes.io/headless".to_owned(), String::new());
+        labels.insert(HEADLESS_LABEL.to_owned(), String::new());
+    } else {
+        labels.remove(HEADLESS_LABEL);
     }
     labels
 }

@@ -10,6 +10,8 @@ mod deployments;
 mod https;
 mod policy_status;
 mod scheduling;
+mod services;
+mod spelling;
 mod storage;
 mod workloads;
 

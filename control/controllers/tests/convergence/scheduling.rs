@@ -37,6 +37,7 @@ async fn pod_that_fits_nowhere_says_why_and_is_bound_when_a_node_comes() {
         })
         .await;
     assert_eq!(condition.reason.as_deref(), Some("Unschedulable"));
+    assert_eq!(condition.observed_generation, Some(1));
     let message = "0/1 nodes are available: 1 Too many pods.";
     assert_eq!(condition.message.as_deref(), Some(message));
     cluster

@@ -27,7 +27,7 @@ pub(crate) fn job(spec: Value) -> Value {
 }
 
 impl Cluster {
-    async fn with_nodes(names: &[&str]) -> Self {
+    pub(crate) async fn with_nodes(names: &[&str]) -> Self {
         let cluster = Self::start().await;
         for name in names {
             cluster.node(name, "110").await;
@@ -36,7 +36,7 @@ impl Cluster {
     }
 
     /// Plays the agents until `web` has observed its spec and its status has these members. Returns the status.
-    async fn status_of<K: Object>(&self, expected: Value) -> Value {
+    pub(crate) async fn status_of<K: Object>(&self, expected: Value) -> Value {
         let reached = || {
             let object = json!(self.writer.get::<K>(&web()).unwrap()?);
             let (status, generation) = (&object["status"], &object["metadata"]["generation"]);

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_api::balancing::HEADLESS_LABEL;
 use fairlead_objects::{Cache, Object, ObjectName};
 use fairlead_proto::node;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
@@ -49,6 +50,10 @@ pub(super) fn endpoints<'a>(
 ) -> impl Iterator<Item = (IpAddr, u16, &'a Endpoint)> {
     let mut found: BTreeMap<(IpAddr, u16), &Endpoint> = BTreeMap::new();
     for slice in slices.get(service).into_iter().flatten() {
+        let labels = slice.metadata.labels.as_ref();
+        if labels.is_some_and(|labels| labels.contains_key(HEADLESS_LABEL)) {
+            continue;
+        }
         let number = slice.ports.iter().flatten().find_map(|candidate| {
             let is_same = candidate.name.as_deref().unwrap_or_default() == key.name
                 && candidate.protocol.as_deref().unwrap_or("TCP") == key.protocol;

@@ -171,7 +171,7 @@ fn frontend_addresses(service: &Service) -> Vec<(IpAddr, node::FrontendScope)> {
     let Some(spec) = &service.spec else {
         return Vec::new();
     };
-    if spec.type_.as_deref() == Some("ExternalName") {
+    if spec.type_.as_deref() == Some("ExternalName") || balancing::has_other_proxy(service) {
         return Vec::new();
     }
     let parsed = |text: &String| text.parse::<IpAddr>().ok();

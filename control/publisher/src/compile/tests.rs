@@ -497,3 +497,26 @@ fn service_of_a_vpc_is_found_there_and_from_outside_and_the_clusters_own_everywh
     let pods = compiled.workloads["n1"].pods.values();
     assert!(pods.map(|pod| pod.vpc).eq([7]));
 }
+
+#[test]
+fn labels_leave_a_service_or_a_slice_to_others() {
+    let (mut cache, web) = (cluster(), ObjectName::new("shop", "web"));
+    let mut slice = json!(**cache.endpoint_slices.iter().next().unwrap());
+    slice["metadata"]["labels"]["service.kubernetes.io/headless"] = "".into();
+    set::<EndpointSlice>(&mut cache.endpoint_slices, slice);
+    let state = compiled(&cache);
+    let backends = state
+        .dataplane
+        .services
+        .values()
+        .map(|port| port.backends.len());
+    assert_eq!(Vec::from_iter(backends), [0, 0]);
+    assert_eq!(state.vips.len(), 1);
+
+    let mut service = json!(**cache.services.get(&web).unwrap());
+    service["metadata"]["labels"]["service.kubernetes.io/service-proxy-name"] = "other".into();
+    set::<Service>(&mut cache.services, service);
+    let left = compiled(&cache);
+    assert!(left.dataplane.services.is_empty() && left.vips.is_empty());
+    assert_eq!(left.dataplane.dns_names, state.dataplane.dns_names);
+}

@@ -110,6 +110,7 @@ impl Control {
             departure_max: DEADLINE,
             ..Config::new(fairlead_proto::node::Parameters {
                 vxlan_port: 4789,
+                dns: Some(Default::default()),
                 ..Default::default()
             })
         };

@@ -121,6 +121,7 @@ fn set_scheduled(pod: &mut Pod, refusal: Option<&str>, nominated: Option<&str>) 
         status: refusal.map_or("True", |_| "False").to_owned(),
         reason: refusal.map(|_| "Unschedulable".to_owned()),
         message: refusal.map(str::to_owned),
+        observed_generation: refusal.and(pod.metadata.generation),
         ..PodCondition::default()
     };
     pod_state::set_condition(pod, condition, Timestamp::now());

@@ -32,6 +32,7 @@ fn check(service: &Service, pods: &[Pod], present: &[EndpointSlice]) -> Vec<Acti
         service,
         &pods.iter().collect::<Vec<_>>(),
         &|node| (node == "n1").then(|| "east".to_owned()),
+        None,
         &present.iter().collect::<Vec<_>>(),
     )
 }

@@ -1,0 +1,120 @@
+//! Services: their finalizer, their hints, and further ranges of ClusterIPs.
+
+use fairlead_api::{
+    k8s_openapi::api::{
+        core::v1::{Node, Pod, Service},
+        discovery::v1::EndpointSlice,
+        networking::v1::ServiceCIDR,
+    },
+    kinds,
+};
+use fairlead_objects::{Grace, ObjectName};
+use serde_json::{Value, json};
+
+use crate::{Cluster, web};
+
+#[tokio::test]
+async fn load_balancer_has_its_finalizer_as_long_as_its_address() {
+    let cluster = Cluster::start().await;
+    let metadata = json!({"name": "web", "namespace": "default"});
+    cluster
+        .create::<Service>(json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}}))
+        .await;
+    let stored = || cluster.writer.get::<Service>(&web()).unwrap();
+    let held = json!(["service.kubernetes.io/load-balancer-cleanup"]);
+    for (kind, expected) in [
+        ("LoadBalancer", &held),
+        ("ClusterIP", &Value::Null),
+        ("LoadBalancer", &held),
+    ] {
+        cluster
+            .patch::<Service>(&web(), json!({"spec": {"type": kind}}))
+            .await;
+        let has_finalizers = || (json!(stored()?.metadata.finalizers) == *expected).then_some(());
+        cluster.until(kind, has_finalizers).await;
+    }
+    cluster
+        .writer
+        .delete(&kinds::SERVICE, &web(), None, Grace::Pod)
+        .await
+        .unwrap();
+    cluster
+        .until("it is gone", || stored().is_none().then_some(()))
+        .await;
+}
+
+#[tokio::test]
+async fn automatic_hints_follow_the_nodes() {
+    let cluster = Cluster::with_nodes(&["a", "b"]).await;
+    for (index, zone) in ["a", "b"].into_iter().enumerate() {
+        let label = json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}});
+        cluster
+            .patch::<Node>(&ObjectName::cluster(zone), label)
+            .await;
+        let pod = json!({
+            "metadata": {"name": zone, "namespace": "default", "labels": {"app": "web"}},
+            "spec": {"nodeName": zone, "containers": [{"name": "c", "image": "i"}]},
+            "status": {"podIP": format!("10.244.{index}.2"), "conditions": [{"type": "Ready", "status": "True"}]},
+        });
+        cluster.create::<Pod>(pod).await;
+    }
+    let annotations = json!({"service.kubernetes.io/topology-mode": "Auto"});
+    let service = json!({
+        "metadata": {"name": "web", "namespace": "default", "annotations": annotations},
+        "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]},
+    });
+    cluster.create::<Service>(service).await;
+    let has_hints = |expected: Value| {
+        let mut slices = cluster.list::<EndpointSlice>().into_iter();
+        let slice = slices.find(|slice| slice.metadata.generate_name.as_deref() == Some("web-"))?;
+        let zones = slice
+            .endpoints?
+            .into_iter()
+            .map(|one| json!(one.hints)["forZones"][0]["name"].clone());
+        (zones.collect::<Value>() == expected).then_some(())
+    };
+    cluster
+        .until("hints", || has_hints(json!(["a", "b"])))
+        .await;
+    cluster.node("without-zone", "10").await;
+    cluster
+        .until("no hints", || has_hints(json!([null, null])))
+        .await;
+}
+
+#[tokio::test]
+async fn further_range_becomes_ready_and_outlives_its_services() {
+    let cluster = Cluster::start().await;
+    let name = ObjectName::cluster("more");
+    let range = json!({"metadata": {"name": "more"}, "spec": {"cidrs": ["203.0.113.0/24"]}});
+    cluster.create::<ServiceCIDR>(range).await;
+    let says = |expected: &str| {
+        let conditions = cluster
+            .writer
+            .get::<ServiceCIDR>(&name)
+            .unwrap()?
+            .status?
+            .conditions?;
+        conditions[0].message.contains(expected).then_some(())
+    };
+    cluster.until("ready", || says("is ready")).await;
+    let spec = json!({"clusterIP": "203.0.113.10", "clusterIPs": ["203.0.113.10"], "ports": [{"port": 80}]});
+    cluster
+        .create::<Service>(
+            json!({"metadata": {"name": "web", "namespace": "default"}, "spec": spec}),
+        )
+        .await;
+    let writer = &cluster.writer;
+    writer
+        .delete(&kinds::SERVICE_CIDR, &name, None, Grace::Pod)
+        .await
+        .unwrap();
+    cluster
+        .until("needed", || says("Service default/web"))
+        .await;
+    writer
+        .delete(&kinds::SERVICE, &web(), None, Grace::Pod)
+        .await
+        .unwrap();
+    cluster.until("unused", || says("No Service needs")).await;
+}
