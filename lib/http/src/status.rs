@@ -22,6 +22,15 @@ pub async fn status(
     path: &str,
     headers: &[(&str, &str)],
 ) -> io::Result<Option<u16>> {
+    Ok(begin(&mut stream, path, headers).await?.0)
+}
+
+/// [`status`], which also returns the bytes that it has read.
+pub(crate) async fn begin(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    path: &str,
+    headers: &[(&str, &str)],
+) -> io::Result<(Option<u16>, Vec<u8>)> {
     let mut request = format!("GET {path} HTTP/1.1\r\n");
     for (name, value) in headers {
         request.extend([name, ": ", value, "\r\n"]);
@@ -36,7 +45,7 @@ pub async fn status(
             break;
         }
     }
-    Ok(parse(&String::from_utf8_lossy(&start)))
+    Ok((parse(&String::from_utf8_lossy(&start)), start))
 }
 
 /// Whether further bytes cannot change the outcome.

@@ -1,12 +1,16 @@
 //! Reading container logs back: the CRI format in, what the container wrote out.
 
-use std::fs::{self, File};
+pub(crate) mod links;
+mod rotation;
+
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::PodStatus;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
@@ -43,30 +47,33 @@ pub struct LogRequest {
     pub limit_bytes: Option<u64>,
 }
 
-/// The log of the container run that a request means.
-pub(crate) fn find(dir: &Path, container: &str, previous: bool) -> Result<PathBuf, String> {
-    let missing = || {
-        let which = if previous { "previous terminated " } else { "" };
-        format!("{which}container {container:?} has no log yet")
+/// The log of one run, in the directory of its pod's logs.
+pub(crate) fn path(dir: &Path, container: &str, attempt: u32) -> PathBuf {
+    dir.join(container).join(format!("{attempt}.log"))
+}
+
+/// The attempt whose log a request means. As with kubelet, the status decides: `previous` means the run in
+/// `lastState`, and so does a container that waits for its restart.
+pub(crate) fn attempt(status: Option<&PodStatus>, container: &str, previous: bool) -> Option<u32> {
+    let lists = status.into_iter().flat_map(|status| {
+        [
+            &status.container_statuses,
+            &status.init_container_statuses,
+            &status.ephemeral_container_statuses,
+        ]
+    });
+    let Some(status) = lists.flatten().flatten().find(|one| one.name == container) else {
+        return (!previous).then_some(0);
     };
-    let mut attempts: Vec<(u32, PathBuf)> = fs::read_dir(dir.join(container))
-        .map_err(|_| missing())?
-        .filter_map(|entry| {
-            let path = entry.ok()?.path();
-            let attempt = path
-                .file_name()?
-                .to_str()?
-                .strip_suffix(".log")?
-                .parse()
-                .ok()?;
-            Some((attempt, path))
-        })
-        .collect();
-    attempts.sort();
-    if previous {
-        attempts.pop();
+    let latest = u32::try_from(status.restart_count).ok()?;
+    let is_waiting = (status.state.as_ref()).is_some_and(|state| state.waiting.is_some());
+    let last = (status.last_state.as_ref()).and_then(|state| state.terminated.as_ref());
+    match last.filter(|_| previous || is_waiting) {
+        // In a crash loop, the next run does not exist yet.
+        Some(last) if last.container_id == status.container_id => Some(latest),
+        Some(_) => latest.checked_sub(1),
+        None => (!previous).then_some(latest),
     }
-    attempts.pop().map(|(_, path)| path).ok_or_else(missing)
 }
 
 /// Sends the log at `path` as asked. `runs` says whether its container still does.
@@ -89,11 +96,19 @@ async fn copy(
     runs: impl Fn() -> bool,
     sender: &mpsc::Sender<Result<Bytes, String>>,
 ) -> io::Result<()> {
-    let mut reader = BufReader::new(File::open(path)?);
-    if let Some(lines) = request.tail_lines {
-        let start = tail_start(reader.get_mut(), lines)?;
-        reader.seek(SeekFrom::Start(start))?;
-    }
+    let mut file = rotation::open(path)?;
+    let (start, end) = match request.tail_lines {
+        Some(lines) => tail(&mut file, lines)?,
+        None => (0, file.metadata()?.len()),
+    };
+    file.seek(SeekFrom::Start(start))?;
+    // A fast writer must not add lines to a tail, nor keep the request open.
+    let size = if request.follow {
+        u64::MAX
+    } else {
+        end - start
+    };
+    let mut reader = BufReader::new(file.take(size));
     let since = request.since_time.or_else(|| {
         let span = jiff::SignedDuration::from_secs(request.since_seconds?);
         Timestamp::now().checked_sub(span).ok()
@@ -107,8 +122,12 @@ async fn copy(
     };
     let mut line = Vec::new();
     loop {
-        // Asked before reading: what a container wrote before it ended is read after.
+        // Both are asked before reading, so that the reading finds all that was written until then.
         let ran = runs();
+        let mut next = None;
+        if request.follow {
+            next = rotation::successor(path, reader.get_ref().get_ref())?;
+        }
         loop {
             reader.read_until(b'\n', &mut line)?;
             if line.last() != Some(&b'\n') {
@@ -125,6 +144,11 @@ async fn copy(
                 return Ok(());
             }
         }
+        if let Some(next) = next {
+            reader = BufReader::new(next.take(u64::MAX));
+            line.clear();
+            continue;
+        }
         if !output.flush(sender).await || !request.follow || !ran {
             return Ok(());
         }
@@ -132,25 +156,11 @@ async fn copy(
             () = sender.closed() => return Ok(()),
             () = tokio::time::sleep(FOLLOW_INTERVAL) => {}
         }
-        if line.is_empty() && was_rotated(path, reader.get_ref())? {
-            reader = BufReader::new(File::open(path)?);
-        }
     }
 }
 
-/// Whether the path names another file now. What was left in the old one has been read: the shim
-/// writes no more to it once it is renamed.
-fn was_rotated(path: &Path, open: &File) -> io::Result<bool> {
-    use std::os::unix::fs::MetadataExt;
-    match fs::metadata(path) {
-        Ok(present) => Ok(present.ino() != open.metadata()?.ino()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
-/// Where the last `lines` lines of a log begin. Parts of a long line count as one.
-fn tail_start(file: &mut File, lines: u64) -> io::Result<u64> {
+/// Where the last `lines` lines of a log begin and end. Parts of a long line count as one.
+fn tail(file: &mut File, lines: u64) -> io::Result<(u64, u64)> {
     let mut starts = std::collections::VecDeque::new();
     let mut reader = BufReader::new(&mut *file);
     let (mut offset, mut continues) = (0, false);
@@ -158,7 +168,7 @@ fn tail_start(file: &mut File, lines: u64) -> io::Result<u64> {
     loop {
         line.clear();
         let count = reader.read_until(b'\n', &mut line)? as u64;
-        if count == 0 {
+        if line.last() != Some(&b'\n') {
             break;
         }
         if !continues {
@@ -170,7 +180,7 @@ fn tail_start(file: &mut File, lines: u64) -> io::Result<u64> {
         continues = Line::parse(&line).is_some_and(|line| line.partial);
         offset += count;
     }
-    Ok(starts.front().copied().unwrap_or(offset))
+    Ok((starts.front().copied().unwrap_or(offset), offset))
 }
 
 /// A line of the CRI format: `TIMESTAMP STREAM TAG MESSAGE`.
@@ -218,8 +228,11 @@ impl Output {
             return;
         }
         if self.timestamps && !self.continues {
-            self.push(line.time.as_bytes());
-            self.push(b" ");
+            // Some runtimes drop trailing zeros. Kubelet prints all nine digits.
+            let time = line.time.parse::<Timestamp>();
+            let shown =
+                time.map_or_else(|_| format!("{} ", line.time), |time| format!("{time:.9} "));
+            self.push(shown.as_bytes());
         }
         self.push(line.message);
         if !line.partial {
@@ -260,7 +273,7 @@ pub(crate) fn termination_tail(path: &Path) -> Option<String> {
     const LINES: u64 = 80;
     const BYTES_MAX: usize = 2048;
     let mut file = File::open(path).ok()?;
-    let start = tail_start(&mut file, LINES).ok()?;
+    let (start, _) = tail(&mut file, LINES).ok()?;
     file.seek(SeekFrom::Start(start)).ok()?;
     let mut text = Vec::new();
     file.read_to_end(&mut text).ok()?;
@@ -276,64 +289,4 @@ pub(crate) fn termination_tail(path: &Path) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LOG: &str = "\
-2026-01-01T00:00:01.000000000Z stdout F one
-2026-01-01T00:00:02.000000000Z stdout P tw
-2026-01-01T00:00:02.000000000Z stdout F o
-2026-01-01T00:00:03.000000000Z stderr F three
-";
-
-    async fn read(request: LogRequest) -> String {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("0.log");
-        fs::write(&path, LOG).unwrap();
-        let (sender, mut receiver) = mpsc::channel(8);
-        send(path, request, || false, sender).await;
-        let mut text = Vec::new();
-        while let Some(chunk) = receiver.recv().await {
-            text.extend_from_slice(&chunk.unwrap());
-        }
-        String::from_utf8(text).unwrap()
-    }
-
-    #[tokio::test]
-    async fn lines_are_joined_and_stripped() {
-        assert_eq!(read(LogRequest::default()).await, "one\ntwo\nthree\n");
-    }
-
-    #[tokio::test]
-    async fn tail_counts_joined_lines() {
-        let request = LogRequest {
-            tail_lines: Some(2),
-            ..LogRequest::default()
-        };
-        assert_eq!(read(request).await, "two\nthree\n");
-        let none = LogRequest {
-            tail_lines: Some(0),
-            ..LogRequest::default()
-        };
-        assert_eq!(read(none).await, "");
-    }
-
-    #[tokio::test]
-    async fn since_timestamps_and_limit_are_honoured() {
-        let since_time = Some("2026-01-01T00:00:03Z".parse().unwrap());
-        let request = LogRequest {
-            since_time,
-            timestamps: true,
-            ..LogRequest::default()
-        };
-        assert_eq!(
-            read(request).await,
-            "2026-01-01T00:00:03.000000000Z three\n"
-        );
-        let limited = LogRequest {
-            limit_bytes: Some(6),
-            ..LogRequest::default()
-        };
-        assert_eq!(read(limited).await, "one\ntw");
-    }
-}
+mod tests;

@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 pub(crate) use failure::{Failure, failure};
-pub(crate) use plan::{Action, StopReason, plan};
+pub(crate) use plan::{Action, Stop, StopReason, plan};
 pub(crate) use probe::{ProbeCounter, ProbeKind};
 pub(crate) use restore::restore;
 pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
@@ -26,6 +26,16 @@ pub(crate) use status::{StatusContext, status};
 pub(crate) const BACKOFF_S_MAX: u32 = 300;
 /// The first wait.
 pub(crate) const BACKOFF_S_MIN: u32 = 10;
+
+/// The reason of a [`Wait`] for the first pull of an image.
+pub(crate) const PULLING: &str = "ContainerCreating";
+
+/// A `postStart` hook that has not succeeded. Its container does not count as started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PostStart {
+    Running,
+    Failed,
+}
 
 /// Why a container could not be started, and when that is tried again.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,6 +85,8 @@ pub(crate) struct View<'a> {
     pub(crate) waits: &'a BTreeMap<String, Wait>,
     /// By id of the containers that were asked to stop, how many seconds they were given.
     pub(crate) stopping: &'a BTreeMap<String, i64>,
+    /// By container id.
+    pub(crate) post_starts: &'a BTreeMap<String, PostStart>,
     /// By container id; absent for containers without probes.
     pub(crate) probe_results: &'a BTreeMap<String, ProbeResult>,
     /// Why the node cannot keep the pod.
@@ -136,11 +148,21 @@ impl View<'_> {
         runs.any(|run| !run.record.is_of_earlier_sandbox)
     }
 
-    /// Whether the container's latest run runs and has passed its startup probe.
+    /// Whether a run is being created, or has yet to pass its `postStart` hook.
+    pub(crate) fn is_starting(&self, run: &ContainerState) -> bool {
+        run.phase == Phase::Creating || self.post_starts.contains_key(&run.record.id)
+    }
+
+    /// The probes' results of the container's latest run, if that runs and has passed its `postStart` hook.
+    pub(crate) fn running(&self, name: &str) -> Option<ProbeResult> {
+        let run = self.latest(name)?;
+        let runs = matches!(run.phase, Phase::Running { .. }) && !self.is_starting(run);
+        runs.then(|| self.probe_result(run))
+    }
+
+    /// Whether the container is [running](Self::running) and has passed its startup probe.
     pub(crate) fn has_started(&self, name: &str) -> bool {
-        self.latest(name).is_some_and(|state| {
-            matches!(state.phase, Phase::Running { .. }) && self.probe_result(state).started
-        })
+        self.running(name).is_some_and(|result| result.started)
     }
 }
 

@@ -25,7 +25,7 @@ use fairlead_shim::protocol::Phase;
 use fairlead_usage::Recorder;
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use futures::future::BoxFuture;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -136,8 +136,19 @@ impl Roster {
 struct Entry {
     desired: watch::Sender<Desired>,
     state: watch::Receiver<PodState>,
+    /// The status that the worker has reported last.
+    status: watch::Receiver<Option<PodStatus>>,
     runtime: Arc<dyn Runtime>,
     task: JoinHandle<()>,
+}
+
+impl Entry {
+    /// The pod with its latest status, which the control plane may not have yet.
+    fn pod(&self) -> Pod {
+        let mut pod = Pod::clone(&self.desired.borrow().pod);
+        pod.status = self.status.borrow().clone().or(pod.status);
+        pod
+    }
 }
 
 impl Pods {
@@ -339,12 +350,21 @@ impl Pods {
         let pod = Arc::clone(&desired.pod);
         let (desired_sender, desired_receiver) = watch::channel(desired);
         let (state_sender, state) = watch::channel(PodState::default());
+        let (status_sender, status) = watch::channel(None);
         let shared = Arc::clone(&self.shared);
         let (runtime, missing) = shared.runtimes.of(&pod);
         let chosen = (Arc::clone(&runtime), missing);
         let task = tokio::spawn(async move {
             let reports = shared.reports.clone();
-            if Worker::run(shared, chosen, desired_receiver, state_sender).await {
+            if Worker::run(
+                shared,
+                chosen,
+                desired_receiver,
+                state_sender,
+                status_sender,
+            )
+            .await
+            {
                 report_gone(&reports, &pod).await;
             }
         });
@@ -353,10 +373,19 @@ impl Pods {
             Entry {
                 desired: desired_sender,
                 state,
+                status,
                 runtime,
                 task,
             },
         );
+    }
+
+    /// The node's pods with their latest statuses.
+    pub async fn list(&self) -> Vec<Pod> {
+        let roster = self.roster.lock().await;
+        let entries = roster.workers.values();
+        let assigned = entries.filter(|entry| !entry.desired.borrow().removed);
+        assigned.map(Entry::pod).collect()
     }
 
     /// A container's log, in chunks; the channel closes at its end.
@@ -372,7 +401,7 @@ impl Pods {
             .workers
             .get(&request.uid)
             .ok_or_else(|| format!("pod {:?} is not on this node", request.pod))?;
-        let pod = Arc::clone(&entry.desired.borrow().pod);
+        let pod = entry.pod();
         let names: Vec<String> = fairlead_podspec::roles(&pod)
             .map(|(_, container)| container.name.clone())
             .collect();
@@ -398,7 +427,17 @@ impl Pods {
             .shared
             .config
             .pod_log_dir(&request.namespace, &request.pod, &request.uid);
-        let path = logs::find(&dir, &container, request.previous)?;
+        let attempt = logs::attempt(pod.status.as_ref(), &container, request.previous);
+        let attempt = attempt.ok_or_else(|| {
+            format!(
+                "previous terminated container {container:?} in pod {:?} not found",
+                request.pod
+            )
+        })?;
+        if !dir.join(&container).exists() {
+            return Err(format!("container {container:?} has no log yet"));
+        }
+        let path = logs::path(&dir, &container, attempt);
         let state = entry.state.clone();
         drop(roster);
         let log_path = path.clone();

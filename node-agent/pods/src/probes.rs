@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fairlead_runtime::Runtime;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, Probe};
+use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -18,8 +18,12 @@ use tokio::task::JoinHandle;
 
 use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
 
-/// Called with the kind of a probe and why it failed, each time it does.
-pub(crate) type OnFailure = Arc<dyn Fn(ProbeKind, &str) + Send + Sync>;
+/// Sends a warning event with a reason and a message.
+pub(crate) type Warn = Arc<dyn Fn(&'static str, String) + Send + Sync>;
+
+/// The message of an event about a probe or hook that has succeeded with a flaw.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Warning(pub(crate) String);
 
 /// The probes of one pod: a task for each running container that has any.
 pub(crate) struct Probes {
@@ -27,7 +31,7 @@ pub(crate) struct Probes {
     runtime: Arc<dyn Runtime>,
     results: Arc<Results>,
     tasks: BTreeMap<String, JoinHandle<()>>,
-    on_failure: OnFailure,
+    warn: Warn,
     /// Whether nobody asks any more but whether containers are ready.
     only_readiness: watch::Sender<bool>,
 }
@@ -70,7 +74,7 @@ pub(crate) struct Target {
 }
 
 impl Probes {
-    pub(crate) fn new(uid: &str, runtime: Arc<dyn Runtime>, on_failure: OnFailure) -> Self {
+    pub(crate) fn new(uid: &str, runtime: Arc<dyn Runtime>, warn: Warn) -> Self {
         Self {
             uid: uid.to_owned(),
             runtime,
@@ -79,7 +83,7 @@ impl Probes {
                 changed: watch::Sender::new(()),
             }),
             tasks: BTreeMap::new(),
-            on_failure,
+            warn,
             only_readiness: watch::Sender::new(false),
         }
     }
@@ -128,10 +132,10 @@ impl Probes {
             started_at,
         };
         let (runtime, results) = (Arc::clone(&self.runtime), Arc::clone(&self.results));
-        let on_failure = Arc::clone(&self.on_failure);
+        let warn = Arc::clone(&self.warn);
         let only_readiness = self.only_readiness.subscribe();
         let task = tokio::spawn(async move {
-            let run = |kind, probe| run(kind, probe, &target, &*runtime, &results, &on_failure);
+            let run = |kind, probe| run(kind, probe, &target, &*runtime, &results, &warn);
             let terminating = || async {
                 // An error is the end of the pod's worker, and with it of this task.
                 let _ = only_readiness.clone().wait_for(|only| *only).await;
@@ -192,7 +196,7 @@ async fn run(
     target: &Target,
     runtime: &dyn Runtime,
     results: &Results,
-    on_failure: &OnFailure,
+    warn: &Warn,
 ) {
     let seconds = |value: Option<i32>, default: u64| {
         let value = value
@@ -221,8 +225,13 @@ async fn run(
             Ok(response) => response,
             Err(_) => Err(format!("no answer within {}s", timeout.as_secs())),
         };
-        if let Err(message) = &response {
-            on_failure(kind, message);
+        let name = kind.name();
+        match &response {
+            Ok(None) => {}
+            Ok(Some(Warning(text))) => {
+                warn("ProbeWarning", format!("{name} probe warning: {text}"))
+            }
+            Err(why) => warn("Unhealthy", format!("{name} probe failed: {why}")),
         }
         match (kind, counter.observe(response.is_ok())) {
             (_, None) | (ProbeKind::Liveness, Some(true)) => {}
@@ -244,27 +253,55 @@ async fn run(
     }
 }
 
-/// Runs a probe once.
-pub(crate) async fn probe_once(
+/// Runs a lifecycle hook for at most `max`.
+pub(crate) async fn run_hook(
+    hook: &LifecycleHandler,
+    target: &Target,
+    runtime: &dyn Runtime,
+    max: Duration,
+) -> Result<Option<Warning>, String> {
+    if let Some(sleep) = &hook.sleep {
+        let wanted = Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0));
+        tokio::time::sleep(wanted.min(max)).await;
+        return Ok(None);
+    }
+    let run = async {
+        if let Some(http) = &hook.http_get {
+            let address = address(http.host.as_deref(), &http.port, target).await?;
+            return http::hook(http, address).await;
+        }
+        let probe = Probe {
+            exec: hook.exec.clone(),
+            tcp_socket: hook.tcp_socket.clone(),
+            ..Probe::default()
+        };
+        probe_once(&probe, target, runtime, max).await
+    };
+    let done = tokio::time::timeout(max, run).await;
+    done.unwrap_or_else(|_| Err(format!("not done within {}s", max.as_secs())))
+}
+
+async fn probe_once(
     probe: &Probe,
     target: &Target,
     runtime: &dyn Runtime,
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<Option<Warning>, String> {
     if let Some(http) = &probe.http_get {
         let address = address(http.host.as_deref(), &http.port, target).await?;
-        return http::get(http, address).await;
+        return http::probe(http, address).await;
     }
     if let Some(tcp) = &probe.tcp_socket {
         let address = address(tcp.host.as_deref(), &tcp.port, target).await?;
         return match TcpStream::connect(address).await {
-            Ok(_) => Ok(()),
+            Ok(_) => Ok(None),
             Err(error) => Err(format!("dial tcp {address}: {error}")),
         };
     }
     if let Some(grpc) = &probe.grpc {
         let address = address(None, &IntOrString::Int(grpc.port), target).await?;
-        return grpc::check(grpc.service.as_deref().unwrap_or_default(), address).await;
+        grpc::check(grpc.service.as_deref().unwrap_or_default(), address).await?;
+        return Ok(None);
     }
     if let Some(exec) = &probe.exec {
         let argv = exec.command.clone().unwrap_or_default();
@@ -274,7 +311,7 @@ pub(crate) async fn probe_once(
             .await
             .map_err(|error| error.to_string())?;
         return match executed.code {
-            0 => Ok(()),
+            0 => Ok(None),
             code => Err(format!("exit code {code}: {}", executed.output.trim())),
         };
     }

@@ -8,7 +8,9 @@ mod desired;
 mod events;
 mod eviction;
 mod images;
+mod log_links;
 mod network;
+mod post_start;
 mod resize;
 mod runs;
 mod sandbox;
@@ -27,21 +29,23 @@ use fairlead_podspec::roles;
 use fairlead_runtime::{PodState, Runtime};
 use fairlead_shim::protocol::Phase;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::sync::watch;
 
 use self::context::Context;
 use self::creation::{Creation, NO_TARGET};
 pub(crate) use self::desired::{Desired, Termination};
 use self::eviction::Eviction;
+use self::log_links::LogLinks;
 use self::network::Network;
+use self::post_start::PostStarts;
 use self::resize::Resizing;
 use self::runs::Runs;
 use self::sandbox::SandboxSetup;
 pub(crate) use self::shared::Shared;
 use self::start::Starts;
 use self::status::{StatusReporter, has_ended};
-use self::stop::{Stops, post_start};
+use self::stop::Stops;
 use self::volumes::PodVolumes;
 use crate::pod::{Action, View, failure, plan};
 use crate::probes::{Probes, Target};
@@ -56,10 +60,12 @@ pub(crate) struct Worker {
     cx: Context,
     desired: watch::Receiver<Desired>,
     runs: Runs,
+    log_links: LogLinks,
     sandbox: SandboxSetup,
     network: Network,
     volumes: PodVolumes,
     starts: Starts,
+    post_starts: PostStarts,
     stops: Stops,
     probes: Probes,
     resizing: Resizing,
@@ -78,32 +84,35 @@ enum Step {
 }
 
 impl Worker {
-    /// Takes up a pod, running or not, and keeps `published` up to date with its state. Returns true when nothing is
-    /// left of the pod, and false when the agent ends.
+    /// Takes up a pod, running or not, and keeps `published` and `reported` up to date. Returns true when nothing
+    /// is left of the pod, and false when the agent ends.
     pub(crate) async fn run(
         shared: Arc<Shared>,
         (runtime, missing_runtime): (Arc<dyn Runtime>, Option<String>),
         mut desired: watch::Receiver<Desired>,
         published: watch::Sender<PodState>,
+        reported: watch::Sender<Option<PodStatus>>,
     ) -> bool {
         let pod = Arc::clone(&desired.borrow_and_update().pod);
         let cx = Context::new(shared, runtime, &pod);
         let mut worker = Self {
             desired,
             runs: Runs::new(published),
+            log_links: LogLinks::default(),
             sandbox: SandboxSetup::new(missing_runtime),
             network: Network::default(),
             volumes: PodVolumes::new(&cx, &pod),
             starts: Starts::default(),
+            post_starts: PostStarts::default(),
             stops: Stops::default(),
             probes: Probes::new(
                 &cx.uid,
                 Arc::clone(&cx.runtime),
-                cx.events.on_probe_failure(),
+                cx.events.warn_without_waiting(),
             ),
             resizing: Resizing::load(&pod, &cx.data_dir()),
             eviction: Eviction::new(&pod),
-            status: StatusReporter::new(&pod),
+            status: StatusReporter::new(&pod, reported),
             cx,
         };
         let is_gone = worker.serve().await;
@@ -146,6 +155,7 @@ impl Worker {
                 },
                 Ok(()) = self.runs.changed() => {}
                 Ok(()) = probe_results.changed() => {}
+                Some(()) = self.post_starts.next_end() => {}
                 Ok(()) = freed.changed(), if self.resizing.refusal().is_some() => {}
                 Ok(()) = availability.changed(), if !self.starts.waits.is_empty() => self.retry_creation(),
                 Ok(()) = tokens.changed() => self.tokens_changed(),
@@ -203,6 +213,7 @@ impl Worker {
             // It ended before this node knew of it, and must not run again.
             return Ok(Step::Wait(None));
         }
+        self.log_links.set(&self.cx, &state.containers);
         let resize_at = self.resize(&desired, &state).await;
         let (cx, desired) = (&self.cx, self.resizing.as_allocated(&desired));
         let usage_check_at = self.eviction.check_usage(cx, &desired, &state).await;
@@ -218,6 +229,7 @@ impl Worker {
                 containers: &state.containers,
                 waits: &self.starts.waits,
                 stopping: &self.stops.graces_s,
+                post_starts: &self.post_starts.unfinished,
                 probe_results: &self.probes.probe_results(),
                 evicted: self.eviction.failure.as_ref(),
                 sizes: &self.resizing.sizes,
@@ -227,7 +239,10 @@ impl Worker {
                 .compute(cx, &view, &self.network, &self.resizing);
             (plan(&view), status, failure(&view))
         };
-        self.status.report(cx, &desired.pod, status).await;
+        // The control plane forgets the identity of a pod that has ended, so the pod leaves the network first.
+        if !plan.actions.contains(&Action::StopSandbox) {
+            self.status.report(cx, &desired.pod, status).await;
+        }
         self.status.report_failure(cx, &desired.pod, failure).await;
         self.status.report_back_offs(cx, &plan.backing_off).await;
         let mut again = false;
@@ -284,15 +299,10 @@ impl Worker {
                 }
                 Ok(Step::Again)
             }
-            Action::Stop {
-                name,
-                id,
-                grace_s,
-                reason,
-            } => {
-                let target = self.target(desired, &id);
+            Action::Stop(stop) => {
+                let target = self.target(desired, &stop.id);
                 self.stops
-                    .stop(cx, (&name, &id), target, grace_s, &reason)
+                    .stop(cx, stop, target, self.runs.subscribe())
                     .await;
                 Ok(Step::Wait(None))
             }
@@ -308,13 +318,12 @@ impl Worker {
     /// The pod's present state. Hooks and probes follow it.
     async fn observe(&mut self, desired: &Desired) -> PodState {
         let seen = self.runs.observe(&self.cx).await;
-        for target in seen
-            .started
-            .iter()
-            .filter_map(|id| self.target(desired, id))
-        {
-            post_start(&self.cx, target);
+        for id in &seen.started {
+            if let Some(target) = self.target(desired, id) {
+                self.post_starts.begin(&self.cx, target);
+            }
         }
+        self.post_starts.forget_ended(&seen.state.containers);
         if seen.has_changed {
             self.starts.retry(|reason| reason == NO_TARGET);
         }
@@ -323,7 +332,7 @@ impl Worker {
         seen.state
     }
 
-    /// Keeps a probe on each container that runs.
+    /// Keeps a probe on each container that runs and has passed its `postStart` hook.
     fn probe(&mut self, desired: &Desired, state: &PodState) {
         if desired.terminating {
             self.probes.only_readiness();
@@ -334,6 +343,9 @@ impl Worker {
                 continue;
             };
             let id = container.record.id.as_str();
+            if self.post_starts.unfinished.contains_key(id) {
+                continue;
+            }
             let spec = roles(&desired.pod).find(|(_, spec)| spec.name == container.record.name);
             if let (Some((_, spec)), Some(address)) = (spec, self.network.reached_at(&self.cx)) {
                 running.push(id);
@@ -366,7 +378,7 @@ impl Worker {
         self.resizing.resize(cx, desired, state, renew).await
     }
 
-    /// Stops the sandbox of a pod whose work is done. Its containers' exits stay known.
+    /// Stops the sandbox of a pod in which nothing will run again. Its containers' exits stay known.
     async fn stop_sandbox(&mut self, desired: &Desired) -> Result<(), String> {
         let cx = &self.cx;
         self.volumes.tokens.end();
@@ -387,6 +399,7 @@ impl Worker {
         removed.map_err(|error| error_chain(&error))?;
         // First, or the removal of the pod's directory would reach into its volumes.
         self.volumes.release(cx).await?;
+        self.log_links.set(cx, &[]);
         for dir in [cx.data_dir(), cx.log_dir()] {
             remove_tree_if_any(&dir)
                 .map_err(|error| format!("cannot remove {}: {error}", dir.display()))?;
@@ -440,5 +453,7 @@ fn known_probe_result(pod: &Pod, url: &str) -> Option<(bool, bool)> {
     let known = statuses
         .flatten()
         .find(|known| known.container_id.as_deref() == Some(url))?;
+    // A run that was still waiting has not been probed.
+    known.state.as_ref()?.running.as_ref()?;
     Some((known.started.unwrap_or(known.ready), known.ready))
 }

@@ -59,6 +59,12 @@ impl Config {
         chosen.unwrap_or_else(|| self.data_dir.join("device-plugins"))
     }
 
+    /// Where the links to containers' logs are: `/var/log/containers`, if the logs are in `/var/log/pods`.
+    pub fn log_links_dir(&self) -> PathBuf {
+        let chosen = self.settings.log_links_dir.clone();
+        chosen.unwrap_or_else(|| self.log_dir.with_file_name("containers"))
+    }
+
     /// The pod's cgroups.
     pub fn groups_of(&self, uid: &str) -> io::Result<PodCgroups> {
         let mounts = Mounts::discover()?;

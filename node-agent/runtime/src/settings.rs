@@ -28,6 +28,8 @@ pub struct Settings {
     pub topology: Topology,
     /// Where device plugins put their sockets [default: `device-plugins` in the data directory].
     pub device_plugins_dir: Option<PathBuf>,
+    /// Where log shippers find a link to each container's log [default: `containers` beside `log_dir`].
+    pub log_links_dir: Option<PathBuf>,
     /// The directory of the CNI's configuration lists.
     pub cni_conf_dir: PathBuf,
     /// The directory of the CNI's plugins.
@@ -111,6 +113,7 @@ impl Default for Settings {
             swap: None,
             topology: Topology::None,
             device_plugins_dir: None,
+            log_links_dir: None,
             cni_conf_dir: "/etc/cni/net.d".into(),
             cni_bin_dir: "/opt/cni/bin".into(),
             eviction: Eviction::default(),

@@ -154,7 +154,7 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// The rotated files of the log at `path`, oldest first.
-pub(crate) fn rotated(path: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn rotated(path: &Path) -> io::Result<Vec<PathBuf>> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Ok(Vec::new());
     };

@@ -3,10 +3,11 @@
 use fairlead_podspec::{Role, ephemeral};
 use fairlead_shim::protocol::{ContainerState, Exit, Phase};
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Container;
 
 use super::completion::{Outcome, ended, restarts};
 use super::failure::{deadline, failure};
-use super::{View, next_backoff_s};
+use super::{PULLING, PostStart, View, next_backoff_s};
 
 /// A run this long ends a crash loop.
 const HEALTHY_RUN: SignedDuration = SignedDuration::from_mins(10);
@@ -27,18 +28,24 @@ pub(crate) enum Action {
         backoff_s: u32,
     },
     /// Ask a container to end, and make it when the grace is over.
-    Stop {
-        name: String,
-        id: String,
-        grace_s: i64,
-        reason: StopReason,
-    },
+    Stop(Stop),
     /// Forget an old run.
     Remove { id: String },
-    /// Nothing will run any more: let go of the sandbox, keep what is known of the exits.
+    /// Nothing will run any more: stop the sandbox and leave the network, but keep the exits.
     StopSandbox,
     /// Remove everything; the pod is gone.
     TearDown,
+}
+
+/// How to stop one run.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Stop {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) grace_s: i64,
+    pub(crate) reason: StopReason,
+    /// The ids of the runs that end first. The stop signal waits for them, at most until the grace period is over.
+    pub(crate) after: Vec<String>,
 }
 
 /// Why a container is stopped.
@@ -50,6 +57,8 @@ pub(crate) enum StopReason {
     Done,
     /// A probe has failed.
     Probe(super::ProbeKind),
+    /// Its `postStart` hook has failed.
+    PostStart,
     /// Its `resizePolicy` asks for a new run.
     Resize,
     /// The spec names another image.
@@ -81,8 +90,10 @@ pub(crate) fn plan(view: &View<'_>) -> Plan {
             StopReason::Terminating,
             termination_grace_s(view),
         );
-        if plan.actions.is_empty() && !any_running(view) {
-            plan.actions.push(Action::TearDown);
+        match (any_running(view), view.alive) {
+            (true, _) => {}
+            (false, true) => plan.actions.push(Action::StopSandbox),
+            (false, false) => plan.actions.push(Action::TearDown),
         }
         return plan;
     }
@@ -167,69 +178,60 @@ pub(super) fn any_running(view: &View<'_>) -> bool {
         .any(|state| !matches!(state.phase, Phase::Exited(_)))
 }
 
-/// Stops what runs: sidecars only after all they serve, and in the reverse order of their start.
+/// Stops all that runs, within one grace period. Sidecars end after the containers that they serve, and in the reverse
+/// order of their start.
 fn stop_all(view: &View<'_>, plan: &mut Plan, reason: StopReason, grace_s: i64) {
-    let running = |name: &str| {
-        view.latest(name)
-            .filter(|state| !matches!(state.phase, Phase::Exited(_)))
-    };
-    let mut stop = |state: &ContainerState| {
+    let mut stop = |run: &ContainerState, after: &[String]| {
         // A later deletion may leave less time.
-        let asked = view.stopping.get(&state.record.id);
+        let asked = view.stopping.get(&run.record.id);
         if asked.is_none_or(|asked| grace_s < *asked) {
-            plan.actions.push(Action::Stop {
-                name: state.record.name.clone(),
-                id: state.record.id.clone(),
+            plan.actions.push(Action::Stop(Stop {
+                name: run.record.name.clone(),
+                id: run.record.id.clone(),
                 grace_s,
                 reason: reason.clone(),
-            });
+                after: after.to_vec(),
+            }));
         }
     };
-    for container in ephemeral::all(view.pod) {
-        if let Some(state) = running(&container.name) {
-            stop(state);
+    let (mut before, mut sidecars) = (Vec::new(), Vec::new());
+    for run in view.containers {
+        if matches!(run.phase, Phase::Exited(_)) {
+            continue;
+        }
+        let mut roles = view.roles().enumerate();
+        match roles.find(|(_, (_, container))| container.name == run.record.name) {
+            Some((position, (Role::Sidecar, _))) => sidecars.push((position, run)),
+            Some(_) => {
+                stop(run, &[]);
+                before.push(run.record.id.clone());
+            }
+            // An ephemeral container, or one of a pod whose spec is unknown.
+            None => stop(run, &[]),
         }
     }
-    let mut served = false;
-    for (role, container) in view.roles() {
-        if role != Role::Sidecar
-            && let Some(state) = running(&container.name)
-        {
-            served = true;
-            stop(state);
-        }
-    }
-    if served {
-        return;
-    }
-    let sidecars: Vec<_> = view
-        .roles()
-        .filter(|(role, _)| *role == Role::Sidecar)
-        .filter_map(|(_, container)| running(&container.name))
-        .collect();
-    if let Some(last) = sidecars.last() {
-        stop(last);
-    }
-    // A container the pod's present spec does not name can only be stopped.
-    for state in view.containers {
-        let named = fairlead_podspec::container(view.pod, &state.record.name).is_some();
-        if !named && !matches!(state.phase, Phase::Exited(_)) {
-            stop(state);
-        }
+    sidecars.sort_by_key(|(position, _)| *position);
+    for (_, run) in sidecars.into_iter().rev() {
+        stop(run, &before);
+        before.push(run.record.id.clone());
     }
 }
 
-/// Brings the pod forward: init containers one after the other, then all of its own at once.
+/// Brings the pod forward: init containers one after the other, then its own at once. A container with a `postStart`
+/// hook delays those that follow it.
 fn advance(view: &View<'_>, plan: &mut Plan) {
     let initialized = view.has_begun();
+    let mut awaits_hook = false;
     for (role, container) in view.roles() {
         if role == Role::Init && initialized {
             continue;
         }
         let name = &container.name;
+        // The attempt and the back-off of the run that is due.
+        let mut due_run = None;
         let finished = match view.latest(name) {
             None => {
-                start(view, plan, name, 0, 0);
+                due_run = Some((0, 0));
                 false
             }
             Some(state) => match &state.phase {
@@ -245,7 +247,7 @@ fn advance(view: &View<'_>, plan: &mut Plan) {
                 {
                     let (due, backoff_s) = restart_due(view, state, exit);
                     if due <= view.now {
-                        start(view, plan, name, state.record.attempt + 1, backoff_s);
+                        due_run = Some((state.record.attempt + 1, backoff_s));
                     } else {
                         plan.wake_at(due);
                         plan.backing_off
@@ -256,11 +258,29 @@ fn advance(view: &View<'_>, plan: &mut Plan) {
                 Phase::Exited(_) => true,
             },
         };
+        if let Some((attempt, backoff_s)) = due_run.filter(|_| !awaits_hook) {
+            start(view, plan, name, attempt, backoff_s);
+        }
+        awaits_hook |= is_hook_pending(view, container, due_run.is_some());
         let gate = role != Role::Main && !initialized;
         if gate && !finished {
             return;
         }
     }
+}
+
+/// Whether a container's `postStart` hook runs or is about to. A container that has failed to start delays no other.
+fn is_hook_pending(view: &View<'_>, container: &Container, is_due: bool) -> bool {
+    let lifecycle = container.lifecycle.as_ref();
+    if lifecycle.is_none_or(|lifecycle| lifecycle.post_start.is_none()) {
+        return false;
+    }
+    if is_due {
+        let wait = view.waits.get(&container.name);
+        return wait.is_none_or(|wait| wait.reason == PULLING || wait.retry_at <= view.now);
+    }
+    let run = view.latest(&container.name);
+    run.is_some_and(|run| view.is_starting(run))
 }
 
 fn start(view: &View<'_>, plan: &mut Plan, name: &str, attempt: u32, backoff_s: u32) {
@@ -276,11 +296,14 @@ fn start(view: &View<'_>, plan: &mut Plan, name: &str, attempt: u32, backoff_s: 
     }
 }
 
-/// Stops a run that has failed its probe, or that is to be replaced.
+/// Stops a run that has failed its probe or hook, or that is to be replaced.
 fn check_running(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
     let id = &state.record.id;
     let (reason, grace_s) = match view.probe_result(state).failed {
         Some(failure) => (StopReason::Probe(failure.kind), failure.grace_s),
+        None if view.post_starts.get(id) == Some(&PostStart::Failed) => {
+            (StopReason::PostStart, None)
+        }
         None if view.sizes.replaces(state) => (StopReason::Resize, None),
         None if view.has_new_image(state) => (StopReason::NewImage, None),
         None => return,
@@ -288,14 +311,15 @@ fn check_running(view: &View<'_>, plan: &mut Plan, state: &ContainerState) {
     if view.stopping.contains_key(id) {
         return;
     }
-    plan.actions.push(Action::Stop {
+    plan.actions.push(Action::Stop(Stop {
         name: state.record.name.clone(),
         id: id.clone(),
         grace_s: grace_s
             .unwrap_or_else(|| termination_grace_s(view))
             .max(GRACE_S_MIN),
         reason,
-    });
+        after: Vec::new(),
+    }));
 }
 
 /// Of each container the latest run and the one before stay: `kubectl logs --previous`.

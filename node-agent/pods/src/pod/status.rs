@@ -88,7 +88,7 @@ fn phase(view: &View<'_>, outcome: Option<Outcome>) -> &'static str {
                     .filter(|(role, _)| *role == Role::Main)
                     .all(|(_, container)| {
                         view.latest(&container.name)
-                            .is_some_and(|state| !matches!(state.phase, Phase::Creating))
+                            .is_some_and(|run| run.record.attempt > 0 || !view.is_starting(run))
                     });
             if begun { "Running" } else { "Pending" }
         }
@@ -133,7 +133,7 @@ fn container_status(
     };
     let before = exited(view.previous(name));
     let (state, last_state) = match latest.map(|state| (state, &state.phase)) {
-        Some((state, Phase::Running { started_at, .. })) => {
+        Some((state, Phase::Running { started_at, .. })) if !view.is_starting(state) => {
             let probe_result = view.probe_result(state);
             status.started = Some(probe_result.started);
             status.ready = match role {
@@ -172,7 +172,7 @@ fn container_status(
                 (terminated(state, exit), before)
             }
         }
-        Some((_, Phase::Creating)) => (waiting(begins(view), ""), before),
+        Some((_, Phase::Creating | Phase::Running { .. })) => (waiting(begins(view), ""), before),
         None => (not_created(view, name), None),
     };
     status.state = Some(state);
@@ -326,10 +326,9 @@ fn conditions(
             view.roles()
                 .filter(|(role, container)| {
                     *role == Role::Sidecar
-                        && !view.latest(&container.name).is_some_and(|state| {
-                            let probe_result = view.probe_result(state);
-                            matches!(state.phase, Phase::Running { .. }) && probe_result.ready
-                        })
+                        && !view
+                            .running(&container.name)
+                            .is_some_and(|it| it.started && it.ready)
                 })
                 .map(|(_, container)| container.name.as_str()),
         )

@@ -13,6 +13,7 @@ use fairlead_volumes::{KeyedLocks, Storage, SubPaths};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
+use crate::logs::links::{self, Links};
 
 impl Pods {
     /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,
@@ -45,6 +46,8 @@ impl Pods {
         }
         // Last, because a runtime calls the plugin when it removes a pod.
         cni::server::uninstall(&config).map_err(Error::CniRemoval)?;
+        let links_dir = config.log_links_dir();
+        links::set(&links_dir, &config.log_dir, &Links::new()).map_err(unusable(&links_dir))?;
         remove_tree_if_any(&config.log_dir).map_err(unusable(&config.log_dir))?;
         Mounts::discover()
             .and_then(|mounts| mounts.remove_node(&config.cgroup_prefix, &config.cgroup_v2))

@@ -1,15 +1,24 @@
-//! GET as kubelet's prober does it: HTTP/1.1, over TLS whatever the certificate.
+//! The GET of kubelet's probes and hooks: HTTP/1.1, any certificate, and redirects within one host.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
+use fairlead_http::Reply;
 use fairlead_http::tls::AnyServer;
 use k8s_openapi::api::core::v1::HTTPGetAction;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, InvalidMessage};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use url::{Position, Url};
+
+use super::Warning;
+
+/// Go's client gives up after this many requests.
+const REQUESTS_MAX: usize = 10;
+/// The redirects that Go's client follows.
+const FOLLOWED: [u16; 5] = [301, 302, 303, 307, 308];
 
 /// A container's certificate is meant for its clients, so the node accepts any.
 static TLS: LazyLock<TlsConnector> = LazyLock::new(|| {
@@ -23,130 +32,186 @@ static TLS: LazyLock<TlsConnector> = LazyLock::new(|| {
     TlsConnector::from(Arc::new(config))
 });
 
-/// Asks at `address`; a status from 200 to 399 is success.
-pub(super) async fn get(http: &HTTPGetAction, address: SocketAddr) -> Result<(), String> {
-    let scheme = http.scheme.as_deref().unwrap_or("HTTP").to_lowercase();
-    let path = http
-        .path
-        .as_deref()
-        .filter(|path| !path.is_empty())
-        .unwrap_or("/");
-    let slash = if path.starts_with('/') { "" } else { "/" };
-    let host = http.host.as_deref().filter(|host| !host.is_empty());
-    let authority = match host {
-        Some(host) if !host.contains(':') => format!("{host}:{}", address.port()),
-        Some(_) | None => address.to_string(),
-    };
-    let path = format!("{slash}{path}");
-    let url = format!("{scheme}://{authority}{path}");
-    let headers = headers(http, &authority);
-    let fail = |error: io::Error| format!("Get {url:?}: {error}");
-    let stream = TcpStream::connect(address).await.map_err(fail)?;
-    let status = if scheme == "https" {
-        let name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
-        let name = name.unwrap_or_else(|| ServerName::from(address.ip()));
-        let stream = TLS.connect(name, stream).await.map_err(fail)?;
-        fairlead_http::status(stream, &path, &headers).await
-    } else {
-        fairlead_http::status(stream, &path, &headers).await
-    };
-    let status = status
-        .map_err(fail)?
-        .ok_or_else(|| format!("Get {url:?}: malformed HTTP response"))?;
-    if (200..400).contains(&status) {
-        Ok(())
-    } else {
-        Err(format!("HTTP probe failed with statuscode: {status}"))
+/// Why a request has no reply.
+#[derive(Debug, thiserror::Error)]
+#[error("Get {url:?}: {cause}")]
+struct Error {
+    url: String,
+    cause: io::Error,
+}
+
+/// One request. A redirect turns it into the next.
+#[derive(Clone)]
+struct Request<'a> {
+    /// `None` if the address serves as the name.
+    host: Option<&'a str>,
+    address: SocketAddr,
+    is_tls: bool,
+    /// With the query.
+    path: String,
+    /// Those of the probe or hook.
+    headers: Vec<(&'a str, &'a str)>,
+    user_agent: &'static str,
+}
+
+/// Runs a probe. A status from 200 to 399 is success, but a redirect that is not followed earns a warning.
+pub(super) async fn probe(
+    http: &HTTPGetAction,
+    address: SocketAddr,
+) -> Result<Option<Warning>, String> {
+    let request = Request::new(http, address, "kube-probe/fairlead");
+    let reply = request.follow().await.map_err(|error| error.to_string())?;
+    match (reply.status, reply.redirect) {
+        (_, Some(redirect)) => Ok(Some(Warning(format!(
+            "Probe terminated redirects, Response body: {}",
+            redirect.body
+        )))),
+        (200..300, None) => Ok(None),
+        (status, None) => Err(format!("HTTP probe failed with statuscode: {status}")),
     }
 }
 
-/// The probe's own headers, and the defaults that they do not replace.
-fn headers<'a>(http: &'a HTTPGetAction, authority: &'a str) -> Vec<(&'a str, &'a str)> {
-    let own = || http.http_headers.iter().flatten();
-    let mut headers = vec![("connection", "close")];
-    headers.extend(own().map(|header| (&*header.name, &*header.value)));
-    for (name, value) in [
-        ("host", authority),
-        ("user-agent", "kube-probe/fairlead"),
-        ("accept", "*/*"),
-    ] {
-        if !own().any(|header| header.name.eq_ignore_ascii_case(name)) {
-            headers.push((name, value));
+/// Runs a hook. Any status is success. If a server does not speak TLS, the hook is repeated without it, and warns.
+pub(super) async fn hook(
+    http: &HTTPGetAction,
+    address: SocketAddr,
+) -> Result<Option<Warning>, String> {
+    let mut request = Request::new(http, address, "kube-lifecycle/fairlead");
+    let Err(error) = request.clone().follow().await else {
+        return Ok(None);
+    };
+    let cause = error.cause.get_ref().and_then(|cause| cause.downcast_ref());
+    if cause
+        == Some(&rustls::Error::InvalidMessage(
+            InvalidMessage::InvalidContentType,
+        ))
+    {
+        request.is_tls = false;
+        request.remove_header("authorization");
+        let host = request.authority();
+        if request.follow().await.is_ok() {
+            return Ok(Some(Warning(format!(
+                "request to HTTPS lifecycle hook {host} got HTTP response, retry with HTTP succeeded"
+            ))));
         }
     }
-    headers
+    Err(error.to_string())
+}
+
+impl<'a> Request<'a> {
+    fn new(http: &'a HTTPGetAction, address: SocketAddr, user_agent: &'static str) -> Self {
+        let path = http.path.as_deref().unwrap_or_default();
+        let headers = http.http_headers.iter().flatten();
+        Self {
+            host: (http.host.as_deref()).filter(|host| !host.is_empty() && !host.contains(':')),
+            address,
+            is_tls: (http.scheme.as_deref()).is_some_and(|it| it.eq_ignore_ascii_case("https")),
+            path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+            headers: headers.map(|it| (&*it.name, &*it.value)).collect(),
+            user_agent,
+        }
+    }
+
+    /// The first reply that is no redirect within the host.
+    async fn follow(mut self) -> Result<Reply, Error> {
+        for _ in 0..REQUESTS_MAX {
+            let reply = self.send().await.map_err(|cause| self.error(cause))?;
+            let location = reply.redirect.as_ref().and_then(|it| it.location.as_ref());
+            let Some(location) = location.filter(|_| FOLLOWED.contains(&reply.status)) else {
+                return Ok(reply);
+            };
+            if !self.redirect(location).map_err(|cause| self.error(cause))? {
+                return Ok(reply);
+            }
+        }
+        let cause = io::Error::other(format!("stopped after {REQUESTS_MAX} redirects"));
+        Err(self.error(cause))
+    }
+
+    /// Aims the request at `location`. Returns false if that names another host.
+    fn redirect(&mut self, location: &str) -> io::Result<bool> {
+        let unusable = |why: &dyn std::fmt::Display| {
+            io::Error::other(format!("cannot follow the redirect to {location:?}: {why}"))
+        };
+        let from = Url::parse(&self.url()).map_err(|error| unusable(&error))?;
+        let to = from.join(location).map_err(|error| unusable(&error))?;
+        if to.host() != from.host() {
+            return Ok(false);
+        }
+        let ("http" | "https", Some(port)) = (to.scheme(), to.port_or_known_default()) else {
+            return Err(unusable(&"unsupported protocol scheme"));
+        };
+        self.address.set_port(port);
+        self.is_tls = to.scheme() == "https";
+        self.path = to[Position::BeforePath..Position::AfterQuery].to_owned();
+        if Url::parse(location).is_ok() {
+            // An absolute URL names its own host.
+            self.remove_header("host");
+        }
+        Ok(true)
+    }
+
+    async fn send(&self) -> io::Result<Reply> {
+        let authority = self.authority();
+        let headers = self.all_headers(&authority);
+        let stream = TcpStream::connect(self.address).await?;
+        let reply = if self.is_tls {
+            let name = (self.host).and_then(|host| ServerName::try_from(host.to_owned()).ok());
+            let name = name.unwrap_or_else(|| ServerName::from(self.address.ip()));
+            let stream = TLS.connect(name, stream).await?;
+            fairlead_http::probe(stream, &self.path, &headers).await?
+        } else {
+            fairlead_http::probe(stream, &self.path, &headers).await?
+        };
+        reply.ok_or_else(|| io::Error::other("malformed HTTP response"))
+    }
+
+    /// The request's own headers, and the defaults that they do not replace. An empty value removes a default.
+    fn all_headers<'b>(&'b self, authority: &'b str) -> Vec<(&'b str, &'b str)> {
+        let mut headers = vec![("connection", "close")];
+        headers.extend(&self.headers);
+        for (name, default) in [
+            ("host", authority),
+            ("user-agent", self.user_agent),
+            ("accept", "*/*"),
+        ] {
+            let own = headers
+                .iter()
+                .find(|(own, _)| own.eq_ignore_ascii_case(name));
+            let own = own.map(|(_, value)| *value);
+            if own == Some("") {
+                headers.retain(|(own, _)| !own.eq_ignore_ascii_case(name));
+            }
+            // HTTP/1.1 requires a host.
+            if own.is_none() || (own == Some("") && name == "host") {
+                headers.push((name, default));
+            }
+        }
+        headers
+    }
+
+    fn remove_header(&mut self, name: &str) {
+        self.headers
+            .retain(|(own, _)| !own.eq_ignore_ascii_case(name));
+    }
+
+    fn authority(&self) -> String {
+        match self.host {
+            Some(host) => format!("{host}:{}", self.address.port()),
+            None => self.address.to_string(),
+        }
+    }
+
+    fn url(&self) -> String {
+        let scheme = if self.is_tls { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.authority(), self.path)
+    }
+
+    fn error(&self, cause: io::Error) -> Error {
+        let url = self.url();
+        Error { url, cause }
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use rustls::ServerConfig;
-    use rustls::pki_types::PrivateKeyDer;
-    use serde_json::json;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
-    use tokio_rustls::TlsAcceptor;
-
-    use super::*;
-
-    /// Answers one request by TLS, with a certificate that nobody has signed and that has expired.
-    async fn serve(answer: &'static str) -> (SocketAddr, tokio::task::JoinHandle<String>) {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut parameters =
-            rcgen::CertificateParams::new(["elsewhere.example".to_owned()]).unwrap();
-        parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
-        let certificate = parameters.self_signed(&key).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(
-                vec![certificate.der().clone()],
-                PrivateKeyDer::try_from(key.serialize_der()).unwrap(),
-            )
-            .unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let served = tokio::spawn(async move {
-            let (stream, _) = listener.accept().await.unwrap();
-            let acceptor = TlsAcceptor::from(Arc::new(config));
-            let mut stream = acceptor.accept(stream).await.unwrap();
-            let mut request = Vec::new();
-            while !request.ends_with(b"\r\n\r\n") {
-                assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
-            }
-            stream.write_all(answer.as_bytes()).await.unwrap();
-            stream.shutdown().await.unwrap();
-            String::from_utf8(request).unwrap()
-        });
-        (address, served)
-    }
-
-    fn action(scheme: &str) -> HTTPGetAction {
-        serde_json::from_value(json!({
-            "port": 1, "scheme": scheme, "path": "healthz?full",
-            "httpHeaders": [{"name": "Host", "value": "shop.example"}],
-        }))
-        .unwrap()
-    }
-
-    #[tokio::test]
-    async fn https_is_asked_whatever_the_certificate() {
-        let (address, served) = serve("HTTP/1.1 204 No Content\r\n\r\n").await;
-        assert_eq!(get(&action("HTTPS"), address).await, Ok(()));
-        let request = served.await.unwrap();
-        assert!(
-            request.starts_with("GET /healthz?full HTTP/1.1\r\n"),
-            "{request}"
-        );
-        assert!(request.contains("Host: shop.example\r\n"), "{request}");
-        assert!(!request.contains("host: 127"), "{request}");
-    }
-
-    #[tokio::test]
-    async fn https_server_that_is_not_well_fails_the_probe() {
-        let (address, _served) = serve("HTTP/1.1 503 Busy\r\n\r\n").await;
-        let refused = get(&action("HTTPS"), address).await.unwrap_err();
-        assert_eq!(refused, "HTTP probe failed with statuscode: 503");
-    }
-}
+mod tests;

@@ -17,6 +17,7 @@ use super::runs::Runs;
 use super::start::StartFailure;
 use super::volumes::{PodVolumes, sub_paths};
 use super::{Context, Desired};
+use crate::logs;
 
 /// Below the node's data directory: profiles that pods may name.
 const SECCOMP_DIR: &str = "seccomp";
@@ -47,7 +48,6 @@ impl Creation<'_> {
         let id = Digest::of(format!("{}/{}/{attempt}", cx.uid, container.name));
         let data_dir = cx.data_dir();
         let run = format!("{}-{attempt}", container.name);
-        let log_dir = cx.log_dir();
         ContainerRecord {
             id: id.hex().to_owned(),
             name: container.name.clone(),
@@ -57,7 +57,7 @@ impl Creation<'_> {
             image_id: image.repo_digest.as_ref().unwrap_or(&image.id).clone(),
             layers: image.layers.clone(),
             writable_dir: data_dir.join("containers").join(&run),
-            log_path: log_dir.join(&container.name).join(format!("{attempt}.log")),
+            log_path: logs::path(&cx.log_dir(), &container.name, attempt),
             termination_message: data_dir.join("termination").join(&run),
             stop_signal: stop_signal(container, image),
             stdin: container.stdin == Some(true),

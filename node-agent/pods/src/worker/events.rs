@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use crate::probes::OnFailure;
+use crate::probes::{Warn, Warning};
 use crate::report::{Event, Report};
 
 /// Sends the Events of one pod.
@@ -39,12 +39,28 @@ impl Events {
         self.send("Warning", reason, message.into()).await;
     }
 
-    /// Reports failed probes. If the agent's queue is full, the event is dropped: the next failure repeats it.
-    pub(super) fn on_probe_failure(&self) -> OnFailure {
+    /// Reports the outcome of a hook, and returns whether it has succeeded. `kind` is `PostStart` or `PreStop`.
+    pub(super) async fn hook_ended(
+        &self,
+        (kind, failure_reason): (&str, &'static str),
+        outcome: Result<Option<Warning>, String>,
+    ) -> bool {
+        match &outcome {
+            Ok(None) => {}
+            Ok(Some(Warning(text))) => self.warning("LifecycleHTTPFallback", text).await,
+            Err(why) => {
+                self.warning(failure_reason, format!("{kind}Hook failed: {why}"))
+                    .await
+            }
+        }
+        outcome.is_ok()
+    }
+
+    /// For probes. If the agent's queue is full, the event is dropped: the next probe repeats it.
+    pub(super) fn warn_without_waiting(&self) -> Warn {
         let events = self.clone();
-        Arc::new(move |kind, message| {
-            let message = format!("{} probe failed: {message}", kind.name());
-            let event = events.event("Warning", "Unhealthy", message);
+        Arc::new(move |reason, message| {
+            let event = events.event("Warning", reason, message);
             let _ = events.reports.try_send(Report::Event(event));
         })
     }

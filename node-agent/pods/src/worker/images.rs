@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 use super::events::Events;
 use super::start::{StartFailure, Waits};
 use super::{Context, Desired};
-use crate::pod::{BACKOFF_S_MAX, Wait, next_backoff_s};
+use crate::pod::{BACKOFF_S_MAX, PULLING, Wait, next_backoff_s};
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -188,7 +188,7 @@ impl Pulls {
         let now = Timestamp::now();
         // During a retry, the container keeps showing the last failure.
         let wait = waits.entry(container.to_owned()).or_insert(Wait {
-            reason: "ContainerCreating",
+            reason: PULLING,
             message: String::new(),
             failed_at: now,
             retry_at: now,

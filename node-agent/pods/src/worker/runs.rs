@@ -62,6 +62,11 @@ impl Runs {
         self.published.send_replace(state);
     }
 
+    /// Follows the published state.
+    pub(super) fn subscribe(&self) -> watch::Receiver<PodState> {
+        self.published.subscribe()
+    }
+
     /// Whether the sandbox lives, by the published state.
     pub(super) fn is_alive(&self) -> bool {
         self.published.borrow().alive

@@ -7,6 +7,7 @@ use std::io::Read;
 use fairlead_shim::protocol::{ContainerState, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use tokio::sync::watch;
 
 use super::Context;
 use super::network::Network;
@@ -23,7 +24,7 @@ pub(super) struct StatusReporter {
     pub(super) start_time: Timestamp,
     /// Whether the pod has run to its end, and so holds no resources.
     pub(super) has_finished: bool,
-    reported: Option<PodStatus>,
+    reported: watch::Sender<Option<PodStatus>>,
     /// Whether the pod had failed at the last step.
     had_failed: bool,
     /// Why the last removal failed.
@@ -33,7 +34,7 @@ pub(super) struct StatusReporter {
 }
 
 impl StatusReporter {
-    pub(super) fn new(pod: &Pod) -> Self {
+    pub(super) fn new(pod: &Pod, reported: watch::Sender<Option<PodStatus>>) -> Self {
         let known = pod
             .status
             .as_ref()
@@ -41,7 +42,7 @@ impl StatusReporter {
         Self {
             start_time: known.map_or_else(Timestamp::now, |time| time.0),
             has_finished: has_ended(pod),
-            reported: None,
+            reported,
             had_failed: false,
             removal_failure: None,
             backed_off: BTreeSet::new(),
@@ -50,7 +51,7 @@ impl StatusReporter {
 
     /// Whether the API or the last report says that the pod has run to its end.
     pub(super) fn is_over(&self, pod: &Pod) -> bool {
-        has_ended(pod) || self.reported.as_ref().is_some_and(is_terminal)
+        has_ended(pod) || self.reported.borrow().as_ref().is_some_and(is_terminal)
     }
 
     /// The status that follows the last reported one.
@@ -62,7 +63,8 @@ impl StatusReporter {
         resizing: &Resizing,
     ) -> PodStatus {
         let empty = PodStatus::default();
-        let previous = self.reported.as_ref().or(view.pod.status.as_ref());
+        let reported = self.reported.borrow();
+        let previous = reported.as_ref().or(view.pod.status.as_ref());
         let context = StatusContext {
             node_ips: &cx.shared.config.node_ips,
             pod_ips: &network.pod_ips,
@@ -81,10 +83,10 @@ impl StatusReporter {
             cx.shared.ledger.release(&cx.uid);
         }
         // A pod without a spec is a leftover of an earlier agent.
-        if pod.spec.is_none() || self.reported.as_ref() == Some(&status) {
+        if pod.spec.is_none() || self.reported.borrow().as_ref() == Some(&status) {
             return;
         }
-        self.reported = Some(status.clone());
+        self.reported.send_replace(Some(status.clone()));
         let report = Report::Status {
             namespace: cx.namespace.clone(),
             name: cx.name.clone(),

@@ -1,24 +1,24 @@
-//! Stopping containers, and their lifecycle hooks.
+//! Stops containers: first the `preStop` hook, then the wait for a sidecar's turn, then the signal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_runtime::Runtime;
+use fairlead_runtime::{PodState, Runtime};
 use fairlead_shim::protocol::{ContainerState, Phase};
-use k8s_openapi::api::core::v1::{LifecycleHandler, Probe};
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::Context;
-use crate::pod::StopReason;
-use crate::probes::{self, Target};
+use crate::pod::{Stop, StopReason};
+use crate::probes::{Target, run_hook};
 
-/// Least time that is left for TERM after a hook.
-const AFTER_HOOK_MIN: Duration = Duration::from_secs(2);
-/// A postStart hook may not take for ever.
-const POST_START_MAX: Duration = Duration::from_secs(300);
-/// How often a shim is asked to stop a container after a hook, and the pause between.
+/// The least time between the stop signal and SIGKILL, even if the grace period is over.
+const AFTER_WAIT_MIN: Duration = Duration::from_secs(2);
+/// Longer grace periods would overflow the clocks.
+const GRACE_S_MAX: i64 = 1 << 31;
+/// How often a shim is asked to stop a container after a wait, and the pause between.
 const STOP_TRIES: u32 = 30;
 const STOP_RETRY: Duration = Duration::from_secs(1);
 
@@ -27,63 +27,74 @@ const STOP_RETRY: Duration = Duration::from_secs(1);
 pub(super) struct Stops {
     /// The seconds that each was given, by id.
     pub(super) graces_s: BTreeMap<String, i64>,
-    /// The tasks that run preStop hooks, by id.
-    hooks: BTreeMap<String, AbortHandle>,
+    /// The tasks of those that wait for a hook or for their turn, with the end of the grace period, by id.
+    waiting: BTreeMap<String, (AbortHandle, Instant)>,
 }
 
 impl Stops {
-    /// Asks a run to stop. Its preStop hook uses up part of the grace, and needs the `target`. A second call can only
-    /// shorten the grace, and cancels the hook.
+    /// Asks a run to stop. Its hook needs the `target`, and its turn follows from `state`. Both use up the grace
+    /// period. A second call can only shorten that period, and cancels the hook.
     pub(super) async fn stop(
         &mut self,
         cx: &Context,
-        (name, id): (&str, &str),
+        stop: Stop,
         target: Option<Target>,
-        grace_s: i64,
-        reason: &StopReason,
+        mut state: watch::Receiver<PodState>,
     ) {
-        let grace = Duration::from_secs(u64::try_from(grace_s).unwrap_or(0));
-        if self.graces_s.insert(id.to_owned(), grace_s).is_some() {
-            if let Some(hook) = self.hooks.remove(id) {
-                hook.abort();
-            }
-            self.stop_now(cx, id, grace).await;
+        let Stop {
+            name,
+            id,
+            grace_s,
+            reason,
+            after,
+        } = stop;
+        let grace = Duration::from_secs(grace_s.clamp(0, GRACE_S_MAX).unsigned_abs());
+        let mut deadline = Instant::now() + grace;
+        let is_first = self.graces_s.insert(id.clone(), grace_s).is_none();
+        if is_first {
+            cx.events.normal("Killing", message(&name, &reason)).await;
+        }
+        let earlier = self.waiting.remove(&id);
+        if let Some((task, earlier)) = &earlier {
+            task.abort();
+            deadline = deadline.min(*earlier);
+        }
+        let hook = target.filter(|_| is_first).and_then(|target| {
+            let hook = target.container.lifecycle.as_ref()?.pre_stop.clone()?;
+            Some((hook, target))
+        });
+        if hook.is_none() && after.is_empty() && earlier.is_none() {
+            self.stop_now(cx, &id, grace).await;
             return;
         }
-        let message = match reason {
-            StopReason::Terminating | StopReason::Done => format!("Stopping container {name}"),
-            StopReason::Resize => format!("Container {name} resize requires restart"),
-            StopReason::NewImage => {
-                format!("Container {name} definition changed, will be restarted")
-            }
-            StopReason::Probe(kind) => format!(
-                "Container {name} failed {} probe, will be restarted",
-                kind.name().to_lowercase()
-            ),
-        };
-        cx.events.normal("Killing", message).await;
-        let lifecycle = target
-            .as_ref()
-            .and_then(|target| target.container.lifecycle.as_ref());
-        let hook = lifecycle.and_then(|lifecycle| lifecycle.pre_stop.clone());
-        let (Some(hook), Some(target)) = (hook, target) else {
-            self.stop_now(cx, id, grace).await;
-            return;
-        };
-        let runtime = Arc::clone(&cx.runtime);
-        let events = cx.events.clone();
-        // Not in the worker's own task: other containers must not wait for the hook.
-        let stopped = tokio::spawn(async move {
-            let begun = Instant::now();
-            if let Err(error) = run_hook(&hook, &target, &*runtime, grace).await {
+        let (runtime, events) = (Arc::clone(&cx.runtime), cx.events.clone());
+        let (uid, own_id) = (cx.uid.clone(), id.clone());
+        // Not in the worker's own task: other containers must not wait for this one.
+        let task = tokio::spawn(async move {
+            if let Some((hook, target)) = hook {
+                let outcome = run_hook(&hook, &target, &*runtime, grace).await;
                 events
-                    .warning("FailedPreStopHook", format!("PreStopHook failed: {error}"))
+                    .hook_ended(("PreStop", "FailedPreStopHook"), outcome)
                     .await;
             }
-            let left = grace.saturating_sub(begun.elapsed()).max(AFTER_HOOK_MIN);
-            stop_with_retries(&*runtime, &target, left).await;
+            let turn = state.wait_for(|state| {
+                let mut before = state
+                    .containers
+                    .iter()
+                    .filter(|run| after.contains(&run.record.id));
+                before.all(|run| matches!(run.phase, Phase::Exited(_)))
+            });
+            if timeout_at(deadline, turn)
+                .await
+                .is_ok_and(|turn| turn.is_err())
+            {
+                // The agent ends, and the next one begins again.
+                return;
+            }
+            let left = deadline.duration_since(Instant::now()).max(AFTER_WAIT_MIN);
+            stop_with_retries(&*runtime, &uid, &own_id, left).await;
         });
-        self.hooks.insert(id.to_owned(), stopped.abort_handle());
+        self.waiting.insert(id, (task.abort_handle(), deadline));
     }
 
     async fn stop_now(&mut self, cx: &Context, id: &str, grace: Duration) {
@@ -101,63 +112,37 @@ impl Stops {
             .filter(|run| matches!(run.phase, Phase::Exited(_)))
         {
             self.graces_s.remove(&run.record.id);
-            self.hooks.remove(&run.record.id);
+            if let Some((task, _)) = self.waiting.remove(&run.record.id) {
+                task.abort();
+            }
         }
     }
 }
 
-/// Runs a container's postStart hook in a task. If the hook fails, the task stops the container.
-pub(super) fn post_start(cx: &Context, target: Target) {
-    let lifecycle = target.container.lifecycle.as_ref();
-    let Some(hook) = lifecycle.and_then(|lifecycle| lifecycle.post_start.clone()) else {
-        return;
-    };
-    let (runtime, events) = (Arc::clone(&cx.runtime), cx.events.clone());
-    tokio::spawn(async move {
-        let Err(error) = run_hook(&hook, &target, &*runtime, POST_START_MAX).await else {
-            return;
-        };
-        let message = format!("PostStartHook failed: {error}");
-        events.warning("FailedPostStartHook", message).await;
-        stop_with_retries(&*runtime, &target, AFTER_HOOK_MIN).await;
-    });
+fn message(name: &str, reason: &StopReason) -> String {
+    match reason {
+        StopReason::Terminating | StopReason::Done => format!("Stopping container {name}"),
+        StopReason::PostStart => "FailedPostStartHook".to_owned(),
+        StopReason::Resize => format!("Container {name} resize requires restart"),
+        StopReason::NewImage => format!("Container {name} definition changed, will be restarted"),
+        StopReason::Probe(kind) => format!(
+            "Container {name} failed {} probe, will be restarted",
+            kind.name().to_lowercase()
+        ),
+    }
 }
 
 /// Asks until the shim has heard: the worker counts the container as stopping and asks no more.
 /// A shim that stays away is found dead by the worker, which then ends its containers.
-async fn stop_with_retries(runtime: &dyn Runtime, target: &Target, grace: Duration) {
+async fn stop_with_retries(runtime: &dyn Runtime, uid: &str, id: &str, grace: Duration) {
     let grace_ms = grace.as_millis() as u64;
     for _ in 0..STOP_TRIES {
-        let asked = runtime.stop_container(&target.uid, &target.id, grace_ms);
-        match asked.await {
+        match runtime.stop_container(uid, id, grace_ms).await {
             Ok(()) => return,
             Err(error) => {
-                tracing::warn!(container = target.id, %error, "cannot stop a container");
+                tracing::warn!(container = id, %error, "cannot stop a container");
             }
         }
         tokio::time::sleep(STOP_RETRY).await;
     }
-}
-
-async fn run_hook(
-    hook: &LifecycleHandler,
-    target: &Target,
-    runtime: &dyn Runtime,
-    max: Duration,
-) -> Result<(), String> {
-    if let Some(sleep) = &hook.sleep {
-        let wanted = Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0));
-        tokio::time::sleep(wanted.min(max)).await;
-        return Ok(());
-    }
-    // A hook is a probe that runs once.
-    let probe = Probe {
-        exec: hook.exec.clone(),
-        http_get: hook.http_get.clone(),
-        tcp_socket: hook.tcp_socket.clone(),
-        ..Probe::default()
-    };
-    tokio::time::timeout(max, probes::probe_once(&probe, target, runtime, max))
-        .await
-        .unwrap_or_else(|_| Err(format!("not done within {}s", max.as_secs())))
 }

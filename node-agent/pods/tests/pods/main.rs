@@ -6,6 +6,8 @@ mod devices;
 mod hanging;
 mod images;
 mod isolation;
+mod lifecycle;
+mod logs;
 mod monitor;
 mod node;
 mod orphans;

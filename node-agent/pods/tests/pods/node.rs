@@ -241,6 +241,12 @@ impl Node {
             .any(|(known, message)| *known == reason && message.contains(text))
     }
 
+    /// Whether the pod is connected to the network.
+    pub(crate) fn is_connected(&self, pod: &Pod) -> bool {
+        let addresses = self.network.addresses.lock().unwrap();
+        addresses.contains_key(pod.metadata.uid.as_ref().unwrap())
+    }
+
     /// Makes the network hold on to every pod, or let go again.
     pub(crate) fn hold_networks(&self, hold: bool) {
         self.network.refuses.store(hold, Ordering::SeqCst);
@@ -341,6 +347,7 @@ impl Node {
             self.config.run_dir.join("pods"),
             self.config.run_dir.join("sub-paths"),
             self.config.data_dir.join("pods"),
+            self.config.log_links_dir(),
         ] {
             let left: Vec<_> = fs::read_dir(&dir).into_iter().flatten().collect();
             assert!(left.is_empty(), "left in {}: {left:?}", dir.display());

@@ -25,7 +25,7 @@ pub(crate) fn status_line(pid: i32, name: &str) -> String {
 }
 
 /// The pod as it is once somebody has deleted it.
-fn deleted(pod: &Pod, grace_s: i64) -> Pod {
+pub(crate) fn deleted(pod: &Pod, grace_s: i64) -> Pod {
     let mut pod = pod.clone();
     pod.metadata.deletion_timestamp = Some(Time(jiff::Timestamp::now()));
     pod.metadata.deletion_grace_period_seconds = Some(grace_s);

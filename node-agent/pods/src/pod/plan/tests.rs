@@ -1,6 +1,7 @@
 //! Tables of pods and what the plan says of them.
 
 mod changes;
+mod hooks;
 
 use std::collections::BTreeMap;
 
@@ -25,6 +26,7 @@ struct Case {
     waits: BTreeMap<String, Wait>,
     removed: bool,
     stopping: BTreeMap<String, i64>,
+    post_starts: BTreeMap<String, PostStart>,
     probe_results: BTreeMap<String, ProbeResult>,
     sizes: Sizes,
 }
@@ -39,6 +41,7 @@ fn case(spec: serde_json::Value) -> Case {
         waits: BTreeMap::new(),
         removed: false,
         stopping: BTreeMap::new(),
+        post_starts: BTreeMap::new(),
         probe_results: BTreeMap::new(),
         sizes: Sizes::default(),
     }
@@ -134,6 +137,7 @@ impl Case {
             containers: &self.containers,
             waits: &self.waits,
             stopping: &self.stopping,
+            post_starts: &self.post_starts,
             probe_results: &self.probe_results,
             evicted: None,
             sizes: &self.sizes,
@@ -155,12 +159,17 @@ fn start(name: &str, attempt: u32, backoff_s: u32) -> Action {
 }
 
 fn stop(name: &str, grace_s: i64, reason: StopReason) -> Action {
-    Action::Stop {
+    stop_after(name, grace_s, reason, &[])
+}
+
+fn stop_after(name: &str, grace_s: i64, reason: StopReason, after: &[&str]) -> Action {
+    Action::Stop(Stop {
         name: name.to_owned(),
         id: format!("{name}-0"),
         grace_s,
         reason,
-    }
+        after: after.iter().map(|name| format!("{name}-0")).collect(),
+    })
 }
 
 fn one(policy: &str) -> serde_json::Value {
@@ -335,28 +344,33 @@ fn failed_liveness_probe_stops_the_container_once() {
 #[test]
 fn leaving_pod_stops_its_own_containers_then_sidecars_then_all_is_removed() {
     let terminating = || case(with_init()).terminating().exited("i", 0, 0, 0, 0);
-    let both = [
+    let all = [
         stop("a", 30, StopReason::Terminating),
         stop("b", 30, StopReason::Terminating),
+        stop_after("s", 30, StopReason::Terminating, &["a", "b"]),
     ];
     terminating()
         .running("s")
         .running("a")
         .running("b")
-        .expect(&both);
+        .expect(&all);
     terminating()
         .running("s")
         .running("a")
         .stopping("a-0", 30)
+        .stopping("s-0", 30)
         .expect(&[]);
     terminating()
         .running("s")
         .exited("a", 0, 0, 0, 0)
         .expect(&[stop("s", 30, StopReason::Terminating)]);
-    terminating()
-        .exited("s", 0, 0, 0, 0)
-        .exited("a", 0, 0, 0, 0)
-        .expect(&[Action::TearDown]);
+    let ended = || {
+        terminating()
+            .exited("s", 0, 0, 0, 0)
+            .exited("a", 0, 0, 0, 0)
+    };
+    ended().expect(&[Action::StopSandbox]);
+    ended().without_sandbox().expect(&[Action::TearDown]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn ephemeral_container_runs_once_and_ends_with_the_pod() {
         .running("i")
         .expect(&[start("e", 0, 0)]);
     serving().exited("e", 0, 0, 1, 0).expect(&[]);
-    let both = ["e", "a"].map(|name| stop(name, 30, StopReason::Terminating));
+    let both = ["a", "e"].map(|name| stop(name, 30, StopReason::Terminating));
     serving().running("e").terminating().expect(&both);
     let done = debugged(one("Never")).exited("a", 0, 0, 0, 0).running("e");
     done.expect(&[stop("e", 30, StopReason::Done)]);
