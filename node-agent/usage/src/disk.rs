@@ -39,17 +39,23 @@ impl Filesystem {
 }
 
 /// How much of the disk a tree takes. What vanishes while it is being read takes none.
+pub fn tree_bytes(path: &Path) -> u64 {
+    tree_size(path).0
+}
+
+/// The bytes and the inodes of a tree.
 ///
 /// A pod may replace a directory by a link during the walk, so each one is opened beneath `path` and without links.
-pub fn tree_bytes(path: &Path) -> u64 {
+pub(crate) fn tree_size(path: &Path) -> (u64, u64) {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let Ok(root) = open(path, flags | OFlag::O_NOFOLLOW, Mode::empty()).map(File::from) else {
-        return 0;
+        return (0, 0);
     };
     let how = OpenHow::new()
         .flags(flags)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
     let mut blocks = root.metadata().map_or(0, |metadata| metadata.blocks());
+    let mut inodes = 1;
     let mut unread = vec![PathBuf::from(".")];
     while let Some(relative) = unread.pop() {
         let Ok(dir) = openat2(&root, &relative, how) else {
@@ -61,13 +67,14 @@ pub fn tree_bytes(path: &Path) -> u64 {
                 continue;
             };
             blocks += metadata.blocks();
+            inodes += 1;
             if metadata.is_dir() {
                 unread.push(relative.join(entry.file_name()));
             }
         }
     }
     // Blocks have 512 bytes here, whatever the file system's (stat(2)).
-    blocks * 512
+    (blocks * 512, inodes)
 }
 
 #[cfg(test)]
@@ -84,6 +91,7 @@ mod tests {
         }
         std::os::unix::fs::symlink(&outside, tree.join("link")).unwrap();
         assert_eq!(tree_bytes(&tree) >> 20, 1);
+        assert_eq!(tree_size(&tree).1, 5);
         assert_eq!(tree_bytes(&outside.join("file")) >> 20, 1);
         assert_eq!(tree_bytes(&dir.path().join("absent")), 0);
     }

@@ -43,6 +43,10 @@ pub struct Counters {
     pub cache_bytes: u64,
     /// Memory that is swapped out.
     pub swap_bytes: u64,
+    /// All page faults, and the major ones.
+    pub faults: [u64; 2],
+    /// The memory limit, if there is one.
+    pub limit_bytes: Option<u64>,
     /// Reads and writes of block devices.
     pub operations: [u64; 2],
     /// The bytes that those read and wrote.
@@ -73,6 +77,12 @@ impl Group {
         }
     }
 
+    /// Its processes, without those of the groups below it.
+    pub(crate) fn processes(&self) -> u64 {
+        let (Self::Unified(dir) | Self::Legacy { memory: dir, .. }) = self;
+        read(dir, "cgroup.procs").lines().count() as u64
+    }
+
     /// Its threads, with those of the groups below it.
     pub fn tasks(&self) -> u64 {
         let (Self::Unified(dir) | Self::Legacy { pids: dir, .. }) = self;
@@ -99,6 +109,8 @@ fn unified(dir: &Path) -> io::Result<Counters> {
         rss_bytes: field(&memory, "anon"),
         cache_bytes: field(&memory, "file"),
         swap_bytes: number(&read(dir, "memory.swap.current")),
+        faults: ["pgfault", "pgmajfault"].map(|name| field(&memory, name)),
+        limit_bytes: limit(&read(dir, "memory.max")),
         operations: ["rios=", "wios="].map(total),
         transferred_bytes: ["rbytes=", "wbytes="].map(total),
     })
@@ -106,6 +118,7 @@ fn unified(dir: &Path) -> io::Result<Counters> {
 
 fn legacy(cpu: &Path, cpuacct: &Path, memory: &Path, blkio: &Path) -> io::Result<Counters> {
     let usage_bytes = number(&fs::read_to_string(memory.join("memory.usage_in_bytes"))?);
+    let limit_bytes = limit(&read(memory, "memory.limit_in_bytes"));
     let (cpu, memory) = (read(cpu, "cpu.stat"), read(memory, "memory.stat"));
     // A line is `8:0 Read 1`.
     let totals = |name| {
@@ -124,9 +137,16 @@ fn legacy(cpu: &Path, cpuacct: &Path, memory: &Path, blkio: &Path) -> io::Result
         rss_bytes: field(&memory, "total_rss"),
         cache_bytes: field(&memory, "total_cache"),
         swap_bytes: field(&memory, "total_swap"),
+        faults: ["total_pgfault", "total_pgmajfault"].map(|name| field(&memory, name)),
+        limit_bytes,
         operations: totals("blkio.throttle.io_serviced_recursive"),
         transferred_bytes: totals("blkio.throttle.io_service_bytes_recursive"),
     })
+}
+
+/// Without a limit, version 2 shows `max`, and version 1 a number near 2⁶³.
+fn limit(text: &str) -> Option<u64> {
+    text.trim().parse().ok().filter(|bytes| *bytes < 1 << 62)
 }
 
 pub(crate) fn read(dir: &Path, name: &str) -> String {
@@ -159,9 +179,12 @@ mod tests {
             ("memory.current", "100\n"),
             ("memory.usage_in_bytes", "100\n"),
             ("memory.swap.current", "9\n"),
+            ("memory.max", "200\n"),
+            ("memory.limit_in_bytes", "200\n"),
             (
                 "memory.stat",
-                "anon_thp 1\nanon 60\nfile 40\ninactive_file 30\n\
+                "anon_thp 1\nanon 60\nfile 40\ninactive_file 30\npgfault 8\npgmajfault 3\n\
+                 total_pgfault 8\ntotal_pgmajfault 3\n\
                  total_rss 60\ntotal_cache 40\ntotal_swap 9\ntotal_inactive_file 30\n",
             ),
             (
@@ -188,6 +211,8 @@ mod tests {
             rss_bytes: 60,
             cache_bytes: 40,
             swap_bytes: 9,
+            faults: [8, 3],
+            limit_bytes: Some(200),
             operations: [2, 2],
             transferred_bytes: [11, 20],
         };

@@ -116,7 +116,14 @@ pub(crate) fn resource(sample: &Sample) -> String {
     );
     write(&mut page, &of_node, &[(String::new(), machine)]);
     write(&mut page, &of_pods, &Vec::from_iter(pods));
-    write(&mut page, &[CPU, MEMORY], &container_rows(sample, false));
+    let containers = container_rows(sample, false);
+    write(&mut page, &[CPU, MEMORY], &containers);
+    // By this, metrics-server recognises a restart.
+    let mut starts = page.family("container_start_time_seconds", Gauge, "The run's start.");
+    let places = sample.pods.iter().flat_map(|pod| pod.containers());
+    for ((labels, _), (place, _)) in containers.iter().zip(places) {
+        starts.sample(labels, place.started.as_second());
+    }
     page.finish()
 }
 

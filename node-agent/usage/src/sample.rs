@@ -8,7 +8,7 @@ use crate::group::{field, number, read};
 use crate::{ContainerPlace, Counters, PodPlace};
 
 /// `/proc/stat` counts in hundredths of a second on every architecture that nodes run on.
-const TICK_NS: u64 = 10_000_000;
+pub(crate) const TICK_NS: u64 = 10_000_000;
 
 /// A node and its pods.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,9 @@ pub struct MachineSample {
     pub available_bytes: u64,
     /// All swap space.
     pub swap_bytes: u64,
+    pub(crate) free_bytes: u64,
+    pub(crate) anonymous_bytes: u64,
+    pub(crate) free_swap_bytes: u64,
     /// The threads that exist.
     pub tasks: u64,
     /// The most that can exist.
@@ -48,12 +51,12 @@ pub struct PodSample {
     pub(crate) interfaces: Vec<Interface>,
 }
 
-/// A network interface's bytes, packets and dropped packets, in both directions.
+/// A network interface's bytes, packets, dropped packets and errors, in both directions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Interface {
     pub(crate) name: String,
-    pub(crate) received: [u64; 3],
-    pub(crate) sent: [u64; 3],
+    pub(crate) received: [u64; 4],
+    pub(crate) sent: [u64; 4],
 }
 
 impl Sample {
@@ -89,6 +92,9 @@ impl MachineSample {
             memory_bytes: field(&memory, "MemTotal:") * 1024,
             available_bytes: field(&memory, "MemAvailable:") * 1024,
             swap_bytes: field(&memory, "SwapTotal:") * 1024,
+            free_bytes: field(&memory, "MemFree:") * 1024,
+            anonymous_bytes: field(&memory, "AnonPages:") * 1024,
+            free_swap_bytes: field(&memory, "SwapFree:") * 1024,
             tasks: tasks.map_or(0, number),
             tasks_max: number(&tasks_max),
         }
@@ -135,21 +141,22 @@ impl PodSample {
 }
 
 /// Reads the table of proc_net(5), without the loopback and the tunnel devices that were never used.
-fn interfaces(table: &str) -> Vec<Interface> {
+pub(crate) fn interfaces(table: &str) -> Vec<Interface> {
     let parsed = table.lines().filter_map(|line| {
         let (name, columns) = line.split_once(':')?;
         let columns: Vec<u64> = columns.split_whitespace().map(number).collect();
-        let three = |at: usize| {
+        let four = |at: usize| {
             Some([
                 *columns.get(at)?,
                 *columns.get(at + 1)?,
                 *columns.get(at + 3)?,
+                *columns.get(at + 2)?,
             ])
         };
         Some(Interface {
             name: name.trim().to_owned(),
-            received: three(0)?,
-            sent: three(8)?,
+            received: four(0)?,
+            sent: four(8)?,
         })
     });
     let is_used = |one: &Interface| one.name == "eth0" || one.received[0] + one.sent[0] > 0;
@@ -168,8 +175,8 @@ mod tests {
              lo: 9 9 0 0 0 0 0 0 9 9 0 0 0 0 0 0\n  sit0: 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0\n  eth0:10 2 0 1 0 0 0 0 30 4 0 5 0 0 0 0\n";
         let expected = Interface {
             name: "eth0".to_owned(),
-            received: [10, 2, 1],
-            sent: [30, 4, 5],
+            received: [10, 2, 1, 0],
+            sent: [30, 4, 5, 0],
         };
         assert_eq!(interfaces(table), [expected]);
     }
