@@ -66,18 +66,19 @@ pub(crate) fn weights(service: &Service, slices: &[&Arc<EndpointSlice>]) -> Weig
 }
 
 /// A backend with weight 0 drains. If no other backend is left, terminating backends that still serve take new
-/// connections (KEP-1669).
-pub(crate) fn settle_states(backends: &mut [node::Backend]) {
+/// connections (KEP-1669). Returns whether any does.
+pub(crate) fn settle_states(backends: &mut [node::Backend]) -> bool {
     let is_any_ready = backends
         .iter()
         .any(|backend| backend.state() == BackendState::Active && backend.weight > 0);
-    for backend in backends {
+    for backend in &mut *backends {
         if backend.weight == 0 {
             backend.set_state(BackendState::Draining);
         } else if !is_any_ready {
             backend.set_state(BackendState::Active);
         }
     }
+    !is_any_ready && backends.iter().any(|backend| backend.weight > 0)
 }
 
 fn timeouts(asked: balancing::Timeouts) -> Option<node::Timeouts> {
@@ -249,7 +250,8 @@ mod tests {
                     ..Default::default()
                 })
                 .collect();
-            settle_states(&mut backends);
+            let only_terminating = settle_states(&mut backends);
+            assert_eq!(only_terminating, !given.contains(&(Active, 1)), "{given:?}");
             let states: Vec<_> = backends.iter().map(node::Backend::state).collect();
             assert_eq!(states, expected, "{given:?}");
         }

@@ -93,7 +93,7 @@ pub(super) fn compile_ports(
             })
         });
         let mut backends: Vec<_> = backends.collect();
-        balancing::settle_states(&mut backends);
+        let only_terminating = balancing::settle_states(&mut backends);
         // Every node builds its tables from this order.
         backends.sort_by_key(|backend| backend.id);
         Some(node::Service {
@@ -118,6 +118,7 @@ pub(super) fn compile_ports(
                 })
                 .collect(),
             backends,
+            only_terminating,
             node_port: balancing::node_port(service, port),
             ..settings.clone()
         })

@@ -733,6 +733,9 @@ pub struct Service {
     /// How long a backend that drains keeps its connections, 0: until they end.
     #[prost(uint32, tag = "21")]
     pub drain_seconds: u32,
+    /// No backend is ready, so the active ones are terminating. The health-check node port does not count them.
+    #[prost(bool, tag = "22")]
+    pub only_terminating: bool,
 }
 /// Seconds after its last packet, by what the flow is. 0: the default of IPVS' kind, 900, 120, 300.
 #[allow(clippy::all)]

@@ -28,8 +28,8 @@ pub struct ServerCheck {
 pub struct LocalBackends {
     /// The Service's name, "namespace/name".
     pub service: String,
-    /// The number of local backend addresses that are not draining. An address counts once, even if
-    /// it serves several ports.
+    /// The number of local backend addresses that are neither draining nor terminating. An address
+    /// counts once, even if it serves several ports.
     pub count: usize,
 }
 
@@ -67,7 +67,7 @@ pub fn local_backends(desired: &Desired) -> BTreeMap<u16, LocalBackends> {
         let picked = service.backends.values();
         addresses.extend(
             picked
-                .filter(|backend| !backend.draining)
+                .filter(|backend| !backend.draining && !service.only_terminating)
                 .filter(|backend| matches!(desired.place(backend), Place::Here))
                 .map(|backend| backend.address),
         );
@@ -115,6 +115,14 @@ mod tests {
         assert_eq!(found[0].service, "demo/hello:http");
         state.services[0].health_check.as_mut().unwrap().port = 9000;
         assert_eq!(server_checks(&desired(state))[0].port, 9000);
+    }
+
+    #[test]
+    fn terminating_pods_do_not_count_although_they_take_connections() {
+        let mut state = state();
+        state.services[0].health_check_node_port = 30_000;
+        state.services[0].only_terminating = true;
+        assert_eq!(local_backends(&desired(state))[&30_000].count, 0);
     }
 
     #[test]

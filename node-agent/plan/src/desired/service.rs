@@ -50,6 +50,8 @@ pub struct Service {
     pub node_port: Option<u16>,
     /// The port at which a node reports over HTTP whether it has local backends.
     pub health_check_node_port: Option<u16>,
+    /// Whether the backends that take new connections are all terminating.
+    pub only_terminating: bool,
     /// The health check that this node runs against the real servers.
     pub health_check: Option<HealthCheck>,
     /// How long a draining backend keeps its connections. With `None`, it keeps them until they
@@ -251,6 +253,7 @@ impl Service {
                 "health_check_node_port",
                 service.health_check_node_port,
             )?,
+            only_terminating: service.only_terminating,
             health_check: match &service.health_check {
                 Some(check) => Some(check_health_check(&format!("{at}.health_check"), check)?),
                 None => None,

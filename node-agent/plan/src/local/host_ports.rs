@@ -188,6 +188,7 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         source_ranges: Default::default(),
         node_port: None,
         health_check_node_port: None,
+        only_terminating: false,
         health_check: None,
         drain: None,
     }
