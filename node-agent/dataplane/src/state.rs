@@ -53,7 +53,7 @@ pub(crate) struct State {
     /// Whether the next plan must cover everything: at startup, or after a plan failed midway.
     is_unsure: bool,
     /// The origin of [`Self::now`].
-    started: Instant,
+    pub(crate) started: Instant,
     drains: Drains,
     /// The backends' connection counts on this node at the last sweep, for schedulers that use
     /// them.
@@ -168,7 +168,7 @@ impl State {
             };
             actions += self.enter_policies(&desired, &extent)?;
         }
-        let plan = self.plan(&desired, scope, generation, None);
+        let plan = self.plan(self.now(), &desired, scope, generation, None);
         // Until the plan has run, the policy maps may be ahead of the current state.
         self.is_unsure = true;
         let plan = plan?;
@@ -192,17 +192,20 @@ impl State {
         Seconds::try_from(self.started.elapsed().as_secs()).unwrap_or(Seconds::MAX)
     }
 
-    /// Rereads the maps and repairs any difference. Returns the number of actions.
+    /// Rereads the maps and repairs any difference. Returns the number of repairs.
     pub(crate) fn resync(&mut self) -> Result<usize, Error> {
         let Some(desired) = self.desired.clone() else {
             return Ok(0);
         };
+        // Time alone changes the plan. Those changes come first, so that they do not count as repairs.
+        let now = self.now();
+        self.progress(now, None, usize::MAX)?;
         self.settle()?;
         let before = std::mem::replace(&mut self.observed, self.loaded.tables.observe()?);
         self.observed.remember(&before);
         let actions = self.enter_policies(&desired, &Extent::Everything)?;
         let generation = self.observed.generation;
-        Ok(actions + self.enter(&desired, Scope::Everything, generation, None)?)
+        Ok(actions + self.enter_at(now, &desired, Scope::Everything, generation, None)?)
     }
 
     /// Waits until no program reads the previous state, then removes its entries.
@@ -237,21 +240,31 @@ impl State {
         desired: &Desired,
         scope: Scope,
         generation: Generation,
+    ) -> Result<usize, Error> {
+        self.enter_at(self.now(), desired, scope, generation, None)
+    }
+
+    fn enter_at(
+        &mut self,
+        now: Seconds,
+        desired: &Desired,
+        scope: Scope,
+        generation: Generation,
         swept: Option<&Swept>,
     ) -> Result<usize, Error> {
-        let plan = self.plan(desired, scope, generation, swept)?;
+        let plan = self.plan(now, desired, scope, generation, swept)?;
         self.loaded.reserve(TableSizes::needed_by(&plan.enter))?;
         self.carry_out(plan)
     }
 
     fn plan(
         &self,
+        now: Seconds,
         desired: &Desired,
         scope: Scope,
         generation: Generation,
         swept: Option<&Swept>,
     ) -> Result<Plan, Error> {
-        let now = self.now();
         let scope = if self.is_unsure {
             Scope::Everything
         } else {
@@ -309,7 +322,7 @@ impl State {
             return Ok(0);
         }
         let scope = Scope::Services(desired.touching(unused));
-        let actions = self.enter(&desired, scope, self.observed.generation, None)?;
+        let actions = self.enter(&desired, scope, self.observed.generation)?;
         // These tables are stable now and need no further check.
         self.changed.clear();
         Ok(actions)

@@ -21,7 +21,7 @@ use crate::kernel::sys::{self, Window};
 pub struct Flows {
     tags: Arc<Window>,
     spills: Arc<Window>,
-    /// These two are mapped only during a scan, because all mapped pages count as the agent's memory.
+    /// These two are mapped only while they are used, because all mapped pages count as the agent's memory.
     cells: Arc<MapData>,
     heads: Arc<MapData>,
     overflow: Entries<u64, TrackEntry>,
@@ -193,23 +193,75 @@ impl Flows {
 
     /// Removes the entry of `key` if it `is_over`. Returns whether it did.
     pub fn remove_if(&self, key: u64, is_over: impl Fn(&TrackEntry) -> bool) -> io::Result<bool> {
+        let map = |index| {
+            let offset = index as usize * size_of::<FlowCell>();
+            Window::open(self.cells.fd().as_fd(), offset, size_of::<FlowCell>())
+        };
+        self.remove_with(key, &is_over, |index| {
+            self.free(&map(index)?, 0, index, key, &is_over)
+        })
+    }
+
+    /// Removes each entry that still has the given `seen_jiffies`. Returns how many it removed.
+    pub(crate) fn remove_idle(&self, idle: &[(u64, u64)]) -> io::Result<usize> {
+        if idle.is_empty() {
+            return Ok(0);
+        }
+        let cells = whole::<FlowCell>(&self.cells, self.capacity)?;
+        let mut removed = 0;
+        for &(key, seen) in idle {
+            let is_over = |entry: &TrackEntry| entry.seen_jiffies == seen;
+            let free = |index| self.free(&cells, index, index, key, is_over);
+            removed += usize::from(self.remove_with(key, is_over, free)?);
+        }
+        Ok(removed)
+    }
+
+    /// Calls `free` with the index of the cell of `key`, if that is over.
+    fn remove_with(
+        &self,
+        key: u64,
+        is_over: impl Fn(&TrackEntry) -> bool,
+        free: impl FnOnce(u32) -> io::Result<bool>,
+    ) -> io::Result<bool> {
         match self.occupied(key)? {
-            Some((index, entry)) if is_over(&entry) => {
-                self.write(
-                    index,
-                    FlowCell {
-                        entry,
-                        ..FlowCell::default()
-                    },
-                )?;
-                self.clear_head(self.head_of(index))?;
-                let tags = self.tags_of(Home::of(key, self.capacity));
-                tags.fetch_and(!tag_mask(index), Ordering::AcqRel);
-                Ok(true)
-            }
+            Some((index, entry)) if is_over(&entry) => free(index),
             // If two CPUs insert one flow at once, it has an entry in both places.
             Some(_) | None => self.overflow.remove_if(&key, is_over),
         }
+    }
+
+    /// Frees the cell `index`, which is at `position` in `cells`, as the programs do: whoever clears the key owns the
+    /// cell until the tag is cleared. A program may have given the cell to another flow since it was read.
+    fn free(
+        &self,
+        cells: &Window,
+        position: u32,
+        index: u32,
+        key: u64,
+        is_over: impl Fn(&TrackEntry) -> bool,
+    ) -> io::Result<bool> {
+        let offset = position as usize * size_of::<FlowCell>() + offset_of!(FlowCell, key);
+        let held = &cells.u64s()[offset / size_of::<u64>()];
+        if (held.compare_exchange(key, 0, Ordering::AcqRel, Ordering::Acquire)).is_err() {
+            return Ok(false);
+        }
+        // A new connection from the same port has the same key.
+        let freed = self.head(index).and_then(|head| {
+            let FlowCell { mut entry, .. } = cells.read(position as usize);
+            head.add_to(&mut entry);
+            if !is_over(&entry) {
+                return Ok(false);
+            }
+            self.clear_head(self.head_of(index)).map(|()| true)
+        });
+        if matches!(freed, Ok(true)) {
+            let tags = self.tags_of(Home::of(key, self.capacity));
+            tags.fetch_and(!tag_mask(index), Ordering::AcqRel);
+        } else {
+            held.store(key, Ordering::Release);
+        }
+        freed
     }
 
     /// The index and the entry of the cell that holds `key`.
@@ -222,9 +274,13 @@ impl Flows {
         let Some(mut cell) = cell.filter(|cell| cell.key == key && key != 0) else {
             return Ok(None);
         };
-        let head: Option<FlowHead> = sys::look_up(self.heads.fd().as_fd(), &self.head_of(index))?;
-        head.unwrap_or_default().add_to(&mut cell.entry);
+        self.head(index)?.add_to(&mut cell.entry);
         Ok(Some((index, cell.entry)))
+    }
+
+    fn head(&self, cell: u32) -> io::Result<FlowHead> {
+        let head: Option<FlowHead> = sys::look_up(self.heads.fd().as_fd(), &self.head_of(cell))?;
+        Ok(head.unwrap_or_default())
     }
 
     fn write(&self, index: u32, cell: FlowCell) -> io::Result<()> {

@@ -50,13 +50,8 @@ pub(crate) fn sweep(maps: &SweptMaps, rules: &Rules, jiffies: &Jiffies) -> io::R
             swept.count(rules, entry);
         }
     })?;
-    for (key, seen) in expired {
-        // A packet may have arrived since the entry was read.
-        let is_removed = maps
-            .flows
-            .remove_if(key, |entry| entry.seen_jiffies == seen)?;
-        swept.removed += usize::from(is_removed);
-    }
+    // A packet may have arrived since the entry was read.
+    swept.removed += maps.flows.remove_idle(&expired)?;
     translations.sweep(maps, rules, jiffies)?;
     sweep_affinity(&maps.affinity, rules)?;
     masqueraded::sweep(maps, jiffies)?;

@@ -89,7 +89,7 @@ impl State {
             Scope::Services(touched)
         };
         self.settle()?;
-        self.enter(&desired, scope, self.observed.generation, None)?;
+        self.enter(&desired, scope, self.observed.generation)?;
         self.desired = Some(desired);
         Ok(())
     }

@@ -29,7 +29,7 @@ impl State {
             Some(desired) => {
                 self.settle()?;
                 let generation = self.observed.generation;
-                self.enter(&desired, Scope::Everything, generation, None)?;
+                self.enter(&desired, Scope::Everything, generation)?;
                 Ok(())
             }
             // The next apply adds the route. Until then, the routes in the maps stay unchanged.
@@ -94,7 +94,7 @@ impl State {
         };
         let (desired, scope) = desired.without_announcements(vips);
         self.settle()?;
-        self.enter(&desired, scope, self.observed.generation, None)?;
+        self.enter(&desired, scope, self.observed.generation)?;
         self.desired = Some(desired);
         Ok(())
     }

@@ -86,13 +86,14 @@ impl State {
             }
         }
         self.pod_names = names;
-        if is_same {
+        if is_same && self.cut_off.borrow().is_empty() {
             return Ok(());
         }
         self.follow_policies()
     }
 
-    /// Subscribes to the pods that can reach only this node, each with the reason.
+    /// Subscribes to the pods that can reach only this node, each with the reason. Pods that are no longer
+    /// assigned to it are left out: the control plane has forgotten them on purpose.
     pub(crate) fn cut_off(&self) -> watch::Receiver<BTreeMap<(String, String), CutOff>> {
         self.cut_off.subscribe()
     }
@@ -116,8 +117,8 @@ impl State {
         let plan = policies::plan(desired, held, extent, self.revision).map_err(Error::Full)?;
         self.revision = self.revision.wrapping_add(REVISIONS);
         let named = plan.cut_off.iter().filter_map(|(interface, why)| {
-            let name = held.pods.get(interface)?.name.clone()?;
-            Some((name, *why))
+            let name = self.pod_names.get(&held.pods.get(interface)?.uid)?;
+            Some((name.clone(), *why))
         });
         let cut_off: BTreeMap<_, _> = named.collect();
         let is_bookkeeping =
@@ -130,11 +131,6 @@ impl State {
         let actions: Vec<Action> = plan.actions.into_iter().map(Action::Policy).collect();
         self.execute(&actions)?;
         self.cut_off.send_if_modified(|told| {
-            for ((namespace, name), why) in &cut_off {
-                if !told.contains_key(&(namespace.clone(), name.clone())) {
-                    tracing::warn!(pod = format!("{namespace}/{name}"), %why, "pod reaches nobody but this node");
-                }
-            }
             let is_other = *told != cut_off;
             *told = cut_off;
             is_other

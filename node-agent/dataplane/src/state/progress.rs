@@ -19,26 +19,30 @@ use crate::Error;
 const PROGRESS_MAX: usize = 1_000;
 
 impl State {
-    /// Advances moving slots, settling slots and drains, by the elapsed time and the flows that
-    /// `swept` found. Returns the number of actions.
-    pub(crate) fn progress(&mut self, swept: Option<&Swept>) -> Result<usize, Error> {
+    /// Advances drains, and the moving and settling slots of at most `services_max` services, by the time
+    /// `now` and the flows that `swept` found. Returns the number of actions.
+    pub(super) fn progress(
+        &mut self,
+        now: Seconds,
+        swept: Option<&Swept>,
+        services_max: usize,
+    ) -> Result<usize, Error> {
         let Some(desired) = self.desired.clone() else {
             return Ok(0);
         };
-        let now = self.now();
         let over = self.drains.over(&desired, now);
         let mut services: BTreeSet<ServiceId> = over
             .symmetric_difference(&self.local.drained)
             .filter_map(|backend| desired.backends.get(backend).copied())
             .collect();
-        services.extend(self.waiting(&desired, now, swept).take(PROGRESS_MAX));
+        services.extend(self.waiting(&desired, now, swept).take(services_max));
         if services.is_empty() {
             return Ok(0);
         }
         self.settle()?;
         self.local.drained = over;
         let scope = Scope::Services(desired.touching(services));
-        self.enter(&desired, scope, self.observed.generation, swept)
+        self.enter_at(now, &desired, scope, self.observed.generation, swept)
     }
 
     /// The services whose slot states can advance.
@@ -108,7 +112,7 @@ impl State {
         });
         let counts = counts.collect();
         self.loaded.tables.set_flow_counts(swept.flows, &counts)?;
-        let actions = self.progress(Some(&swept));
+        let actions = self.progress(self.now(), Some(&swept), PROGRESS_MAX);
         self.connections = swept.connections;
         actions
     }
@@ -157,6 +161,6 @@ impl State {
         }
         self.settle()?;
         let scope = Scope::Services(desired.touching(services));
-        self.enter(&desired, scope, self.observed.generation, None)
+        self.enter(&desired, scope, self.observed.generation)
     }
 }

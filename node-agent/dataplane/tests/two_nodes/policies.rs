@@ -166,7 +166,7 @@ fn pod_that_nothing_is_known_of_reaches_its_node_alone_until_something_is() {
         dataplane.apply(whole, Generation(2)).await.unwrap();
         let name = ("demo".to_owned(), "new".to_owned());
         let names = HashMap::from([("new".to_owned(), name.clone())]);
-        dataplane.set_pod_names(names).await.unwrap();
+        dataplane.set_pod_names(names.clone()).await.unwrap();
         let addresses = dataplane.attach_pod("new", &netns).await.unwrap();
         let pod = NetNsHandle::open(&netns).unwrap();
         echo(&pod);
@@ -174,6 +174,10 @@ fn pod_that_nothing_is_known_of_reaches_its_node_alone_until_something_is() {
             dataplane.cut_off().borrow().get(&name),
             Some(&CutOff::Unknown)
         );
+        // A pod that was deleted by force is nobody's concern.
+        dataplane.set_pod_names(HashMap::new()).await.unwrap();
+        assert!(dataplane.cut_off().borrow().is_empty());
+        dataplane.set_pod_names(names).await.unwrap();
         for (family, address) in Family::BOTH.into_iter().zip(&addresses) {
             assert!(is_silent(&pod, family.pod(2)), "{family:?}");
             assert!(is_silent(&pod, family.pod(1)), "{family:?}");

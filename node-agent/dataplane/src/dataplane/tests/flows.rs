@@ -376,3 +376,24 @@ fn maps_from_before_there_was_a_plan_of_ports_keep_their_flows() {
         assert!(plan.usual + plan.further > 0, "{plan:?}");
     });
 }
+
+#[test]
+fn window_that_ends_between_two_sweeps_is_no_repair() {
+    let Some(fixture) = Fixture::new() else {
+        return;
+    };
+    fixture.open(async |dataplane| {
+        let mut state = hasty_state();
+        dataplane.apply(whole(&state), Generation(1)).await.unwrap();
+        count_packets(&mut dataplane.state(), 11, 1);
+        state.services[0].backends[0].state = BackendState::Draining.into();
+        dataplane.apply(whole(&state), Generation(2)).await.unwrap();
+        assert!(hello(&dataplane).base_length > 0);
+        let later = |held: &mut State| {
+            held.started -= std::time::Duration::from_secs(30);
+            held.resync()
+        };
+        assert_eq!(dataplane.with_state(later).await.unwrap(), 0);
+        assert_eq!(hello(&dataplane).base_length, 0);
+    });
+}

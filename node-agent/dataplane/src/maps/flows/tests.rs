@@ -62,3 +62,32 @@ fn counts_and_time_of_a_head_at_its_cells_index_are_kept() {
         assert_eq!(flows.all().unwrap(), [(KEY, entry(900_000, 32, 1_900))]);
     }
 }
+
+#[test]
+fn removal_spares_a_flow_that_has_just_taken_the_cell() {
+    const OLD: u64 = 0x8000_0000_0000_0001;
+    let Some(flows) = table() else {
+        return;
+    };
+    let entry = |seen_jiffies| TrackEntry {
+        seen_jiffies,
+        ..TrackEntry::default()
+    };
+    // Another flow with the same home cell, and a new connection with the same key.
+    for new in [OLD + 0x8000, OLD] {
+        flows.insert(OLD, entry(1)).unwrap();
+        let program = std::sync::Once::new();
+        let is_over = |found: &TrackEntry| {
+            program.call_once(|| {
+                assert!(flows.remove_if(OLD, |_| true).unwrap());
+                flows.insert(new, entry(2)).unwrap();
+            });
+            found.seen_jiffies == 1
+        };
+        assert!(!flows.remove_if(OLD, is_over).unwrap());
+        assert_eq!(flows.all().unwrap(), [(new, entry(2))]);
+        assert_eq!(flows.remove_idle(&[(new, 1)]).unwrap(), 0);
+        assert_eq!(flows.remove_idle(&[(new, 2)]).unwrap(), 1);
+        assert_eq!(flows.all().unwrap(), []);
+    }
+}
