@@ -1,13 +1,14 @@
 //! The configuration that the agent passes to the DNS process.
 
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
 };
 
 use serde::{Deserialize, Serialize};
 
-/// What the process is told when it starts.
+/// What the process is told when it starts. An agent that adopts it can change the settings for outside names.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
     /// Where the agent finds it.
@@ -22,6 +23,10 @@ pub struct Config {
     pub upstreams: Vec<SocketAddr>,
     /// A file in the form of resolv.conf(5).
     pub resolv_conf: PathBuf,
+    /// The servers for the names in a domain.
+    pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
+    /// Names outside the cluster that the node answers itself.
+    pub hosts: BTreeMap<String, Vec<IpAddr>>,
 }
 
 /// An address at which one VPC's names are answered for.

@@ -184,12 +184,12 @@ async fn keep(
     let mut supervisor = Supervisor::new(Daemon {
         name: "the DNS of this node",
         program: program.into(),
-        arguments: vec![PROCESS_ARGUMENT.into(), argument.into()],
+        arguments: vec![PROCESS_ARGUMENT.into(), argument.as_str().into()],
         socket: config.socket,
         pause_max: RESTART_PAUSE,
     });
     // Once the `Keeper` is dropped, a process that ends has been stopped on purpose.
-    while let Err(error) = talk(&held, &mut supervisor, &mut asked).await
+    while let Err(error) = talk(&held, &argument, &mut supervisor, &mut asked).await
         && !asked.is_closed()
     {
         supervisor.back_off(&error).await;
@@ -199,10 +199,17 @@ async fn keep(
 /// Sends one process the names and the requests for views, until it is gone. `Ok` once the [`Keeper`] is dropped.
 async fn talk(
     held: &Held,
+    config_json: &str,
     supervisor: &mut Supervisor,
     asked: &mut mpsc::Receiver<Asked>,
 ) -> io::Result<()> {
     let connection = &mut supervisor.connect().await?;
+    // An adopted process was started with an earlier configuration.
+    let command = Command {
+        config: Some(config_json.to_owned().into()),
+        ..Command::default()
+    };
+    let _: Response = connection.request(&command).await?;
     let known = {
         let mut names = held.names();
         names.untold = Changes::default();

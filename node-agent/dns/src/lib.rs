@@ -22,6 +22,7 @@ mod counters;
 mod examples;
 mod keeper;
 mod message;
+mod overrides;
 pub mod process;
 mod protocol;
 mod record;

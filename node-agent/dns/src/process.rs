@@ -67,12 +67,8 @@ struct Process {
 
 async fn serve(config: Config) -> io::Result<()> {
     let counters = Arc::new(Counters::default());
-    let servers = if config.upstreams.is_empty() {
-        Servers::File(config.resolv_conf.clone())
-    } else {
-        Servers::Fixed(config.upstreams.clone())
-    };
-    let upstream = Upstream::new(servers, Arc::clone(&counters));
+    let upstream = Upstream::new(Servers::of(&config), Arc::clone(&counters));
+    upstream.configure(&config);
     let process = Arc::new(Process {
         resolver: Arc::new(Resolver::new(upstream, counters, config.node.clone())),
         whole: Mutex::default(),
@@ -132,6 +128,11 @@ impl Process {
             Ok(command) => command,
             Err(error) => return failed(error.to_string()),
         };
+        match command.config.map(|json| serde_json::from_slice(&json)) {
+            Some(Ok(config)) => self.resolver.upstream.configure(&config),
+            Some(Err(error)) => return failed(error.to_string()),
+            None => {}
+        }
         if let Some(update) = command.update
             && let Err(error) = self.update(update)
         {

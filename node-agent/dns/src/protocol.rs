@@ -17,6 +17,9 @@ pub(crate) struct Command {
     /// What is to be looked at, as JSON.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub(crate) view: Option<Bytes>,
+    /// The agent's [`Config`](crate::Config), as JSON.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub(crate) config: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]

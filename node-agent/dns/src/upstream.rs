@@ -19,10 +19,12 @@ use tokio::{
 };
 
 use crate::{
+    Config,
     answer::Reply,
     cache::{Cache, Key},
     counters::Counters,
     message::{Request, question, read_response},
+    overrides::Overrides,
 };
 
 /// How long one server may take.
@@ -39,7 +41,7 @@ const PORT: u16 = 53;
 const DATAGRAM_MAX: usize = 4_096;
 
 /// Who is asked.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum Servers {
     /// Always these.
     Fixed(Vec<SocketAddr>),
@@ -47,9 +49,19 @@ pub(crate) enum Servers {
     File(PathBuf),
 }
 
+impl Servers {
+    pub(crate) fn of(config: &Config) -> Self {
+        if config.upstreams.is_empty() {
+            Self::File(config.resolv_conf.clone())
+        } else {
+            Self::Fixed(config.upstreams.clone())
+        }
+    }
+}
+
 /// Others, and what they answered before.
 pub(crate) struct Upstream {
-    servers: Servers,
+    settings: Mutex<Arc<(Servers, Overrides)>>,
     /// Never asked: they are ourselves.
     own: Mutex<Vec<IpAddr>>,
     /// The file as it was last, by the time it was changed.
@@ -73,13 +85,27 @@ enum AskError {
 impl Upstream {
     pub(crate) fn new(servers: Servers, counters: Arc<Counters>) -> Self {
         Self {
-            servers,
+            settings: Mutex::new(Arc::new((servers, Overrides::default()))),
             own: Mutex::default(),
             read: Mutex::default(),
             cache: Mutex::default(),
             permits: Semaphore::new(QUESTIONS_MAX),
             counters,
         }
+    }
+
+    /// Takes over the settings for outside names. If they have changed, the cached answers are dropped.
+    pub(crate) fn configure(&self, config: &Config) {
+        let new = Arc::new((Servers::of(config), Overrides::of(config)));
+        if new != self.settings() {
+            *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = new;
+            *self.read.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.cache() = Cache::default();
+        }
+    }
+
+    fn settings(&self) -> Arc<(Servers, Overrides)> {
+        Arc::clone(&self.settings.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Says which addresses are the cluster's own DNS.
@@ -92,12 +118,15 @@ impl Upstream {
         self.cache().len()
     }
 
-    /// Who is asked now, the first first.
+    /// The servers for names outside all stub domains, in order.
     pub(crate) fn servers(&self) -> Vec<SocketAddr> {
-        let servers = match &self.servers {
+        self.without_own(match &self.settings().0 {
             Servers::Fixed(servers) => servers.clone(),
             Servers::File(path) => self.of_file(path),
-        };
+        })
+    }
+
+    fn without_own(&self, servers: Vec<SocketAddr>) -> Vec<SocketAddr> {
         let own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
         let others = servers.into_iter();
         others
@@ -130,6 +159,9 @@ impl Upstream {
 
     /// The answer to a question: what is kept, or what a server says now. SERVFAIL if none does.
     pub(crate) async fn resolve(&self, request: &Request, query: &Query) -> Reply {
+        if let Some(reply) = self.settings().1.answer(query) {
+            return reply;
+        }
         let key = Key::new(query, request.wants_signatures, request.checks_itself());
         if let Some(reply) = self.kept(&key) {
             return reply;
@@ -151,7 +183,10 @@ impl Upstream {
             return Reply::error(ResponseCode::ServFail);
         };
         self.counters.add(Counter::Forwarded);
-        let servers = self.servers();
+        let servers = match self.settings().1.servers_for(query.name()) {
+            Some(stub) => self.without_own(stub.to_vec()),
+            None => self.servers(),
+        };
         let deadline = Instant::now() + ALL_ANSWERS_MAX;
         let mut worst = Reply::error(ResponseCode::ServFail);
         for server in servers.iter().cycle().take(servers.len() * ROUNDS) {

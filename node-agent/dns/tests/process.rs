@@ -22,6 +22,7 @@ use nix::{
 };
 use serde_json::json;
 
+const PROGRAM: &str = env!("CARGO_BIN_EXE_fairlead-dns-process");
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long a query waits if the process may not listen yet.
 const ATTEMPT: Duration = Duration::from_millis(500);
@@ -54,14 +55,13 @@ impl Node {
             node: vec![],
             upstreams: vec![],
             resolv_conf: self.folder.path().join("resolv.conf"),
+            stub_domains: [].into(),
+            hosts: [].into(),
         }
     }
 
     fn keeper(&self) -> Keeper {
-        Keeper::start(
-            env!("CARGO_BIN_EXE_fairlead-dns-process").into(),
-            self.config(),
-        )
+        Keeper::start(PROGRAM.into(), self.config())
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -394,4 +394,24 @@ async fn process_that_starts_alone_answers_from_what_was_kept() {
     let next = node.keeper();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     node.end(next).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopted_process_takes_the_new_agents_hosts() {
+    let node = Node::new();
+    let keeper = node.keeper();
+    keeper.update(whole()).unwrap();
+    node.wait_for(WEB, 1, ResponseCode::NoError).await;
+    node.wait_for("db.example.", 0, ResponseCode::ServFail)
+        .await;
+    let pid = node.pid();
+    drop(keeper);
+    let config = Config {
+        hosts: [("db.example".to_owned(), vec![[192, 0, 2, 7].into()])].into(),
+        ..node.config()
+    };
+    let keeper = Keeper::start(PROGRAM.into(), config);
+    node.wait_for("db.example.", 1, ResponseCode::NoError).await;
+    assert_eq!(node.pid(), pid);
+    node.end(keeper).await;
 }

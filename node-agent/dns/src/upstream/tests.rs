@@ -246,3 +246,44 @@ async fn servers_are_those_the_file_names_now_without_ourselves() {
     fs::remove_file(&file).unwrap();
     assert_eq!(upstream.servers().len(), 1);
 }
+
+#[tokio::test]
+async fn hosts_come_first_then_the_longest_stub_domain() {
+    let (general, corp, lab) = (
+        Script::start(answers).await,
+        Script::start(answers).await,
+        Script::start(answers).await,
+    );
+    let upstream = upstream(&[]);
+    let config = serde_json::json!({
+        "socket": "", "state": "", "listen": [], "node": [], "resolv_conf": "",
+        "upstreams": [general.address],
+        "stub_domains": {"corp.example": [corp.address], "lab.corp.example": [lab.address]},
+        "hosts": {"db.corp.example": ["192.0.2.7"]},
+    });
+    upstream.configure(&serde_json::from_value(config).unwrap());
+    // The last column counts the questions that each server has had so far.
+    for (name, kind, expected, asked) in [
+        ("DB.corp.example.", RecordType::A, "192.0.2.7", [0, 0, 0]),
+        ("db.corp.example.", RecordType::AAAA, "", [0, 0, 0]),
+        (
+            "7.2.0.192.in-addr.arpa.",
+            RecordType::PTR,
+            "db.corp.example.",
+            [0, 0, 0],
+        ),
+        ("corp.example.", RecordType::A, "192.0.2.1", [0, 1, 0]),
+        ("a.LAB.corp.example.", RecordType::A, "192.0.2.1", [0, 1, 1]),
+        ("notcorp.example.", RecordType::A, "192.0.2.1", [1, 1, 1]),
+    ] {
+        let query = Query::query(Name::from_ascii(name).unwrap(), kind);
+        let reply = upstream.resolve(&Request::new(query.clone()), &query).await;
+        let found = String::from_iter(reply.answers.iter().map(|record| record.data.to_string()));
+        assert_eq!(
+            (reply.code, &*found),
+            (ResponseCode::NoError, expected),
+            "{name}"
+        );
+        assert_eq!([&general, &corp, &lab].map(Script::asked), asked, "{name}");
+    }
+}
