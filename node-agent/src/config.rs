@@ -50,6 +50,18 @@ pub(crate) struct Config {
     /// DNS servers to use instead of those in `resolv_conf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dns_upstreams: Vec<SocketAddr>,
+    /// For each domain, the DNS servers to ask for the names in it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) dns_stub_domains: BTreeMap<String, Vec<SocketAddr>>,
+    /// The addresses of names outside the cluster that the node answers itself.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) dns_hosts: BTreeMap<String, Vec<IpAddr>>,
+    /// The port at the node's addresses where authorised clients read kubelet's pages. 0 turns it off.
+    #[serde(
+        default = "default_kubelet_port",
+        skip_serializing_if = "is_default_kubelet_port"
+    )]
+    pub(crate) kubelet_port: u16,
     /// Balancers outside the cluster that send packets for VIPs to this node in IP in IP or GUE.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tunnel_sources: Vec<IpNetwork>,
@@ -82,6 +94,33 @@ pub(crate) fn default_xdp() -> bool {
 
 fn is_default_xdp(xdp: &bool) -> bool {
     *xdp == default_xdp()
+}
+
+pub(crate) fn default_kubelet_port() -> u16 {
+    10_250
+}
+
+fn is_default_kubelet_port(port: &u16) -> bool {
+    *port == default_kubelet_port()
+}
+
+/// Checks a table of the DNS. The error names the key within it.
+fn check_names<T>(table: &BTreeMap<String, Vec<T>>) -> Result<(), String> {
+    for (name, addresses) in table {
+        let before_cluster = name.strip_suffix(cluster_dns::DOMAIN);
+        let why = if before_cluster.is_some_and(|rest| rest.is_empty() || rest.ends_with('.')) {
+            Some("names of the cluster come from Services: create one instead".to_owned())
+        } else if addresses.is_empty() {
+            Some("give at least one address".to_owned())
+        } else {
+            let mut labels = name.split('.');
+            names::dns_1123_subdomain(name).or_else(|| labels.find_map(names::dns_1123_label))
+        };
+        if let Some(why) = why {
+            return Err(format!("{name:?}: {why}"));
+        }
+    }
+    Ok(())
 }
 
 fn resolv_conf() -> PathBuf {
@@ -278,6 +317,8 @@ impl Config {
             listen: listen.collect(),
             node: self.addresses().collect(),
             upstreams: self.dns_upstreams.clone(),
+            stub_domains: self.dns_stub_domains.clone(),
+            hosts: self.dns_hosts.clone(),
             resolv_conf: self.resolv_conf.clone(),
         }
     }
@@ -359,6 +400,14 @@ impl Layout {
                 bail!("{}: labels.{key:?}: {why}", path.display());
             }
         }
+        for (table, checked) in [
+            ("dns_stub_domains", check_names(&config.dns_stub_domains)),
+            ("dns_hosts", check_names(&config.dns_hosts)),
+        ] {
+            if let Err(why) = checked {
+                bail!("{}: {table}.{why}", path.display());
+            }
+        }
         Ok(config)
     }
 
@@ -386,6 +435,7 @@ mod tests {
             ],
             defaults: serde_json::json!({
                 "resolv_conf": resolv_conf(),
+                "kubelet_port": default_kubelet_port(),
                 "xdp": default_xdp(),
                 "flows": Flows::default(),
                 "images": Settings::default(),
@@ -393,6 +443,49 @@ mod tests {
             }),
         };
         file.check();
+    }
+
+    #[test]
+    fn new_settings_have_defaults_and_are_checked() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::new(dir.path());
+        let load = |more: &str| {
+            let required = "node_name = 'n'\naddress = '192.0.2.1'\nuplinks = []\ncontrol_endpoints = []\n\
+                bpffs = '/b'\ncgroup = '/c'\ncgroup_prefix = 'f'\nrun_dir = '/r'\nlog_dir = '/var/log/pods'\n";
+            std::fs::write(layout.config(), format!("{required}{more}")).unwrap();
+            layout.load_config().map_err(|error| format!("{error:#}"))
+        };
+        let config = load("").unwrap();
+        assert_eq!(config.kubelet_port, 10_250);
+        assert_eq!(
+            config.pods(&layout).log_links_dir(),
+            Path::new("/var/log/containers")
+        );
+        // An older agent refuses a file with keys that it does not know.
+        layout.save_config(&config).unwrap();
+        let saved = std::fs::read_to_string(layout.config()).unwrap();
+        assert!(
+            !saved.contains("kubelet_port") && !saved.contains("dns_"),
+            "{saved}"
+        );
+        load("dns_stub_domains = {'10.in-addr.arpa' = ['192.0.2.53:53']}").unwrap();
+        for (more, expected) in [
+            (
+                "dns_hosts = {'a.cluster.local' = ['192.0.2.7']}",
+                "come from Services",
+            ),
+            (
+                "dns_hosts = {'*.example' = ['192.0.2.7']}",
+                "dns_hosts.\"*.example\": ",
+            ),
+            (
+                "dns_stub_domains = {corp = []}",
+                "dns_stub_domains.\"corp\": give at least",
+            ),
+        ] {
+            let error = load(more).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use fairlead_pki::JoinToken;
 
 use crate::{
     Join,
-    config::{Config, Flows, Layout, default_xdp},
+    config::{Config, Flows, Layout, default_kubelet_port, default_xdp},
 };
 
 pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
@@ -42,6 +42,9 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         log_dir: join.log_dir,
         resolv_conf: join.resolv_conf,
         dns_upstreams: Vec::new(),
+        dns_stub_domains: Default::default(),
+        dns_hosts: Default::default(),
+        kubelet_port: default_kubelet_port(),
         tunnel_sources: Vec::new(),
         flows: Flows::default(),
         xdp: default_xdp(),

@@ -5,12 +5,14 @@
 
 mod cleanup;
 mod config;
+mod cut_off;
 mod desired;
 mod health;
 mod health_port;
 mod host_ports;
 mod images;
 mod join;
+mod kubelet_port;
 mod loads;
 mod network;
 mod node;

@@ -231,7 +231,7 @@ pub(crate) fn status(
         "runtimeHandlers": Vec::from_iter(handlers),
         "conditions": conditions,
         "nodeInfo": fairlead_pods::node_info(),
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": config.kubelet_port}},
     })
 }
 

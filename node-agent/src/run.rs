@@ -17,8 +17,9 @@ use tokio::{
 
 use crate::{
     config::Layout,
-    health,
+    cut_off, health,
     health_port::{self, Notifier},
+    kubelet_port,
     network::DataplaneNetwork,
     node::{self, Readiness},
     outbox::Outbox,
@@ -85,6 +86,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let servers = health::follow(Arc::clone(&dataplane), record, move |event| {
         tell_health(event)
     });
+    let cut_off = cut_off::follow(dataplane.cut_off(), Arc::clone(&tell));
     let ports = health_port::follow(
         Arc::clone(&dataplane),
         node.config.addresses().collect(),
@@ -103,12 +105,13 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.watch_images() => {}
         () = node.pods.monitor() => {}
         () = shutdown::guard(&node) => {}
-        () = node.watch_policies() => {}
+        () = cut_off => {}
         () = node.watch_network() => {}
         () = node.watch_source_ports() => {}
         () = forward(&node, reported) => {}
         () = servers => {}
         () = ports => {}
+        () = kubelet_port::serve(&node, layout.clone()) => {}
         () = socket::serve(listener, node.views()) => {}
     }
     tracing::info!("stopped; pods and traffic go on");

@@ -338,31 +338,6 @@ impl Node {
         }
     }
 
-    /// Says which pods reach nobody, for want of what policies say of them.
-    pub(crate) async fn watch_policies(&self) {
-        let mut cut_off = self.dataplane.cut_off();
-        let mut told = BTreeMap::new();
-        // The dataplane lives as long as `self`.
-        while cut_off.changed().await.is_ok() {
-            let now = cut_off.borrow_and_update().clone();
-            for (pod, why) in now.iter().filter(|(pod, _)| !told.contains_key(*pod)) {
-                let (namespace, name) = pod;
-                let event = Event {
-                    kind: "Pod".to_owned(),
-                    namespace: namespace.clone(),
-                    name: name.clone(),
-                    // Its maker is not told; the control plane looks it up.
-                    uid: String::new(),
-                    r#type: "Warning".to_owned(),
-                    reason: "PolicyNotInForce".to_owned(),
-                    message: format!("The pod reaches nobody but its node: {why}"),
-                };
-                self.tell(|outbox| outbox.put_event(event));
-            }
-            told = now;
-        }
-    }
-
     /// Says when pods found no port to leave by.
     pub(crate) async fn watch_source_ports(&self) {
         let mut look = tokio::time::interval(LOOK_PERIOD);

@@ -1,0 +1,196 @@
+//! Serves kubelet's read-only pages over TLS, for Prometheus, metrics-server and log shippers.
+
+mod access;
+mod cache;
+mod route;
+
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+
+use anyhow::Context;
+use fairlead_config::read;
+use fairlead_pki::{Clients, Identity, Leaf};
+use fairlead_proto::node::Event;
+use futures::future::{BoxFuture, join_all};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use serde_json::json;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+
+use self::{
+    access::{Access, Refusal},
+    route::Route,
+};
+use crate::{config::Layout, node, work::Node};
+
+/// The port of the Kubernetes API at each member.
+const API_PORT: u16 = 6443;
+/// Between two attempts to open the port, or to accept a connection.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// How long a connection may wait for its next request. Scrapers come every minute or sooner.
+const IDLE_MAX: Duration = Duration::from_secs(90);
+/// The head of a request, with its token.
+const HEAD_BYTES_MAX: usize = 32 * 1024;
+/// Connections to one address at the same time; more wait.
+const CLIENTS_MAX: usize = 256;
+
+/// What all connections share.
+struct Server {
+    layout: Layout,
+    access: Access,
+    render: Box<dyn Fn(Route) -> BoxFuture<'static, String> + Send + Sync>,
+}
+
+/// Serves at each of the node's addresses, unless the port is turned off. Never returns.
+pub(crate) async fn serve(node: &Arc<Node>, layout: Layout) {
+    let config = &node.config;
+    let members = config.control_endpoints.iter();
+    let members = members.map(|member| SocketAddr::new(member.ip(), API_PORT));
+    let pods = Arc::clone(&node.pods);
+    let server = Arc::new(Server {
+        access: Access::new(config.node_name.as_str(), members.collect(), layout.clone()),
+        layout,
+        render: Box::new(move |route| {
+            let pods = Arc::clone(&pods);
+            Box::pin(async move {
+                match route {
+                    Route::Health => "ok".to_owned(),
+                    Route::Page(request) => pods.page(&request).await,
+                    Route::Pods => {
+                        let items = pods.list().await;
+                        json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}).to_string()
+                    }
+                }
+            })
+        }),
+    });
+    let addresses = config.addresses().filter(|_| config.kubelet_port != 0);
+    join_all(addresses.map(async |address| {
+        let listener = bind(node, SocketAddr::new(address, config.kubelet_port)).await;
+        Arc::clone(&server).accept(listener).await;
+    }))
+    .await;
+    std::future::pending().await
+}
+
+/// Opens the port, and tries again until it is free.
+async fn bind(node: &Node, at: SocketAddr) -> TcpListener {
+    let mut is_told = false;
+    loop {
+        match TcpListener::bind(at).await {
+            Ok(listener) => return listener,
+            Err(error) if !is_told => {
+                is_told = true;
+                let message = format!(
+                    "cannot listen at {at}: {error}; free the port, or set kubelet_port in agent.toml"
+                );
+                tracing::warn!("{message}");
+                let event = Event {
+                    r#type: "Warning".to_owned(),
+                    reason: "KubeletPortUnavailable".to_owned(),
+                    message,
+                    ..node::event(&node.config)
+                };
+                node.tell(|outbox| outbox.put_event(event));
+            }
+            Err(_) => {}
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The node's certificate and its authority, as the files have them now: certificates are renewed.
+fn credentials(layout: &Layout) -> Result<(Leaf, String), fairlead_config::Error> {
+    let leaf = Leaf {
+        certificate_pem: read(&layout.certificate())?,
+        key_pem: read(&layout.key())?,
+    };
+    Ok((leaf, read(&layout.authority())?))
+}
+
+impl Server {
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
+        while let Ok(permit) = Arc::clone(&clients).acquire_owned().await {
+            match listener.accept().await {
+                Ok((stream, client)) => {
+                    let server = Arc::clone(&self);
+                    tokio::spawn(async move {
+                        if let Err(error) = server.converse(stream).await {
+                            tracing::debug!(%client, "a connection to kubelet's port failed: {error:#}");
+                        }
+                        drop(permit);
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept at kubelet's port");
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn converse(self: Arc<Self>, stream: TcpStream) -> anyhow::Result<()> {
+        let (leaf, authority) = credentials(&self.layout)?;
+        let clients = Arc::new(Clients::of_authority(&authority)?);
+        let mut tls = fairlead_pki::server_config(&leaf, Arc::clone(&clients))?;
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let handshake = TlsAcceptor::from(Arc::new(tls)).accept(stream);
+        let stream = timeout(HANDSHAKE_MAX, handshake)
+            .await
+            .context("no handshake")??;
+        let chain = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .unwrap_or_default()
+            .to_vec();
+        let service = service_fn(move |request: Request<Incoming>| {
+            // For each request, because a connection may outlive its certificate.
+            let (server, peer) = (Arc::clone(&self), clients.identity(&chain));
+            let head = request.into_parts().0;
+            async move { Ok::<_, Infallible>(server.answer(peer, &head).await) }
+        });
+        let connection = hyper::server::conn::http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(IDLE_MAX)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        Ok(connection.await?)
+    }
+
+    async fn answer(&self, peer: Option<Identity>, head: &Parts) -> Response<String> {
+        let plain = |code, text: String| respond(code, route::PLAIN, text);
+        if let Err(Refusal(code, text)) = self.access.check(peer, head).await {
+            return plain(code, text);
+        }
+        match Route::of(&head.uri) {
+            Err(text) => plain(StatusCode::NOT_FOUND, text),
+            Ok(route) if matches!(head.method, Method::GET | Method::HEAD) => {
+                let media = route.media_type();
+                respond(StatusCode::OK, media, (self.render)(route).await)
+            }
+            Ok(_) => plain(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "these pages are read-only".to_owned(),
+            ),
+        }
+    }
+}
+
+fn respond(code: StatusCode, media: &'static str, body: String) -> Response<String> {
+    let mut response = Response::new(body);
+    *response.status_mut() = code;
+    let media = HeaderValue::from_static(media);
+    response.headers_mut().insert(header::CONTENT_TYPE, media);
+    response
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,68 @@
+//! The paths of kubelet's port, and the permissions that they need.
+
+use fairlead_views::usage::{Page, PageRequest};
+use http::Uri;
+
+pub(super) const PLAIN: &str = "text/plain; charset=utf-8";
+const JSON: &str = "application/json";
+
+/// What a request asks for.
+#[derive(Debug)]
+pub(super) enum Route {
+    Health,
+    Pods,
+    Page(PageRequest),
+}
+
+impl Route {
+    /// # Errors
+    /// A message that lists the known paths.
+    pub(super) fn of(uri: &Uri) -> Result<Self, String> {
+        let path = uri.path().trim_matches('/');
+        match path {
+            "healthz" => return Ok(Self::Health),
+            "pods" => return Ok(Self::Pods),
+            _ => {}
+        }
+        let Some((page, _)) = Page::PATHS.into_iter().find(|(_, known)| *known == path) else {
+            let pages = Page::PATHS.map(|(_, path)| path).join(", /");
+            return Err(format!(
+                "/{path} is not served: this port has /healthz, /pods, /{pages}"
+            ));
+        };
+        let [namespace, pod] = ["namespace", "pod"].map(|wanted| {
+            let mut pairs = form_urlencoded::parse(uri.query()?.as_bytes());
+            pairs.find_map(|(key, value)| (key == wanted).then(|| value.into_owned()))
+        });
+        Ok(Self::Page(PageRequest {
+            page,
+            namespace,
+            pod,
+        }))
+    }
+
+    pub(super) fn media_type(&self) -> &'static str {
+        match self {
+            Self::Health => PLAIN,
+            Self::Pods => JSON,
+            Self::Page(request) => match request.page {
+                Page::Summary | Page::History => JSON,
+                Page::Agent | Page::Resource | Page::Containers => fairlead_metrics::CONTENT_TYPE,
+            },
+        }
+    }
+}
+
+/// The subresources of `nodes` that give access to a path; any one is enough.
+///
+/// Source: `GetRequestAttributes` in `k8s.io/kubernetes/pkg/kubelet/server`.
+pub(super) fn subresources(path: &str) -> &'static [&'static str] {
+    match path.trim_start_matches('/').split('/').next() {
+        Some("stats") => &["stats"],
+        Some("metrics") => &["metrics"],
+        Some("logs") => &["log"],
+        Some("pods") => &["pods", "proxy"],
+        Some("healthz") => &["healthz", "proxy"],
+        _ => &["proxy"],
+    }
+}
