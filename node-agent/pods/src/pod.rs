@@ -30,6 +30,9 @@ pub(crate) const BACKOFF_S_MIN: u32 = 10;
 /// The reason of a [`Wait`] for the first pull of an image.
 pub(crate) const PULLING: &str = "ContainerCreating";
 
+/// An attempt of each container, by its name.
+pub(crate) type Attempts = BTreeMap<String, u32>;
+
 /// A `postStart` hook that has not succeeded. Its container does not count as started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PostStart {
@@ -85,6 +88,8 @@ pub(crate) struct View<'a> {
     pub(crate) waits: &'a BTreeMap<String, Wait>,
     /// By id of the containers that were asked to stop, how many seconds they were given.
     pub(crate) stopping: &'a BTreeMap<String, i64>,
+    /// The runs up to these attempts must give way, because a rule has restarted all containers.
+    pub(crate) superseded: &'a Attempts,
     /// By container id.
     pub(crate) post_starts: &'a BTreeMap<String, PostStart>,
     /// By container id; absent for containers without probes.
@@ -141,11 +146,30 @@ impl View<'_> {
         self.alive && image.is_some_and(|image| *image != run.record.image)
     }
 
-    /// Whether one of the pod's own containers has run in this sandbox. Its init containers are done for good then.
+    /// Whether a `RestartAllContainers` has come after the run's creation.
+    pub(crate) fn is_superseded(&self, run: &ContainerState) -> bool {
+        let last = self.superseded.get(&run.record.name);
+        last.is_some_and(|last| run.record.attempt <= *last)
+    }
+
+    /// Whether a run belongs to the pod's present start: to this sandbox, and after the last `RestartAllContainers`.
+    pub(crate) fn is_current(&self, run: &ContainerState) -> bool {
+        !run.record.is_of_earlier_sandbox && !self.is_superseded(run)
+    }
+
+    /// The runs that a `RestartAllContainers` has yet to end. It leaves ephemeral containers alone.
+    pub(crate) fn ending_for_restart(&self) -> impl Iterator<Item = &ContainerState> {
+        let runs = self
+            .roles()
+            .filter_map(|(_, container)| self.latest(&container.name));
+        runs.filter(|run| self.is_superseded(run) && !matches!(run.phase, Phase::Exited(_)))
+    }
+
+    /// Whether one of the pod's own containers has a [current](Self::is_current) run. Its init containers are done then.
     pub(crate) fn has_begun(&self) -> bool {
         let main = self.roles().filter(|(role, _)| *role == Role::Main);
         let mut runs = main.filter_map(|(_, container)| self.latest(&container.name));
-        runs.any(|run| !run.record.is_of_earlier_sandbox)
+        runs.any(|run| self.is_current(run))
     }
 
     /// Whether a run is being created, or has yet to pass its `postStart` hook.

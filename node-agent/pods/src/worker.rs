@@ -5,6 +5,7 @@
 mod context;
 mod creation;
 mod desired;
+mod env_files;
 mod events;
 mod eviction;
 mod images;
@@ -18,6 +19,7 @@ mod shared;
 mod start;
 mod status;
 mod stop;
+mod superseded;
 mod volumes;
 
 use std::sync::Arc;
@@ -46,6 +48,7 @@ pub(crate) use self::shared::Shared;
 use self::start::Starts;
 use self::status::{StatusReporter, has_ended};
 use self::stop::Stops;
+use self::superseded::Superseded;
 use self::volumes::PodVolumes;
 use crate::pod::{Action, View, failure, plan};
 use crate::probes::{Probes, Target};
@@ -67,6 +70,7 @@ pub(crate) struct Worker {
     starts: Starts,
     post_starts: PostStarts,
     stops: Stops,
+    superseded: Superseded,
     probes: Probes,
     resizing: Resizing,
     eviction: Eviction,
@@ -105,6 +109,7 @@ impl Worker {
             starts: Starts::default(),
             post_starts: PostStarts::default(),
             stops: Stops::default(),
+            superseded: Superseded::load(&cx),
             probes: Probes::new(
                 &cx.uid,
                 Arc::clone(&cx.runtime),
@@ -229,6 +234,7 @@ impl Worker {
                 containers: &state.containers,
                 waits: &self.starts.waits,
                 stopping: &self.stops.graces_s,
+                superseded: &self.superseded.0,
                 post_starts: &self.post_starts.unfinished,
                 probe_results: &self.probes.probe_results(),
                 evicted: self.eviction.failure.as_ref(),
@@ -305,6 +311,11 @@ impl Worker {
                     .stop(cx, stop, target, self.runs.subscribe())
                     .await;
                 Ok(Step::Wait(None))
+            }
+            Action::RestartAll => {
+                self.superseded
+                    .record(cx, &self.runs.subscribe().borrow().containers);
+                Ok(Step::Again)
             }
             Action::Remove { id } => {
                 self.runs.remove(cx, &id).await;

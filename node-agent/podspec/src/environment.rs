@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
 
-use super::{PodContext, fields, links};
+use super::{EnvFiles, PodContext, env_files, fields, links};
 use crate::{Objects, ReferenceError, Source, is_static};
 
 /// What a container without a PATH gets; a runtime could find no command without one.
@@ -29,6 +29,7 @@ impl Environment {
         image: &[String],
         hostname: &str,
         objects: &Objects,
+        files: &EnvFiles,
         pod_context: &PodContext,
     ) -> Result<Self, ReferenceError> {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
@@ -73,7 +74,7 @@ impl Environment {
             }
         }
         for variable in container.env.iter().flatten() {
-            let resolve = || resolve(variable, container, pod, objects, pod_context);
+            let resolve = || resolve(variable, container, pod, objects, files, pod_context);
             if let Some(value) = match &variable.value_from {
                 None => Some(environment.expand(variable.value.as_deref().unwrap_or_default())),
                 Some(_) => resolve()?,
@@ -171,6 +172,7 @@ fn resolve(
     container: &Container,
     pod: &Pod,
     objects: &Objects,
+    files: &EnvFiles,
     pod_context: &PodContext,
 ) -> Result<Option<String>, ReferenceError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
@@ -195,6 +197,8 @@ fn resolve(
         return fields::field(reference, pod, pod_context).map(Some);
     } else if let Some(reference) = &source.resource_field_ref {
         return fields::resource(reference, pod, &container.name, pod_context).map(Some);
+    } else if let Some(reference) = &source.file_key_ref {
+        return env_files::value(files, reference);
     } else {
         return Ok(None);
     };
@@ -226,8 +230,16 @@ mod tests {
         .unwrap();
         let container = &pod.spec.as_ref().unwrap().containers[0];
         let image = ["A=image".into()];
-        Environment::of(container, &pod, &image, "p", objects, pod_context)
-            .map_err(|error| error.to_string())
+        Environment::of(
+            container,
+            &pod,
+            &image,
+            "p",
+            objects,
+            &EnvFiles::new(),
+            pod_context,
+        )
+        .map_err(|error| error.to_string())
     }
 
     fn objects() -> Objects {

@@ -7,6 +7,7 @@
 
 mod containers;
 mod context;
+mod env_files;
 mod environment;
 pub mod ephemeral;
 pub mod fields;
@@ -18,6 +19,7 @@ mod storage_objects;
 
 pub use containers::{Role, container, roles};
 pub use context::{ClusterService, ClusterServicePort, PodContext};
+pub use env_files::EnvFiles;
 pub use environment::Environment;
 pub use mounts::{BindMount, Device};
 pub use objects::{Objects, ReferenceError, Source};

@@ -50,6 +50,16 @@ pub enum ReferenceError {
         /// The key of the data.
         key: String,
     },
+    /// The file of a `fileKeyRef` is missing or malformed, or lacks the key.
+    #[error("file {path:?} in volume {volume:?}: {why}")]
+    File {
+        /// The volume's name.
+        volume: String,
+        /// The path within the volume.
+        path: String,
+        /// What is wrong. It quotes nothing of the file.
+        why: String,
+    },
     /// The downward API has no such field.
     #[error("field {0:?} of a pod is not offered to its containers")]
     Field(String),

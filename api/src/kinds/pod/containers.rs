@@ -36,6 +36,7 @@ pub(super) fn of_pod(spec: &Located<'_>, volumes: &BTreeSet<&str>) -> Vec<FieldE
                 errors.extend(probes::of_container(&given, grace_s));
             }
             errors.extend(policy.one_of(&["Always", "Never", "OnFailure"]));
+            errors.extend(restart_rules(&given));
             if is_init {
                 // Init containers run one after the other, so they can share a port.
                 host_ports_seen.clear();
@@ -43,6 +44,7 @@ pub(super) fn of_pod(spec: &Located<'_>, volumes: &BTreeSet<&str>) -> Vec<FieldE
             errors.extend(host_ports(&given, &mut host_ports_seen));
         }
     }
+    errors.extend(environment::file_volumes(spec));
     errors.extend(ephemeral::validate(
         spec.value,
         &spec.path,
@@ -70,6 +72,37 @@ pub(super) fn container(container: &Located<'_>, volumes: &BTreeSet<&str>) -> Ve
     );
     errors.extend(resources(&container.get("resources")));
     errors.extend(security::of_container(&container.get("securityContext")));
+    errors
+}
+
+/// Source: `validateContainerRestartPolicy`.
+fn restart_rules(container: &Located<'_>) -> Vec<FieldError> {
+    let (policy, rules) = (
+        container.get("restartPolicy"),
+        container.get("restartPolicyRules"),
+    );
+    let mut errors = Vec::new();
+    if !rules.is_empty() && !policy.is_set() {
+        errors.push(policy.required("must specify restartPolicy when restart rules are used"));
+    }
+    errors.extend(rules.items_at_most(20));
+    let choice = |given: Located<'_>, supported: &[&str]| {
+        (!supported.contains(&given.text()))
+            .then(|| FieldError::not_supported(&given.path, given.text(), supported))
+    };
+    for rule in rules.items() {
+        errors.extend(choice(
+            rule.get("action"),
+            &["Restart", "RestartAllContainers"],
+        ));
+        let codes = rule.get("exitCodes");
+        if codes.is_set() {
+            errors.extend(choice(codes.get("operator"), &["In", "NotIn"]));
+            errors.extend(codes.get("values").items_at_most(255));
+        } else {
+            errors.push(codes.required("must be specified"));
+        }
+    }
     errors
 }
 
@@ -162,4 +195,31 @@ fn resources(resources: &Located<'_>) -> Vec<FieldError> {
         errors.push(resources.forbidden("HugePages require cpu or memory"));
     }
     errors
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn restart_rules_need_a_policy_an_action_and_exit_codes() {
+        let fields = |container| {
+            let errors = restart_rules(&Located::root(&container).called("c"));
+            Vec::from_iter(errors.iter().map(|error| error.to_cause()["field"].clone()))
+        };
+        let rule = json!({"action": "RestartAllContainers", "exitCodes": {"operator": "NotIn", "values": [0]}});
+        assert!(fields(json!({"restartPolicy": "Never", "restartPolicyRules": [rule]})).is_empty());
+        let rules = json!([{"action": "Stop"}, {"action": "Restart", "exitCodes": {}}]);
+        assert_eq!(
+            fields(json!({"restartPolicyRules": rules})),
+            [
+                "c.restartPolicy",
+                "c.restartPolicyRules[0].action",
+                "c.restartPolicyRules[0].exitCodes",
+                "c.restartPolicyRules[1].exitCodes.operator",
+            ]
+        );
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Source: `ValidateEnv` and `ValidateEnvFrom` in `k8s.io/kubernetes/pkg/apis/core/validation`.
 
+use super::volumes::descending_path;
 use crate::kinds::located::Located;
 use crate::kinds::validation::broken_rules;
 use crate::names;
@@ -98,8 +99,7 @@ fn value_from(from: &Located<'_>, has_value: bool) -> Vec<FieldError> {
                 );
                 errors.extend(source.get("key").required_name(names::config_key));
             }
-            // `support` refuses the others.
-            _ => {}
+            _ => errors.extend(file_reference(&source)),
         }
     }
     let rule = match count {
@@ -111,6 +111,52 @@ fn value_from(from: &Located<'_>, has_value: bool) -> Vec<FieldError> {
         _ => ONLY_ONE,
     };
     errors.push(FieldError::invalid(&from.path, "", rule));
+    errors
+}
+
+/// Checks a `FileKeySelector`.
+fn file_reference(reference: &Located<'_>) -> Vec<FieldError> {
+    let mut errors = reference
+        .get("key")
+        .required_name(names::environment_variable);
+    errors.extend(
+        reference
+            .get("volumeName")
+            .required_name(names::dns_1123_label),
+    );
+    let path = reference.get("path");
+    errors.extend(path.not_empty(""));
+    errors.extend(path.follows(descending_path));
+    errors
+}
+
+/// Checks that each `fileKeyRef` of a pod's spec names an `emptyDir`.
+pub(super) fn file_volumes(spec: &Located<'_>) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for (_, containers) in
+        spec.set_members(&["containers", "initContainers", "ephemeralContainers"])
+    {
+        for variable in containers
+            .items()
+            .iter()
+            .flat_map(|one| one.get("env").items())
+        {
+            if variable.value["valueFrom"]["fileKeyRef"].is_null() {
+                continue;
+            }
+            let name = variable.get("valueFrom.fileKeyRef.volumeName");
+            let volumes = spec.get("volumes").items();
+            match volumes
+                .iter()
+                .find(|one| one.get("name").text() == name.text())
+            {
+                None if name.is_empty() => {}
+                None => errors.push(FieldError::not_found(&name.path, name.text())),
+                Some(volume) if volume.get("emptyDir").is_set() => {}
+                Some(_) => errors.push(name.invalid("referenced volume must be of type emptyDir")),
+            }
+        }
+    }
     errors
 }
 
@@ -172,4 +218,46 @@ pub(super) fn resource_reference(reference: &Located<'_>) -> Option<FieldError> 
             format!("only divisor's values {allowed} are supported with the {called} resource");
         resource.called(divisor.path).invalid(&rule)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn file_must_lie_in_an_empty_dir() {
+        let at = "spec.containers[0].env[0].valueFrom.fileKeyRef";
+        for (volume, path, expected) in [
+            ("scratch", "a/env", None),
+            (
+                "scratch",
+                "../env",
+                Some(r#"path: Invalid value: "../env": must not contain '..'"#),
+            ),
+            ("none", "env", Some(r#"volumeName: Not found: "none""#)),
+            (
+                "host",
+                "env",
+                Some(
+                    r#"volumeName: Invalid value: "host": referenced volume must be of type emptyDir"#,
+                ),
+            ),
+        ] {
+            let from = json!({"fileKeyRef": {"volumeName": volume, "path": path, "key": "K"}});
+            let spec = json!({
+                "containers": [{"env": [{"name": "V", "valueFrom": from}]}],
+                "volumes": [{"name": "scratch", "emptyDir": {}}, {"name": "host", "hostPath": {"path": "/"}}],
+            });
+            let spec = Located::root(&spec).called("spec");
+            let mut errors = of_container(&spec.get("containers").items()[0]);
+            errors.extend(file_volumes(&spec));
+            let found = Vec::from_iter(errors.iter().map(ToString::to_string));
+            assert_eq!(
+                found,
+                Vec::from_iter(expected.map(|error| format!("{at}.{error}")))
+            );
+        }
+    }
 }

@@ -5,7 +5,7 @@ use fairlead_shim::protocol::{ContainerState, Exit, Phase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 
-use super::completion::{Outcome, ended, restarts};
+use super::completion::{Outcome, ended, restarts, restarts_all};
 use super::failure::{deadline, failure};
 use super::{PULLING, PostStart, View, next_backoff_s};
 
@@ -29,6 +29,8 @@ pub(crate) enum Action {
     },
     /// Ask a container to end, and make it when the grace is over.
     Stop(Stop),
+    /// Supersede all runs, so that the pod starts again.
+    RestartAll,
     /// Forget an old run.
     Remove { id: String },
     /// Nothing will run any more: stop the sandbox and leave the network, but keep the exits.
@@ -59,6 +61,8 @@ pub(crate) enum StopReason {
     Probe(super::ProbeKind),
     /// Its `postStart` hook has failed.
     PostStart,
+    /// A rule restarts all containers.
+    RestartAll,
     /// Its `resizePolicy` asks for a new run.
     Resize,
     /// The spec names another image.
@@ -114,7 +118,16 @@ pub(crate) fn plan(view: &View<'_>) -> Plan {
         }
         return plan;
     }
-    advance(view, &mut plan);
+    let mut latest = view
+        .roles()
+        .filter_map(|(_, container)| view.latest(&container.name));
+    if latest.any(|run| restarts_all(view, run) && !view.is_superseded(run)) {
+        plan.actions.push(Action::RestartAll);
+        return plan;
+    }
+    if !kill_superseded(view, &mut plan) {
+        advance(view, &mut plan);
+    }
     // Init containers do not hold these up: one of them may be what is being debugged.
     for container in ephemeral::all(view.pod) {
         let name = &container.name;
@@ -140,7 +153,9 @@ pub(crate) fn restart_due(
     state: &ContainerState,
     exit: &Exit,
 ) -> (Timestamp, u32) {
-    if view.replaces(state) || state.record.is_of_earlier_sandbox {
+    // The back-off of the container that restarts all others paces the whole pod.
+    let is_blameless = view.is_superseded(state) && !restarts_all(view, state);
+    if view.replaces(state) || state.record.is_of_earlier_sandbox || is_blameless {
         return (exit.finished_at, 0);
     }
     let ran = exit
@@ -215,6 +230,24 @@ fn stop_all(view: &View<'_>, plan: &mut Plan, reason: StopReason, grace_s: i64) 
         stop(run, &before);
         before.push(run.record.id.clone());
     }
+}
+
+/// Kills the runs that precede a `RestartAllContainers`. Returns whether any is left.
+fn kill_superseded(view: &View<'_>, plan: &mut Plan) -> bool {
+    let mut is_any_left = false;
+    for ContainerState { record, .. } in view.ending_for_restart() {
+        is_any_left = true;
+        if view.stopping.get(&record.id) != Some(&0) {
+            plan.actions.push(Action::Stop(Stop {
+                name: record.name.clone(),
+                id: record.id.clone(),
+                grace_s: 0,
+                reason: StopReason::RestartAll,
+                after: Vec::new(),
+            }));
+        }
+    }
+    is_any_left
 }
 
 /// Brings the pod forward: init containers one after the other, then its own at once. A container with a `postStart`

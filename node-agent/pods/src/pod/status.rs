@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::View;
-use super::completion::{Outcome, restarts};
+use super::completion::{Outcome, RESTART_ALL, restarts};
 use super::failure::failure;
 use super::plan::{any_running, outcome, restart_due};
 use crate::ledger::Refusal;
@@ -168,6 +168,9 @@ fn container_status(
                     pod_name(view)
                 );
                 (waiting("CrashLoopBackOff", &message), exited(Some(state)))
+            } else if again && view.is_superseded(state) {
+                status.ready = false;
+                (waiting("RestartingAllContainers", ""), exited(Some(state)))
             } else {
                 (terminated(state, exit), before)
             }
@@ -305,7 +308,7 @@ fn is_done(view: &View<'_>, role: Role, name: &str) -> bool {
         Role::Sidecar => view.has_started(name),
         Role::Init => view
             .latest(name)
-            .filter(|state| !state.record.is_of_earlier_sandbox)
+            .filter(|state| view.is_current(state))
             .is_some_and(|state| matches!(&state.phase, Phase::Exited(exit) if exit.code == 0)),
     }
 }
@@ -394,6 +397,7 @@ fn conditions(
         .into_iter()
         .map(|(type_, state)| condition(previous, type_, state, view.now))
         .collect();
+    conditions.extend(restart_condition(view, previous));
     let generation = view.pod.metadata.generation;
     for condition in &mut conditions {
         condition.observed_generation = generation;
@@ -437,6 +441,23 @@ fn conditions(
         scheduled.observed_generation = generation;
     }
     conditions
+}
+
+/// `AllContainersRestarting`, for a pod that has a rule with that action.
+fn restart_condition(view: &View<'_>, previous: &[PodCondition]) -> Option<PodCondition> {
+    let mut rules = view
+        .roles()
+        .flat_map(|(_, one)| one.restart_policy_rules.iter().flatten());
+    rules.find(|rule| rule.action == RESTART_ALL)?;
+    let of = |state| condition(previous, "AllContainersRestarting", state, view.now);
+    Some(match view.ending_for_restart().next() {
+        Some(_) => PodCondition {
+            reason: Some("RestartAllContainersStarted".to_owned()),
+            message: Some("container exited with restart policy rule".to_owned()),
+            ..of(Ok(()))
+        },
+        None => of(Err(("", String::new()))),
+    })
 }
 
 /// These exist only while they are true. Both do if a second resize waits behind an unfinished one.

@@ -16,7 +16,7 @@ use super::network::Network;
 use super::runs::Runs;
 use super::start::StartFailure;
 use super::volumes::{PodVolumes, sub_paths};
-use super::{Context, Desired};
+use super::{Context, Desired, env_files};
 use crate::logs;
 
 /// Below the node's data directory: profiles that pods may name.
@@ -103,12 +103,14 @@ impl Creation<'_> {
         let inherited = Vec::from_iter(
             of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),
         );
+        let files = env_files::read(cx, container).await.map_err(unusable)?;
         let environment = Environment::of(
             container,
             &desired.pod,
             &inherited,
             &names.kernel,
             &desired.objects,
+            &files,
             &pod_context,
         )
         .map_err(unusable)?;

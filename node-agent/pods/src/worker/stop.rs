@@ -59,10 +59,12 @@ impl Stops {
             task.abort();
             deadline = deadline.min(*earlier);
         }
-        let hook = target.filter(|_| is_first).and_then(|target| {
-            let hook = target.container.lifecycle.as_ref()?.pre_stop.clone()?;
-            Some((hook, target))
-        });
+        let hook = target
+            .filter(|_| is_first && reason != StopReason::RestartAll)
+            .and_then(|target| {
+                let hook = target.container.lifecycle.as_ref()?.pre_stop.clone()?;
+                Some((hook, target))
+            });
         if hook.is_none() && after.is_empty() && earlier.is_none() {
             self.stop_now(cx, &id, grace).await;
             return;
@@ -121,7 +123,9 @@ impl Stops {
 
 fn message(name: &str, reason: &StopReason) -> String {
     match reason {
-        StopReason::Terminating | StopReason::Done => format!("Stopping container {name}"),
+        StopReason::Terminating | StopReason::Done | StopReason::RestartAll => {
+            format!("Stopping container {name}")
+        }
         StopReason::PostStart => "FailedPostStartHook".to_owned(),
         StopReason::Resize => format!("Container {name} resize requires restart"),
         StopReason::NewImage => format!("Container {name} definition changed, will be restarted"),

@@ -168,3 +168,28 @@ fn redirect_to_another_host_passes_a_probe_with_a_warning() {
         node.wait_for_event("ProbeWarning", message).await;
     });
 }
+
+#[test]
+fn rule_restarts_all_containers_once() {
+    on_node(|mut node| async move {
+        let rule = json!({"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [137]}});
+        let spec = json!({
+            "restartPolicy": "Never",
+            "initContainers": [{"name": "i", "args": ["exit", "0"]}, {"name": "s", "restartPolicy": "Always"}],
+            "containers": [
+                {"name": "a", "restartPolicy": "Never", "restartPolicyRules": [rule]},
+                // The restart kills it with 137 too, which must not cause another.
+                {"name": "b", "restartPolicy": "Never", "restartPolicyRules": [rule]},
+            ],
+        });
+        let pod = run(&mut node, "ruled", spec).await;
+        let first = nix::unistd::Pid::from_raw(node.pid(&pod, "a-0"));
+        nix::sys::signal::kill(first, nix::sys::signal::Signal::SIGKILL).unwrap();
+        let have_restarted =
+            |status: &_| all(status).all(|one| one.restart_count == 1 && one.ready);
+        node.wait_for(&pod, "all restarted", have_restarted).await;
+        node.restart_agent().await;
+        node.assign(&[&pod]).await;
+        assert!(have_restarted(&node.wait_until_ready(&pod).await));
+    });
+}

@@ -3,6 +3,7 @@
 mod changes;
 mod csi;
 mod devices;
+mod env_files;
 mod hanging;
 mod images;
 mod isolation;

@@ -20,6 +20,10 @@ fn main() {
             "cat" => print!("{}", std::fs::read_to_string(argument).unwrap_or_default()),
             "env" => println!("{argument}={}", std::env::var(argument).unwrap_or_default()),
             "touch" => std::fs::write(argument, "").unwrap(),
+            "write" => {
+                let (path, text) = argument.split_once(':').unwrap();
+                std::fs::write(path, text).unwrap();
+            }
             "fill" => std::fs::write(argument, vec![1; 2 << 20]).unwrap(),
             "open" => match std::fs::File::open(argument) {
                 Ok(_) => println!("opened"),

@@ -2,6 +2,7 @@
 
 mod changes;
 mod hooks;
+mod rules;
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ struct Case {
     waits: BTreeMap<String, Wait>,
     removed: bool,
     stopping: BTreeMap<String, i64>,
+    superseded: BTreeMap<String, u32>,
     post_starts: BTreeMap<String, PostStart>,
     probe_results: BTreeMap<String, ProbeResult>,
     sizes: Sizes,
@@ -41,6 +43,7 @@ fn case(spec: serde_json::Value) -> Case {
         waits: BTreeMap::new(),
         removed: false,
         stopping: BTreeMap::new(),
+        superseded: BTreeMap::new(),
         post_starts: BTreeMap::new(),
         probe_results: BTreeMap::new(),
         sizes: Sizes::default(),
@@ -137,6 +140,7 @@ impl Case {
             containers: &self.containers,
             waits: &self.waits,
             stopping: &self.stopping,
+            superseded: &self.superseded,
             post_starts: &self.post_starts,
             probe_results: &self.probe_results,
             evicted: None,

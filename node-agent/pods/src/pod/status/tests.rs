@@ -81,6 +81,7 @@ fn of(
         containers,
         waits: &waits,
         stopping: &BTreeMap::new(),
+        superseded: &BTreeMap::new(),
         post_starts: &BTreeMap::new(),
         probe_results: &probe_results,
         evicted: None,
