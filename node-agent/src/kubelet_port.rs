@@ -62,6 +62,7 @@ pub(crate) async fn serve(node: &Arc<Node>, layout: Layout) {
                 match route {
                     Route::Health => "ok".to_owned(),
                     Route::Page(request) => pods.page(&request).await,
+                    Route::Probes => pods.probe_metrics().await,
                     Route::Pods => {
                         let items = pods.list().await;
                         json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}).to_string()

@@ -34,6 +34,7 @@ use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::{self, LogRequest};
 use crate::pod::Failure;
+use crate::probes::ProbeCounts;
 use crate::report::Report;
 use crate::worker::{Desired, Shared, Termination, Worker};
 
@@ -138,6 +139,7 @@ struct Entry {
     state: watch::Receiver<PodState>,
     /// The status that the worker has reported last.
     status: watch::Receiver<Option<PodStatus>>,
+    probe_counts: ProbeCounts,
     runtime: Arc<dyn Runtime>,
     task: JoinHandle<()>,
 }
@@ -351,6 +353,8 @@ impl Pods {
         let (desired_sender, desired_receiver) = watch::channel(desired);
         let (state_sender, state) = watch::channel(PodState::default());
         let (status_sender, status) = watch::channel(None);
+        let probe_counts = ProbeCounts::default();
+        let counted = probe_counts.clone();
         let shared = Arc::clone(&self.shared);
         let (runtime, missing) = shared.runtimes.of(&pod);
         let chosen = (Arc::clone(&runtime), missing);
@@ -362,6 +366,7 @@ impl Pods {
                 desired_receiver,
                 state_sender,
                 status_sender,
+                counted,
             )
             .await
             {
@@ -374,6 +379,7 @@ impl Pods {
                 desired: desired_sender,
                 state,
                 status,
+                probe_counts,
                 runtime,
                 task,
             },

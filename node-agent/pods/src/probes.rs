@@ -1,5 +1,6 @@
 //! Running the probes of a pod's containers and keeping their results.
 
+mod counts;
 mod grpc;
 mod http;
 
@@ -16,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+pub(crate) use self::counts::ProbeCounts;
 use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
 
 /// Sends a warning event with a reason and a message.
@@ -40,6 +42,7 @@ pub(crate) struct Probes {
 struct Results {
     probe_results: Mutex<BTreeMap<String, ProbeResult>>,
     changed: watch::Sender<()>,
+    counts: ProbeCounts,
 }
 
 impl Results {
@@ -74,13 +77,19 @@ pub(crate) struct Target {
 }
 
 impl Probes {
-    pub(crate) fn new(uid: &str, runtime: Arc<dyn Runtime>, warn: Warn) -> Self {
+    pub(crate) fn new(
+        uid: &str,
+        runtime: Arc<dyn Runtime>,
+        warn: Warn,
+        counts: ProbeCounts,
+    ) -> Self {
         Self {
             uid: uid.to_owned(),
             runtime,
             results: Arc::new(Results {
                 probe_results: Mutex::new(BTreeMap::new()),
                 changed: watch::Sender::new(()),
+                counts,
             }),
             tasks: BTreeMap::new(),
             warn,
@@ -225,6 +234,9 @@ async fn run(
             Ok(response) => response,
             Err(_) => Err(format!("no answer within {}s", timeout.as_secs())),
         };
+        results
+            .counts
+            .add(&target.container.name, kind, response.is_ok());
         let name = kind.name();
         match &response {
             Ok(None) => {}

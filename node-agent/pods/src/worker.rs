@@ -51,7 +51,7 @@ use self::stop::Stops;
 use self::superseded::Superseded;
 use self::volumes::PodVolumes;
 use crate::pod::{Action, View, failure, plan};
-use crate::probes::{Probes, Target};
+use crate::probes::{ProbeCounts, Probes, Target};
 
 /// A pod is synced this often even if nothing happens.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
@@ -96,6 +96,7 @@ impl Worker {
         mut desired: watch::Receiver<Desired>,
         published: watch::Sender<PodState>,
         reported: watch::Sender<Option<PodStatus>>,
+        probe_counts: ProbeCounts,
     ) -> bool {
         let pod = Arc::clone(&desired.borrow_and_update().pod);
         let cx = Context::new(shared, runtime, &pod);
@@ -114,6 +115,7 @@ impl Worker {
                 &cx.uid,
                 Arc::clone(&cx.runtime),
                 cx.events.warn_without_waiting(),
+                probe_counts,
             ),
             resizing: Resizing::load(&pod, &cx.data_dir()),
             eviction: Eviction::new(&pod),

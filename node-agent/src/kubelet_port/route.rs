@@ -11,6 +11,7 @@ const JSON: &str = "application/json";
 pub(super) enum Route {
     Health,
     Pods,
+    Probes,
     Page(PageRequest),
 }
 
@@ -22,12 +23,13 @@ impl Route {
         match path {
             "healthz" => return Ok(Self::Health),
             "pods" => return Ok(Self::Pods),
+            "metrics/probes" => return Ok(Self::Probes),
             _ => {}
         }
         let Some((page, _)) = Page::PATHS.into_iter().find(|(_, known)| *known == path) else {
             let pages = Page::PATHS.map(|(_, path)| path).join(", /");
             return Err(format!(
-                "/{path} is not served: this port has /healthz, /pods, /{pages}"
+                "/{path} is not served: this port has /healthz, /pods, /metrics/probes, /{pages}"
             ));
         };
         let [namespace, pod] = ["namespace", "pod"].map(|wanted| {
@@ -45,6 +47,7 @@ impl Route {
         match self {
             Self::Health => PLAIN,
             Self::Pods => JSON,
+            Self::Probes => fairlead_metrics::CONTENT_TYPE,
             Self::Page(request) => match request.page {
                 Page::Summary | Page::History => JSON,
                 Page::Agent | Page::Resource | Page::Containers => fairlead_metrics::CONTENT_TYPE,

@@ -54,6 +54,20 @@ impl Pods {
         rendered.await.unwrap_or_default()
     }
 
+    /// Kubelet's `/metrics/probes`.
+    pub async fn probe_metrics(&self) -> String {
+        let roster = self.roster.lock().await;
+        let mut page = fairlead_metrics::Page::default();
+        let counter = fairlead_metrics::Type::Counter;
+        let mut family = page.family("prober_probe_total", counter, "Probes by their result.");
+        for entry in roster.workers.values() {
+            entry
+                .probe_counts
+                .write(&mut family, &entry.desired.borrow().pod);
+        }
+        page.finish()
+    }
+
     /// Ends all pods because the machine shuts down: ordinary ones first, then critical ones.
     pub async fn shut_down(&self) {
         self.roster.lock().await.is_shutting_down = true;

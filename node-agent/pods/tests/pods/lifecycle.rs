@@ -166,6 +166,10 @@ fn redirect_to_another_host_passes_a_probe_with_a_warning() {
         node.wait_until_ready(&pod).await;
         let message = "Readiness probe warning: Probe terminated redirects, Response body: hi";
         node.wait_for_event("ProbeWarning", message).await;
+        let page = node.pods.as_ref().unwrap().probe_metrics().await;
+        let counted =
+            r#"pod="moved",pod_uid="moved-uid",probe_type="Readiness",result="successful"} 1"#;
+        assert!(page.contains(counted), "{page}");
     });
 }
 
