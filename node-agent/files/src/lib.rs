@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod removal;
 mod sub_path;
 mod tmpfs;
 
@@ -15,8 +16,9 @@ use std::path::Path;
 
 use nix::mount::{MntFlags, umount2};
 
+pub use removal::remove_tree_if_any;
 pub use sub_path::{bind_sub_path, unbind};
-pub use tmpfs::{Tmpfs, mount_tmpfs};
+pub use tmpfs::{Tmpfs, can_map_tmpfs_owners, mount_tmpfs};
 
 /// Where the node's tools are, whatever environment the agent was started in.
 pub const TOOLS_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -30,14 +32,6 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     drop(file);
     fs::rename(&temporary, path)
-}
-
-/// Removes a directory tree that may not exist.
-pub fn remove_tree_if_any(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 /// Removes a file that may not exist.

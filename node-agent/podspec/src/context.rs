@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use fairlead_api::footprint::Amounts;
+
 /// What a pod may be told about where it runs.
 #[derive(Clone, Debug, Default)]
 pub struct PodContext {
@@ -11,10 +13,8 @@ pub struct PodContext {
     pub node_ips: Vec<IpAddr>,
     /// The primary family's first.
     pub pod_ips: Vec<IpAddr>,
-    /// The CPU limit of a container that has none.
-    pub node_cpu_milli: i64,
-    /// The memory limit of a container that has none.
-    pub node_memory_bytes: u64,
+    /// The node's allocatable resources: the limits of a container that has none.
+    pub allocatable: Amounts,
     /// Those the pod reaches; `None` while nobody has said.
     pub services: Option<Vec<ClusterService>>,
 }
@@ -50,8 +50,9 @@ impl PodContext {
             node_name: "node-1".to_owned(),
             node_ips: vec![IpAddr::from([198, 18, 0, 101])],
             pod_ips: vec![IpAddr::from([10, 244, 1, 2])],
-            node_cpu_milli: 2000,
-            node_memory_bytes: 1 << 30,
+            allocatable: fairlead_api::footprint::read_json(
+                &serde_json::json!({"cpu": "2", "memory": "1Gi", "ephemeral-storage": "1Ki"}),
+            ),
             services: Some(Vec::new()),
         }
     }

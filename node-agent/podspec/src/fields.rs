@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use fairlead_api::footprint;
 use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{ObjectFieldSelector, Pod, ResourceFieldSelector};
 
@@ -66,9 +67,30 @@ fn listed(map: Option<&BTreeMap<String, String>>) -> String {
     let lines: Vec<String> = map
         .into_iter()
         .flatten()
-        .map(|(key, value)| format!("{key}={value:?}"))
+        .map(|(key, value)| {
+            format!(
+                "{key}=\"{}\"",
+                String::from_iter(value.chars().map(escaped))
+            )
+        })
         .collect();
     lines.join("\n")
+}
+
+/// A character as Go's `%q` writes it, so that Go's `strconv.Unquote` can read it.
+fn escaped(c: char) -> String {
+    match c {
+        '"' | '\\' | '\n' | '\r' | '\t' => c.escape_default().to_string(),
+        '\x07' => r"\a".to_owned(),
+        '\x08' => r"\b".to_owned(),
+        '\x0b' => r"\v".to_owned(),
+        '\x0c' => r"\f".to_owned(),
+        _ if c.is_ascii_control() => format!(r"\x{:02x}", u32::from(c)),
+        _ if c.is_control() || (c.is_whitespace() && c != ' ') => {
+            format!(r"\u{:04x}", u32::from(c))
+        }
+        _ => c.to_string(),
+    }
 }
 
 /// The value of `resourceFieldRef`: a limit or request, in units of its divisor, rounded up.
@@ -91,15 +113,12 @@ pub fn resource(
         "requests" => resources.and_then(|resources| resources.requests.as_ref()),
         _ => return Err(unknown()),
     };
-    let milli = match Quantity::from_list(list, resource) {
-        Some(amount) => amount.wide_millis(),
-        // A container without a limit may use all the node has.
-        None if kind == "limits" => match resource {
-            "cpu" => i128::from(pod_context.node_cpu_milli),
-            "memory" => i128::from(pod_context.node_memory_bytes) * 1000,
-            _ => 0,
-        },
-        None => 0,
+    let own = Quantity::from_list(list, resource).map_or(0, Quantity::wide_millis);
+    // A container without a limit may use all that the node has, except for huge pages.
+    let milli = if own == 0 && kind == "limits" && !resource.starts_with("hugepages-") {
+        footprint::of(&pod_context.allocatable, resource).wide_millis()
+    } else {
+        own
     };
     let divisor = selector
         .divisor
@@ -109,4 +128,33 @@ pub fn resource(
         .filter(|d| *d > 0);
     let divisor = divisor.unwrap_or(1000);
     Ok((milli.div_euclid(divisor) + i128::from(milli.rem_euclid(divisor) != 0)).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn annotations_are_quoted_as_by_go() {
+        let map = BTreeMap::from([("a".to_owned(), "\"it's\"\n\x1b\u{a0}e\u{301}".to_owned())]);
+        let expected = concat!(r#"a="\"it's\"\n\x1b\u00a0"#, "e\u{301}\"");
+        assert_eq!(listed(Some(&map)), expected);
+    }
+
+    #[test]
+    fn missing_limit_is_what_the_node_can_allocate() {
+        let container = json!({"name": "a", "resources": {"limits": {"cpu": "0"}}});
+        let pod = serde_json::from_value(json!({"spec": {"containers": [container]}})).unwrap();
+        for (name, expected) in [
+            ("limits.cpu", "2"),
+            ("limits.ephemeral-storage", "1024"),
+            ("requests.memory", "0"),
+        ] {
+            let selector = serde_json::from_value(json!({"resource": name})).unwrap();
+            let value = resource(&selector, &pod, "a", &PodContext::for_tests());
+            assert_eq!(value.unwrap(), expected, "{name}");
+        }
+    }
 }

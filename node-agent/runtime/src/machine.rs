@@ -114,11 +114,6 @@ impl Machine {
             .collect()
     }
 
-    /// Processors, in thousandths.
-    pub fn cpu_milli(&self) -> i64 {
-        i64::from(self.cpu_count) * 1000
-    }
-
     /// The score nearest to the wanted one that may be set.
     pub(crate) fn clamp_oom_score_adj(&self, wanted: i32) -> i32 {
         if self.grants("CAP_SYS_RESOURCE") {

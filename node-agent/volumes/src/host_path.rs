@@ -1,6 +1,7 @@
 //! Checks on a path of the node that a pod mounts.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use k8s_openapi::api::core::v1::HostPathVolumeSource;
 
 use super::VolumeError;
 
-/// Whether the node has what a `hostPath` expects there; makes what it may make.
+/// Checks the type of a `hostPath`, and makes a missing one if its type allows that. One without a type becomes a
+/// directory, as with containerd.
 pub(crate) fn check_host_path(
     volume: &str,
     host: &HostPathVolumeSource,
@@ -16,17 +18,22 @@ pub(crate) fn check_host_path(
     let path = Path::new(&host.path);
     let kind = fs::metadata(path).map(|metadata| metadata.file_type());
     let is = |test: fn(&fs::FileType) -> bool| kind.as_ref().is_ok_and(test);
-    let io_error = |source| VolumeError::Io {
+    let is_missing = kind
+        .as_ref()
+        .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    let cannot_make = |error: io::Error| VolumeError::Unusable {
         volume: volume.to_owned(),
-        source,
+        why: format!("cannot make {}: {error}", host.path),
     };
     let expected = match host.type_.as_deref().unwrap_or_default() {
-        "" => return Ok(()),
-        "DirectoryOrCreate" if kind.is_err() => {
-            return fs::create_dir_all(path).map_err(io_error);
+        "" | "DirectoryOrCreate" if is_missing => {
+            return fs::create_dir_all(path).map_err(cannot_make);
         }
-        "FileOrCreate" if kind.is_err() => {
-            return fs::File::create(path).map(drop).map_err(io_error);
+        "" => return Ok(()),
+        "FileOrCreate" if is_missing => {
+            // Another process may have made the file since the look, so it must not be truncated.
+            let made = fs::File::options().append(true).create(true).open(path);
+            return made.map(drop).map_err(cannot_make);
         }
         "DirectoryOrCreate" | "Directory" if is(fs::FileType::is_dir) => return Ok(()),
         "FileOrCreate" | "File" if is(fs::FileType::is_file) => return Ok(()),

@@ -5,9 +5,11 @@
 
 #![forbid(unsafe_code)]
 
+mod atomic_dir;
 mod host_path;
 mod locks;
 mod projection;
+mod secret_dir;
 mod storage;
 mod sub_paths;
 mod tokens;
@@ -15,7 +17,7 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,11 +27,14 @@ use fairlead_files::Tmpfs;
 use fairlead_podspec::{
     BindMount, Device, Environment, Objects, PodContext, ReferenceError, roles,
 };
-use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, Pod, Volume};
+use k8s_openapi::api::core::v1::{
+    Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume,
+};
 
 use self::host_path::{check_host_path, is_on_shared_mount};
 pub use self::locks::KeyedLocks;
-use self::projection::write_projection;
+pub use self::secret_dir::SecretDir;
+use self::secret_dir::is_secret;
 pub use self::storage::{DriverInfo, Record, Storage, StorageReport, is_managed};
 pub use self::sub_paths::SubPaths;
 pub use self::tokens::{Renewal, TokenIssuer, TokenRequest, Tokens};
@@ -126,6 +131,8 @@ pub struct Volumes<'a> {
     pub pod_context: &'a PodContext,
     /// The pod's data directory.
     pub dir: PathBuf,
+    /// Where its Secrets and tokens are: see [`SecretDir::path_or`].
+    pub secret_dir: PathBuf,
     /// Its persistent and CSI volumes, by name.
     pub mounted: BTreeMap<String, Record>,
 }
@@ -149,60 +156,73 @@ impl Volumes<'_> {
             // The worker lays it out. Its files are the layers' own, so `fsGroup` must not touch them.
             return Ok(());
         }
-        let path = self.path(&volume.name);
+        let path = self.path(volume);
         let made = if let Some(empty_dir) = &volume.empty_dir {
-            if path.exists() {
-                return Ok(());
-            }
-            let bits = empty_dir.mode.and_then(|mode| u32::try_from(mode).ok());
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o777)
-                .create(&path)
-                .and_then(|()| fs::set_permissions(&path, mode(bits.unwrap_or(0o777))))
+            self.make_empty_dir(&path, empty_dir)
         } else {
-            write_projection(&path, &self.projection(volume)?)
+            let content = self.projection(volume)?;
+            // If an agent of version 0.1 has run the pod in between, containers may have mounted its copy.
+            let copy = volume_path(&self.dir, &volume.name);
+            let has_copy = copy != path && copy.exists();
+            let renewed = if has_copy {
+                content.write(&copy)
+            } else {
+                Ok(())
+            };
+            content.write(&path).and(renewed)
         };
-        made.and_then(|()| self.apply_fs_group(&path))
-            .map_err(|source| VolumeError::Io {
-                volume: volume.name.clone(),
-                source,
-            })
+        made.map_err(|source| VolumeError::Io {
+            volume: volume.name.clone(),
+            source,
+        })
     }
 
-    /// Checks the types of the `hostPath` volumes, and creates those that ask for it.
+    /// Only a new directory gets its owner and mode: afterwards it is the pod's.
+    fn make_empty_dir(&self, path: &Path, source: &EmptyDirVolumeSource) -> io::Result<()> {
+        if path.exists() {
+            return Ok(());
+        }
+        fs::create_dir_all(path)?;
+        chown(path, None, self.fs_group())?;
+        fs::set_permissions(path, mode(self.empty_dir_mode(source, 0o777)))
+    }
+
+    fn empty_dir_mode(&self, source: &EmptyDirVolumeSource, default: u32) -> u32 {
+        let bits = source.mode.and_then(|mode| u32::try_from(mode).ok());
+        bits.unwrap_or(default) | self.fs_group().map_or(0, |_| 0o2770)
+    }
+
+    /// Checks the `hostPath` volumes that have a type, and creates those that ask for it.
     pub async fn check_host_paths(&self, lookups: &KeyedLocks<PathBuf>) -> Result<(), VolumeError> {
         for volume in self.volumes() {
-            let has_type = |host: &HostPathVolumeSource| {
-                host.type_.as_ref().is_some_and(|kind| !kind.is_empty())
-            };
-            if let Some(host) = volume.host_path.clone().filter(has_type) {
-                let root = PathBuf::from(&host.path);
-                look_up(lookups, &volume.name, root, move |name, _| {
-                    check_host_path(name, &host)
-                })
-                .await?;
+            if let Some(host) = volume.host_path.as_ref().filter(|host| has_type(host)) {
+                look_up_host_path(lookups, &volume.name, host.clone()).await?;
             }
         }
         Ok(())
     }
 
-    /// Memory volumes, to be mounted by the runtime.
-    pub fn memory_volumes(&self) -> Result<Vec<Tmpfs>, VolumeError> {
+    /// Memory volumes, to be mounted by the runtime. `memory_bytes_max` is the most memory that the pod can use.
+    pub fn memory_volumes(&self, memory_bytes_max: u64) -> Result<Vec<Tmpfs>, VolumeError> {
         let in_memory = self.volumes().filter(|volume| is_in_memory(volume));
         let mounts = in_memory.map(|volume| {
             let source = volume.empty_dir.clone().unwrap_or_default();
             let limit = source.size_limit.as_ref().and_then(Quantity::from_field);
-            let pages = source.medium.unwrap_or_default();
-            let pages = pages
+            let medium = source.medium.as_deref().unwrap_or_default();
+            let pages = medium
                 .strip_prefix("HugePages")
                 .map(|size| self.huge_pages(&volume.name, size));
             let (page, requested) = pages.transpose()?.unzip();
             let bytes = |amount: Quantity| u64::try_from(amount.value()).ok();
+            let usable = requested.map_or(Some(memory_bytes_max), bytes);
+            let sizes = [limit.and_then(bytes), usable].into_iter().flatten();
             Ok(Tmpfs {
-                path: self.path(&volume.name),
-                size_bytes: limit.into_iter().chain(requested).min().and_then(bytes),
+                path: self.path(volume),
+                size_bytes: sizes.filter(|size| *size > 0).min(),
                 page_bytes: page.and_then(bytes),
+                mode: Some(self.empty_dir_mode(&source, 0o1777)),
+                group: self.fs_group(),
+                avoids_swap: page.is_none(),
             })
         });
         mounts.collect()
@@ -263,8 +283,12 @@ impl Volumes<'_> {
             let root = match &volume.host_path {
                 Some(host) => PathBuf::from(&host.path),
                 None if is_managed(volume) => self.record(&volume.name)?.path.clone(),
-                None => self.path(&volume.name),
+                None => self.path(volume),
             };
+            // Only a container's mount makes a `hostPath` without a type.
+            if let Some(host) = volume.host_path.as_ref().filter(|host| !has_type(host)) {
+                look_up_host_path(lookups, &volume.name, host.clone()).await?;
+            }
             let sub_path = match &mount.sub_path_expr {
                 Some(expression) => {
                     let expanded = environment.expand_all(expression);
@@ -338,8 +362,13 @@ impl Volumes<'_> {
             })
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.join("volumes").join(name)
+    fn path(&self, volume: &Volume) -> PathBuf {
+        let dir = if is_secret(volume) {
+            &self.secret_dir
+        } else {
+            &self.dir
+        };
+        volume_path(dir, &volume.name)
     }
 
     fn fs_group(&self) -> Option<u32> {
@@ -359,21 +388,26 @@ impl Volumes<'_> {
         let is_only = users.all(|user| user == Some(first));
         u32::try_from(first).ok().filter(|_| is_only)
     }
+}
 
-    fn apply_fs_group(&self, path: &Path) -> io::Result<()> {
-        let Some(group) = self.fs_group() else {
-            return Ok(());
-        };
-        std::os::unix::fs::lchown(path, None, Some(group))?;
-        if path.is_dir() && !path.is_symlink() {
-            let present = fs::metadata(path)?.permissions().mode();
-            fs::set_permissions(path, mode(present | 0o2070))?;
-            for entry in fs::read_dir(path)? {
-                self.apply_fs_group(&entry?.path())?;
-            }
-        }
-        Ok(())
-    }
+fn volume_path(dir: &Path, volume: &str) -> PathBuf {
+    dir.join("volumes").join(volume)
+}
+
+fn has_type(host: &HostPathVolumeSource) -> bool {
+    host.type_.as_ref().is_some_and(|kind| !kind.is_empty())
+}
+
+async fn look_up_host_path(
+    lookups: &KeyedLocks<PathBuf>,
+    volume: &str,
+    host: HostPathVolumeSource,
+) -> Result<(), VolumeError> {
+    let path = PathBuf::from(&host.path);
+    look_up(lookups, volume, path, move |name, _| {
+        check_host_path(name, &host)
+    })
+    .await
 }
 
 /// Calls `work` with a volume's name and a path in it, whose file system may hang.
@@ -428,6 +462,7 @@ mod tests {
             tokens: Tokens::default(),
             pod_context: &PodContext::default(),
             dir: dir.into(),
+            secret_dir: dir.into(),
             mounted: BTreeMap::new(),
         }
         .prepare()
@@ -490,6 +525,20 @@ mod tests {
         volumes.extend(later.spec.unwrap().volumes.unwrap());
         assert!(prepare(&both, &objects(serde_json::json!({"a": "1"})), dir.path()).is_err());
         assert!(dir.path().join("volumes/v/a").exists());
+    }
+
+    #[test]
+    fn items_may_be_empty_repeat_a_key_or_start_with_a_dot() {
+        let dir = tempfile::tempdir().unwrap();
+        let items = serde_json::json!([{"key": "a", "path": "./b"}, {"key": "a", "path": "c//d"}]);
+        let pod = pod(serde_json::json!({"name": "v", "projected": {"sources": [
+            {"configMap": {"name": "m", "items": []}}, {}, {"configMap": {"name": "m", "items": items}},
+        ]}}));
+        prepare(&pod, &objects(serde_json::json!({"a": "1"})), dir.path()).unwrap();
+        for name in ["a", "b", "c/d"] {
+            let text = fs::read_to_string(dir.path().join("volumes/v").join(name));
+            assert_eq!(text.unwrap(), "1", "{name}");
+        }
     }
 
     #[test]

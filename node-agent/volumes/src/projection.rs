@@ -1,38 +1,22 @@
-//! What comes from objects, written beside the old content and swapped in by one rename of `..data`,
-//! so that a reader sees one version or the other, as upstream's AtomicWriter does.
+//! The files of the volumes that are made of objects: ConfigMaps, Secrets, the downward API and tokens.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
-use std::os::unix::fs::{chown, symlink};
 use std::path::{Component, Path, PathBuf};
 
-use fairlead_files::remove_tree_if_any;
-use fairlead_podspec::{ReferenceError, Source, fields};
+use fairlead_podspec::{ReferenceError, Source, fields, roles};
 use k8s_openapi::api::core::v1::{
-    DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, Volume,
+    DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, Volume, VolumeProjection,
 };
 
-use super::{VolumeError, Volumes, mode};
+use super::{VolumeError, Volumes};
+use crate::atomic_dir::{Content, ProjectedFile};
 
 /// Mode of projected files unless the volume says otherwise.
 const DEFAULT_MODE: u32 = 0o644;
 
-/// A file of a projected volume.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ProjectedFile {
-    mode: u32,
-    /// The user and the group, where they are not root.
-    owner: (Option<u32>, Option<u32>),
-    content: Vec<u8>,
-}
-
 impl Volumes<'_> {
     /// What a volume made of objects holds.
-    pub(super) fn projection(
-        &self,
-        volume: &Volume,
-    ) -> Result<BTreeMap<PathBuf, ProjectedFile>, VolumeError> {
+    pub(super) fn projection(&self, volume: &Volume) -> Result<Content, VolumeError> {
         let mut files = Projection {
             volumes: self,
             volume: &volume.name,
@@ -71,7 +55,7 @@ impl Volumes<'_> {
                     files.add_fields(source.items.as_deref().unwrap_or_default(), default)?;
                 } else if let Some(source) = &source.service_account_token {
                     files.add_token(source, default)?;
-                } else {
+                } else if *source != VolumeProjection::default() {
                     return Err(VolumeError::Unsupported {
                         volume: volume.name.clone(),
                     });
@@ -82,7 +66,31 @@ impl Volumes<'_> {
                 volume: volume.name.clone(),
             });
         }
-        Ok(files.files)
+        Ok(Content {
+            files: files.files,
+            group: self.fs_group(),
+            mount_points: self.mount_points_in(&volume.name),
+        })
+    }
+
+    /// The paths in a volume at which a container mounts something else.
+    fn mount_points_in(&self, volume: &str) -> Vec<PathBuf> {
+        let mut points = Vec::new();
+        for (_, container) in roles(self.pod) {
+            let mounts = || container.volume_mounts.iter().flatten();
+            for outer in mounts().filter(|mount| mount.name == volume) {
+                let parts = [&outer.sub_path, &outer.sub_path_expr];
+                if parts.into_iter().flatten().any(|part| !part.is_empty()) {
+                    continue;
+                }
+                let root = Path::new("/").join(&outer.mount_path);
+                points.extend(mounts().filter_map(|inner| {
+                    let target = Path::new("/").join(&inner.mount_path);
+                    relative(volume, target.strip_prefix(&root).ok()?.to_str()?).ok()
+                }));
+            }
+        }
+        points
     }
 }
 
@@ -98,7 +106,7 @@ impl Projection<'_> {
         let path = relative(self.volume, path)?;
         let file = ProjectedFile {
             mode,
-            owner: (None, None),
+            user: None,
             content,
         };
         self.files.insert(path, file);
@@ -117,15 +125,11 @@ impl Projection<'_> {
             volume: self.volume.to_owned(),
             why: why.to_owned(),
         })?;
-        let owner = (volumes.only_user(), volumes.fs_group());
-        let mode = match owner {
-            (_, Some(_)) => 0o640,
-            (Some(_), None) => 0o600,
-            (None, None) => default_mode,
-        };
+        let user = volumes.only_user();
+        let is_private = user.is_some() || volumes.fs_group().is_some();
         let file = ProjectedFile {
-            mode,
-            owner,
+            mode: if is_private { 0o600 } else { default_mode },
+            user,
             content: token.into(),
         };
         self.files
@@ -149,18 +153,18 @@ impl Projection<'_> {
             .as_deref()
             .unwrap_or_default();
         let volume = self.volume.to_owned();
-        let mut entries = match self.volumes.objects.entries(source, namespace, name) {
+        let entries = match self.volumes.objects.entries(source, namespace, name) {
             Ok(entries) => entries,
             Err(_) if optional == Some(true) => return Ok(()),
             Err(source) => return Err(VolumeError::Reference { volume, source }),
         };
-        let Some(items) = items else {
+        let Some(items) = items.filter(|items| !items.is_empty()) else {
             return entries
                 .into_iter()
                 .try_for_each(|(key, content)| self.add(&key, default_mode, content));
         };
         for item in items {
-            match entries.remove(&item.key) {
+            match entries.get(&item.key).cloned() {
                 Some(content) => self.add(&item.path, bits(item.mode, default_mode), content)?,
                 None if optional == Some(true) => {}
                 None => {
@@ -202,89 +206,21 @@ impl Projection<'_> {
     }
 }
 
-/// Writes the volume's content into a new directory and swaps `..data` to it.
-pub(super) fn write_projection(
-    dir: &Path,
-    files: &BTreeMap<PathBuf, ProjectedFile>,
-) -> io::Result<()> {
-    fs::create_dir_all(dir)?;
-    let data = dir.join("..data");
-    let previous = fs::read_link(&data).ok();
-    if let Some(previous) = &previous
-        && holds(&dir.join(previous), files)
-    {
-        return Ok(());
-    }
-    let stamp = jiff::Timestamp::now()
-        .strftime("..%Y_%m_%d_%H_%M_%S.%N")
-        .to_string();
-    let next = dir.join(&stamp);
-    for (path, file) in files {
-        let path = next.join(path);
-        fs::create_dir_all(path.parent().unwrap_or(&next))?;
-        fs::write(&path, &file.content)?;
-        chown(&path, file.owner.0, file.owner.1)?;
-        fs::set_permissions(&path, mode(file.mode))?;
-    }
-    fs::create_dir_all(&next)?;
-    fs::set_permissions(&next, mode(0o755))?;
-    let swap = dir.join("..data_tmp");
-    remove_tree_if_any(&swap)?;
-    symlink(&stamp, &swap)?;
-    fs::rename(&swap, &data)?;
-    // The names people use point through ..data, one for each top-level entry.
-    let mut names: Vec<_> = files
-        .keys()
-        .filter_map(|path| path.components().next())
-        .map(Component::as_os_str)
-        .collect();
-    names.dedup();
-    for name in &names {
-        let link = dir.join(name);
-        if !link.is_symlink() {
-            symlink(Path::new("..data").join(name), &link)?;
-        }
-    }
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let internal = name.to_string_lossy().starts_with("..");
-        if !internal && !names.contains(&name.as_os_str()) {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    match previous {
-        Some(previous) => remove_tree_if_any(&dir.join(previous)),
-        None => Ok(()),
-    }
-}
-
-/// Whether a directory holds exactly these files.
-fn holds(dir: &Path, files: &BTreeMap<PathBuf, ProjectedFile>) -> bool {
-    fn count(dir: &Path) -> io::Result<usize> {
-        fs::read_dir(dir)?.try_fold(0, |total, entry| {
-            let entry = entry?;
-            Ok(total
-                + if entry.file_type()?.is_dir() {
-                    count(&entry.path())?
-                } else {
-                    1
-                })
-        })
-    }
-    count(dir).is_ok_and(|found| found == files.len())
-        && files.iter().all(|(path, file)| {
-            fs::read(dir.join(path)).is_ok_and(|content| content == file.content)
-        })
-}
-
-/// A path below a volume's root, if it stays there.
+/// A path below a volume's root without its `.`s, if it stays there and its name is not reserved.
 fn relative(volume: &str, path: &str) -> Result<PathBuf, VolumeError> {
-    let inside = Path::new(path)
-        .components()
-        .all(|component| matches!(component, Component::Normal(_) | Component::CurDir));
-    if inside && !path.is_empty() {
-        Ok(PathBuf::from(path))
+    let components = || {
+        Path::new(path)
+            .components()
+            .filter(|one| *one != Component::CurDir)
+    };
+    let is_inside = components().all(|one| matches!(one, Component::Normal(_)));
+    let clean = PathBuf::from_iter(components());
+    if is_inside
+        && clean
+            .to_str()
+            .is_some_and(|text| !text.is_empty() && !text.starts_with(".."))
+    {
+        Ok(clean)
     } else {
         Err(VolumeError::Path {
             volume: volume.to_owned(),

@@ -1,7 +1,7 @@
 //! The service-account tokens of a pod's projected volumes.
 //!
 //! A task per pod fetches and renews them, so a worker never waits for the control plane once it has a token. The
-//! worker records them in the pod's directory. The next agent continues from that record.
+//! worker records them beside the pod's Secrets. The next agent continues from that record.
 
 use std::fs;
 use std::io;
@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-/// The record, in the pod's data directory.
-const RECORD_FILE: &str = "tokens.json";
+/// The record, in the directory of the pod's Secrets.
+pub(crate) const RECORD_FILE: &str = "tokens.json";
 /// A token is renewed after this share of its lifetime, as by a kubelet.
 const RENEWAL_PERCENT: i64 = 80;
 /// It is renewed at this age at the latest.
@@ -115,7 +115,7 @@ impl Tokens {
         }
     }
 
-    /// Writes the record into the pod's directory, unless it is there.
+    /// Writes the record into `dir`, unless it is there.
     pub fn save(&self, dir: &Path) -> io::Result<()> {
         if self.held.is_empty() {
             return Ok(());
@@ -147,7 +147,7 @@ impl Tokens {
 }
 
 impl Renewal {
-    /// Starts from the record in the pod's directory. A pod's volumes never change.
+    /// Starts from the record in `dir`. A pod's volumes never change.
     pub fn new(pod: &Pod, dir: &Path) -> Self {
         let volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
         let wanted = volumes

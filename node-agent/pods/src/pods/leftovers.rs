@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fairlead_files::remove_tree_if_any;
 use fairlead_runtime::{Config, PodNetwork, Runtimes, cni};
 use fairlead_shim::Mounts;
-use fairlead_volumes::{KeyedLocks, Storage, SubPaths};
+use fairlead_volumes::{KeyedLocks, SecretDir, Storage, SubPaths};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
@@ -37,6 +37,9 @@ impl Pods {
             if let Err(why) = sub_paths.release(&KeyedLocks::default()).await {
                 return Err(Error::Volume { uid, why });
             }
+            if let Err(why) = SecretDir::of_pod(&config.run_dir, &uid).release() {
+                return Err(Error::Volume { uid, why });
+            }
             // The drivers were pods too.
             if let Err(why) = storage.release(&uid, true).await {
                 return Err(Error::Volume { uid, why });
@@ -60,6 +63,7 @@ pub(super) fn find(config: &Config, storage: &Storage) -> Result<BTreeMap<String
     let mut uids = storage.holders();
     uids.extend(names(&config.run_dir.join("pods"))?);
     uids.extend(names(&SubPaths::dir_of_node(&config.run_dir))?);
+    uids.extend(names(&SecretDir::dir_of_node(&config.run_dir))?);
     uids.extend(names(&config.data_dir.join("pods"))?);
     let logs = names(&config.log_dir)?;
     let pods = uids.into_iter().map(|uid| {

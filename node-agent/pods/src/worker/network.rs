@@ -88,8 +88,7 @@ impl Network {
             node_name: shared.config.node_name.to_string(),
             node_ips: shared.config.node_ips.clone(),
             pod_ips: self.pod_ips.clone(),
-            node_cpu_milli: shared.machine.cpu_milli(),
-            node_memory_bytes: shared.machine.memory_bytes,
+            allocatable: shared.allocatable.clone(),
             services: shared.network.services(&cx.uid, &cx.namespace),
         }
     }

@@ -158,7 +158,7 @@ fn describe(cx: &Context, desired: &Desired, names: &Names) -> std::io::Result<S
         tmpfs: vec![Tmpfs {
             path: cx.data_dir().join("shm"),
             size_bytes: Some(SHM_BYTES),
-            page_bytes: None,
+            ..Tmpfs::default()
         }],
         cgroups: cx.cgroups(),
         layers_dir: cx.shared.layers_dir.clone(),

@@ -1,12 +1,15 @@
 //! A pod's volumes and their tokens, from the first mount to the release.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_api::footprint;
 use fairlead_api::storage::volumes;
 use fairlead_files::Tmpfs;
 use fairlead_podspec::PodContext;
-use fairlead_volumes::{Renewal, SubPaths, Volumes, is_managed};
+use fairlead_runtime::Limits;
+use fairlead_volumes::{Renewal, SecretDir, SubPaths, Volumes, is_managed};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -36,7 +39,7 @@ impl PodVolumes {
     pub(super) fn new(cx: &Context, pod: &Pod) -> Self {
         Self {
             mounting: Mounting::Idle,
-            tokens: Renewal::new(pod, &cx.data_dir()),
+            tokens: Renewal::new(pod, &place_of_secrets(cx)),
             has_failed: false,
         }
     }
@@ -86,12 +89,16 @@ impl PodVolumes {
         desired: &Desired,
         pod_context: &PodContext,
     ) -> Result<Vec<Tmpfs>, String> {
+        // A shim that lives on keeps the place that it has started with.
+        if !matches!(cx.runtime.mount_namespace(&cx.uid), Ok(Some(_))) {
+            secret_dir(cx).mount(&desired.pod, &cx.data_dir())?;
+        }
         let volumes = self.of(cx, desired, pod_context);
         let checked = volumes.check_host_paths(&cx.shared.lookups).await;
         let prepared = volumes
             .prepare()
             .and(checked)
-            .and_then(|()| volumes.memory_volumes());
+            .and_then(|()| volumes.memory_volumes(memory_bytes_max(cx, &desired.pod)));
         self.has_failed = prepared.is_err();
         let in_memory =
             prepared.map_err(|error| format!("MountVolume.SetUp failed for {error}"))?;
@@ -108,7 +115,7 @@ impl PodVolumes {
         record_tokens(cx, &volumes);
     }
 
-    /// Unmounts the `subPath`s, then the persistent and CSI volumes.
+    /// Unmounts the `subPath`s, then the Secrets and the persistent and CSI volumes.
     ///
     /// # Errors
     /// What is still mounted, and why; the caller tries again.
@@ -118,6 +125,7 @@ impl PodVolumes {
         }
         self.mounting = Mounting::Idle;
         sub_paths(cx).release(&cx.shared.lookups).await?;
+        secret_dir(cx).release()?;
         cx.shared.storage.release(&cx.uid, false).await
     }
 
@@ -134,6 +142,7 @@ impl PodVolumes {
             tokens: self.tokens.current(),
             pod_context,
             dir: cx.data_dir(),
+            secret_dir: place_of_secrets(cx),
             mounted: cx.shared.storage.of_pod(&cx.uid),
         }
     }
@@ -143,9 +152,24 @@ pub(super) fn sub_paths(cx: &Context) -> SubPaths {
     SubPaths::of_pod(&cx.shared.config.run_dir, &cx.uid)
 }
 
+fn secret_dir(cx: &Context) -> SecretDir {
+    SecretDir::of_pod(&cx.shared.config.run_dir, &cx.uid)
+}
+
+fn place_of_secrets(cx: &Context) -> PathBuf {
+    secret_dir(cx).path_or(cx.data_dir())
+}
+
+/// The pod's memory limit, or the node's allocatable memory if that is less.
+fn memory_bytes_max(cx: &Context, pod: &Pod) -> u64 {
+    let of_node = footprint::of(&cx.shared.allocatable, "memory").value();
+    let of_pod = Limits::of_pod(pod, |one, side| side.of(one.resources.as_ref())).memory_bytes;
+    of_pod.unwrap_or(of_node).min(of_node).cast_unsigned()
+}
+
 /// Call it after the volumes are written: a record that is older than their files only causes an early renewal.
 fn record_tokens(cx: &Context, volumes: &Volumes<'_>) {
-    if let Err(error) = volumes.tokens.save(&volumes.dir) {
+    if let Err(error) = volumes.tokens.save(&volumes.secret_dir) {
         tracing::warn!(pod = cx.name, %error, "cannot record the pod's tokens");
     }
 }

@@ -12,6 +12,7 @@ mod logs;
 mod monitor;
 mod node;
 mod orphans;
+mod own_volumes;
 mod pod_fields;
 mod runtimes;
 mod snapshots;

@@ -346,6 +346,7 @@ impl Node {
         for dir in [
             self.config.run_dir.join("pods"),
             self.config.run_dir.join("sub-paths"),
+            self.config.run_dir.join("secrets"),
             self.config.data_dir.join("pods"),
             self.config.log_links_dir(),
         ] {
@@ -543,7 +544,7 @@ pub(crate) fn waiting(status: &PodStatus) -> Option<&str> {
 }
 
 /// The static program of `tests/programs/container.rs`, compiled once.
-fn program() -> Vec<u8> {
+pub(crate) fn program() -> Vec<u8> {
     let shared = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let path = shared.join("test-program");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/programs/container.rs");
@@ -634,7 +635,7 @@ pub(crate) fn image() -> Vec<u8> {
     tar.into_inner().unwrap()
 }
 
-fn append(tar: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32, content: &[u8]) {
+pub(crate) fn append(tar: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32, content: &[u8]) {
     let mut header = tar::Header::new_gnu();
     header.set_mode(mode);
     header.set_size(content.len() as u64);
