@@ -1,4 +1,4 @@
-//! Downloaded configs and compressed layers, each in a file that is named after its digest.
+//! Downloaded manifests, configs and compressed layers, each in a file that is named after its digest.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use fairlead_files::write_atomically;
 use fairlead_oci::Digest;
 use http::StatusCode;
 use tokio::io::AsyncWriteExt;
 
 use crate::registry::Repository;
-use crate::sources::Sources;
+use crate::sources::{Documents, Sources};
 use crate::{Error, blocking, cannot};
 
 /// How often a download checks whether another one of the same blob has ended.
@@ -57,6 +58,22 @@ impl Blobs {
 
     pub(crate) fn path(&self, digest: &Digest) -> PathBuf {
         self.dir.join(digest.hex())
+    }
+
+    /// Those of these indexes and manifests that are here and intact.
+    pub(crate) fn documents(&self, digests: impl Iterator<Item = Digest>) -> Documents {
+        let found = digests.filter_map(|digest| {
+            let bytes = fs::read(self.path(&digest)).ok()?;
+            (Digest::of(&bytes) == digest).then(|| (digest, bytes.into()))
+        });
+        found.collect()
+    }
+
+    /// Keeps an index or a manifest. If that fails, the next pull fetches it again.
+    pub(crate) fn keep(&self, digest: &Digest, document: &[u8]) {
+        if let Err(error) = write_atomically(&self.path(digest), document) {
+            tracing::debug!(%digest, %error, "cannot keep a manifest");
+        }
     }
 
     /// Returns the blob's file, after downloading it from the first source that delivers it intact.

@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairlead_oci::Digest;
 use serde::Deserialize;
+use serde_json::Value;
 
 pub(crate) use self::provider::Provider;
 use crate::{Error, cannot, pattern};
@@ -37,29 +38,38 @@ pub struct Login {
 
 /// One way to log in.
 #[derive(Clone, Default, PartialEq, Deserialize)]
-#[serde(default)]
+#[serde(try_from = "Value")]
 pub(crate) struct Credential {
     username: String,
     password: String,
     /// `USERNAME:PASSWORD` in base64. It overrides the two.
     auth: String,
     /// An OAuth 2 refresh token.
-    #[serde(rename = "identitytoken")]
     pub(crate) identity_token: String,
 }
 
 impl Keyring {
-    /// Reads a `config.json`, or the older `.dockercfg`, which lacks the key `auths`.
+    /// Reads a `config.json`, or the older `.dockercfg`, which lacks the key `auths`. As in Go, the names of fields
+    /// may have any case, and `null` counts as absent.
     ///
     /// # Errors
     /// It is malformed. The message quotes none of the content.
     pub fn parse(json: &[u8]) -> Result<Self, Error> {
         let malformed = |_| Error::Other("it is not in the format of Docker's config.json".into());
-        let mut document: serde_json::Map<_, _> =
-            serde_json::from_slice(json).map_err(malformed)?;
-        let entries = document.remove("auths").unwrap_or_else(|| {
-            document.retain(|_, entry| entry.get("auth").or(entry.get("username")).is_some());
-            document.into()
+        let text = String::from_utf8_lossy(json);
+        if text.trim().is_empty() {
+            return Ok(Self::default());
+        }
+        let document: Option<serde_json::Map<_, _>> =
+            serde_json::from_str(&text).map_err(malformed)?;
+        let document = Value::Object(document.unwrap_or_default());
+        let entries = member(&document, "auths").cloned().unwrap_or_else(|| {
+            let entries = document.as_object().into_iter().flatten();
+            let logins = entries
+                .filter(|(_, one)| member(one, "auth").or(member(one, "username")).is_some());
+            logins
+                .map(|(key, one)| (key.clone(), one.clone()))
+                .collect()
         });
         serde_json::from_value(entries)
             .map(Self::new)
@@ -120,6 +130,26 @@ impl Credential {
     }
 }
 
+impl TryFrom<Value> for Credential {
+    type Error = &'static str;
+
+    fn try_from(entry: Value) -> Result<Self, Self::Error> {
+        if !entry.is_object() && !entry.is_null() {
+            return Err("a credential must be an object");
+        }
+        let text = |name| {
+            let text = member(&entry, name).map_or(Some(""), Value::as_str);
+            text.map(str::to_owned).ok_or("its fields must be strings")
+        };
+        Ok(Self {
+            username: text("username")?,
+            password: text("password")?,
+            auth: text("auth")?,
+            identity_token: text("identitytoken")?,
+        })
+    }
+}
+
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credential").finish_non_exhaustive()
@@ -129,6 +159,13 @@ impl fmt::Debug for Credential {
 /// The header value for `USER:PASSWORD`.
 pub(crate) fn basic(pair: impl AsRef<[u8]>) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(pair))
+}
+
+/// The member of an object that has this name in any case, and is not `null`.
+fn member<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+    let mut members = object.as_object()?.iter();
+    let found = members.rfind(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_null());
+    found.map(|(_, value)| value)
 }
 
 /// `docker login` writes keys such as `https://index.docker.io/v1/`.
@@ -179,6 +216,25 @@ mod tests {
             check("a.example/team/app", &["team", "host", "any"]);
             check("helper.example/app", &["any"]);
             check("other.test/app", &[]);
+        }
+    }
+
+    #[test]
+    fn any_case_and_nulls_are_read_as_by_go() {
+        let login = json!({"Username": "u", "PASSWORD": "p", "auth": null, "email": 1});
+        for document in [
+            json!({"Auths": {"a.example": login, "b.example": null}, "credHelpers": null}),
+            json!({"a.example": login, "auths": null}),
+        ] {
+            let keyring = Keyring::parse(document.to_string().as_bytes()).unwrap();
+            assert_eq!(keyring.lookup("a.example/x")[0].basic(), basic("u:p"));
+            assert_eq!(keyring.lookup("b.example/x"), []);
+        }
+        for empty in ["", "null", r#"{"auths": null}"#] {
+            assert_eq!(
+                Keyring::parse(empty.as_bytes()).unwrap(),
+                Keyring::default()
+            );
         }
     }
 

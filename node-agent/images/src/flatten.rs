@@ -8,12 +8,12 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
-use crate::remove_any;
+use fairlead_files::remove_tree_if_any;
 
 /// Makes `target` from `layers`, the lowest first. It appears only when it is complete.
 pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
     let partial = target.with_added_extension("partial");
-    remove_any(&partial)?;
+    remove_tree_if_any(&partial)?;
     fs::create_dir_all(&partial)?;
     for layer in layers {
         let mut pending = vec![(layer.clone(), partial.clone())];
@@ -39,7 +39,7 @@ fn apply(from: &Path, to: &Path) -> io::Result<bool> {
     if kind.is_dir() && onto_directory && !is_opaque(from) {
         return Ok(true);
     }
-    remove_any(to)?;
+    remove_tree_if_any(to)?;
     if kind.is_dir() {
         fs::create_dir(to)?;
     } else if kind.is_symlink() {

@@ -10,6 +10,7 @@ mod blobs;
 mod credentials;
 mod flatten;
 mod node_registry;
+mod overlay;
 mod pattern;
 mod push;
 mod registry;
@@ -27,11 +28,12 @@ pub use blobs::Progress;
 pub use credentials::{Keyring, Login, PullSecret};
 pub use fairlead_oci::ImageConfig;
 pub use node_registry::NodeRegistry;
+pub use overlay::mount_layers;
 pub use push::push;
 pub use registry::{NodeCertificate, Proxies};
 pub use settings::{CredentialProvider, RegistrySettings, Settings};
 pub use store::{COLLECT_INTERVAL, Images, LayersInUse, Listed, Policy, Request, is_fuller_than};
-pub use unpack::{STEPS, overlay_options, step_main};
+pub use unpack::{STEPS, step_main};
 
 /// An image whose layers are unpacked. The store's index holds it in this form.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,7 +54,7 @@ pub struct Image {
     /// The size of its layers before unpacking. Older agents did not record it.
     #[serde(default)]
     pub bytes: Option<u64>,
-    /// The file names of its downloaded config and layers.
+    /// The file names of its downloaded manifests, config and layers.
     #[serde(default)]
     pub blobs: Vec<String>,
 }
@@ -94,14 +96,4 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Error> {
     let outcome = tokio::task::spawn_blocking(work).await;
     outcome.map_err(|error| Error::Other(error.to_string()))?
-}
-
-/// Removes a file or a tree, if there is one.
-fn remove_any(path: &Path) -> io::Result<()> {
-    match std::fs::symlink_metadata(path) {
-        Ok(metadata) if metadata.is_dir() => std::fs::remove_dir_all(path),
-        Ok(_) => std::fs::remove_file(path),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-    }
 }

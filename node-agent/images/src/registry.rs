@@ -4,13 +4,16 @@
 //! client, and would still leave mirrors, credentials and stalls to this crate.
 
 mod challenge;
+mod login;
 mod proxy;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod transport;
+mod trust;
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_oci::{Digest, MANIFEST_TYPES};
@@ -18,9 +21,10 @@ use http::header::{ACCEPT, AUTHORIZATION, LOCATION, RANGE, WWW_AUTHENTICATE};
 use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
 use serde_json::Value;
-use url::{Url, form_urlencoded};
+use url::{Position, Url};
 
 use self::challenge::Challenge;
+use self::login::Logins;
 pub use self::proxy::Proxies;
 pub use self::tls::NodeCertificate;
 pub(crate) use self::transport::{Body, Payload};
@@ -29,6 +33,13 @@ use crate::credentials::Credential;
 use crate::{Error, RegistrySettings, Settings};
 
 const REDIRECTS_MAX: usize = 10;
+/// The pauses after a server has answered that it is busy.
+const RETRY_PAUSES: [Duration; 3] = [
+    Duration::from_millis(100),
+    Duration::from_millis(400),
+    Duration::from_millis(1600),
+];
+const DIGEST_HEADER: &str = "docker-content-digest";
 
 /// One repository at one server, with at most one credential.
 pub(crate) struct Repository {
@@ -41,8 +52,9 @@ pub(crate) struct Repository {
     pub(crate) credential: Option<Credential>,
     /// What tokens are requested for: `pull`, or `pull,push`.
     pub(crate) actions: &'static str,
-    /// The answer to the server's last challenge.
-    authorization: Mutex<Option<String>>,
+    /// The `HOST[:PORT]`s that the node may reach without TLS.
+    plain_hosts: Vec<String>,
+    logins: Mutex<Logins>,
 }
 
 impl Repository {
@@ -56,11 +68,20 @@ impl Repository {
             stall: settings.stall(),
         };
         let scheme = if registry.plain_http { "http" } else { "https" };
-        let host = match host {
-            "docker.io" | "index.docker.io" => "registry-1.docker.io",
-            other => other,
+        let (host, prefix) = match host {
+            "index.docker.io" if !name.contains('/') => ("registry-1.docker.io", "library/"),
+            "docker.io" | "index.docker.io" => ("registry-1.docker.io", ""),
+            other => (other, ""),
         };
-        Self::at(transport, &format!("{scheme}://{host}"), name)
+        let plain = settings.registries.iter().filter(|(_, one)| one.plain_http);
+        Ok(Self {
+            plain_hosts: plain.map(|(host, _)| host.clone()).collect(),
+            ..Self::at(
+                transport,
+                &format!("{scheme}://{host}"),
+                &format!("{prefix}{name}"),
+            )?
+        })
     }
 
     /// The repository `name` at another node. No proxy is used.
@@ -85,7 +106,8 @@ impl Repository {
             origin: None,
             credential: None,
             actions: "pull",
-            authorization: Mutex::default(),
+            plain_hosts: Vec::new(),
+            logins: Mutex::default(),
         })
     }
 
@@ -94,15 +116,24 @@ impl Repository {
         self.base.origin().ascii_serialization()
     }
 
-    /// Whether the server has asked for a login.
-    pub(crate) fn was_challenged(&self) -> bool {
-        self.authorization().is_some()
+    /// Asks by HEAD what a tag or digest refers to. Docker Hub does not count that as a pull. Returns `None` if the
+    /// server does not say.
+    pub(crate) async fn manifest_digest(&self, target: &str) -> Result<Option<Digest>, Error> {
+        match self.send(&self.manifest_call(Method::HEAD, target)).await {
+            Ok(response) => {
+                let header = response.headers().get(DIGEST_HEADER);
+                let stated = header.and_then(|value| value.to_str().ok()?.parse().ok());
+                Ok(target.parse().ok().or(stated))
+            }
+            // Not every server has HEAD, and only the answer to a GET has a reason.
+            Err(Error::Refused { status, .. }) if status != StatusCode::UNAUTHORIZED => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Fetches the manifest or index of a tag or digest. The caller checks the digest.
     pub(crate) async fn manifest(&self, target: &str) -> Result<Bytes, Error> {
-        let call = Call::new(Method::GET, self.url(&format!("manifests/{target}")));
-        let call = call.header(ACCEPT, MANIFEST_TYPES.join(", "));
+        let call = self.manifest_call(Method::GET, target);
         let response = self.send(&call).await?;
         self.transport.document(&call.url, response).await
     }
@@ -148,6 +179,11 @@ impl Repository {
         self.send(&call).await.map(drop)
     }
 
+    fn manifest_call(&self, method: Method, target: &str) -> Call {
+        let call = Call::new(method, self.url(&format!("manifests/{target}")));
+        call.header(ACCEPT, MANIFEST_TYPES.join(", "))
+    }
+
     fn url(&self, below: &str) -> Url {
         let mut url = self.base.clone();
         url.set_path(&format!("{}{below}", self.base.path()));
@@ -157,20 +193,16 @@ impl Repository {
         url
     }
 
-    fn authorization(&self) -> Option<String> {
-        self.authorization.lock().expect("no holder panics").clone()
-    }
-
-    /// Follows redirects and answers one challenge. Only the registry's own origin gets the login, and only
-    /// it may ask for one.
+    /// Follows redirects, answers one challenge of each server, and waits for a server that is busy.
     async fn send(&self, first: &Call) -> Result<Response<Incoming>, Error> {
-        let mut url = first.url.clone();
-        let mut has_logged_in = false;
-        for _ in 0..=REDIRECTS_MAX {
-            let is_own = url.origin() == self.base.origin();
+        let below = first.url.path().strip_prefix(self.base.path());
+        let is_for_manifest = below.is_some_and(|path| path.starts_with("manifests/"));
+        let (mut url, mut redirects) = (first.url.clone(), 0);
+        let (mut challengers, mut pauses) = (Vec::new(), RETRY_PAUSES.into_iter());
+        while redirects <= REDIRECTS_MAX {
             let mut call = first.clone();
             call.url = url.clone();
-            if let Some(authorization) = self.authorization().filter(|_| is_own) {
+            if let Some(authorization) = self.authorization(&url) {
                 call = call.header(AUTHORIZATION, authorization);
             }
             let response = self.transport.send(&call).await?;
@@ -179,69 +211,32 @@ impl Repository {
                 return Ok(response);
             }
             if status.is_redirection() {
-                url = self.location(&url, &response)?;
+                (url, redirects) = (self.location(&url, &response)?, redirects + 1);
+                if is_for_manifest {
+                    self.delegate_to(&url);
+                }
                 continue;
             }
-            if status == StatusCode::UNAUTHORIZED && is_own && !has_logged_in {
+            if status == StatusCode::UNAUTHORIZED && !challengers.contains(&url.origin()) {
+                challengers.push(url.origin());
                 let headers = response.headers().get_all(WWW_AUTHENTICATE);
                 let challenge = headers.iter().find_map(Challenge::parse);
-                if let Some(authorization) = self.answer(challenge).await? {
-                    *self.authorization.lock().expect("no holder panics") = Some(authorization);
-                    has_logged_in = true;
+                if let Some(challenge) = challenge
+                    && self.log_in(&url, challenge).await?
+                {
                     continue;
                 }
+            }
+            if [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
+                && let Some(pause) = pauses.next()
+            {
+                tokio::time::sleep(pause).await;
+                continue;
             }
             return Err(self.refusal(&call, response).await);
         }
         let url = shown(&first.url);
         Err(Error::Other(format!("{url} redirects too often")))
-    }
-
-    /// The `Authorization` that answers a challenge, if there is one.
-    async fn answer(&self, challenge: Option<Challenge>) -> Result<Option<String>, Error> {
-        let (realm, service) = match challenge {
-            None => return Ok(None),
-            Some(Challenge::Basic) => return Ok(self.credential.as_ref().map(Credential::basic)),
-            Some(Challenge::Bearer { realm, service }) => (realm, service),
-        };
-        let call = self.token_request(self.resolve(&self.base, &realm)?, service);
-        let response = self.transport.send(&call).await?;
-        if !response.status().is_success() {
-            return Err(self.refusal(&call, response).await);
-        }
-        let answer = self.transport.document(&call.url, response).await?;
-        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
-        let tokens = ["token", "access_token"].map(|key| answer[key].as_str());
-        match tokens.into_iter().flatten().find(|token| !token.is_empty()) {
-            Some(token) => Ok(Some(format!("Bearer {token}"))),
-            None => Err(Error::Other(format!("{} sent no token", shown(&call.url)))),
-        }
-    }
-
-    /// Docker's token protocol: GET with a password, or POST with a refresh token.
-    fn token_request(&self, mut realm: Url, service: Option<String>) -> Call {
-        let mut parameters = vec![(
-            "scope",
-            format!("repository:{}:{}", self.name, self.actions),
-        )];
-        parameters.extend(service.map(|service| ("service", service)));
-        let credential = self.credential.as_ref();
-        if let Some(credential) = credential.filter(|one| !one.identity_token.is_empty()) {
-            let form = form_urlencoded::Serializer::new(String::new())
-                .extend_pairs(parameters)
-                .append_pair("grant_type", "refresh_token")
-                .append_pair("client_id", "fairlead")
-                .append_pair("refresh_token", &credential.identity_token)
-                .finish();
-            let form = Payload::Bytes(form.into());
-            return Call::new(Method::POST, realm).body("application/x-www-form-urlencoded", form);
-        }
-        realm.query_pairs_mut().extend_pairs(parameters);
-        let call = Call::new(Method::GET, realm);
-        match credential {
-            Some(credential) => call.header(AUTHORIZATION, credential.basic()),
-            None => call,
-        }
     }
 
     fn location(&self, url: &Url, response: &Response<Incoming>) -> Result<Url, Error> {
@@ -252,13 +247,21 @@ impl Repository {
         }
     }
 
-    /// Reads a URL that the server sent. A registry with TLS may not refer to plain HTTP.
+    /// Reads a URL that a server sent. A registry with TLS may refer to plain HTTP only where the settings allow it.
     fn resolve(&self, url: &Url, given: &str) -> Result<Url, Error> {
-        let is_safe = |next: &Url| ["https", self.base.scheme()].contains(&next.scheme());
-        let next = url.join(given).ok().filter(is_safe);
-        next.ok_or_else(|| {
-            Error::Other(format!("{} refers to a URL that is not https", shown(url)))
-        })
+        let refuse = |what: &str| Error::Other(format!("{} refers to {what}", shown(url)));
+        let next = url.join(given).ok();
+        let next = next.filter(|next| ["https", "http"].contains(&next.scheme()));
+        let next = next.ok_or_else(|| refuse("a malformed URL"))?;
+        let host = &next[Position::BeforeHost..Position::AfterPort];
+        let is_allowed =
+            self.base.scheme() == "http" || self.plain_hosts.iter().any(|one| one == host);
+        if next.scheme() == "http" && !is_allowed {
+            return Err(refuse(&format!(
+                "{host} without TLS; to allow that, set images.registries.{host:?}.plain_http"
+            )));
+        }
+        Ok(next)
     }
 
     /// Quotes only a registry's own error messages: whoever names an image reads them, and must not learn

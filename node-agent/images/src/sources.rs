@@ -1,8 +1,10 @@
 //! Where an image may come from: peers, then mirrors, then its own registry.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use fairlead_oci::{Digest, Document, INDEX_DEPTH_MAX, Manifest, Reference};
 use http::StatusCode;
 
@@ -12,6 +14,9 @@ use crate::{Error, Keyring, PullSecret, Settings, pattern};
 
 /// The node's credentials, in its data directory. It is read for each pull.
 const CREDENTIALS_FILE: &str = "config.json";
+
+/// Indexes and manifests by their digests.
+pub(crate) type Documents = BTreeMap<Digest, Bytes>;
 
 /// A node's settings and credentials.
 pub(crate) struct Access {
@@ -41,6 +46,8 @@ pub(crate) struct Resolved {
     pub(crate) digest: Digest,
     pub(crate) manifest_digest: Digest,
     pub(crate) manifest: Manifest,
+    /// The manifest, and the indexes that lead to it.
+    pub(crate) documents: Documents,
     /// Empty if the manifest was available without a pod's credential.
     pub(crate) proofs: Vec<String>,
 }
@@ -163,14 +170,19 @@ impl Sources {
         }
     }
 
-    /// Asks each source for the manifest, until one has it.
-    pub(crate) async fn resolve(&self, name: &Reference) -> Result<Resolved, Error> {
+    /// Asks each source for the manifest, until one has it. If the name still refers to one of the `known` documents,
+    /// that one is not fetched again.
+    pub(crate) async fn resolve(
+        &self,
+        name: &Reference,
+        known: &Documents,
+    ) -> Result<Resolved, Error> {
         let mut failures = Vec::new();
         for source in &self.list {
             if source.is_useless.load(Ordering::Relaxed) {
                 continue;
             }
-            match source.resolve(name).await {
+            match source.resolve(name, known).await {
                 Ok(resolved) => return Ok(resolved),
                 Err(error) => {
                     self.record(source, &error);
@@ -213,17 +225,26 @@ impl Sources {
 }
 
 impl Source {
-    async fn resolve(&self, name: &Reference) -> Result<Resolved, Error> {
+    async fn resolve(&self, name: &Reference, known: &Documents) -> Result<Resolved, Error> {
         let mut target = name.target().to_owned();
-        let mut first = None;
+        // Only the server may say what the name means, because it thereby checks the credential.
+        let mut confirmed = None;
+        if !known.is_empty() {
+            confirmed = self.repository.manifest_digest(&target).await?;
+        }
+        let (mut first, mut documents) = (None, Documents::new());
         for _ in 0..INDEX_DEPTH_MAX {
-            let bytes = self.repository.manifest(&target).await?;
+            let bytes = match confirmed.take().and_then(|digest| known.get(&digest)) {
+                Some(bytes) => bytes.clone(),
+                None => self.repository.manifest(&target).await?,
+            };
             let found = Digest::of(&bytes);
             let what = format!("the manifest from {}", self.repository.server());
             if let Ok(expected) = target.parse::<Digest>() {
                 expected.check(&what, found.clone())?;
             }
             let digest = first.get_or_insert_with(|| found.clone()).clone();
+            documents.insert(found.clone(), bytes.clone());
             match Document::parse(&what, &bytes)? {
                 Document::Manifest(manifest) => {
                     let mut proofs = self.proofs.clone();
@@ -232,11 +253,14 @@ impl Source {
                         digest,
                         manifest_digest: found,
                         manifest: *manifest,
+                        documents,
                         proofs,
                     });
                 }
                 Document::Index(entries) => match fairlead_oci::choose(&entries) {
-                    Some(entry) => target = entry.digest.to_string(),
+                    Some(entry) => {
+                        (target, confirmed) = (entry.digest.to_string(), Some(entry.digest.clone()))
+                    }
                     None => break,
                 },
             }

@@ -12,6 +12,7 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fs, io};
 
+use fairlead_files::remove_tree_if_any;
 use fairlead_oci::Reference;
 use jiff::Timestamp;
 use tokio::process::Command;
@@ -223,7 +224,7 @@ impl Images {
         let (image, archives) =
             removed.ok_or_else(|| Error::Other(format!("{name} is not on this node")))?;
         for path in archives.iter().map(|file| self.archives.join(file)) {
-            crate::remove_any(&path).map_err(cannot("remove", &path))?;
+            remove_tree_if_any(&path).map_err(cannot("remove", &path))?;
         }
         self.sweep(collect::Spare::RecentExcept(image.blobs)).await
     }

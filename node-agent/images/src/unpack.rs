@@ -4,6 +4,7 @@
 //! mount namespace ends with it.
 
 mod compression;
+mod entries;
 mod layer;
 
 use std::ffi::OsString;
@@ -11,12 +12,13 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use fairlead_files::remove_tree_if_any;
 use fairlead_oci::{Archive, Digest, Hashing};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use crate::{Error, Image, cannot, remove_any};
+use crate::{Error, Image, cannot, mount_layers};
 
 /// The first arguments that [`step_main`] accepts.
 pub const STEPS: [&str; 2] = ["import", "unpack"];
@@ -51,19 +53,6 @@ pub fn step_main(args: &[OsString]) -> Result<(), Error> {
         }
         _ => Err(Error::Other(format!("not a step for images: {args:?}"))),
     }
-}
-
-/// How overlayfs lays `layers`, the lowest first, below a directory that is written to. Layers are
-/// named from the layer store: as whole paths many would not fit one page.
-pub fn overlay_options(layers: &[String], upper: &Path, work: &Path) -> String {
-    // It names the topmost first.
-    let lower: Vec<&str> = layers.iter().rev().map(String::as_str).collect();
-    format!(
-        "lowerdir={},upperdir={},workdir={}",
-        lower.join(":"),
-        upper.display(),
-        work.display()
-    )
 }
 
 /// The directories of an image's layers. They are named by chain ID (OCI image-spec, config.md), because a
@@ -145,7 +134,7 @@ fn unpack(blob: impl Read, layers_dir: &Path, diff_ids: &[Digest]) -> Result<(),
                 Err(error) => return Err(error.into()),
             }
         }
-        remove_any(&unfinished)
+        remove_tree_if_any(&unfinished)
     };
     let finished = finish().map_err(cannot("finish", &unfinished));
     checked.and(finished)
@@ -154,7 +143,7 @@ fn unpack(blob: impl Read, layers_dir: &Path, diff_ids: &[Digest]) -> Result<(),
 /// Returns the directory to unpack into.
 fn prepare(unfinished: &Path, layers_dir: &Path, below: &[String]) -> io::Result<PathBuf> {
     let [upper, work, merged] = ["upper", "work", "merged"].map(|name| unfinished.join(name));
-    remove_any(unfinished)?;
+    remove_tree_if_any(unfinished)?;
     fs::create_dir_all(&upper)?;
     if below.is_empty() {
         return Ok(upper);
@@ -162,9 +151,9 @@ fn prepare(unfinished: &Path, layers_dir: &Path, below: &[String]) -> io::Result
     fs::create_dir(&work)?;
     fs::create_dir(&merged)?;
     // With metacopy, a file's data could stay in a lower layer, where `flatten` does not look.
-    let options = overlay_options(below, &upper, &work) + ",metacopy=off";
+    let (upper, work) = (upper.display(), work.display());
+    let options = format!("upperdir={upper},workdir={work},metacopy=off");
     std::env::set_current_dir(layers_dir)?;
-    let (kind, options) = (Some("overlay"), Some(options.as_str()));
-    mount(kind, &merged, kind, MsFlags::empty(), options)?;
+    mount_layers(below, &options, &merged)?;
     Ok(merged)
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use fairlead_images::overlay_options;
+use fairlead_images::mount_layers;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::chdir;
@@ -12,9 +12,6 @@ use super::owners;
 use super::protocol::{ContainerRecord, Sandbox};
 
 /// Mounts the container's root: the image's layers under a writable one.
-///
-/// The lower directories are named relative to the layer store, so that even a long image's fit
-/// into the one page that mount options may take.
 pub(super) fn mount_overlay(
     record: &ContainerRecord,
     container_dir: &Path,
@@ -29,7 +26,7 @@ pub(super) fn mount_overlay(
     for dir in [&target, &upper, &work] {
         fs::create_dir_all(dir).map_err(|error| fail("make the root's directories", &error))?;
     }
-    let options = overlay_options(&record.layers, &upper, &work);
+    let options = format!("upperdir={},workdir={}", upper.display(), work.display());
     let _mapped_layers = match &sandbox.users {
         Some(users) => {
             let layers = owners::enter_layers(users, &sandbox.layers_dir, &upper);
@@ -40,13 +37,7 @@ pub(super) fn mount_overlay(
             None
         }
     };
-    let mounted = mount(
-        Some("overlay"),
-        &target,
-        Some("overlay"),
-        MsFlags::empty(),
-        Some(options.as_str()),
-    );
+    let mounted = mount_layers(&record.layers, &options, &target);
     chdir("/").map_err(|error| fail("leave the layer store", &error))?;
     mounted.map_err(|error| fail("mount the image's layers", &error))?;
     Ok(target)

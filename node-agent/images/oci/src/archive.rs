@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 
@@ -74,20 +74,30 @@ impl Archive {
     /// The file cannot be read, or is no tar.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let fail = |error| Error::Io(format!("read {}", path.display()), error);
-        let mut files = BTreeMap::new();
+        let (mut files, mut links) = (BTreeMap::new(), Vec::new());
         let mut tar = tar::Archive::new(File::open(path).map_err(fail)?);
         for entry in tar.entries_with_seek().map_err(fail)? {
             let entry = entry.map_err(fail)?;
-            if !entry.header().entry_type().is_file() {
-                continue;
+            let (kind, path) = (entry.header().entry_type(), entry.path().map_err(fail)?);
+            if kind.is_file() {
+                let extent = Extent {
+                    offset: entry.raw_file_position(),
+                    bytes: entry.size(),
+                };
+                files.insert(clean(&path), extent);
+            } else if let Some(target) = entry.link_name().map_err(fail)? {
+                let base = path.parent().filter(|_| kind.is_symlink());
+                links.push((
+                    clean(&path),
+                    clean(&base.unwrap_or(Path::new("")).join(target)),
+                ));
             }
-            let name = entry.path().map_err(fail)?.to_string_lossy().into_owned();
-            let name = name.strip_prefix("./").unwrap_or(&name).to_owned();
-            let extent = Extent {
-                offset: entry.raw_file_position(),
-                bytes: entry.size(),
-            };
-            files.insert(name, extent);
+        }
+        // `docker save` writes a layer that occurs twice as a link to the first copy.
+        for (name, target) in links {
+            if let Some(extent) = files.get(&target).copied() {
+                files.insert(name, extent);
+            }
         }
         let file = tar.into_inner();
         Ok(Self { file, files })
@@ -246,6 +256,19 @@ fn image(
     })
 }
 
+/// A path in an archive without its dots.
+fn clean(path: &Path) -> String {
+    let mut clean = PathBuf::new();
+    for component in path.components() {
+        match component {
+            Component::Normal(name) => clean.push(name),
+            Component::ParentDir => _ = clean.pop(),
+            Component::RootDir | Component::CurDir | Component::Prefix(_) => {}
+        }
+    }
+    clean.to_string_lossy().into_owned()
+}
+
 /// Completes names, and leaves out malformed ones.
 fn complete<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
     let names = names.flat_map(|name| name.parse::<Reference>());
@@ -259,4 +282,26 @@ fn unreadable(name: &str) -> impl FnOnce(io::Error) -> Error {
 /// Where an OCI image layout keeps a blob.
 pub(crate) fn blob_path(digest: &Digest) -> String {
     format!("blobs/sha256/{}", digest.hex())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_layer_of_docker_save_is_found_through_its_link() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (mut tar, mut header) = (tar::Builder::new(file.as_file()), tar::Header::new_gnu());
+        header.set_entry_type(tar::EntryType::Symlink);
+        header.set_size(0);
+        tar.append_link(&mut header, "a/layer.tar", "../b/layer.tar")
+            .unwrap();
+        let mut header = tar::Header::new_gnu();
+        header.set_size(5);
+        tar.append_data(&mut header, "b/layer.tar", &b"layer"[..])
+            .unwrap();
+        tar.finish().unwrap();
+        let mut archive = Archive::open(file.path()).unwrap();
+        assert_eq!(archive.bytes("a/layer.tar").unwrap(), b"layer");
+    }
 }

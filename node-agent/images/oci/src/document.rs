@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Digest, Error};
 
@@ -42,12 +42,13 @@ pub struct Descriptor {
     /// The content's size in bytes.
     #[serde(default)]
     pub size: u64,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_empty")]
     pub(crate) annotations: BTreeMap<String, String>,
     platform: Option<Platform>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 struct Platform {
     architecture: String,
     os: String,
@@ -60,6 +61,7 @@ pub struct Manifest {
     /// Its [`ConfigFile`].
     pub config: Descriptor,
     /// Its layers, the lowest first.
+    #[serde(default, deserialize_with = "null_as_empty")]
     pub layers: Vec<Descriptor>,
 }
 
@@ -125,8 +127,21 @@ impl Document {
 
 impl Descriptor {
     pub(crate) fn runs_here(&self) -> bool {
-        let platform = self.platform.as_ref();
-        platform.is_none_or(|its| its.os == "linux" && its.architecture == architecture())
+        self.is_for(architecture())
+    }
+
+    /// Takes the spellings that containerd takes.
+    fn is_for(&self, wanted: &str) -> bool {
+        self.platform.as_ref().is_none_or(|its| {
+            let architecture = its.architecture.to_ascii_lowercase();
+            let architecture = match architecture.as_str() {
+                "x86_64" | "x86-64" => "amd64",
+                "aarch64" => "arm64",
+                "i386" => "386",
+                other => other,
+            };
+            (its.os.is_empty() || its.os.eq_ignore_ascii_case("linux")) && architecture == wanted
+        })
     }
 }
 
@@ -164,13 +179,23 @@ pub fn architecture() -> &'static str {
     }
 }
 
-/// The entry of an index for this machine. Among variants it takes the lowest, which every CPU runs.
+/// The entry of an index for this machine. Among variants it takes the lowest, which every CPU runs. An
+/// amd64 machine takes a 32-bit image if there is no other.
 pub fn choose(index: &[Descriptor]) -> Option<&Descriptor> {
     let suitable = index.iter().filter(|entry| entry.runs_here());
-    suitable.min_by_key(|entry| match &entry.platform {
+    let best = suitable.min_by_key(|entry| match &entry.platform {
         Some(platform) => (false, platform.variant.clone()),
         None => (true, None),
-    })
+    });
+    let is_32_bit = |entry: &&Descriptor| architecture() == "amd64" && entry.is_for("386");
+    best.or_else(|| index.iter().find(is_32_bit))
+}
+
+/// Go writes an empty list or map as `null`.
+fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, Error> {
@@ -194,6 +219,10 @@ mod tests {
             (json!([null, here(json!("v8"))]), Some(1)),
             (json!([attestation, null]), Some(1)),
             (json!([attestation, windows]), None),
+            (
+                json!([{}, {"architecture": std::env::consts::ARCH}]),
+                Some(1),
+            ),
         ] {
             let entries = platforms.as_array().unwrap().iter().zip(0u64..);
             let entries = entries.map(|(platform, size)| {

@@ -10,6 +10,7 @@ pub(super) enum Challenge {
     Bearer {
         realm: String,
         service: Option<String>,
+        scopes: Vec<String>,
     },
 }
 
@@ -22,6 +23,11 @@ impl Challenge {
             "bearer" => Some(Self::Bearer {
                 realm: parameter(parameters, "realm")?,
                 service: parameter(parameters, "service"),
+                scopes: parameter(parameters, "scope")
+                    .unwrap_or_default()
+                    .split_whitespace()
+                    .map(str::to_owned)
+                    .collect(),
             }),
             _ => None,
         }
@@ -52,6 +58,7 @@ mod tests {
         let expected = Challenge::Bearer {
             realm: "https://a/t?x=1".to_owned(),
             service: Some("b".to_owned()),
+            scopes: vec!["repository:a:pull,push".to_owned()],
         };
         let header = r#"bearer scope="repository:a:pull,push", service=b,Realm="https://a/t?x=1""#;
         assert_eq!(parse(header), Some(expected));

@@ -9,8 +9,8 @@ use tokio::net::TcpListener;
 
 use crate::blobs::Blobs;
 use crate::credentials::basic;
-use crate::sources::{Access, Sources};
-use crate::{Keyring, Progress, Proxies, PullSecret, Settings};
+use crate::sources::{Access, Documents, Sources};
+use crate::{Images, Keyring, Progress, Proxies, PullSecret, Settings};
 
 const BLOB: &str = "0123456789";
 
@@ -107,7 +107,11 @@ impl Node {
     }
 
     async fn resolve(&self) -> Result<crate::sources::Resolved, String> {
-        let resolved = self.sources().await.resolve(&self.name).await;
+        let resolved = self
+            .sources()
+            .await
+            .resolve(&self.name, &Documents::new())
+            .await;
         resolved.map_err(|error| error.to_string())
     }
 
@@ -275,4 +279,125 @@ async fn proxy_gets_the_request_or_a_connect_with_its_login() {
         proxy.headers("proxy-authorization"),
         [basic("u:p@"), basic("u:p@")]
     );
+}
+
+#[tokio::test]
+async fn unchanged_image_costs_one_head_request() {
+    let config = json!({"rootfs": {"diff_ids": null}}).to_string();
+    let descriptor =
+        json!({"digest": Digest::of(&config), "size": config.len(), "annotations": null});
+    let manifest = json!({"config": descriptor, "layers": null}).to_string();
+    let entries = json!([{"digest": Digest::of(&manifest)}]);
+    let version = Arc::new(Mutex::new(1));
+    let served = Arc::clone(&version);
+    let server = Server::start(move |request| {
+        let index = json!({"manifests": entries, "version": *served.lock().unwrap()}).to_string();
+        let head = format!("200 OK\r\ndocker-content-digest: {}", Digest::of(&index));
+        match request {
+            _ if request.starts_with("HEAD") => answer(&head, ""),
+            _ if request.contains("/manifests/1 ") => answer(&head, &index),
+            _ if request.contains("/manifests/") => answer("200 OK", &manifest),
+            _ => answer("200 OK", &config),
+        }
+    })
+    .await;
+    let node = Node::new(&[&server.host]);
+    let pull = async || {
+        let (settings, unused) = (node.settings.clone(), Arc::new(|| Ok([].into())));
+        let images = Images::open(node.dir.path(), settings, Vec::new(), unused).unwrap();
+        let (name, progress) = (node.name.to_string(), Progress::default());
+        images.pull(&name, &[], &progress).await.unwrap();
+        let requests = std::mem::take(&mut *server.requests.lock().unwrap());
+        let methods = requests.iter().flat_map(|one| one.split(' ').next());
+        Vec::from_iter(methods).join(" ")
+    };
+    assert_eq!(pull().await, "GET GET GET");
+    assert_eq!(pull().await, "HEAD");
+    *version.lock().unwrap() = 2;
+    assert_eq!(pull().await, "HEAD GET");
+    assert_eq!(pull().await, "HEAD");
+
+    // A store of version 0.1 has the config, but neither the index nor the manifest.
+    let store = node.dir.path().join("store");
+    let mut index: Value =
+        serde_json::from_slice(&std::fs::read(store.join("index.json")).unwrap()).unwrap();
+    let blobs = index["pulled"][node.name.to_string()]["image"]["blobs"].as_array_mut();
+    for document in blobs.unwrap().split_off(1) {
+        std::fs::remove_file(store.join("blobs").join(document.as_str().unwrap())).unwrap();
+    }
+    std::fs::write(store.join("index.json"), index.to_string()).unwrap();
+    assert_eq!(pull().await, "GET GET");
+    assert_eq!(pull().await, "HEAD");
+}
+
+#[tokio::test]
+async fn server_behind_a_redirect_gets_its_challenge_answered() {
+    let tokens = Server::start(|request| match request {
+        _ if request.starts_with("GET /old?") => {
+            let query = request.split([' ', '?']).nth(2).unwrap();
+            answer(&format!("302 Found\r\nlocation: /new?{query}"), "")
+        }
+        _ if request.contains("scope=repository%3Areal%3Apull") => {
+            answer("200 OK", r#"{"token": "t"}"#)
+        }
+        _ => answer("403 Forbidden", ""),
+    })
+    .await;
+    let challenge = format!(
+        "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{}/old\",scope=\"repository:real:pull\"",
+        tokens.host
+    );
+    let real = Server::start(move |request| match request {
+        _ if header(request, "authorization") != "Bearer t" => answer(&challenge, ""),
+        _ if request.contains("/blobs/") => answer("200 OK", BLOB),
+        _ => answer("200 OK", &manifest()),
+    })
+    .await;
+    let front = Server::start(move |request| {
+        let path = request
+            .split(' ')
+            .nth(1)
+            .unwrap()
+            .replace("team/app", "real");
+        answer(
+            &format!("307 Moved\r\nlocation: http://{}{path}", real.host),
+            "",
+        )
+    })
+    .await;
+    let node = Node::new(&[&front.host]).with_secret(json!({"username": "u", "password": "p"}));
+    node.resolve().await.unwrap();
+    // This is another pull, in which the server is known only as a store of blobs.
+    assert_eq!(node.blob().await.unwrap(), BLOB);
+    let login = basic("u:p");
+    assert_eq!(
+        tokens.headers("authorization"),
+        [login.as_str(), login.as_str(), "", ""]
+    );
+    assert_eq!(front.headers("authorization"), ["", ""]);
+}
+
+#[tokio::test]
+async fn busy_server_is_asked_again() {
+    let answers = Mutex::new(vec![
+        answer("200 OK", BLOB),
+        answer("429 Too Many Requests", ""),
+    ]);
+    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap()).await;
+    assert_eq!(Node::new(&[&server.host]).blob().await.unwrap(), BLOB);
+}
+
+#[test]
+fn registry_with_tls_refers_only_to_allowed_plain_hosts() {
+    let settings = Node::new(&["storage.test:9000"]).settings;
+    let repository = super::Repository::new(&settings, "index.docker.io", "nginx").unwrap();
+    let base = &repository.base;
+    assert_eq!(base.path(), "/v2/library/nginx/");
+    repository
+        .resolve(base, "http://storage.test:9000/a")
+        .unwrap();
+    let error = repository
+        .resolve(base, "http://storage.test/a")
+        .unwrap_err();
+    assert!(error.to_string().contains("plain_http"), "{error}");
 }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use fairlead_pki::{Clients, Leaf};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -11,17 +11,11 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme,
 };
 
+use super::trust::Trust;
 use crate::{Error, RegistrySettings, cannot};
-
-static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(fairlead_http::tls::system_roots().iter().cloned());
-    roots
-});
 
 /// The PEM files that identify a node. They are read for each use, because the agent renews them.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,13 +37,12 @@ pub(crate) struct Nodes(Arc<Clients>);
 
 pub(super) fn for_registry(registry: &RegistrySettings) -> Result<Arc<ClientConfig>, Error> {
     fairlead_pki::install_crypto_provider();
-    let mut roots = SYSTEM_ROOTS.clone();
-    if let Some(path) = &registry.authority {
-        for certificate in certificates(path)? {
-            roots.add(certificate).map_err(unusable(path))?;
-        }
-    }
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let trust = match &registry.authority {
+        Some(path) => Trust::new(certificates(path)?).map_err(unusable(path))?,
+        None => Trust::new(Vec::new()).expect("only an added certificate can be malformed"),
+    };
+    let builder = ClientConfig::builder().dangerous();
+    let builder = builder.with_custom_certificate_verifier(Arc::new(trust));
     let Some(path) = &registry.client_certificate else {
         return Ok(Arc::new(builder.with_no_client_auth()));
     };

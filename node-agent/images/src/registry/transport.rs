@@ -14,8 +14,8 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use percent_encoding::percent_decode_str;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -256,9 +256,13 @@ fn with_cause(error: hyper::Error) -> io::Error {
 /// Names the setting that fixes a failed handshake.
 fn with_advice(error: io::Error) -> io::Error {
     let advice = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
-            "configure the registry's authority"
-        }
+        // `Other` is a self-signed certificate that calls itself an authority.
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::Other(_),
+        )) => "configure the registry's authority",
+        Some(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            ..
+        })) => "the certificate needs the registry's name as a subjectAltName",
         Some(rustls::Error::InvalidMessage(_)) => "if the registry has no TLS, allow plain HTTP",
         _ => return error,
     };

@@ -7,11 +7,12 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::Duration;
 
+use fairlead_files::remove_tree_if_any;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Images;
 use crate::unpack::{EMPTY_LAYER, UNFINISHED};
-use crate::{Error, blocking, cannot, remove_any};
+use crate::{Error, blocking, cannot};
 
 /// The time between two collections.
 pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
@@ -100,7 +101,7 @@ pub fn is_fuller_than(dir: &Path, percent: u8) -> Result<bool, Error> {
 
 fn sweep_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {
     let removed = dir.join(".removed");
-    remove_any(&removed)?;
+    remove_tree_if_any(&removed)?;
     for (name, entry) in entries(dir)? {
         let step = name.strip_prefix(UNFINISHED);
         let is_at_work = step.is_some_and(|pid| Path::new("/proc").join(pid).exists());
@@ -111,7 +112,7 @@ fn sweep_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {
         match fs::rename(entry.path(), &removed) {
             // A step has finished since the listing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed.and_then(|()| remove_any(&removed))?,
+            renamed => renamed.and_then(|()| remove_tree_if_any(&removed))?,
         }
     }
     Ok(())
@@ -128,7 +129,7 @@ fn sweep_blobs(dir: &Path, kept: &BTreeSet<String>, spare: &Spare) -> io::Result
             Spare::RecentExcept(doomed) => is_recent && !doomed.contains(&digest),
         };
         if !is_spared && !kept.contains(&digest) {
-            remove_any(&entry.path())?;
+            remove_tree_if_any(&entry.path())?;
         }
     }
     Ok(())

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fairlead_files::remove_tree_if_any;
 use fairlead_oci::{Archive, Digest};
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +40,7 @@ impl Images {
             fs::rename(&partial, &path).map_err(cannot("write", &path))?;
             Ok((images, fs::metadata(&path).map_err(cannot("read", &path))?))
         });
-        crate::remove_any(&partial).map_err(cannot("remove", &partial))?;
+        remove_tree_if_any(&partial).map_err(cannot("remove", &partial))?;
         let (images, metadata) = imported?;
         Ok(self.record(file, Fingerprint::of(&metadata), Ok(images)))
     }

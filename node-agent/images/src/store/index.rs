@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
-use fairlead_oci::Reference;
+use fairlead_oci::{Digest, Reference};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +76,16 @@ impl Index {
                 images.find(|image| image.manifest_digest == name.digest)
             }
         }
+    }
+
+    /// The digests of the index and the manifest that the last pull of this name has found.
+    pub(super) fn documents_of(&self, name: &Reference) -> Vec<Digest> {
+        let Some(Pulled { image, .. }) = self.pulled.get(&name.to_string()) else {
+            return Vec::new();
+        };
+        let texts = image.repo_digest.iter().chain(&image.manifest_digest);
+        let digests = texts.filter_map(|text| text.rsplit('@').next()?.parse().ok());
+        digests.collect()
     }
 
     /// The image that `request` may use without a pull.

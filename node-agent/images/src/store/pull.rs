@@ -37,21 +37,29 @@ impl Images {
             )));
         }
         let sources = self.access.sources(&name, secrets).await?;
-        let resolved = sources.resolve(&name).await;
+        let known = self.state().index.documents_of(&name);
+        let known = self.blobs.documents(known.into_iter());
+        let resolved = sources.resolve(&name, &known).await;
         let resolved =
             resolved.map_err(|error| Error::Other(format!("{error}; {}", self.import_advice())))?;
         let (config, layers) = (&resolved.manifest.config, &resolved.manifest.layers);
-        let blobs = layers.iter().chain([config]);
+        let blobs = layers.iter().chain([config]).map(|blob| &blob.digest);
+        let blobs = blobs.chain(resolved.documents.keys());
         let mut image = Image {
             id: config.digest.to_string(),
             manifest_digest: Some(resolved.manifest_digest.to_string()),
             names: vec![name.to_string()],
             repo_digest: Some(format!("{}@{}", name.location(), resolved.digest)),
             bytes: Some(total_size(layers.iter())),
-            blobs: blobs.map(|blob| blob.digest.hex().to_owned()).collect(),
+            blobs: blobs.map(|digest| digest.hex().to_owned()).collect(),
             ..Image::default()
         };
         let _blobs = self.reserve(image.clone()).await;
+        for (digest, document) in &resolved.documents {
+            if !known.contains_key(digest) {
+                self.blobs.keep(digest, document);
+            }
+        }
         let config = self.config(&sources, config, layers.len()).await?;
         image.layers = layer_names(&config.diff_ids);
         image.config = config.config;

@@ -9,6 +9,7 @@ mod images;
 mod isolation;
 mod lifecycle;
 mod logs;
+mod layers;
 mod monitor;
 mod node;
 mod orphans;
