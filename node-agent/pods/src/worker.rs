@@ -188,6 +188,10 @@ impl Worker {
             self.volumes.begin(cx);
         }
         self.runs.publish(state);
+        if !desired.terminating && !desired.removed {
+            // Its objects may have changed while no agent ran.
+            self.renew_volumes(&desired);
+        }
     }
 
     /// Observes the pod once, and does what the plan says.

@@ -146,6 +146,35 @@ fn host_path_without_a_type_is_made_if_it_is_mounted() {
     });
 }
 
+#[test]
+fn secrets_and_tokens_never_reach_the_disk() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let mut isolated = with_secret_and_token();
+        isolated["hostUsers"] = false.into();
+        let (pod, other) = (pod("p", with_secret_and_token()), pod("q", isolated));
+        node.assign_with(&[&pod], objects("1")).await;
+        node.wait_until_ready(&pod).await;
+        let root = root_of(&node, &pod, "a-0");
+        assert!(is_in_memory(&root.join("keys")) && is_in_memory(&root.join("token")));
+
+        // The second pod's shim starts with a copy of the first pod's mount.
+        node.restart_agent().await;
+        node.assign_with(&[&pod, &other], objects("2")).await;
+        wait_for_text(&root.join("keys/key"), "2").await;
+        assert_no_secret_on_disk(&node);
+        node.wait_until_ready(&other).await;
+        node.assign_with(&[&other], objects("2")).await;
+        node.wait_until_gone(&pod).await;
+        let mounts = fs::read_to_string(format!("/proc/{}/mounts", node.shim_pid(&other)));
+        let own = node.config.run_dir.join("secrets/p-uid");
+        assert!(!mounts.unwrap().contains(own.to_str().unwrap()));
+        node.assign(&[]).await;
+        node.wait_until_gone(&other).await;
+        node.assert_nothing_left();
+    });
+}
+
 /// Version 0.1 lays out Secrets and tokens on disk as it does ConfigMaps, so ConfigMaps make its layout here.
 #[test]
 fn secrets_on_disk_are_renewed_until_the_sandbox_ends() {
