@@ -200,6 +200,9 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     fairlead_dataplane::share_heaps();
+    if matches!(command, Command::Run(_)) {
+        fairlead_pods::protect_agent();
+    }
     match serve(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

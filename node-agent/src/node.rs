@@ -229,6 +229,7 @@ pub(crate) fn status(
         "capacity": capacity,
         "allocatable": allocatable,
         "runtimeHandlers": Vec::from_iter(handlers),
+        "features": {"supplementalGroupsPolicy": config.pods.default_runtime.is_none()},
         "conditions": conditions,
         "nodeInfo": fairlead_pods::node_info(),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": config.kubelet_port}},

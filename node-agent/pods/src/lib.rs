@@ -29,7 +29,7 @@ pub use fairlead_runtime::{
     Settings, Shutdown, Swap, Topology, allocatable, missing_capabilities, node_info,
     node_resources,
 };
-pub use fairlead_shim::{SHIM_ARGUMENT, shim_main};
+pub use fairlead_shim::{SHIM_ARGUMENT, protect_agent, shim_main};
 pub use fairlead_volumes::{DriverInfo, TokenIssuer, TokenRequest};
 pub use logs::LogRequest;
 pub use pods::{Availability, Error, Pods};

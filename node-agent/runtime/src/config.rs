@@ -67,13 +67,21 @@ impl Config {
 
     /// The pod's cgroups.
     pub fn groups_of(&self, uid: &str) -> io::Result<PodCgroups> {
-        let mounts = Mounts::discover()?;
-        Ok(PodCgroups::of_pod(
-            &mounts,
-            &self.cgroup_prefix,
-            &self.cgroup_v2,
-            uid,
-        ))
+        Ok(self.groups_among(&Mounts::discover()?, uid))
+    }
+
+    /// The same, for a caller that has the machine's hierarchies already.
+    pub fn groups_among(&self, mounts: &Mounts, uid: &str) -> PodCgroups {
+        if self.pod_slice_mark(uid).exists() {
+            PodCgroups::of_slice(mounts, &self.cgroup_prefix, uid)
+        } else {
+            PodCgroups::of_pod(mounts, &self.cgroup_prefix, &self.cgroup_v2, uid)
+        }
+    }
+
+    /// The file that exists if the pod's runtime leaves its cgroups to systemd.
+    pub(crate) fn pod_slice_mark(&self, uid: &str) -> PathBuf {
+        self.pod_data_dir(uid).join("slice")
     }
 
     /// Where the pod's network namespace is pinned.

@@ -5,6 +5,7 @@
 
 mod collect;
 mod config;
+mod features;
 mod images;
 mod state;
 mod streams;
@@ -36,8 +37,8 @@ use tonic::transport::{Channel, Endpoint};
 use self::collect::LastUses;
 use self::state::Tracked;
 use super::{PodState, Runtime, RuntimeError, StartError, read_sandbox};
-use crate::Config;
-use crate::spec::ContainerInputs;
+use crate::spec::{ContainerInputs, SpecError};
+use crate::{Config, systemd};
 
 /// In a pod's data directory: the name of its runtime. It outlives a reboot, as the runtime's own records do.
 pub(super) const RUNTIME_FILE: &str = "runtime";
@@ -206,6 +207,8 @@ impl Runtime for CriRuntime {
         )
         .map_err(on_disk)?;
         self.stop_all(uid).await?;
+        self.choose_groups(sandbox).await?;
+        let groups = self.config.groups_of(uid).map_err(on_disk)?;
         let logs = self
             .config
             .pod_log_dir(&sandbox.namespace, &sandbox.name, uid);
@@ -214,7 +217,7 @@ impl Runtime for CriRuntime {
             .and_then(|it| it.metadata.as_ref())
             .map_or(0, |it| it.attempt + 1);
         let request = cri::RunPodSandboxRequest {
-            config: Some(config::sandbox(sandbox, pod, attempt, &logs)),
+            config: Some(config::sandbox(sandbox, pod, &groups, attempt, &logs)),
             runtime_handler: self.config.runtimes[&self.name].handler.clone(),
         };
         self.call(
@@ -285,6 +288,10 @@ impl Runtime for CriRuntime {
         if tracked.id_of(&record.id).is_some() {
             return Ok(());
         }
+        if config::has_strict_groups(from.pod) && !self.has_groups_policy().await? {
+            let why = "supplementalGroupsPolicy: Strict needs the embedded runtime or containerd 2";
+            return Err(SpecError::Unusable(why.to_owned()).into());
+        }
         let (sandbox_id, attempt) = tracked.sandbox().await;
         let sandbox = read_sandbox(&self.config.pod_run_dir(uid)).map_err(on_disk)?;
         let logs = self
@@ -296,7 +303,13 @@ impl Runtime for CriRuntime {
             config: Some(config::container(&sandbox, record, from, |id| {
                 tracked.id_of(id)
             })?),
-            sandbox_config: Some(config::sandbox(&sandbox, from.pod, attempt, &logs)),
+            sandbox_config: Some(config::sandbox(
+                &sandbox,
+                from.pod,
+                from.groups,
+                attempt,
+                &logs,
+            )),
         };
         let created = self
             .call(
@@ -412,6 +425,7 @@ impl Runtime for CriRuntime {
         let paths: Vec<_> = paths.collect();
         let removed = tokio::task::spawn_blocking(move || {
             paths.iter().try_for_each(|path| unmount_all(path))?;
+            groups.slice().map_or(Ok(()), systemd::remove)?;
             groups.remove_pod()
         });
         removed

@@ -1,6 +1,6 @@
 //! The runtime that needs no daemon: a shim of our own for each pod.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::IpAddr;
@@ -15,19 +15,19 @@ use fairlead_images::{Image, Images, Progress};
 use fairlead_shim::protocol::{
     CONFINEMENT_FILE, CONTAINERS_DIR, ContainerRecord, ContainerState, EXIT_FILE, Executed, Exit,
     IDENTITY_FILE, Phase, READY, RECORD_FILE, Request, Response, SANDBOX_FILE, SPEC_FILE,
-    STEPS_CONFINEMENT, STEPS_STREAMS, Sandbox,
+    STEPS_CONFINEMENT, STEPS_STREAMS, STEPS_SYSCTLS, Sandbox,
 };
-use fairlead_shim::{Confinement, Identity, Users, seccomp};
+use fairlead_shim::{Confinement, Identity, Sealed, Users, image_volumes, seccomp};
 use fairlead_stream::Stream;
 use fairlead_stream::pod::StdioOptions;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 
 use super::connection::Connection;
 use super::{PodState, Process, Runtime, RuntimeError, StartError};
@@ -44,6 +44,8 @@ const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct EmbeddedRuntime {
     config: Arc<Config>,
     images: Arc<Images>,
+    /// The shims' program, from the first start of one.
+    sealed: OnceCell<Sealed>,
 }
 
 /// The image layers of all its containers on the node, including those that have exited.
@@ -58,7 +60,11 @@ pub fn layers_in_use(config: &Config) -> io::Result<BTreeSet<String>> {
 
 impl EmbeddedRuntime {
     pub(crate) fn new(config: Arc<Config>, images: Arc<Images>) -> Self {
-        Self { config, images }
+        Self {
+            config,
+            images,
+            sealed: OnceCell::new(),
+        }
     }
 
     fn dir(&self, uid: &str) -> PathBuf {
@@ -104,7 +110,12 @@ impl EmbeddedRuntime {
             .shim_command
             .split_first()
             .ok_or_else(|| io::Error::other("no shim command is configured"))?;
-        let mut child = Command::new(program)
+        let seal = async || Sealed::open(Path::new(program));
+        let sealed = self.sealed.get_or_try_init(seal).await.map_err(|error| {
+            io::Error::other(format!("cannot seal {}: {error}", program.display()))
+        })?;
+        let mut child = Command::new(sealed.path())
+            .arg0(program)
             .args(args)
             .arg("serve")
             .arg(dir)
@@ -299,7 +310,14 @@ impl Runtime for EmbeddedRuntime {
         let dir = record.dir(&self.dir(uid));
         let fail = |error: &dyn std::fmt::Display| RuntimeError::new(&operation, error);
         let sandbox = read_sandbox(&self.dir(uid)).map_err(|error| fail(&error))?;
-        let mut spec = spec::build(from)?;
+        let (mut spec, user) = spec::build(from)?;
+        if sandbox.steps < STEPS_SYSCTLS {
+            for_libcontainers_builder(&mut spec, &crate::sysctls(from.pod), &user.home);
+        }
+        let record = &ContainerRecord {
+            user: Some(user.ids),
+            ..record.clone()
+        };
         let users = sandbox.users.as_ref().map(Users::of_processes);
         let confinement =
             for_steps(&mut spec, sandbox.steps, users).map_err(|error| fail(&error))?;
@@ -442,6 +460,23 @@ impl Runtime for EmbeddedRuntime {
     }
 }
 
+/// Adapts a spec to a shim of version 0.1, which leaves the whole start to libcontainer.
+fn for_libcontainers_builder(spec: &mut Value, sysctls: &BTreeMap<String, String>, home: &str) {
+    spec["linux"]["sysctl"] = json!(sysctls);
+    if let Some(annotations) = spec["annotations"].as_object_mut() {
+        annotations.remove(image_volumes::ANNOTATION);
+    }
+    // Without HOME, libcontainer calls `getpwuid`, which loads libraries of the image with all capabilities.
+    let is_home = |one: &Value| one.as_str().is_some_and(|it| it.starts_with("HOME="));
+    if let Some(environment) = spec["process"]["env"].as_array_mut() {
+        environment.retain(|variable| variable != "HOME=");
+        if !environment.iter().any(is_home) {
+            let home = if home.is_empty() { "/" } else { home };
+            environment.push(format!("HOME={home}").into());
+        }
+    }
+}
+
 /// Makes a spec one that a shim's steps of this version understand: what they see to themselves is taken out.
 fn for_steps(
     spec: &mut Value,
@@ -473,7 +508,6 @@ fn for_steps(
     Ok(Some(Confinement {
         filter,
         users,
-        opened_users: None,
         capabilities: serde_json::from_value(capabilities).map_err(text)?,
     }))
 }

@@ -16,9 +16,12 @@ mod limits;
 mod machine;
 mod network;
 mod settings;
+mod signal;
 mod spec;
 mod streams;
 mod sys;
+mod sysctls;
+mod systemd;
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -43,8 +46,10 @@ pub use limits::{Limit, Limits};
 pub use machine::{Machine, allocatable, binary, missing_capabilities, node_info, node_resources};
 pub use network::{ClusterDns, NetworkError, PodNetwork};
 pub use settings::{Eviction, RuntimeSettings, Settings, Shutdown, Swap, Topology};
+pub use signal::stop_signal;
 pub use spec::{ContainerInputs, Hardware, Namespaces, Processes, SpecError};
 pub use streams::port;
+pub use sysctls::sysctls;
 
 /// Why the runtime did not do what it was asked.
 #[derive(Debug, thiserror::Error)]

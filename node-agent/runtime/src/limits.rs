@@ -149,7 +149,10 @@ impl Limit {
                     io::Error::new(error.kind(), format!("{name} to {text}: {error}"))
                 })?;
         }
-        Ok(())
+        match groups.slice() {
+            Some(slice) => crate::systemd::keep(container.unwrap_or(slice), self),
+            None => Ok(()),
+        }
     }
 }
 
@@ -171,7 +174,7 @@ fn files(limit: Limit, is_legacy: bool) -> Vec<(&'static str, String)> {
 }
 
 /// The curve by which OCI runtimes map shares to `cpu.weight`: it joins the least, default and largest values.
-fn weight(shares: i64) -> i64 {
+pub(crate) fn weight(shares: i64) -> i64 {
     if shares <= SHARES_MIN {
         return 1;
     }

@@ -99,6 +99,15 @@ impl Machine {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn granting_all(memory_bytes: u64) -> Self {
+        Self {
+            bounding_set: u64::MAX,
+            memory_bytes,
+            ..Self::default()
+        }
+    }
+
     /// Whether a container may have the capability.
     pub fn grants(&self, capability: &str) -> bool {
         CAPABILITIES

@@ -24,6 +24,8 @@ pub struct Settings {
     pub reserved: BTreeMap<String, String>,
     /// How much containers may swap [default: as much as the kernel allows].
     pub swap: Option<Swap>,
+    /// With cgroup v2 alone, let the OOM killer end one process instead of its whole container.
+    pub single_process_oom_kill: bool,
     /// Whether a container stays on the NUMA node of its devices.
     pub topology: Topology,
     /// Where device plugins put their sockets [default: `device-plugins` in the data directory].
@@ -111,6 +113,7 @@ impl Default for Settings {
             default_runtime: None,
             reserved: BTreeMap::new(),
             swap: None,
+            single_process_oom_kill: false,
             topology: Topology::None,
             device_plugins_dir: None,
             log_links_dir: None,

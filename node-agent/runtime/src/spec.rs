@@ -1,11 +1,13 @@
 //! From a pod's container to the OCI runtime spec it is started with.
 //!
-//! Pure but for reading `/etc/passwd` of the image. What the machine cannot grant (capabilities,
+//! Pure but for reading the image's accounts and the node's devices. What the machine cannot grant (capabilities,
 //! OOM scores) is clamped here, never a reason to fail.
 
 pub(crate) mod apparmor;
 mod devices;
 mod direct_mounts;
+mod masks;
+mod merged;
 mod resources;
 pub(crate) mod seccomp;
 mod user;
@@ -15,13 +17,15 @@ use std::path::{Path, PathBuf};
 
 use fairlead_images::Image;
 use fairlead_podspec::{BindMount, Device, Environment, ReferenceError};
-use fairlead_shim::{IDS, PodCgroups, Users};
+use fairlead_shim::{IDS, PodCgroups, Users, image_volumes};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use serde_json::{Value, json};
 
 use crate::machine::{CAPABILITIES, Machine};
 use crate::settings::Swap;
+pub(crate) use masks::{MASKED_PATHS, READ_ONLY_PATHS};
 pub(crate) use resources::Resources;
+pub(crate) use user::User;
 
 /// The capabilities a container has unless it asks otherwise (as containerd's and Docker's).
 const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -39,26 +43,6 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
     "CAP_SYS_CHROOT",
     "CAP_KILL",
     "CAP_AUDIT_WRITE",
-];
-/// What an unprivileged container cannot read, and what it cannot write.
-pub(crate) const MASKED_PATHS: [&str; 10] = [
-    "/proc/acpi",
-    "/proc/asound",
-    "/proc/kcore",
-    "/proc/keys",
-    "/proc/latency_stats",
-    "/proc/timer_list",
-    "/proc/timer_stats",
-    "/proc/sched_debug",
-    "/proc/scsi",
-    "/sys/firmware",
-];
-pub(crate) const READ_ONLY_PATHS: [&str; 5] = [
-    "/proc/bus",
-    "/proc/fs",
-    "/proc/irq",
-    "/proc/sys",
-    "/proc/sysrq-trigger",
 ];
 
 /// Where a container finds its own cgroups.
@@ -79,6 +63,11 @@ pub enum SpecError {
     /// The image names a group that it does not have.
     #[error("group {0:?} is neither a number nor in the image's /etc/group")]
     UnknownGroup(String),
+    /// A number is no id of a user or a group.
+    #[error(
+        "{0} is out of the range of user and group ids: change the image's USER, or set runAsUser and runAsGroup"
+    )]
+    IdOutOfRange(String),
     /// `runAsNonRoot` forbids the user.
     #[error("container has runAsNonRoot and image will run as root")]
     Root,
@@ -127,9 +116,11 @@ pub struct ContainerInputs<'a> {
     pub groups: &'a PodCgroups,
     /// The node's setting.
     pub swap: Option<Swap>,
+    /// The node's setting.
+    pub single_process_oom_kill: bool,
     /// The container's devices.
     pub hardware: &'a Hardware,
-    /// Parents come before the mounts below them.
+    /// In any order. Their targets are absolute, without `.` or `..`.
     pub mounts: &'a [BindMount],
 }
 
@@ -165,8 +156,11 @@ pub enum Processes {
 }
 
 impl Namespaces {
-    fn to_list(&self) -> Vec<Value> {
+    fn to_list(&self, has_own_cgroups: bool) -> Vec<Value> {
         let mut namespaces = vec![json!({"type": "mount"})];
+        if has_own_cgroups {
+            namespaces.push(json!({"type": "cgroup"}));
+        }
         match &self.processes {
             Processes::Own => namespaces.push(json!({"type": "pid"})),
             Processes::Pods(path) => namespaces.push(json!({"type": "pid", "path": path})),
@@ -176,7 +170,7 @@ impl Namespaces {
             Processes::Nodes => {}
         }
         if !self.host_ipc {
-            // The shim's, which its children are in already. Named because sysctls of it are refused otherwise.
+            // The shim's, which its children are in already. An older shim refuses its sysctls unless it is named.
             namespaces.push(json!({"type": "ipc", "path": "/proc/self/ns/ipc"}));
         }
         if let Some(path) = &self.network {
@@ -186,17 +180,12 @@ impl Namespaces {
     }
 }
 
-/// The OCI runtime spec.
-pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<Value, SpecError> {
+/// The OCI runtime spec, and the user that it runs as.
+pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<(Value, User), SpecError> {
     let container = from.container;
     let config = &from.image.config;
     let args = arguments(container, from.image, from.environment)?;
     let security = container.security_context.as_ref();
-    let pod_security = from
-        .pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.security_context.as_ref());
     let privileged = security.and_then(|security| security.privileged) == Some(true);
     let user = user::resolve(from.pod, container, from.image, from.layers_dir)?;
     let first_id = from.namespaces.users.as_ref().map(|users| users.first_id);
@@ -204,50 +193,32 @@ pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<Value, SpecError> {
         Some(_) if id >= IDS => Err(SpecError::Unmapped(id)),
         _ => Ok(first_id.unwrap_or(0) + id),
     };
-    let groups: Result<Vec<_>, _> = user.additional_gids.iter().map(|id| on_node(*id)).collect();
-    let mut environment = from.environment.to_list();
-    if first_id.is_some() && !environment.iter().any(|one| one.starts_with("HOME=")) {
-        // The runtime would look for the node's id in the image's accounts.
-        environment.push(format!("HOME={}", user.home));
-    }
+    let (uid, gid) = (on_node(user.ids.uid)?, on_node(user.ids.gid)?);
+    let groups = user.ids.additional_gids.iter().map(|id| on_node(*id));
+    let groups = groups.collect::<Result<Vec<_>, _>>()?;
     let capabilities = capabilities(container, from.machine, privileged);
-    // An unprivileged user keeps no capability across exec but those of the bounding set.
-    let effective = if user.uid == 0 {
-        capabilities.clone()
-    } else {
-        Vec::new()
-    };
-    let cwd = container
-        .working_dir
-        .clone()
-        .or_else(|| config.working_dir.clone())
-        .filter(|dir| !dir.is_empty())
-        .unwrap_or_else(|| "/".to_owned());
-    let read_only = security.and_then(|security| security.read_only_root_filesystem) == Some(true);
-    let sysctls: serde_json::Map<String, Value> = pod_security
-        .and_then(|security| security.sysctls.as_ref())
+    let mut dirs = [&container.working_dir, &config.working_dir]
         .into_iter()
-        .flatten()
-        .map(|sysctl| (sysctl.name.clone(), Value::from(sysctl.value.clone())))
-        .collect();
-    // The runtime passes over what single mounts say of this: it holds for all of a container's.
+        .flatten();
+    let cwd = Path::new("/").join(dirs.find(|dir| !dir.is_empty()).map_or("", String::as_str));
+    let read_only = security.and_then(|security| security.read_only_root_filesystem) == Some(true);
+    // An older shim ignores what single mounts say of this.
     let follows_node = from.mounts.iter().any(|mount| mount.follows_node);
     let resources = Resources::of(from);
     let mut linux = json!({
         "rootfsPropagation": if follows_node { "slave" } else { "private" },
         "cgroupsPath": from.groups.oci_path(from.id),
-        "namespaces": from.namespaces.to_list(),
+        "namespaces": from.namespaces.to_list(from.groups.is_unified() && !privileged),
         "resources": resources.to_oci(),
-        "sysctl": sysctls,
     });
     devices::add(
         &mut linux,
         (&from.hardware.devices, from.mounts),
         privileged,
-        (on_node(user.uid)?, on_node(user.gid)?),
+        (uid, gid),
     )?;
     if !privileged && !is_unmasked(container) {
-        linux["maskedPaths"] = json!(MASKED_PATHS);
+        linux["maskedPaths"] = json!(*MASKED_PATHS);
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
     if !privileged {
@@ -264,18 +235,18 @@ pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<Value, SpecError> {
         "root": {"path": "rootfs", "readonly": read_only},
         "process": {
             "terminal": container.tty == Some(true),
-            "user": {
-                "uid": on_node(user.uid)?,
-                "gid": on_node(user.gid)?,
-                "additionalGids": groups?,
-            },
+            "user": {"uid": uid, "gid": gid, "additionalGids": groups},
             "args": args,
-            "env": environment,
+            "env": from.environment.to_list(),
             "cwd": cwd,
+            // `execve` takes all of them from a user that is not root, but for those of the program's file. Under
+            // `noNewPrivileges`, the file can grant only what was permitted before.
             "capabilities": {
                 "bounding": capabilities,
-                "permitted": effective,
-                "effective": effective,
+                "permitted": capabilities,
+                "effective": capabilities,
+                "inheritable": [],
+                "ambient": [],
             },
             "noNewPrivileges": no_new_privileges,
             "oomScoreAdj": resources.oom_score_adj,
@@ -287,7 +258,11 @@ pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<Value, SpecError> {
         spec["process"]["apparmorProfile"] = profile.into();
     }
     direct_mounts::separate(&mut spec, from.mounts)?;
-    Ok(spec)
+    if let Some(volumes) = config.volumes.as_ref().filter(|all| !all.is_empty()) {
+        let paths = json!(Vec::from_iter(volumes.keys()));
+        spec["annotations"][image_volumes::ANNOTATION] = paths.to_string().into();
+    }
+    Ok((spec, user))
 }
 
 /// Whether the container asks for all of `/proc`.
@@ -313,7 +288,10 @@ pub(crate) fn arguments(
     let args = container.args.as_ref().filter(|args| !args.is_empty());
     let mut arguments = match command {
         Some(command) => expand(command),
-        None => image.config.entrypoint.clone().unwrap_or_default(),
+        // `ENTRYPOINT [""]` removes the entrypoint of a base image.
+        None => (image.config.entrypoint.clone())
+            .filter(|entrypoint| entrypoint != &[""])
+            .unwrap_or_default(),
     };
     match (args, command) {
         (Some(args), _) => arguments.extend(expand(args)),
@@ -357,8 +335,8 @@ fn capabilities(container: &Container, machine: &Machine, privileged: bool) -> V
     let has = |names: &[String], name: &str| names.iter().any(|entry| entry == name);
     granted(&mut CAPABILITIES.into_iter().filter(|name| {
         let by_default = DEFAULT_CAPABILITIES.contains(name) || has(&add, "ALL");
-        let kept = by_default && !has(&drop, "ALL") && !has(&drop, name);
-        kept || has(&add, name)
+        let is_wanted = (by_default && !has(&drop, "ALL")) || has(&add, name);
+        is_wanted && !has(&drop, name)
     }))
 }
 
@@ -377,8 +355,8 @@ fn mounts(from: &ContainerInputs<'_>, privileged: bool) -> Vec<Value> {
         json!({"destination": "/sys", "type": "sysfs", "source": "sysfs",
                "options": ["nosuid", "noexec", "nodev", sys_access]}),
     ];
-    let visible_cgroups = from.groups.visible_to(from.id);
-    // Bind mounts, because the runtime's own mount type `cgroup` would let a container raise its v1 limits.
+    let visible_cgroups = from.groups.visible_to(from.id, privileged);
+    // Bind mounts, because an older shim's mount type `cgroup` would let a container raise its v1 limits.
     if visible_cgroups.iter().any(|(name, _)| !name.is_empty()) {
         mounts.push(
             json!({"destination": CGROUP_ROOT, "type": "tmpfs", "source": "tmpfs",
@@ -390,7 +368,10 @@ fn mounts(from: &ContainerInputs<'_>, privileged: bool) -> Vec<Value> {
         json!({"destination": destination, "type": "bind", "source": group,
                "options": ["bind", "nosuid", "noexec", "nodev", sys_access]})
     }));
-    mounts.extend(from.mounts.iter().map(|mount| {
+    // A parent must be mounted before what lies below it.
+    let mut binds = Vec::from_iter(from.mounts);
+    binds.sort_by_key(|mount| Path::new(&mount.target).components().count());
+    mounts.extend(binds.into_iter().map(|mount| {
         let access = match (mount.read_only, mount.read_only_below) {
             (false, _) => "rw",
             (true, false) => "ro",

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 /// How long a group may stay busy after its last process was killed.
 const REMOVE_WAIT_MAX: Duration = Duration::from_secs(2);
+const SLICE_SUFFIX: &str = ".slice";
 /// The v1 controllers from which language runtimes learn their limits.
 const VISIBLE_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
 
@@ -44,6 +45,37 @@ impl PodCgroups {
         }
     }
 
+    /// The groups of a pod whose runtime leaves cgroups to systemd: the slice `PREFIX-podUID.slice`. Each dash in a
+    /// slice's name is one level of groups (systemd.slice(5)).
+    pub fn of_slice(mounts: &Mounts, prefix: &str, uid: &str) -> Self {
+        let (pod, mut levels, mut path) = (format!("pod{uid}"), Vec::new(), PathBuf::new());
+        for part in prefix
+            .split('/')
+            .filter(|part| !part.is_empty())
+            .chain([&*pod])
+        {
+            levels.push(part.replace(|one: char| !one.is_ascii_alphanumeric(), "_"));
+            path.push(levels.join("-") + SLICE_SUFFIX);
+        }
+        Self {
+            legacy_mounts: mounts.legacy.clone(),
+            unified: mounts.unified.join(&path),
+            legacy: path,
+            unified_mount: mounts.unified.clone(),
+        }
+    }
+
+    /// The pod's unit, if systemd owns its groups.
+    pub fn slice(&self) -> Option<&str> {
+        let name = self.legacy.file_name()?.to_str();
+        name.filter(|name| name.ends_with(SLICE_SUFFIX))
+    }
+
+    /// Whether the pod's v2 group lies below `group`.
+    pub fn is_below(&self, group: &Path) -> bool {
+        self.unified.starts_with(group)
+    }
+
     /// What `linux.cgroupsPath` of the OCI spec says for a container.
     pub fn oci_path(&self, container: &str) -> PathBuf {
         let pod = if self.legacy_mounts.is_empty() {
@@ -67,11 +99,27 @@ impl PodCgroups {
         self.unified.join(name)
     }
 
+    /// The groups that a command joins in a container whose first process is `pid`. In v2 that is the process's own
+    /// group: if the container has made groups with controllers, its top group takes no process.
+    pub(crate) fn of_process(&self, container: &str, pid: i32) -> Vec<PathBuf> {
+        let top = self.unified.join(container);
+        let lines = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+        let own = lines.lines().find_map(|line| line.strip_prefix("0::/"));
+        let own = own.map(|path| self.unified_mount.join(path));
+        let legacy = self.legacy_mounts.iter();
+        legacy
+            .map(|mount| mount.join(&self.legacy).join(container))
+            .filter(|group| group.exists())
+            .chain([own.filter(|own| own.starts_with(&top)).unwrap_or(top)])
+            .collect()
+    }
+
     /// The groups that a container finds below `/sys/fs/cgroup`, each with its name there. The name of the only
-    /// group of a v2 machine is empty.
-    pub fn visible_to(&self, container: &str) -> Vec<(&'static str, PathBuf)> {
-        if self.legacy_mounts.is_empty() {
-            return vec![("", self.unified.join(container))];
+    /// group of a v2 machine is empty. A privileged container finds the whole v2 hierarchy.
+    pub fn visible_to(&self, container: &str, is_privileged: bool) -> Vec<(&'static str, PathBuf)> {
+        if self.is_unified() {
+            let (all, own) = (self.unified_mount.clone(), self.unified.join(container));
+            return vec![("", if is_privileged { all } else { own })];
         }
         VISIBLE_CONTROLLERS
             .into_iter()
@@ -103,9 +151,14 @@ impl PodCgroups {
 
     /// Whether runtimes can limit huge pages. They use only version 1 where it is mounted.
     pub fn limits_huge_pages(&self) -> bool {
-        let controllers = || fs::read_to_string(self.unified_mount.join("cgroup.controllers"));
-        self.legacy_of("hugetlb").is_some()
-            || (self.is_unified() && controllers().is_ok_and(|all| all.contains("hugetlb")))
+        self.legacy_of("hugetlb").is_some() || self.has_unified("hugetlb")
+    }
+
+    /// Whether the machine has only version 2, with this controller.
+    pub fn has_unified(&self, controller: &str) -> bool {
+        let all = || fs::read_to_string(self.unified_mount.join("cgroup.controllers"));
+        self.is_unified()
+            && all().is_ok_and(|all| all.split_whitespace().any(|one| one == controller))
     }
 
     /// The pod's group that has the files of a controller; `None` if the machine lacks that controller.
@@ -292,6 +345,19 @@ cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0
             Path::new("/fairlead/a/node-1/pod42/c")
         );
         assert_eq!(groups.unified_to_join("c"), Some(unified.join("pod42/c")));
+    }
+
+    #[test]
+    fn slice_has_one_group_for_each_dash() {
+        let mounts = Mounts::parse("cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n");
+        let groups = PodCgroups::of_slice(&mounts, "fairlead/node-1", "4-2");
+        assert_eq!(groups.slice(), Some("fairlead-node_1-pod4_2.slice"));
+        assert_eq!(
+            groups.oci_path("c.scope"),
+            Path::new("/fairlead.slice/fairlead-node_1.slice/fairlead-node_1-pod4_2.slice/c.scope")
+        );
+        let plain = PodCgroups::of_pod(&mounts, "fairlead", Path::new("/sys/fs/cgroup"), "4-2");
+        assert_eq!(plain.slice(), None);
     }
 
     #[test]

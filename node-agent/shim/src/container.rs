@@ -11,16 +11,15 @@ use std::time::{Duration, Instant};
 use fairlead_files::write_atomically;
 use jiff::Timestamp;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::pipe2;
 
 use super::attachment::Attachments;
-use super::create::{ERROR_FILE, PID_FILE, STATE_DIR};
+use super::create::{ERROR_FILE, PID_FILE};
 use super::log_file::{LogFile, Rotation, Stream};
 use super::protocol::{
     ContainerRecord, ContainerState, Descriptor, EXIT_FILE, Exit, Phase, Sandbox,
 };
-use super::{rootfs, terminal};
+use super::{rootfs, stdio};
 use crate::sys;
 
 /// How long output is still read after the container's end: something outside may hold the pipe.
@@ -344,7 +343,7 @@ impl Container {
     fn adopt(&mut self, console: Option<UnixStream>) -> Result<(), String> {
         if let Some(console) = console {
             let fail = |error| format!("cannot receive the container's terminal: {error}");
-            let master = terminal::receive_master(console).map_err(fail)?;
+            let master = stdio::receive_master(console).map_err(fail)?;
             self.input = Some(master.try_clone().map_err(fail)?);
             self.outputs = vec![Output {
                 stream: Stream::Stdout,
@@ -426,7 +425,6 @@ impl Container {
         let id = &self.state.record.id;
         let _ = sandbox.cgroups.kill_container(id);
         rootfs::unmount(&self.dir);
-        let _ = fs::remove_dir_all(self.dir.join(STATE_DIR));
         let _ = sandbox.cgroups.remove_container(id);
     }
 }
@@ -439,10 +437,6 @@ fn output_pipe() -> nix::Result<(fs::File, OwnedFd)> {
 
 /// Collects an ended child: its exit code as a shell counts, and its signal.
 fn reap(pidfd: BorrowedFd<'_>) -> (i32, Option<i32>) {
-    match waitid(Id::PIDFd(pidfd), WaitPidFlag::WEXITED) {
-        Ok(WaitStatus::Exited(_, code)) => (code, None),
-        Ok(WaitStatus::Signaled(_, signal, _)) => (128 + signal as i32, Some(signal as i32)),
-        // Not ours to wait for: nobody can say how it ended.
-        Ok(_) | Err(_) => (255, None),
-    }
+    // If it is not ours to wait for, nobody can say how it ended.
+    sys::reap(pidfd).unwrap_or((255, None))
 }

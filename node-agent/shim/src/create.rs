@@ -4,111 +4,145 @@
 use std::fs;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::fchown;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use fairlead_files::write_atomically;
-use libcontainer::container::builder::ContainerBuilder;
-use libcontainer::error::LibcontainerError;
-use libcontainer::syscall::syscall::SyscallType;
+use libcgroups::common::{CgroupConfig, CgroupManager, ControllerOpt, create_cgroup_manager};
+use libcontainer::container::Container;
+use libcontainer::namespaces::Namespaces;
+use libcontainer::oci_spec::runtime::{Linux, LinuxNamespaceType, Spec};
+use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::confinement::Confinement;
+use super::direct_mounts::Trees;
+use super::identity::Identity;
+use super::process::Waiting;
+use super::program::Program;
 use super::protocol::{ContainerRecord, RECORD_FILE, SANDBOX_FILE, SPEC_FILE, Sandbox};
-use super::terminal::ConsoleSocket;
+use super::root::Root;
+use super::stdio::Streams;
+use super::{image_volumes, mounts, owners, sub_paths};
 use crate::cgroup::devices;
+use crate::failure::Cannot;
 use crate::sys;
 
-/// Holds the container's process id once it runs.
+/// Holds the id of the container's process from the moment it exists.
 pub(super) const PID_FILE: &str = "pid";
+/// Holds that process's [`Identity`] once it runs the container's program.
+pub(super) const STARTED_FILE: &str = "started";
 /// Holds the reason if it could not be created. Not stderr: that is the container's own.
 pub(super) const ERROR_FILE: &str = "error";
-/// libcontainer's state, below the container's directory.
-pub(super) const STATE_DIR: &str = "runtime";
 
-/// Creates and starts the container described in `container_dir`.
-pub(super) fn run(container_dir: &Path) -> Result<(), String> {
-    let result = create(container_dir);
-    if let Err(message) = &result {
-        // The exit code says that it failed; without the file only the words are lost.
-        let _ = fs::write(container_dir.join(ERROR_FILE), message);
-        // The message reached its reader by file; the container's log is not the place for it.
-        std::process::exit(1);
-    }
-    result
+/// Creates and starts the container described in `container_dir`. Returns the step's exit code.
+pub(super) fn run(container_dir: &Path) -> i32 {
+    let Err(message) = create(container_dir) else {
+        return 0;
+    };
+    // The exit code says that it failed; without the file only the words are lost.
+    let _ = fs::write(container_dir.join(ERROR_FILE), message);
+    1
 }
 
 fn create(container_dir: &Path) -> Result<(), String> {
     let (sandbox, record) = load(container_dir)?;
-    join_unified(&sandbox, &record)?;
-    sys::reset_signals().map_err(|error| format!("cannot reset signals: {error}"))?;
-    let mut spec: Value = read(container_dir.join(SPEC_FILE))?;
-    if super::sub_paths::bind(&mut spec, container_dir)? {
-        write_spec(container_dir, &spec)?;
-    }
+    let mut json: Value = read(&container_dir.join(SPEC_FILE))?;
+    sub_paths::bind(&mut json, container_dir)?;
     if let Some(users) = &sandbox.users {
-        super::owners::map_volumes(users, &mut spec, container_dir)?;
-        write_spec(container_dir, &spec)?;
+        owners::map_volumes(users, &mut json, container_dir)?;
     }
-    for output in [io::stdout().as_fd(), io::stderr().as_fd()] {
-        // Only a pipe's owner can reopen it as /dev/stdout. A container can do without that.
-        let _ = fchown(output, process_uid(&spec["process"]), None);
-    }
-    let state_dir = container_dir.join(STATE_DIR);
-    fs::create_dir_all(&state_dir)
-        .map_err(|error| format!("cannot make {}: {error}", state_dir.display()))?;
-    let mut builder = ContainerBuilder::new(record.id.clone(), SyscallType::default());
-    match Confinement::load(container_dir)? {
-        Some(confinement) => builder = builder.with_executor(confinement),
-        None if spec["process"]["capabilities"].is_null() => {
-            return Err("nothing says which capabilities the container has".to_owned());
-        }
-        None => {}
-    }
-    let no_terminal = |error| format!("cannot open the container's terminal: {error}");
-    let console = record.tty.then(|| ConsoleSocket::bind(container_dir));
-    let console = console.transpose().map_err(no_terminal)?;
-    let mut container = builder
-        .with_console_socket(console.as_ref().map(|console| &console.path))
-        .with_root_path(&state_dir)
-        .and_then(|builder| builder.as_init(container_dir).with_systemd(false).build())
-        .map_err(|error| explain(&error))?;
-    let pid = container.pid().ok_or("the container has no process")?;
-    fs::write(container_dir.join(PID_FILE), pid.to_string())
-        .map_err(|error| format!("cannot write the container's process id: {error}"))?;
-    if let Some(console) = console {
+    let owner = sandbox.users.as_ref().map(|users| users.first_id);
+    let rootfs = container_dir.join("rootfs");
+    let open_root = || Root::open(&rootfs, owner).cannot(format_args!("open {}", rootfs.display()));
+    let volumes_dir = record.writable_dir.join("volumes");
+    image_volumes::add(&mut json, &open_root()?, &volumes_dir)?;
+    let mut direct = Trees::open(&json)?;
+    let spec = Spec::deserialize(&json).cannot("understand the container's spec")?;
+    let linux = spec.linux().as_ref().ok_or("the spec has no linux")?;
+    let program = Program::load(container_dir, json["process"].take())?;
+    let streams = if record.tty {
         // With a terminal, this step's standard input is a socket to the shim.
-        console
-            .receive(process_uid(&spec["process"]))
-            .and_then(|master| sys::send_with_fds(io::stdin().as_fd(), &[0], &[master]))
-            .map_err(no_terminal)?;
-    }
-    if let Some(program) = devices::program(&spec["linux"]["resources"]["devices"]) {
+        let socket = io::stdin().as_fd().try_clone_to_owned();
+        Streams::Terminal {
+            socket: socket.cannot("keep the socket to the shim")?,
+            is_console: true,
+        }
+    } else {
+        Streams::Inherited
+    };
+
+    // Only a process's children enter a pid namespace.
+    enter_namespaces(linux, |kind| kind == LinuxNamespaceType::Pid)?;
+    let process = Waiting::fork(&program, || {
+        enter_namespaces(linux, |kind| kind != LinuxNamespaceType::Pid)?;
+        mounts::enter(&open_root()?, &spec, &mut direct)?;
+        streams.connect(program.uid())?;
+        direct.cover_dev()
+    })?;
+    let pid = process.pid.as_raw();
+    fs::write(container_dir.join(PID_FILE), pid.to_string())
+        .cannot("write the container's process id")?;
+    join_cgroups(&sandbox, &record.id, linux, pid)?;
+    if let Some(rules) = devices::program(&json["linux"]["resources"]["devices"]) {
         fs::File::open(sandbox.cgroups.unified_of(&record.id))
-            .and_then(|group| sys::restrict_devices(group.as_fd(), &program))
-            .map_err(|error| format!("cannot restrict the container's devices: {error}"))?;
+            .and_then(|group| sys::restrict_devices(group.as_fd(), &rules))
+            .cannot("restrict the container's devices")?;
     }
-    super::direct_mounts::apply(&spec, pid.as_raw())
-        .map_err(|error| format!("cannot share a mount with the node: {error}"))?;
-    container.start().map_err(|error| explain(&error))
+    process.start()?;
+    // A short program may have ended already.
+    Identity::of(pid)
+        .map_or(Ok(()), |it| {
+            fs::write(container_dir.join(STARTED_FILE), it.0)
+        })
+        .cannot("record the container's start")
 }
 
-/// libcontainer's error for people. If the new process gave a reason, such as a missing program, that is all of it.
-pub(super) fn explain(error: &LibcontainerError) -> String {
-    let text = fairlead_types::error_chain(error);
-    let reason = text.split_once("error in executing process : ");
-    reason.map_or(&*text, |(_, reason)| reason).to_owned()
+fn enter_namespaces(
+    linux: &Linux,
+    is_due: impl Fn(LinuxNamespaceType) -> bool,
+) -> Result<(), String> {
+    let list = linux.namespaces().as_ref();
+    let namespaces = Namespaces::try_from(list).cannot("understand the namespaces")?;
+    for one in list.into_iter().flatten().filter(|one| is_due(one.typ())) {
+        let entered = namespaces.unshare_or_setns(one);
+        match one.path() {
+            Some(path) => entered.cannot(format_args!("enter the namespace {}", path.display())),
+            None => entered.cannot(format_args!("make a {} namespace", one.typ())),
+        }?;
+    }
+    Ok(())
 }
 
-/// The user of an OCI process.
-pub(super) fn process_uid(process: &Value) -> Option<u32> {
-    process["user"]["uid"].as_u64()?.try_into().ok()
-}
-
-fn write_spec(container_dir: &Path, spec: &Value) -> Result<(), String> {
-    let path = container_dir.join(SPEC_FILE);
-    write_atomically(&path, spec.to_string().as_bytes())
-        .map_err(|error| format!("cannot write {}: {error}", path.display()))
+/// Makes the container's groups with their limits, and moves the process `pid` there.
+fn join_cgroups(sandbox: &Sandbox, id: &str, linux: &Linux, pid: i32) -> Result<(), String> {
+    // On a hybrid machine, libcgroups knows only version 1. Cgroup-BPF must see the container too.
+    if let Some(group) = sandbox.cgroups.unified_to_join(id) {
+        fs::create_dir_all(&group)
+            .and_then(|()| fs::write(group.join("cgroup.procs"), pid.to_string()))
+            .cannot(format_args!("join the cgroup {}", group.display()))?;
+    }
+    let path = sandbox.cgroups.oci_path(id);
+    let manager = create_cgroup_manager(CgroupConfig {
+        cgroup_path: path.clone(),
+        systemd_cgroup: false,
+        container_name: id.to_owned(),
+    });
+    let manager = manager.cannot("find the node's cgroups")?;
+    // libcgroups takes the `Pid` of another version of nix, which only this getter offers.
+    let pid = Container::default().set_pid(pid).pid();
+    manager
+        .add_task(pid.expect("it has just been set"))
+        .cannot(format_args!("join the cgroup {}", path.display()))?;
+    let Some(resources) = linux.resources() else {
+        return Ok(());
+    };
+    let limits = ControllerOpt {
+        resources,
+        disable_oom_killer: false,
+        oom_score_adj: None,
+        freezer_state: None,
+    };
+    manager
+        .apply(&limits)
+        .cannot(format_args!("limit the cgroup {}", path.display()))
 }
 
 /// Reads what the agent and the shim wrote about a container and its pod.
@@ -118,25 +152,12 @@ pub(super) fn load(container_dir: &Path) -> Result<(Sandbox, ContainerRecord), S
         .and_then(Path::parent)
         .ok_or_else(|| format!("{} is not in a pod's directory", container_dir.display()))?;
     Ok((
-        read(pod_dir.join(SANDBOX_FILE))?,
-        read(container_dir.join(RECORD_FILE))?,
+        read(&pod_dir.join(SANDBOX_FILE))?,
+        read(&container_dir.join(RECORD_FILE))?,
     ))
 }
 
-fn read<T: serde::de::DeserializeOwned>(path: PathBuf) -> Result<T, String> {
-    let bytes =
-        fs::read(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    serde_json::from_slice(&bytes)
-        .map_err(|error| format!("cannot understand {}: {error}", path.display()))
-}
-
-/// Puts this process, and so all it starts, into the container's v2 group before there is a
-/// container: on hybrid machines the runtime would leave it outside, unseen by cgroup-BPF.
-pub(super) fn join_unified(sandbox: &Sandbox, record: &ContainerRecord) -> Result<(), String> {
-    let Some(group) = sandbox.cgroups.unified_to_join(&record.id) else {
-        return Ok(());
-    };
-    fs::create_dir_all(&group)
-        .and_then(|()| fs::write(group.join("cgroup.procs"), "0"))
-        .map_err(|error| format!("cannot join the cgroup {}: {error}", group.display()))
+pub(super) fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, String> {
+    let bytes = fs::read(path).cannot(format_args!("read {}", path.display()))?;
+    serde_json::from_slice(&bytes).cannot(format_args!("understand {}", path.display()))
 }

@@ -1,17 +1,18 @@
-//! Mounts that go straight from the agent's mount namespace into a container that is created but not started.
+//! Mounts that go straight from the agent's mount namespace into a new container.
 //!
 //! The shim's namespace only follows the node's, so a mount that passed through it could not propagate back.
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
 
-use nix::mount::{MsFlags, mount};
+use nix::mount::MsFlags;
 use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::failure::Cannot;
 use crate::sys;
 
 /// The annotation of an OCI spec with the agent's process id and the mounts, as JSON.
@@ -39,46 +40,55 @@ pub fn annotate(spec: &mut Value, direct_mounts: Vec<DirectMount>) {
     }
 }
 
-/// The part of the step that creates the container. It must have one thread.
-pub(super) fn apply(spec: &Value, container_pid: i32) -> io::Result<()> {
-    let Some(annotation) = spec["annotations"][ANNOTATION].as_str() else {
-        return Ok(());
-    };
-    let (agent_pid, direct_mounts): (i32, Vec<DirectMount>) = serde_json::from_str(annotation)?;
-    let open = |process: String| File::open(format!("/proc/{process}/ns/mnt"));
-    let (own, node, container) = (
-        open("self".to_owned())?,
-        open(agent_pid.to_string())?,
-        open(container_pid.to_string())?,
-    );
-    let none = None::<&str>;
-    let mounted = direct_mounts
-        .iter()
-        .try_for_each(|direct| -> io::Result<()> {
-            setns(&node, CloneFlags::CLONE_NEWNS)?;
-            let tree = sys::clone_mounts(&direct.source)?;
-            setns(&container, CloneFlags::CLONE_NEWNS)?;
-            sys::attach_mounts(tree.as_fd(), &direct.target)?;
-            if !direct.is_shared {
-                mount(
-                    none,
-                    &direct.target,
-                    none,
-                    MsFlags::MS_SLAVE | MsFlags::MS_REC,
-                    none,
-                )?;
-            }
-            if direct.read_only {
-                mount(
-                    none,
-                    &direct.target,
-                    none,
-                    MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
-                    none,
-                )?;
-            }
-            Ok(())
+/// Detached copies of a container's direct mounts, each with its target.
+#[derive(Default)]
+pub(super) struct Trees(Vec<(PathBuf, OwnedFd)>);
+
+impl Trees {
+    /// Copies the mounts that `spec` names. The calling process must have one thread.
+    pub(super) fn open(spec: &Value) -> Result<Self, String> {
+        let Some(annotation) = spec["annotations"][ANNOTATION].as_str() else {
+            return Ok(Self::default());
+        };
+        let (agent_pid, direct_mounts): (i32, Vec<DirectMount>) =
+            serde_json::from_str(annotation).cannot("read the direct mounts")?;
+        let own = File::open("/proc/self/ns/mnt").cannot("open the pod's mount namespace")?;
+        File::open(format!("/proc/{agent_pid}/ns/mnt"))
+            .and_then(|node| Ok(setns(node, CloneFlags::CLONE_NEWNS)?))
+            .cannot("enter the agent's mount namespace")?;
+        let trees = direct_mounts.into_iter().map(|direct| {
+            let (source, target) = (direct.source.display(), direct.target.display());
+            let tree = copy(&direct).cannot(format_args!("mount {source} at {target}"))?;
+            Ok((direct.target, tree))
         });
-    setns(&own, CloneFlags::CLONE_NEWNS)?;
-    mounted
+        let trees = trees.collect::<Result<_, String>>()?;
+        setns(own, CloneFlags::CLONE_NEWNS).cannot("leave the agent's mount namespace")?;
+        Ok(Self(trees))
+    }
+
+    /// The tree for a mount at `target`, if that mount is direct.
+    pub(super) fn take(&mut self, target: &Path) -> Option<OwnedFd> {
+        let target = Path::new("/").join(target);
+        let index = self.0.iter().position(|(own, _)| *own == target)?;
+        Some(self.0.remove(index).1)
+    }
+
+    /// Mounts the pod's volume at `/dev`, if it has one. The container must have its root and its terminal already.
+    pub(super) fn cover_dev(&mut self) -> Result<(), String> {
+        let dev = Path::new("/dev");
+        self.take(dev)
+            .map_or(Ok(()), |tree| sys::attach_mounts(tree.as_fd(), dev))
+            .cannot("mount the volume at /dev")
+    }
+}
+
+fn copy(direct: &DirectMount) -> io::Result<OwnedFd> {
+    let tree = sys::clone_mounts(&direct.source)?;
+    if !direct.is_shared {
+        sys::set_propagation(tree.as_fd(), MsFlags::MS_SLAVE)?;
+    }
+    if direct.read_only {
+        sys::restrict_mount(tree.as_fd(), libc::MOUNT_ATTR_RDONLY, false)?;
+    }
+    Ok(tree)
 }

@@ -1,23 +1,24 @@
 //! The step that runs one command in a running container and ends as it ended.
 
-use std::convert::identity;
 use std::ffi::{OsStr, OsString};
-use std::fs;
+use std::fs::{self, File};
 use std::io::Write as _;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use libcontainer::container::builder::ContainerBuilder;
-use libcontainer::syscall::syscall::SyscallType;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::confinement::Confinement;
-use super::create::{STATE_DIR, explain, join_unified, load};
+use super::create::{STARTED_FILE, load, read};
+use super::identity::Identity;
+use super::process::Waiting;
+use super::program::Program;
 use super::protocol::SPEC_FILE;
+use super::stdio::Streams;
+use crate::failure::Cannot;
 use crate::sys;
 
 /// The exit code that says the time was over (as timeout(1) does).
@@ -42,42 +43,56 @@ fn exec(container_dir: &Path, timeout_ms: &OsStr, argv: &[OsString]) -> Result<i
         .to_str()
         .and_then(|text| text.parse().ok())
         .ok_or("the timeout is not a number of milliseconds")?;
-    let pid = start(container_dir, &describe(container_dir, argv)?, identity)?;
+    let pid = start(
+        container_dir,
+        describe(container_dir, argv)?,
+        Streams::Inherited,
+    )?;
     wait(pid, timeout_ms).map_err(|error| format!("cannot wait for the command: {error}"))
 }
 
-/// Starts an OCI process in the container, under the container's confinement. `connect` sets its
-/// standard streams.
-pub(super) fn start(
-    container_dir: &Path,
-    description: &Value,
-    connect: impl FnOnce(ContainerBuilder) -> ContainerBuilder,
-) -> Result<Pid, String> {
-    sys::reset_signals().map_err(|error| format!("cannot reset signals: {error}"))?;
+/// Starts an OCI process in the container, under the container's confinement. The calling step ends up in the
+/// container's mount namespace, and must open no path afterwards.
+pub(super) fn start(container_dir: &Path, process: Value, streams: Streams) -> Result<Pid, String> {
     let (sandbox, record) = load(container_dir)?;
-    join_unified(&sandbox, &record)?;
-    let mut builder = ContainerBuilder::new(record.id, SyscallType::default());
-    if let Some(confinement) = Confinement::load(container_dir)? {
-        builder = builder.with_executor(confinement);
+    let program = Program::load(container_dir, process)?;
+    let (first_pid, first) = first_process(container_dir).ok_or("the container is not running")?;
+    let groups = sandbox.cgroups.of_process(&record.id, first_pid);
+    let groups = groups.into_iter().map(|group| {
+        let file = File::options().write(true).open(group.join("cgroup.procs"));
+        file.map(|file| (file, group))
+    });
+    let groups = groups.collect::<Result<Vec<_>, _>>();
+    let groups = groups.cannot("open the container's cgroups")?;
+    // Before the fork, so that the container never sees a process that has the node's root.
+    let namespaces = CloneFlags::CLONE_NEWNS
+        | CloneFlags::CLONE_NEWPID
+        | CloneFlags::CLONE_NEWNET
+        | CloneFlags::CLONE_NEWIPC
+        | CloneFlags::CLONE_NEWUTS;
+    setns(&first, namespaces).cannot("enter the container")?;
+    let process = Waiting::fork(&program, || {
+        setns(&first, CloneFlags::CLONE_NEWCGROUP).cannot("enter the container")?;
+        streams.connect(program.uid())
+    })?;
+    let pid = process.pid;
+    let joined = groups.into_iter().try_for_each(|(mut file, group)| {
+        file.write_all(pid.to_string().as_bytes())
+            .cannot(format_args!("join the cgroup {}", group.display()))
+    });
+    let started = joined.and_then(|()| process.start());
+    if started.is_err() {
+        let _otherwise_the_shim_does = reap(pid);
     }
-    // Beside the container's own files, for commands may run at the same time.
-    let process = container_dir.join(format!("exec-{}.json", std::process::id()));
-    fs::write(&process, description.to_string())
-        .map_err(|error| format!("cannot write {}: {error}", process.display()))?;
-    let started = connect(builder)
-        .with_root_path(container_dir.join(STATE_DIR))
-        .and_then(|builder| {
-            builder
-                .as_tenant()
-                .with_process(Some(&process))
-                .with_detach(true)
-                .build()
-        });
-    // It goes with the container's directory otherwise.
-    let _ = fs::remove_file(&process);
-    let pid = started.map_err(|error| explain(&error))?;
-    // libcontainer has a nix of its own, and so a Pid of its own.
-    Ok(Pid::from_raw(pid.as_raw()))
+    started.map(|()| pid)
+}
+
+/// The container's first process, if it runs.
+fn first_process(container_dir: &Path) -> Option<(i32, OwnedFd)> {
+    let identity = fs::read_to_string(container_dir.join(STARTED_FILE)).ok()?;
+    let pidfd = sys::pidfd_open(Identity::living(&identity)?).ok()?;
+    // If it still lives, no other process can have had its pid in between.
+    Some((Identity::living(&identity)?, pidfd))
 }
 
 /// Describes the command as the container's own process but for what it runs: its user, its rights, its environment
@@ -85,12 +100,9 @@ pub(super) fn start(
 pub(super) fn describe(container_dir: &Path, argv: &[OsString]) -> Result<Value, String> {
     let argv: Option<Vec<_>> = argv.iter().map(|argument| argument.to_str()).collect();
     let argv = argv.ok_or("the command is not UTF-8")?;
-    let fail = |error: &dyn std::fmt::Display| format!("cannot describe the command: {error}");
-    let spec = fs::read(container_dir.join(SPEC_FILE)).map_err(|error| fail(&error))?;
-    let spec: Value = serde_json::from_slice(&spec).map_err(|error| fail(&error))?;
-    let mut process = spec["process"].clone();
+    let mut spec: Value = read(&container_dir.join(SPEC_FILE))?;
+    let mut process = spec["process"].take();
     process["args"] = argv.into();
-    process["terminal"] = false.into();
     Ok(process)
 }
 
@@ -108,9 +120,6 @@ fn wait(pid: Pid, timeout_ms: u32) -> std::io::Result<i32> {
 
 /// Waits for a command, and returns its exit code, or 128 + n after signal n.
 pub(super) fn reap(pid: Pid) -> std::io::Result<u8> {
-    match waitpid(pid, None)? {
-        WaitStatus::Exited(_, code) => Ok(code as u8),
-        WaitStatus::Signaled(_, signal, _) => Ok(128 + signal as u8),
-        other => Err(std::io::Error::other(format!("unexpected end: {other:?}"))),
-    }
+    let (code, _) = sys::reap(sys::pidfd_open(pid.as_raw())?.as_fd())?;
+    Ok(code as u8)
 }

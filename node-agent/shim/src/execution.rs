@@ -8,6 +8,9 @@ use std::process::Child;
 use super::exec::TIMED_OUT;
 use super::protocol::{EXEC_OUTPUT_BYTES_MAX, Executed};
 
+/// The capacity of the largest pipe (pipe(7)). To read more at once would let a fast writer hold up the shim.
+const PIPE_BYTES_MAX: usize = 1 << 20;
+
 /// A command that runs in a container for a client.
 pub(super) struct Execution {
     pub(super) client: u64,
@@ -21,7 +24,10 @@ pub(super) struct Execution {
 impl Execution {
     pub(super) fn read(&mut self) {
         let mut chunk = [0; 4096];
-        while let Some(Ok(count)) = self.pipe.as_mut().map(|pipe| pipe.read(&mut chunk)) {
+        for _ in 0..PIPE_BYTES_MAX / chunk.len() {
+            let Some(Ok(count)) = self.pipe.as_mut().map(|pipe| pipe.read(&mut chunk)) else {
+                return;
+            };
             if count == 0 {
                 self.pipe = None;
             }
@@ -43,5 +49,29 @@ impl Execution {
             timed_out: code == TIMED_OUT,
             output: String::from_utf8_lossy(&self.output).into_owned(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn command_finishes_although_its_output_never_ends() {
+        let step = Command::new("true").spawn().unwrap();
+        let mut execution = Execution {
+            client: 1,
+            ended: crate::sys::pidfd_open(step.id() as i32).unwrap(),
+            step,
+            pipe: Some(fs::File::open("/dev/zero").unwrap()),
+            output: Vec::new(),
+        };
+        let executed = execution.finish();
+        assert_eq!(
+            (executed.code, executed.output.len()),
+            (0, EXEC_OUTPUT_BYTES_MAX)
+        );
     }
 }

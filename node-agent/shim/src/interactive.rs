@@ -4,19 +4,19 @@ use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::fchown;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use fairlead_stream::pod::StdioOptions;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use serde_json::Value;
 
-use super::create::process_uid;
 use super::exec;
 use super::protocol::Descriptor;
 use super::session::Session;
-use super::terminal::ConsoleSocket;
+use super::stdio::{Streams, receive_master};
 use crate::sys;
 
 /// The `TERM` of a command with a terminal, unless its container has one.
@@ -36,37 +36,32 @@ pub(super) fn run(container_dir: &Path, stdio: &OsStr, argv: &[OsString]) -> Res
 fn serve(session: &Session, dir: &Path, stdio: &OsStr, argv: &[OsString]) -> io::Result<u8> {
     let stdio: StdioOptions = serde_json::from_slice(stdio.as_encoded_bytes())?;
     let mut process = exec::describe(dir, argv).map_err(io::Error::other)?;
-    let uid = process_uid(&process);
-    let (pid, descriptors) = if stdio.tty {
-        process["terminal"] = true.into();
-        if let Some(environment) = process["env"].as_array_mut() {
-            // The container's own TERM comes later and wins.
-            environment.insert(0, format!("TERM={DEFAULT_TERM}").into());
+    let (mut pipes, mut console) = (Vec::new(), None);
+    let streams = if stdio.tty {
+        let is_term =
+            |variable: &Value| variable.as_str().is_some_and(|it| it.starts_with("TERM="));
+        if let Some(environment) = process["env"].as_array_mut()
+            && !environment.iter().any(is_term)
+        {
+            environment.push(format!("TERM={DEFAULT_TERM}").into());
         }
-        let console = ConsoleSocket::bind(dir)?;
-        let pid = exec::start(dir, &process, |builder| {
-            builder.with_console_socket(Some(&console.path))
-        });
-        (
-            pid,
-            console
-                .receive(uid)
-                .and_then(|master| share_terminal(master, stdio)),
-        )
+        let (ours, socket) = UnixStream::pair()?;
+        console = Some(ours);
+        Streams::Terminal {
+            socket: socket.into(),
+            is_console: false,
+        }
     } else {
-        let mut ours = Vec::new();
-        let stdin = connect(Descriptor::Stdin, stdio.stdin, uid, &mut ours)?;
-        let stdout = connect(Descriptor::Stdout, stdio.stdout, uid, &mut ours)?;
-        let stderr = connect(Descriptor::Stderr, stdio.stderr, uid, &mut ours)?;
-        let pid = exec::start(dir, &process, |builder| {
-            builder
-                .with_stdin(stdin)
-                .with_stdout(stdout)
-                .with_stderr(stderr)
-        });
-        (pid, Ok(ours))
+        Streams::Given([
+            connect(Descriptor::Stdin, stdio.stdin, &mut pipes)?,
+            connect(Descriptor::Stdout, stdio.stdout, &mut pipes)?,
+            connect(Descriptor::Stderr, stdio.stderr, &mut pipes)?,
+        ])
     };
-    let pid = pid.map_err(io::Error::other)?;
+    let pid = exec::start(dir, process, streams).map_err(io::Error::other)?;
+    let descriptors = console.map_or(Ok(pipes), |console| {
+        share_terminal(receive_master(console)?, stdio)
+    });
     let exited = descriptors
         .and_then(|descriptors| session.open(descriptors))
         .and_then(|()| wait(pid, session));
@@ -81,7 +76,6 @@ fn serve(session: &Session, dir: &Path, stdio: &OsStr, argv: &[OsString]) -> io:
 fn connect(
     which: Descriptor,
     wanted: bool,
-    uid: Option<u32>,
     ours: &mut Vec<(Descriptor, OwnedFd)>,
 ) -> io::Result<OwnedFd> {
     if !wanted {
@@ -92,8 +86,6 @@ fn connect(
             .into());
     }
     let (reader, writer) = io::pipe()?;
-    // Only the owner can reopen a pipe as /dev/stdout.
-    fchown(&reader, uid, None)?;
     let (near, far) = if which == Descriptor::Stdin {
         (writer.into(), reader.into())
     } else {

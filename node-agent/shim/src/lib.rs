@@ -5,9 +5,8 @@
 //! owns the pod's IPC, UTS and mount namespaces, the containers' output and their exit codes. It
 //! knows nothing of pods' specs, restart policies, probes or the network: the agent decides.
 //!
-//! libcontainer changes its caller's directory, OOM score and dumpable flag, so it never runs in
-//! the shim itself but in a short-lived step of the same binary (`create`, `exec`,
-//! `interactive`).
+//! The shim never enters a container. A short-lived step of the same binary (`create`, `exec`, `interactive`) forks
+//! the process that does: see `process.rs`, then `mounts.rs` and `program.rs`.
 
 #![deny(unsafe_code)]
 
@@ -17,24 +16,34 @@ mod client;
 mod confinement;
 mod container;
 mod create;
+mod device_nodes;
 pub mod direct_mounts;
 mod exec;
 mod execution;
+mod failure;
 mod identity;
+pub mod image_volumes;
 mod interactive;
 pub mod log_file;
+mod mounts;
 mod orphans;
 mod owners;
+mod priority;
+mod process;
 mod processes;
+mod program;
 pub mod protocol;
+mod root;
 mod rootfs;
+mod sealed;
 pub mod seccomp;
 mod serve;
 mod session;
 mod startup;
+mod stdio;
 mod sub_paths;
 mod sys;
-mod terminal;
+mod sysctls;
 mod users;
 
 use std::ffi::OsString;
@@ -43,6 +52,10 @@ use std::path::Path;
 pub use cgroup::{Mounts, PodCgroups};
 pub use confinement::Confinement;
 pub use identity::Identity;
+pub use priority::protect_agent;
+pub use program::ACCOUNT_FILE_BYTES_MAX;
+pub use root::Root;
+pub use sealed::Sealed;
 pub use sys::receive_with_fds;
 pub use users::{IDS, Users};
 
@@ -53,9 +66,10 @@ pub const SHIM_ARGUMENT: &str = "pod-shim";
 ///
 /// Must be called before the process starts a thread or an async runtime.
 pub fn shim_main(args: &[OsString]) -> i32 {
+    priority::yield_to_agent();
     let result = match args {
         [step, pod_dir] if step == "serve" => serve::run(Path::new(pod_dir)),
-        [step, container_dir] if step == "create" => create::run(Path::new(container_dir)),
+        [step, container_dir] if step == "create" => return create::run(Path::new(container_dir)),
         [step, container_dir, timeout_ms, argv @ ..] if step == "exec" => {
             return exec::run(Path::new(container_dir), timeout_ms, argv);
         }

@@ -1,5 +1,6 @@
 //! What agent and shim say to each other, and what both keep on disk: JSON, one value a line.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -34,11 +35,13 @@ pub const EXIT_FILE: &str = "exit.json";
 pub const READY: &str = "ready";
 
 /// The version of the shim and its steps. A shim keeps its version when the agent is upgraded.
-pub const STEPS: u32 = STEPS_STREAMS;
+pub const STEPS: u32 = STEPS_SYSCTLS;
 /// The first version with a [`Confinement`](super::confinement::Confinement).
 pub const STEPS_CONFINEMENT: u32 = 1;
 /// The first version with terminals, [`Request::Spawn`] and [`Request::Attach`].
 pub const STEPS_STREAMS: u32 = 2;
+/// The first version that sets [`Sandbox::sysctls`], finds `HOME` safely, and makes an image's volumes.
+pub const STEPS_SYSCTLS: u32 = 3;
 
 /// What the containers of a pod share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,6 +67,9 @@ pub struct Sandbox {
     /// The pod's user namespace, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<Users>,
+    /// Set before the first container. Older agents put them into each container's spec instead.
+    #[serde(default)]
+    pub sysctls: BTreeMap<String, String>,
     /// Mounted before the first container: memory volumes and /dev/shm.
     pub tmpfs: Vec<Tmpfs>,
     /// The parents of the containers' cgroups.
@@ -108,6 +114,9 @@ pub struct ContainerRecord {
     /// Whether it has a terminal.
     #[serde(default)]
     pub tty: bool,
+    /// Who its first process began as. An older agent or shim does not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<ContainerUser>,
     /// When the agent asked for the run.
     pub created_at: Timestamp,
     /// What a runtime of the CRI calls it.
@@ -116,6 +125,18 @@ pub struct ContainerRecord {
     /// Whether it ran before the pod's present sandbox, such as before a reboot.
     #[serde(skip)]
     pub is_of_earlier_sandbox: bool,
+}
+
+/// The ids of a process as its pod sees them, in the form of an OCI spec's `process.user`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ContainerUser {
+    /// The user.
+    pub uid: u32,
+    /// The primary group.
+    pub gid: u32,
+    /// The supplementary groups.
+    pub additional_gids: Vec<u32>,
 }
 
 /// A container's names in a runtime of the CRI.
@@ -315,6 +336,7 @@ mod tests {
             "unified_mount":"/"},"layers_dir":"/layers","step_args":["pod-shim"]}"#;
         let sandbox: Sandbox = serde_json::from_str(sandbox).unwrap();
         assert_eq!((sandbox.shares_processes, sandbox.steps), (false, 0));
+        assert!(sandbox.sysctls.is_empty());
         let record = r#"{"id":"i","name":"a","attempt":0,"backoff_s":0,"image":"x","image_id":"sha256:1",
             "layers":["l"],"writable_dir":"/w","log_path":"/l","termination_message":"/t","stop_signal":15,
             "created_at":"2026-01-01T00:00:00Z"}"#;

@@ -12,6 +12,8 @@ use fairlead_files::{mount_tmpfs, remove_tree_if_any, write_atomically};
 use fairlead_stream::pod::StdioOptions;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::pipe2;
 
 use super::attachment::Attachments;
@@ -20,18 +22,20 @@ use super::container::Container;
 use super::execution::Execution;
 use super::identity::Identity;
 use super::orphans::Orphans;
-use super::processes;
 use super::protocol::{
-    ContainerRecord, IDENTITY_FILE, Request, Response, SANDBOX_FILE, SOCKET, Sandbox,
+    ContainerRecord, IDENTITY_FILE, PROCESSES, Request, Response, SANDBOX_FILE, SOCKET, Sandbox,
 };
 use super::session::Session;
 use super::startup::{announce, detach, ended_containers, isolate, listen};
+use super::{processes, sysctls};
 use crate::sys;
 
 /// How long a shutdown waits for killed containers and attached clients before it ends regardless.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
+/// The containers' time between their stop signal and SIGKILL, after the shim has got SIGTERM.
+const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 
-/// Serves the pod of `pod_dir` until it is told to shut down.
+/// Serves the pod of `pod_dir` until the agent or SIGTERM ends it.
 pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
     let fail = |what: &str, error: &dyn std::fmt::Display| format!("cannot {what}: {error}");
     let sandbox: Sandbox = fs::read(pod_dir.join(SANDBOX_FILE))
@@ -41,7 +45,11 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
         })?;
     detach().map_err(|error| fail("leave the agent's session", &error))?;
     let orphans = Orphans::watch().map_err(|error| fail("watch for orphans", &error))?;
+    let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
+    let termination = SignalFd::with_flags(&SigSet::from(Signal::SIGTERM), flags)
+        .map_err(|error| fail("watch for SIGTERM", &error))?;
     isolate(&sandbox).map_err(|error| fail("make the pod's namespaces", &error))?;
+    sysctls::apply(&sandbox)?;
     sandbox.tmpfs.iter().try_for_each(mount_tmpfs)?;
     if sandbox.shares_processes {
         processes::start(&sandbox, pod_dir)?;
@@ -62,6 +70,7 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
         executions: Vec::new(),
         attachments: Attachments::default(),
         orphans,
+        termination,
         next_client: 0,
         shutdown: None,
     }
@@ -78,9 +87,10 @@ struct Shim {
     executions: Vec<Execution>,
     attachments: Attachments,
     orphans: Orphans,
+    termination: SignalFd,
     next_client: u64,
-    /// The client that asked for it, and when it is done regardless.
-    shutdown: Option<(u64, Instant)>,
+    /// The client that asked for it, if any, and when it is done regardless.
+    shutdown: Option<(Option<u64>, Instant)>,
 }
 
 /// What a descriptor in the poll set belongs to, by index.
@@ -94,6 +104,7 @@ enum Source {
     ExecutionOutput(usize),
     Attachment,
     Orphans,
+    Termination,
 }
 
 impl Shim {
@@ -141,6 +152,11 @@ impl Shim {
             fds.push(PollFd::new(fd, flags));
         };
         add(Source::Orphans, self.orphans.as_fd(), PollFlags::POLLIN);
+        add(
+            Source::Termination,
+            self.termination.as_fd(),
+            PollFlags::POLLIN,
+        );
         for (index, client) in self.clients.iter().enumerate() {
             let mut flags = PollFlags::POLLIN;
             if client.is_behind() {
@@ -225,6 +241,10 @@ impl Shim {
             Source::Output(index, pipe) => {
                 self.containers[index].read_output(pipe, &self.sandbox, &mut self.attachments)
             }
+            Source::Termination => {
+                self.terminate();
+                false
+            }
             // Every turn of the loop serves these.
             Source::Attachment | Source::Orphans => false,
             Source::ExecutionOutput(index) => {
@@ -239,6 +259,16 @@ impl Shim {
                 self.reply(client, &Response::Executed(execution.finish()));
                 false
             }
+        }
+    }
+
+    /// Stops the containers and then the shim, so that the machine's shutdown waits for neither.
+    fn terminate(&mut self) {
+        while let Ok(Some(_)) = self.termination.read_signal() {}
+        let deadline = Instant::now() + TERMINATION_GRACE + SHUTDOWN_MAX;
+        self.shutdown.get_or_insert((None, deadline));
+        for container in self.containers.iter_mut().filter(|one| !one.has_ended()) {
+            container.stop(TERMINATION_GRACE);
         }
     }
 
@@ -310,7 +340,7 @@ impl Shim {
                 return false;
             }
             Request::Shutdown => {
-                self.shutdown = Some((client, Instant::now() + SHUTDOWN_MAX));
+                self.shutdown = Some((Some(client), Instant::now() + SHUTDOWN_MAX));
                 for container in &mut self.containers {
                     container.kill(&self.sandbox);
                 }
@@ -481,7 +511,11 @@ impl Shim {
             return false;
         }
         self.publish();
-        self.reply(client, &Response::Done);
+        // The first process of a shared namespace ignores SIGTERM.
+        let _ = self.sandbox.cgroups.kill_container(PROCESSES);
+        if let Some(client) = client {
+            self.reply(client, &Response::Done);
+        }
         self.clients.iter_mut().for_each(Client::flush_and_end);
         let _ = fs::remove_file(self.pod_dir.join(SOCKET));
         true

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::prctl::set_child_subreaper;
+use nix::sys::prctl::{set_child_subreaper, set_name};
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{chdir, dup2_stdout, sethostname, setsid};
 
@@ -20,7 +20,8 @@ pub(super) fn detach() -> nix::Result<()> {
     // Fails only for a process that leads its group already, which is as good.
     let _ = setsid();
     set_child_subreaper(true)?;
-    // Whatever ends the agent must not end the pods. The steps clear the mask for containers.
+    set_name(c"fairlead-shim")?;
+    // A terminal that ends the agent must not end the pods. The shim reads SIGTERM from a descriptor.
     let mut ignored = SigSet::empty();
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
         ignored.add(signal);

@@ -11,8 +11,8 @@ use super::rootfs::leave_namespace;
 /// Followed by a mount's destination, it names the annotation that holds the mount's `subPath`.
 const ANNOTATION_PREFIX: &str = "net.fairlead.io/sub-path-of:";
 
-/// Replaces the sources of the annotated mounts of an OCI spec. Returns whether there were any.
-pub(super) fn bind(spec: &mut Value, container_dir: &Path) -> Result<bool, String> {
+/// Replaces the sources of the annotated mounts of an OCI spec.
+pub(super) fn bind(spec: &mut Value, container_dir: &Path) -> Result<(), String> {
     let (annotations, mut count) = (spec["annotations"].clone(), 0);
     for mount in spec["mounts"].as_array_mut().into_iter().flatten() {
         let destination = mount["destination"].as_str().unwrap_or_default();
@@ -30,5 +30,5 @@ pub(super) fn bind(spec: &mut Value, container_dir: &Path) -> Result<bool, Strin
         mount["source"] = target.to_string_lossy().into();
         count += 1;
     }
-    Ok(count > 0)
+    Ok(())
 }

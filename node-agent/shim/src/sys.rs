@@ -8,8 +8,11 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
+use nix::errno::Errno;
+use nix::mount::MsFlags;
+use nix::sys::signal::SigSet;
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
+use nix::unistd::ForkResult;
 
 use crate::seccomp::Instruction;
 
@@ -56,6 +59,69 @@ pub(crate) fn first_zombie() -> Option<i32> {
     (pid != 0).then_some(pid)
 }
 
+/// Waits for a child. Returns its exit code as a shell counts, and its signal. `nix` fails on a real-time signal.
+pub(crate) fn reap(pidfd: BorrowedFd<'_>) -> io::Result<(i32, Option<i32>)> {
+    let id = pidfd.as_raw_fd() as libc::id_t;
+    // SAFETY: all zeros are a valid `siginfo_t`, which lives for the call. After success it describes a child.
+    let (how, status) = unsafe {
+        let mut info: libc::siginfo_t = std::mem::zeroed();
+        Errno::result(libc::waitid(
+            libc::P_PIDFD,
+            id,
+            &raw mut info,
+            libc::WEXITED,
+        ))?;
+        (info.si_code, info.si_status())
+    };
+    Ok(match how {
+        libc::CLD_EXITED => (status, None),
+        _ => (128 + status, Some(status)),
+    })
+}
+
+/// Forks a step.
+pub(crate) fn fork() -> nix::Result<ForkResult> {
+    // SAFETY: a step has one thread, so the child inherits no lock that is held.
+    unsafe { nix::unistd::fork() }
+}
+
+/// Ends a forked process without running destructors or exit handlers.
+pub(crate) fn exit_at_once(code: i32) -> ! {
+    // SAFETY: `_exit` takes an integer and does not return.
+    unsafe { libc::_exit(code) }
+}
+
+/// Closes all descriptors above 2 but `kept`. Only a process that is about to call `execve` or exit may do so.
+pub(crate) fn close_all_but(kept: BorrowedFd<'_>) -> nix::Result<()> {
+    let kept = kept.as_raw_fd() as u32;
+    for (first, last) in [(3, kept - 1), (kept + 1, u32::MAX)] {
+        if first <= last {
+            // SAFETY: the caller neither uses nor drops the owners of these descriptors afterwards.
+            Errno::result(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) })?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the agent's session keyring by an empty one, if the kernel has keyrings (keyctl(2)).
+pub(crate) fn leave_session_keyring() {
+    let no_name = std::ptr::null::<libc::c_char>();
+    // SAFETY: a null name is allowed, and asks for an anonymous keyring.
+    unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING, no_name) };
+}
+
+/// The calling thread's niceness.
+pub(crate) fn niceness() -> i32 {
+    // SAFETY: the call takes two integers, and cannot fail for the caller itself.
+    unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) }
+}
+
+/// Sets the calling thread's niceness.
+pub(crate) fn set_niceness(niceness: i32) -> nix::Result<()> {
+    // SAFETY: the call takes three integers.
+    Errno::result(unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, niceness) }).map(drop)
+}
+
 /// Has the kernel ask `filter` about each system call of this process and its children (seccomp(2)). There is no
 /// way back.
 pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {
@@ -82,10 +148,12 @@ pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {
     }
 }
 
-/// Unblocks all signals and restores SIGPIPE, which Rust ignores. A container would inherit both.
+/// Restores and unblocks all signals. A container would inherit those that Rust or the agent's parent ignores.
 pub(crate) fn reset_signals() -> nix::Result<()> {
-    // SAFETY: the default disposition installs no handler.
-    unsafe { signal(Signal::SIGPIPE, SigHandler::SigDfl) }?;
+    for signal in 1..=libc::SIGRTMAX() {
+        // SAFETY: the default disposition installs no handler. The call fails only for signals that cannot change.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
     SigSet::empty().thread_set_mask()
 }
 
@@ -130,18 +198,6 @@ pub fn receive_with_fds(
     Ok(message.bytes)
 }
 
-/// Opens the process' side of a terminal without a path, which the container could redirect.
-pub(crate) fn open_terminal_peer(master: BorrowedFd<'_>) -> io::Result<OwnedFd> {
-    let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
-    // SAFETY: TIOCGPTPEER takes an integer and touches no memory of ours.
-    let fd = unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) };
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the kernel just created this descriptor, and nothing else owns it.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
-}
-
 /// Copies the mounts at and below `path`, detached. They stay peers of the originals (open_tree(2)).
 pub(crate) fn clone_mounts(path: &Path) -> io::Result<OwnedFd> {
     let path = CString::new(path.as_os_str().as_bytes())?;
@@ -176,18 +232,53 @@ pub(crate) fn attach_mounts(tree: BorrowedFd<'_>, path: &Path) -> io::Result<()>
     Ok(())
 }
 
-/// Makes the owners of a detached tree appear as `users` maps them (mount_setattr(2)).
+const UNCHANGED: libc::mount_attr = libc::mount_attr {
+    attr_set: 0,
+    attr_clr: 0,
+    propagation: 0,
+    userns_fd: 0,
+};
+
+/// Makes the owners of a detached tree appear as `users` maps them.
 pub(crate) fn map_owners(tree: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
     let attributes = libc::mount_attr {
         attr_set: libc::MOUNT_ATTR_IDMAP,
-        attr_clr: 0,
-        propagation: 0,
         userns_fd: users.as_raw_fd() as u64,
+        ..UNCHANGED
     };
-    let (flags, size) = (
-        libc::AT_EMPTY_PATH | libc::AT_RECURSIVE,
-        size_of_val(&attributes),
-    );
+    change_mount(tree, attributes, true)
+}
+
+/// Adds `MOUNT_ATTR_*` flags to a mount, and to those below it if `is_recursive`.
+pub(crate) fn restrict_mount(
+    tree: BorrowedFd<'_>,
+    flags: u64,
+    is_recursive: bool,
+) -> io::Result<()> {
+    let attributes = libc::mount_attr {
+        attr_set: flags,
+        ..UNCHANGED
+    };
+    change_mount(tree, attributes, is_recursive)
+}
+
+/// Makes all mounts of a tree private, or slaves.
+pub(crate) fn set_propagation(tree: BorrowedFd<'_>, propagation: MsFlags) -> io::Result<()> {
+    let attributes = libc::mount_attr {
+        propagation: propagation.bits(),
+        ..UNCHANGED
+    };
+    change_mount(tree, attributes, true)
+}
+
+/// mount_setattr(2).
+fn change_mount(
+    tree: BorrowedFd<'_>,
+    attributes: libc::mount_attr,
+    is_recursive: bool,
+) -> io::Result<()> {
+    let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
+    let size = size_of_val(&attributes);
     // SAFETY: the string and the attributes live for the call, and `size` is theirs.
     let result = unsafe {
         libc::syscall(

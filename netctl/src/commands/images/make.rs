@@ -90,7 +90,7 @@ impl Pack {
                 env: self.env,
                 working_dir: self.workdir,
                 user: self.user,
-                stop_signal: None,
+                ..ImageConfig::default()
             },
             ports: Vec::new(),
             gzip: true,

@@ -96,6 +96,9 @@ pub struct ImageConfig {
     /// The signal that asks the container to stop.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<String>,
+    /// Its keys are the paths that get a volume. The values mean nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<BTreeMap<String, serde_json::Value>>,
 }
 
 impl Document {
@@ -160,7 +163,10 @@ impl ConfigFile {
         struct RootFs {
             diff_ids: Option<Vec<Digest>>,
         }
-        let given: Given = parse("the image's config", bytes)?;
+        let name = "the image's config";
+        let mut file: serde_json::Value = parse(name, bytes)?;
+        crate::spelling::normalize_config(&mut file);
+        let given: Given = parse(name, file.to_string().as_bytes())?;
         let diff_ids = given.rootfs.diff_ids.unwrap_or_default();
         if diff_ids.len() != layer_count {
             return Err(Error::LayerCount(layer_count, diff_ids.len()));

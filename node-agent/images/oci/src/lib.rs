@@ -9,6 +9,7 @@ mod digest;
 mod document;
 mod pack;
 mod reference;
+mod spelling;
 
 use std::io;
 

@@ -9,7 +9,8 @@ use fairlead_shim::protocol::{ContainerState, Exit, Phase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated,
-    ContainerStateWaiting, ContainerStatus, HostIP, PodCondition, PodIP, PodStatus,
+    ContainerStateWaiting, ContainerStatus, ContainerUser, HostIP, LinuxContainerUser,
+    PodCondition, PodIP, PodStatus,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -117,6 +118,7 @@ fn container_status(
         status.container_id = Some(state.record.url());
         status.image = state.record.image.clone();
         status.image_id = state.record.image_id.clone();
+        status.user = state.record.user.as_ref().map(user);
         status.restart_count = i32::try_from(state.record.attempt).unwrap_or(i32::MAX);
     }
     let terminated = |state: &ContainerState, exit: &Exit| ApiState {
@@ -181,6 +183,17 @@ fn container_status(
     status.state = Some(state);
     status.last_state = Some(last_state.unwrap_or_default());
     status
+}
+
+fn user(ids: &fairlead_shim::protocol::ContainerUser) -> ContainerUser {
+    let groups = ids.additional_gids.iter().copied().map(i64::from);
+    ContainerUser {
+        linux: Some(LinuxContainerUser {
+            uid: ids.uid.into(),
+            gid: ids.gid.into(),
+            supplemental_groups: Some(Vec::from_iter(groups)).filter(|all| !all.is_empty()),
+        }),
+    }
 }
 
 fn ephemeral_statuses(

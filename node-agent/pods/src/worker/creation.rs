@@ -1,5 +1,7 @@
 //! Creates one run of a container: its record, environment, mounts, devices and namespaces.
 
+mod nesting;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -7,7 +9,7 @@ use fairlead_images::Image;
 use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto::device_plugin::Allocation;
-use fairlead_runtime::{ContainerInputs, Hardware, Namespaces, Processes, StartError};
+use fairlead_runtime::{ContainerInputs, Hardware, Namespaces, Processes, StartError, stop_signal};
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Container;
@@ -134,6 +136,7 @@ impl Creation<'_> {
         }
         make_empty_file(&record.termination_message).map_err(unusable)?;
         self.add_own_mounts(container, record, &mut mounts);
+        nesting::make_mount_points(&desired.pod, container, &mounts, lookups).await;
         let from = ContainerInputs {
             pod: &desired.pod,
             container,
@@ -146,6 +149,7 @@ impl Creation<'_> {
             id: &record.id,
             groups: &cx.cgroups(),
             swap: cx.shared.config.settings.swap,
+            single_process_oom_kill: cx.shared.config.settings.single_process_oom_kill,
             hardware: &hardware,
             mounts: &mounts,
         };
@@ -159,7 +163,7 @@ impl Creation<'_> {
         })
     }
 
-    /// Adds the files that every container has, and puts all mounts in order.
+    /// Adds the files that every container has, and gives all targets one spelling.
     fn add_own_mounts(
         &self,
         container: &Container,
@@ -173,29 +177,39 @@ impl Creation<'_> {
         } else {
             cx.data_dir().join("shm")
         };
+        let security = container.security_context.as_ref();
+        let is_frozen = security.and_then(|it| it.read_only_root_filesystem) == Some(true);
         let own = [
-            (cx.data_dir().join("hosts"), "/etc/hosts"),
-            (cx.data_dir().join("hostname"), "/etc/hostname"),
-            (cx.data_dir().join("resolv.conf"), "/etc/resolv.conf"),
-            (shared_memory, "/dev/shm"),
+            (cx.data_dir().join("hosts"), "/etc/hosts", false),
+            (cx.data_dir().join("hostname"), "/etc/hostname", is_frozen),
+            (
+                cx.data_dir().join("resolv.conf"),
+                "/etc/resolv.conf",
+                is_frozen,
+            ),
+            (shared_memory, "/dev/shm", false),
             (
                 record.termination_message.clone(),
                 message_path.unwrap_or(TERMINATION_MESSAGE_PATH),
+                false,
             ),
         ];
-        for (source, target) in own {
+        for mount in mounts.iter_mut() {
+            mount.target = nesting::clean(&mount.target);
+        }
+        for (source, target, read_only) in own {
+            let target = nesting::clean(target);
             // What the pod mounts itself goes before what it would find there.
             if !mounts.iter().any(|mount| mount.target == target) {
                 mounts.push(BindMount {
                     source,
-                    target: target.to_owned(),
+                    target,
+                    read_only,
                     ..BindMount::default()
                 });
             }
         }
         drop_covered_token(mounts);
-        // A parent must be mounted before what lies below it.
-        mounts.sort_by_key(|mount| mount.target.matches('/').count());
     }
 
     fn namespaces(&self, container: &Container) -> Result<Namespaces, StartFailure> {
@@ -267,39 +281,13 @@ fn make_empty_file(path: &Path) -> std::io::Result<()> {
     fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o666))
 }
 
-/// What asks a container to end: what the pod says, else what the image says, else TERM.
-fn stop_signal(container: &Container, image: &Image) -> i32 {
-    let lifecycle = container.lifecycle.as_ref();
-    let text = lifecycle
-        .and_then(|lifecycle| lifecycle.stop_signal.as_deref())
-        .or(image.config.stop_signal.as_deref())
-        .unwrap_or_default();
-    let complete = if text.starts_with("SIG") {
-        text.to_owned()
-    } else {
-        format!("SIG{text}")
-    };
-    text.parse::<i32>()
-        .ok()
-        .filter(|number| (1..=64).contains(number))
-        .or_else(|| {
-            complete
-                .parse::<nix::sys::signal::Signal>()
-                .ok()
-                .map(|signal| signal as i32)
-        })
-        .unwrap_or(libc::SIGTERM)
-}
-
 /// Admission adds the token's mount to every container. Below a read-only volume it has no mount point, and the
 /// container would not start.
 fn drop_covered_token(mounts: &mut Vec<BindMount>) {
     const TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
     // In most images, /var/run is a link to /run.
     const PARENTS: [&str; 2] = ["/var/run/secrets", "/run/secrets"];
-    let covers = |mount: &BindMount| {
-        mount.read_only && PARENTS.contains(&mount.target.trim_end_matches('/'))
-    };
+    let covers = |mount: &BindMount| mount.read_only && PARENTS.contains(&mount.target.as_str());
     if mounts.iter().any(covers) {
         mounts.retain(|mount| mount.target != TOKEN);
     }

@@ -41,12 +41,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn groups_of(&self, uid: &str) -> PodCgroups {
-        PodCgroups::of_pod(
-            &self.cgroups,
-            &self.config.cgroup_prefix,
-            &self.config.cgroup_v2,
-            uid,
-        )
+        self.config.groups_among(&self.cgroups, uid)
     }
 
     /// Enters a pod in the ledger. All pods are entered before any worker starts, so that no resize takes the

@@ -12,7 +12,7 @@ use crate::node::{DEADLINE, container, on_node, pod};
 use crate::pod_fields::{run, status_line};
 use crate::streams::converse_with;
 
-const NOT_FOUND: &str = "executable 'bash' not found in $PATH";
+const NOT_FOUND: &str = r#"exec: "bash": executable file not found in $PATH"#;
 
 #[test]
 fn pod_is_removed_after_exec_of_a_missing_program() {

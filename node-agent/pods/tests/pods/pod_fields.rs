@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::{Value, json};
 
-use crate::node::{DEADLINE, Node, container, on_node, pod};
+use crate::node::{Node, container, on_node, pod};
 
 /// A namespace of a process, as the kernel names it.
 fn namespace(pid: i32, kind: &str) -> PathBuf {
@@ -172,16 +172,6 @@ fn default_profile_filters_system_calls_of_commands_too() {
         });
         let pod = run(&mut node, "filtered", spec).await;
         let (a, b) = (node.pid(&pod, "a-0"), node.pid(&pod, "b-0"));
-        // A container counts as running a moment before it drops its rights and becomes its program.
-        let programs = async {
-            while [a, b]
-                .iter()
-                .any(|pid| status_line(*pid, "Name") != "program")
-            {
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(DEADLINE, programs).await.unwrap();
         assert_eq!(
             (status_line(a, "Seccomp"), status_line(b, "Seccomp")),
             ("2".into(), "0".into())
@@ -191,9 +181,9 @@ fn default_profile_filters_system_calls_of_commands_too() {
         ] {
             assert_eq!(status_line(a, set), status_line(b, set), "{set}");
         }
-        // The image's own groups; the command runs as the container does.
-        assert_eq!(status_line(a, "Groups"), "9");
-        for line in ["Uid:\t7\t7\t7\t7", "Groups:\t9", "Seccomp:\t2"] {
+        // The primary group and the image's; the command runs as the container does.
+        assert_eq!(status_line(a, "Groups"), "8 9");
+        for line in ["Uid:\t7\t7\t7\t7", "Groups:\t8 9", "Seccomp:\t2"] {
             node.wait_for_event("Unhealthy", line).await;
         }
         let bounding = format!("CapBnd:\t{}", status_line(a, "CapBnd"));
@@ -291,7 +281,8 @@ fn container_that_asks_sees_what_the_node_mounts_later() {
         let spec = json!({
             "containers": [
                 {"name": "a", "args": ["sleep"], "volumeMounts": [
-                    {"name": "v", "mountPath": "/v", "mountPropagation": "HostToContainer"}]},
+                    {"name": "v", "mountPath": "/v", "mountPropagation": "HostToContainer"},
+                    {"name": "v", "mountPath": "/w"}]},
                 {"name": "b", "args": ["sleep"], "volumeMounts": [{"name": "v", "mountPath": "/v"}]},
             ],
             "volumes": [{"name": "v", "hostPath": {"path": dir}}],
@@ -300,12 +291,12 @@ fn container_that_asks_sees_what_the_node_mounts_later() {
         let disk = dir.join("disk");
         mount(Some("tmpfs"), &disk, Some("tmpfs"), MsFlags::empty(), none).unwrap();
         fs::write(disk.join("x"), "").unwrap();
-        let sees =
-            |run: &str| fs::exists(format!("/proc/{}/root/v/disk/x", node.pid(&pod, run))).unwrap();
-        let seen = (sees("a-0"), sees("b-0"));
+        let seen = [("a-0", "v"), ("a-0", "w"), ("b-0", "v")].map(|(run, mount)| {
+            fs::exists(format!("/proc/{}/root/{mount}/disk/x", node.pid(&pod, run))).unwrap()
+        });
         umount2(&disk, MntFlags::MNT_DETACH).unwrap();
         umount2(&dir, MntFlags::MNT_DETACH).unwrap();
-        assert_eq!(seen, (true, false));
+        assert_eq!(seen, [true, false, false]);
     });
 }
 

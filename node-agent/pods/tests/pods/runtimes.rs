@@ -115,7 +115,15 @@ impl Suite {
         let status = node.wait_until_ready(&pod).await;
         let id = container(&status).container_id.clone().unwrap();
         assert!(id.starts_with(self.scheme), "{id}");
+        let user = json!(container(&status).user);
+        assert_eq!(
+            user,
+            json!({"linux": {"uid": 0, "gid": 0, "supplementalGroups": [0]}})
+        );
         node.wait_for_log(&pod, "serving\n").await;
+        let lowest = "/program cat /proc/sys/net/ipv4/ip_unprivileged_port_start";
+        let said = converse_with(node, "a", lowest, false).await;
+        assert_eq!(said, Ok(("0\n".to_owned(), 0)));
         let said = converse_with(node, "a", "/program cat /etc/hostname exit 3", false).await;
         assert_eq!(said, Ok(("p\n".to_owned(), 3)));
 

@@ -237,9 +237,9 @@ fn block_volume_is_a_device_for_one_pod_at_a_time() {
         node.wait_for_log(&writer, "done\n").await;
         let reader = shell(
             "reader",
-            "test $(head -c 3 /dev/disk) = raw",
+            "test $(head -c 3 /mnt/disk) = raw",
             &claim("data"),
-            &device,
+            &json!({"volumeDevices": [{"name": "v", "devicePath": "/mnt/disk"}]}),
             &none,
         );
         let confused = plain("confused", "true", &claim("data"));

@@ -89,7 +89,8 @@ fn command_is_as_confined_as_its_container() {
                 let line = format!("{name}:\t{}", status_line(pid, name));
                 assert!(text.contains(&line), "{line} in {text}");
             }
-            let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
+            let groups = converse(&node, "/program cat /proc/1/cgroup", false).await;
+            let (groups, _) = groups.unwrap();
             assert!(text.replace('\r', "").contains(&groups), "{text}");
             let error = converse(&node, "/missing", tty).await.unwrap_err();
             assert!(error.contains("/missing"), "{error}");

@@ -1,9 +1,9 @@
 //! A pod and a container in the CRI's terms.
 
-use std::collections::HashMap;
 use std::path::Path;
 
 use fairlead_podspec::BindMount;
+use fairlead_shim::PodCgroups;
 use fairlead_shim::protocol::{ContainerRecord, Sandbox};
 use k8s_cri::v1 as cri;
 use k8s_cri::v1::NamespaceMode;
@@ -22,19 +22,13 @@ pub(super) const RECORD_ANNOTATION: &str = "node.fairlead.io/record";
 pub(super) fn sandbox(
     sandbox: &Sandbox,
     pod: &Pod,
+    groups: &PodCgroups,
     attempt: u32,
     logs: &Path,
 ) -> cri::PodSandboxConfig {
     let mut contexts = fairlead_podspec::roles(pod)
         .filter_map(|(_, container)| container.security_context.as_ref());
     let privileged = contexts.any(|context| context.privileged == Some(true));
-    let shared = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.security_context.as_ref());
-    let sysctls = shared
-        .into_iter()
-        .flat_map(|shared| shared.sysctls.iter().flatten());
     let own_labels = pod.metadata.labels.clone().into_iter().flatten();
     cri::PodSandboxConfig {
         metadata: Some(cri::PodSandboxMetadata {
@@ -59,17 +53,13 @@ pub(super) fn sandbox(
             .flatten()
             .collect(),
         linux: Some(cri::LinuxPodSandboxConfig {
-            cgroup_parent: text(&sandbox.cgroups.oci_path(""))
-                .trim_end_matches('/')
-                .to_owned(),
+            cgroup_parent: text(&groups.oci_path("")).trim_end_matches('/').to_owned(),
             security_context: Some(cri::LinuxSandboxSecurityContext {
                 namespace_options: Some(namespaces(sandbox, pod)),
                 privileged,
                 ..Default::default()
             }),
-            sysctls: sysctls
-                .map(|one| (one.name.clone(), one.value.clone()))
-                .collect(),
+            sysctls: crate::sysctls(pod).into_iter().collect(),
             ..Default::default()
         }),
         ..Default::default()
@@ -201,11 +191,9 @@ fn mount(mount: &BindMount) -> Result<cri::Mount, SpecError> {
 }
 
 fn resources(own: Resources) -> cri::LinuxContainerResources {
+    let unified = own.unified();
     let [cpuset_cpus, cpuset_mems] = own.cpuset.unwrap_or_default();
     let pages = own.huge_pages_bytes.into_iter();
-    let swap = own
-        .swap_bytes
-        .map(|bytes| ("memory.swap.max".to_owned(), bytes.to_string()));
     cri::LinuxContainerResources {
         cpu_period: CPU_PERIOD_US,
         cpu_quota: own.limits.quota_us.unwrap_or(0),
@@ -217,7 +205,7 @@ fn resources(own: Resources) -> cri::LinuxContainerResources {
         hugepage_limits: pages
             .map(|(page_size, limit)| cri::HugepageLimit { page_size, limit })
             .collect(),
-        unified: HashMap::from_iter(swap),
+        unified,
         // Without this, containerd would set a limit on memory and swap together, which no resize could pass.
         memory_swap_limit_in_bytes: if own.limits.memory_bytes.is_some() {
             -1
@@ -254,6 +242,10 @@ fn security(
     let uid = user
         .or(of_image.parse().ok())
         .or(of_image.is_empty().then_some(0));
+    // An older containerd cuts a larger id down to 32 bits, which can give root.
+    if let Some(uid) = uid.filter(|uid| !(0..=i64::from(i32::MAX)).contains(uid)) {
+        return Err(SpecError::IdOutOfRange(uid.to_string()));
+    }
     if own.run_as_non_root.or(shared.run_as_non_root) == Some(true) {
         match uid {
             Some(0) => return Err(SpecError::Root),
@@ -288,10 +280,11 @@ fn security(
     });
     let apparmor = spec::apparmor::requested(from.pod, from.container);
     let apparmor = apparmor.filter(|it| from.machine.has_apparmor || it.type_ == "Localhost");
-    if shared.supplemental_groups_policy.as_deref() == Some("Strict") {
-        return Err(only_embedded("supplementalGroupsPolicy: Strict"));
-    }
-    let paths = |paths: &[&str]| paths.iter().map(|path| (*path).to_owned()).collect();
+    let groups_policy = if has_strict_groups(from.pod) {
+        cri::SupplementalGroupsPolicy::Strict
+    } else {
+        cri::SupplementalGroupsPolicy::Merge
+    };
     Ok(cri::LinuxContainerSecurityContext {
         capabilities: Some(cri::Capability {
             add_capabilities: names(capabilities.add),
@@ -314,13 +307,20 @@ fn security(
             .flatten()
             .chain(shared.fs_group)
             .collect(),
+        supplemental_groups_policy: groups_policy.into(),
         no_new_privs: own.allow_privilege_escalation == Some(false),
-        masked_paths: paths(&MASKED_PATHS),
-        readonly_paths: paths(&READ_ONLY_PATHS),
+        masked_paths: MASKED_PATHS.clone(),
+        readonly_paths: READ_ONLY_PATHS.map(str::to_owned).into(),
         seccomp: Some(seccomp.unwrap_or_else(|| profile("Unconfined", None))),
         apparmor: apparmor.map(|it| profile(&it.type_, it.localhost_profile.clone())),
         ..Default::default()
     })
+}
+
+pub(super) fn has_strict_groups(pod: &Pod) -> bool {
+    let shared = pod.spec.iter().flat_map(|spec| &spec.security_context);
+    let mut policies = shared.flat_map(|shared| &shared.supplemental_groups_policy);
+    policies.any(|policy| policy == "Strict")
 }
 
 fn profile(kind: &str, local: Option<String>) -> cri::SecurityProfile {

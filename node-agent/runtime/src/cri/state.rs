@@ -129,9 +129,10 @@ impl CriRuntime {
         let mut seen = tracked.seen.lock().await;
         let listing = self.list(Some(uid)).await?;
         let sandbox = newest(&listing.0);
+        let is_in_slice = self.config.pod_slice_mark(uid).exists();
         let mut containers = Vec::new();
         for container in &listing.1 {
-            let mut run = self.inspect(&container.id).await?;
+            let mut run = self.inspect(&container.id, is_in_slice).await?;
             if let Some(run) = &mut run {
                 run.record.is_of_earlier_sandbox =
                     sandbox.is_none_or(|it| it.id != container.pod_sandbox_id);
@@ -158,7 +159,11 @@ impl CriRuntime {
     }
 
     /// `None` for a container that is not the agent's, or has not started.
-    async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, RuntimeError> {
+    async fn inspect(
+        &self,
+        id: &str,
+        is_in_slice: bool,
+    ) -> Result<Option<ContainerState>, RuntimeError> {
         let version = async || {
             let request = cri::VersionRequest::default();
             let response = self
@@ -188,13 +193,17 @@ impl CriRuntime {
             .info
             .get("info")
             .and_then(|json| serde_json::from_str(json).ok());
-        let pid = info.and_then(|info| info["pid"].as_i64()?.try_into().ok());
+        let mut info = info.unwrap_or_default();
+        let pid = info["pid"].as_i64().and_then(|pid| pid.try_into().ok());
+        let user = info.pointer_mut("/runtimeSpec/process/user");
+        record.user = user.and_then(|user| serde_json::from_value(user.take()).ok());
         record.cri_names = Some(CriNames {
             url: format!("{scheme}://{id}"),
-            group: if scheme == "cri-o" {
-                format!("crio-{id}")
-            } else {
-                id.to_owned()
+            group: match (scheme.as_str(), is_in_slice) {
+                ("cri-o", false) => format!("crio-{id}"),
+                ("cri-o", true) => format!("crio-{id}.scope"),
+                (_, false) => id.to_owned(),
+                (_, true) => format!("cri-containerd-{id}.scope"),
             },
         });
         Ok(phase(&status, pid.unwrap_or(0)).map(|phase| ContainerState { record, phase }))

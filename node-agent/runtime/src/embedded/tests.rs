@@ -1,6 +1,17 @@
-use serde_json::json;
-
 use super::*;
+
+#[test]
+fn shim_of_0_1_gets_sysctls_and_home_and_no_image_volumes() {
+    let mut spec = json!({
+        "process": {"env": ["HOME=", "A=1"]}, "linux": {}, "annotations": {image_volumes::ANNOTATION: "[]"},
+    });
+    let sysctls = [("net.a".to_owned(), "1".to_owned())].into();
+    for_libcontainers_builder(&mut spec, &sysctls, "/app");
+    let expected = json!({
+        "process": {"env": ["A=1", "HOME=/app"]}, "linux": {"sysctl": {"net.a": "1"}}, "annotations": {},
+    });
+    assert_eq!(spec, expected);
+}
 
 #[test]
 fn capabilities_stay_in_the_spec_for_steps_that_know_no_confinement() {

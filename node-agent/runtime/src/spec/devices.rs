@@ -27,12 +27,9 @@ pub(super) fn add(
         let mut node = node.ok_or_else(|| {
             SpecError::Unusable(format!("{} is not a device", device.source.display()))
         })?;
-        node["fileMode"] = if device.access.contains('w') {
-            0o660
-        } else {
-            0o440
-        }
-        .into();
+        let is_writable = device.access.contains('w');
+        let of_others = node["fileMode"].as_u64().unwrap_or(0) & 0o006;
+        node["fileMode"] = (of_others | if is_writable { 0o660 } else { 0o440 }).into();
         (node["uid"], node["gid"]) = (owner.0.into(), owner.1.into());
         rules.push(json!({
             "allow": true, "access": device.access,
@@ -49,7 +46,7 @@ pub(super) fn add(
         };
         nodes.extend(all_below(Path::new("/dev")).into_iter().filter(is_free));
     }
-    // The runtime makes nodes after it has mounted, and fails on one that exists.
+    // A mount would hide the node. An older shim makes nodes after it has mounted, and fails on one that exists.
     let covers = Vec::from_iter(
         mounts
             .iter()

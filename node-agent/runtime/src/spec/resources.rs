@@ -1,10 +1,11 @@
 //! What a container may use, in terms that every runtime has.
 
+use std::collections::HashMap;
 use std::fs;
 
 use fairlead_api::footprint::{self, Side};
 use fairlead_api::qos::QosClass;
-use fairlead_podspec::is_critical;
+use fairlead_podspec::{Role, is_critical, roles};
 use serde_json::{Value, json};
 
 use super::ContainerInputs;
@@ -19,7 +20,9 @@ pub(crate) struct Resources {
     pub(crate) limits: Limits,
     pub(crate) oom_score_adj: i32,
     /// For `memory.swap.max`; `None` leaves the kernel's default.
-    pub(crate) swap_bytes: Option<u64>,
+    swap_bytes: Option<u64>,
+    /// Whether the OOM killer ends all of the container's processes at once.
+    is_oom_group: bool,
     /// By the kernel's name for the size: `2MB`.
     pub(crate) huge_pages_bytes: Vec<(String, u64)>,
     /// The lists of processors and of memory nodes that it is confined to.
@@ -41,9 +44,14 @@ impl Resources {
         let class = QosClass::of(from.pod);
         // Whom the kernel kills first when memory runs out (kubelet's qos/policy.go).
         let oom_score_adj = match class {
+            _ if is_node_critical(from) => -997,
             QosClass::Guaranteed => -997,
             QosClass::BestEffort => 1000,
-            QosClass::Burstable => (1000 - share(1000).min(1000) as i32).clamp(3, 999),
+            QosClass::Burstable => {
+                let bytes = u128::from(request.max(sidecars_floor(from)));
+                let permille = 1000 * bytes / u128::from(machine.memory_bytes.max(1));
+                (1000 - permille.min(1000) as i32).clamp(3, 999)
+            }
         };
         let may_swap = class == QosClass::Burstable && request != limit && !is_critical(from.pod);
         let swap = from
@@ -70,9 +78,22 @@ impl Resources {
                 Swap::Limited if may_swap => share(machine.swap_bytes),
                 Swap::Limited | Swap::None => 0,
             }),
+            is_oom_group: !from.single_process_oom_kill && from.groups.has_unified("memory"),
             huge_pages_bytes: huge_pages.collect(),
             cpuset,
         }
+    }
+
+    /// The files that only cgroup v2 has, with their values.
+    pub(crate) fn unified(&self) -> HashMap<String, String> {
+        let files = [
+            ("memory.swap.max", self.swap_bytes),
+            ("memory.oom.group", self.is_oom_group.then_some(1)),
+        ];
+        let files = files.into_iter();
+        files
+            .filter_map(|(name, value)| Some((name.to_owned(), value?.to_string())))
+            .collect()
     }
 
     /// `linux.resources` of an OCI spec.
@@ -89,8 +110,9 @@ impl Resources {
         if let Some(bytes) = self.limits.memory_bytes {
             value["memory"] = json!({"limit": bytes});
         }
-        if let Some(bytes) = self.swap_bytes {
-            value["unified"] = json!({"memory.swap.max": bytes.to_string()});
+        let unified = self.unified();
+        if !unified.is_empty() {
+            value["unified"] = json!(unified);
         }
         if !self.huge_pages_bytes.is_empty() {
             let limits = self.huge_pages_bytes.iter();
@@ -100,4 +122,20 @@ impl Resources {
         }
         value
     }
+}
+
+fn is_node_critical(from: &ContainerInputs<'_>) -> bool {
+    let spec = from.pod.spec.as_ref();
+    let class = spec.and_then(|spec| spec.priority_class_name.as_deref());
+    is_critical(from.pod) && class == Some("system-node-critical")
+}
+
+/// A sidecar counts as requesting at least the memory of the smallest main container, so that it is not killed first.
+fn sidecars_floor(from: &ContainerInputs<'_>) -> u64 {
+    let is_sidecar =
+        roles(from.pod).any(|(role, one)| role == Role::Sidecar && one.name == from.container.name);
+    let mains = roles(from.pod).filter(|(role, _)| is_sidecar && *role == Role::Main);
+    let requests = mains.map(|(_, one)| Side::Requests.of(one.resources.as_ref()));
+    let bytes = requests.map(|requests| footprint::of(&requests, "memory").value());
+    bytes.min().map_or(0, i64::unsigned_abs)
 }

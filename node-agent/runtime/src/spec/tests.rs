@@ -3,39 +3,135 @@ use fairlead_shim::Mounts;
 use super::*;
 use fairlead_images::ImageConfig;
 
+const V1: &str = "cgroup /none/memory cgroup rw 0 0\n";
+
+/// What a spec depends on, beside the pod.
+struct Node {
+    config: ImageConfig,
+    mounts: Mounts,
+    machine: Machine,
+    single_process_oom_kill: bool,
+}
+
+impl Default for Node {
+    fn default() -> Self {
+        Self {
+            config: ImageConfig {
+                entrypoint: Some(vec!["/entry".to_owned()]),
+                cmd: Some(vec!["cmd".to_owned()]),
+                ..ImageConfig::default()
+            },
+            mounts: Mounts::parse(V1),
+            machine: Machine::granting_all(1000 << 20),
+            single_process_oom_kill: false,
+        }
+    }
+}
+
+impl Node {
+    /// The spec of the container that starts first.
+    fn spec(&self, spec: Value) -> Result<Value, SpecError> {
+        let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        let image = Image {
+            config: self.config.clone(),
+            ..Image::default()
+        };
+        let built = build(&ContainerInputs {
+            pod: &pod,
+            container: fairlead_podspec::roles(&pod).next().unwrap().1,
+            image: &image,
+            layers_dir: Path::new("/nonexistent"),
+            seccomp_dir: Path::new("/nonexistent"),
+            environment: &Environment::default(),
+            machine: &self.machine,
+            namespaces: &Namespaces {
+                network: Some("/run/netns".into()),
+                processes: Processes::Own,
+                host_ipc: false,
+                users: None,
+            },
+            id: "b",
+            groups: &PodCgroups::of_pod(&self.mounts, "a", Path::new("/a"), "p"),
+            swap: None,
+            single_process_oom_kill: self.single_process_oom_kill,
+            hardware: &Hardware::default(),
+            mounts: &[],
+        });
+        built.map(|(spec, _)| spec)
+    }
+}
+
 fn spec(container: Value) -> Result<Value, SpecError> {
-    let pod: Pod = serde_json::from_value(json!({
-        "metadata": {"name": "p", "namespace": "n"}, "spec": {"containers": [container]},
-    }))
-    .unwrap();
-    let image = Image {
-        config: ImageConfig {
-            entrypoint: Some(vec!["/entry".to_owned()]),
-            cmd: Some(vec!["cmd".to_owned()]),
-            ..ImageConfig::default()
-        },
-        ..Image::default()
-    };
-    build(&ContainerInputs {
-        pod: &pod,
-        container: &pod.spec.as_ref().unwrap().containers[0],
-        image: &image,
-        layers_dir: Path::new("/nonexistent"),
-        seccomp_dir: Path::new("/nonexistent"),
-        environment: &Environment::default(),
-        machine: &Machine::probe(),
-        namespaces: &Namespaces {
-            network: Some("/run/netns".into()),
-            processes: Processes::Own,
-            host_ipc: false,
-            users: None,
-        },
-        id: "b",
-        groups: &PodCgroups::of_pod(&Mounts::discover().unwrap(), "a", Path::new("/a"), "p"),
-        swap: None,
-        hardware: &Hardware::default(),
-        mounts: &[],
-    })
+    Node::default().spec(json!({"containers": [container]}))
+}
+
+#[test]
+fn pure_v2_gives_a_cgroup_namespace_and_an_oom_group() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("cgroup.controllers"), "cpu memory\n").unwrap();
+    let v2 = format!("cgroup2 {} cgroup2 rw 0 0\n", dir.path().display());
+    let own = Path::new("/a/podp/b");
+    // The mounts, privileged, the setting; then a namespace, an OOM group, and what /sys/fs/cgroup shows.
+    for (given, expected) in [
+        ((&*v2, false, false), (true, true, own)),
+        ((&*v2, false, true), (true, false, own)),
+        ((&*v2, true, false), (false, true, dir.path())),
+        ((V1, false, false), (false, false, Path::new("tmpfs"))),
+    ] {
+        let node = Node {
+            mounts: Mounts::parse(given.0),
+            single_process_oom_kill: given.2,
+            ..Node::default()
+        };
+        let container = json!({"name": "c", "securityContext": {"privileged": given.1}});
+        let spec = node.spec(json!({"containers": [container]})).unwrap();
+        let namespaces = spec["linux"]["namespaces"].as_array().unwrap();
+        let mut mounts = spec["mounts"].as_array().unwrap().iter();
+        let shown = mounts
+            .find(|one| one["destination"] == CGROUP_ROOT)
+            .unwrap();
+        let found = (
+            namespaces.contains(&json!({"type": "cgroup"})),
+            spec["linux"]["resources"]["unified"]["memory.oom.group"] == "1",
+            Path::new(shown["source"].as_str().unwrap()),
+        );
+        assert_eq!(found, expected, "{given:?}");
+    }
+}
+
+#[test]
+fn oom_scores_are_kubelets() {
+    let asking = |name: &str, memory: &str| json!({"name": name, "resources": {"requests": {"memory": memory}}});
+    let of_class = |name: &str| json!({"priorityClassName": name, "priority": 2_000_001_000, "containers": [{"name": "c"}]});
+    let mains = [asking("a", "300Mi"), asking("b", "200Mi")];
+    let sidecar = json!({"name": "s", "restartPolicy": "Always"});
+    for (pod, expected) in [
+        (of_class("system-node-critical"), -997),
+        (of_class("system-cluster-critical"), 1000),
+        (json!({"containers": mains}), 700),
+        (
+            json!({"initContainers": [sidecar], "containers": mains}),
+            800,
+        ),
+        (
+            json!({"initContainers": [{"name": "i"}], "containers": mains}),
+            999,
+        ),
+    ] {
+        let spec = Node::default().spec(pod.clone()).unwrap();
+        assert_eq!(spec["process"]["oomScoreAdj"], expected, "{pod}");
+    }
+}
+
+#[test]
+fn empty_entrypoint_and_working_dir_count_as_absent() {
+    let mut node = Node::default();
+    node.config.entrypoint = Some(vec![String::new()]);
+    node.config.working_dir = Some("srv".to_owned());
+    let pod = json!({"containers": [{"name": "c", "workingDir": ""}]});
+    let process = node.spec(pod).unwrap()["process"].take();
+    assert_eq!(process["args"], json!(["cmd"]));
+    assert_eq!(process["cwd"], "/srv");
 }
 
 #[test]
@@ -82,8 +178,8 @@ fn limits_become_shares_and_quota() {
 }
 
 #[test]
-fn dropping_all_leaves_only_what_is_added() {
-    let security = json!({"capabilities": {"drop": ["ALL"], "add": ["CHOWN"]}});
+fn dropping_all_leaves_what_is_added_and_not_dropped() {
+    let security = json!({"capabilities": {"drop": ["ALL", "KILL"], "add": ["CHOWN", "KILL"]}});
     let spec = spec(json!({"name": "c", "securityContext": security})).unwrap();
     assert_eq!(
         spec["process"]["capabilities"]["bounding"],

@@ -1,27 +1,20 @@
 //! The user and the groups of a container.
 
-use std::fs::File;
-use std::io::Read;
-use std::os::fd::AsRawFd;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use fairlead_images::Image;
+use fairlead_shim::protocol::ContainerUser;
 use k8s_openapi::api::core::v1::{Container, Pod};
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
-use nix::sys::stat::Mode;
 
-use super::SpecError;
+use super::{SpecError, merged};
 
-/// A larger passwd file is not one.
-const ACCOUNT_FILE_BYTES_MAX: u64 = 1024 * 1024;
-
-/// Numeric ids of a process.
+/// Who a container's processes are.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct User {
-    pub(super) uid: u32,
-    pub(super) gid: u32,
-    pub(super) additional_gids: Vec<u32>,
-    pub(super) home: String,
+pub(crate) struct User {
+    /// As the pod sees them.
+    pub(crate) ids: ContainerUser,
+    pub(crate) home: String,
 }
 
 /// The container's user: its own settings, then the pod's, then the image's.
@@ -31,160 +24,199 @@ pub(super) fn resolve(
     image: &Image,
     layers_dir: &Path,
 ) -> Result<User, SpecError> {
-    let own = container.security_context.as_ref();
-    let pods = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.security_context.as_ref());
-    let files = Files { image, layers_dir };
-    let (mut uid, mut gid) = files.image_user()?;
-    let id =
-        |own: Option<i64>, pods: Option<i64>| own.or(pods).and_then(|id| u32::try_from(id).ok());
-    if let Some(wanted) = id(
-        own.and_then(|s| s.run_as_user),
-        pods.and_then(|s| s.run_as_user),
-    ) {
-        if wanted != uid {
-            gid = files.primary_group(wanted).unwrap_or(0);
-        }
-        uid = wanted;
-    }
-    if let Some(wanted) = id(
-        own.and_then(|s| s.run_as_group),
-        pods.and_then(|s| s.run_as_group),
-    ) {
-        gid = wanted;
-    }
-    let non_root = own
-        .and_then(|s| s.run_as_non_root)
-        .or_else(|| pods.and_then(|s| s.run_as_non_root));
-    if non_root == Some(true) && uid == 0 {
+    let read = |path| {
+        let layers = image.layers.iter().rev().map(|name| layers_dir.join(name));
+        merged::read(layers.collect(), path).unwrap_or_default()
+    };
+    let accounts = Accounts {
+        passwd: &read("etc/passwd"),
+        group: &read("etc/group"),
+    };
+    let of_image = image.config.user.as_deref().unwrap_or_default();
+    choose(pod, container, of_image, &accounts)
+}
+
+/// `of_image` is `USER` or `USER:GROUP`, each a name or a number.
+fn choose(
+    pod: &Pod,
+    container: &Container,
+    of_image: &str,
+    accounts: &Accounts<'_>,
+) -> Result<User, SpecError> {
+    let own = container.security_context.clone().unwrap_or_default();
+    let pods = pod.spec.as_ref();
+    let pods = pods.and_then(|spec| spec.security_context.clone());
+    let pods = pods.unwrap_or_default();
+    let id = |id: i64| parse_id(&id.to_string()).ok_or(SpecError::IdOutOfRange(id.to_string()));
+    let (user, group) = of_image.split_once(':').unwrap_or((of_image, ""));
+    let of_image = accounts.user(user);
+    let wanted = own.run_as_user.or(pods.run_as_user).map(id).transpose()?;
+    // The image's group belongs to the image's user.
+    let (account, group) = match (wanted, of_image) {
+        (Some(uid), Ok(account)) if account.uid == uid => (account, group),
+        (Some(uid), _) => (accounts.by_uid(uid), ""),
+        (None, account) => (account?, group),
+    };
+    if own.run_as_non_root.or(pods.run_as_non_root) == Some(true) && account.uid == 0 {
         return Err(SpecError::Root);
     }
-    let policy = pods.and_then(|security| security.supplemental_groups_policy.as_deref());
-    let of_image = if policy == Some("Strict") {
-        Vec::new()
-    } else {
-        files.groups_of(uid)
+    let gid = match own.run_as_group.or(pods.run_as_group) {
+        Some(gid) => id(gid)?,
+        None if group.is_empty() => account.gid,
+        None => accounts.group(group)?,
     };
-    let mut additional_gids: Vec<u32> = pods
-        .and_then(|security| security.supplemental_groups.as_ref())
-        .into_iter()
-        .flatten()
-        .copied()
-        .chain(pods.and_then(|security| security.fs_group))
-        .filter_map(|gid| u32::try_from(gid).ok())
-        .chain(of_image)
-        .collect();
-    additional_gids.sort_unstable();
-    additional_gids.dedup();
-    let id = uid.to_string();
-    let account = files.line("etc/passwd", |fields| fields.get(2) == Some(&id.as_str()));
-    let home = account.and_then(|fields| fields.into_iter().nth(5));
+    let given = pods.supplemental_groups.into_iter().flatten();
+    let given = given.chain(pods.fs_group).map(id);
+    let mut groups = given.collect::<Result<BTreeSet<_>, _>>()?;
+    // Otherwise a set-gid program would free the process from a rule that denies this group.
+    groups.insert(gid);
+    if pods.supplemental_groups_policy.as_deref() != Some("Strict") {
+        groups.extend(accounts.groups_of(account.name));
+    }
     Ok(User {
-        home: home.unwrap_or_else(|| "/".to_owned()),
-        uid,
-        gid,
-        additional_gids,
+        ids: ContainerUser {
+            uid: account.uid,
+            gid,
+            additional_gids: Vec::from_iter(groups),
+        },
+        home: account.home.to_owned(),
     })
 }
 
-/// Account files of an image.
-struct Files<'a> {
-    image: &'a Image,
-    layers_dir: &'a Path,
+/// The texts of an image's `/etc/passwd` and `/etc/group`.
+struct Accounts<'a> {
+    passwd: &'a str,
+    group: &'a str,
 }
 
-impl Files<'_> {
-    /// What the image's `User` says: `user`, `uid`, `user:group`, `uid:gid`.
-    fn image_user(&self) -> Result<(u32, u32), SpecError> {
-        let text = self.image.config.user.as_deref().unwrap_or_default();
-        let (user, group) = match text.split_once(':') {
-            Some((user, group)) => (user, Some(group).filter(|group| !group.is_empty())),
-            None => (text, None),
-        };
-        let (uid, primary) = match user.parse::<u32>() {
-            _ if user.is_empty() => (0, 0),
-            Ok(uid) => (uid, self.primary_group(uid).unwrap_or(0)),
-            Err(_) => self
-                .account(|fields| fields.first() == Some(&user))
-                .ok_or_else(|| SpecError::UnknownUser(user.to_owned()))?,
-        };
-        let gid = match group {
-            None => primary,
-            Some(group) => match group.parse() {
-                Ok(gid) => gid,
-                Err(_) => self
-                    .line("etc/group", |fields| fields.first() == Some(&group))
-                    .and_then(|fields| fields.get(2)?.parse().ok())
-                    .ok_or_else(|| SpecError::UnknownGroup(group.to_owned()))?,
-            },
-        };
-        Ok((uid, gid))
+struct Account<'a> {
+    /// Empty if the image has no entry for the id.
+    name: &'a str,
+    uid: u32,
+    gid: u32,
+    home: &'a str,
+}
+
+impl Accounts<'_> {
+    fn user(&self, text: &str) -> Result<Account<'_>, SpecError> {
+        if text.is_empty() {
+            return Ok(self.by_uid(0));
+        }
+        match number(text)? {
+            Some(uid) => Ok(self.by_uid(uid)),
+            None => (self.users().find(|account| account.name == text))
+                .ok_or_else(|| SpecError::UnknownUser(text.to_owned())),
+        }
     }
 
-    fn primary_group(&self, uid: u32) -> Option<u32> {
-        let uid = uid.to_string();
-        self.account(|fields| fields.get(2) == Some(&uid.as_str()))
-            .map(|(_, gid)| gid)
-    }
-
-    /// The groups that the image's `/etc/group` lists a user in.
-    fn groups_of(&self, uid: u32) -> Vec<u32> {
-        let uid = uid.to_string();
-        let account = self.line("etc/passwd", |fields| fields.get(2) == Some(&uid.as_str()));
-        let Some(name) = account.and_then(|fields| fields.into_iter().next()) else {
-            return Vec::new();
-        };
-        let lists = |fields: &[&str]| {
-            let members = fields.get(3).copied().unwrap_or_default();
-            members.split(',').any(|member| member.trim() == name)
-        };
-        let groups = self.lines("etc/group", lists).into_iter();
-        groups
-            .filter_map(|fields| fields.get(2)?.parse().ok())
-            .collect()
-    }
-
-    fn account(&self, matches: impl Fn(&[&str]) -> bool) -> Option<(u32, u32)> {
-        let fields = self.line("etc/passwd", matches)?;
-        Some((fields.get(2)?.parse().ok()?, fields.get(3)?.parse().ok()?))
-    }
-
-    /// The first line of a colon-separated file for which `matches` holds.
-    fn line(&self, path: &str, matches: impl Fn(&[&str]) -> bool) -> Option<Vec<String>> {
-        self.lines(path, matches).into_iter().next()
-    }
-
-    /// Every such line.
-    fn lines(&self, path: &str, matches: impl Fn(&[&str]) -> bool) -> Vec<Vec<String>> {
-        let text = self.text(path).unwrap_or_default();
-        let lines = text.lines().map(|line| line.split(':').collect::<Vec<_>>());
-        lines
-            .filter(|fields| matches(fields))
-            .map(|fields| fields.into_iter().map(str::to_owned).collect())
-            .collect()
-    }
-
-    fn text(&self, path: &str) -> Option<String> {
-        // The topmost layer that has the file is the one the container will see.
-        self.image.layers.iter().rev().find_map(|layer| {
-            let flags = OFlag::O_DIRECTORY | OFlag::O_PATH | OFlag::O_CLOEXEC;
-            let root = nix::fcntl::open(&self.layers_dir.join(layer), flags, Mode::empty()).ok()?;
-            let how = OpenHow::new()
-                .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-                .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-            let found = File::from(openat2(&root, path, how).ok()?);
-            // An image may hold a node of any of the machine's devices, and opening one has effects.
-            if !found.metadata().ok()?.is_file() {
-                return None;
-            }
-            let file = File::open(format!("/proc/self/fd/{}", found.as_raw_fd())).ok()?;
-            let mut text = String::new();
-            file.take(ACCOUNT_FILE_BYTES_MAX)
-                .read_to_string(&mut text)
-                .ok()?;
-            Some(text)
+    fn by_uid(&self, uid: u32) -> Account<'_> {
+        let found = self.users().find(|account| account.uid == uid);
+        found.unwrap_or(Account {
+            name: "",
+            uid,
+            gid: 0,
+            home: "/",
         })
+    }
+
+    fn users(&self) -> impl Iterator<Item = Account<'_>> {
+        entries(self.passwd).filter_map(|fields| {
+            Some(Account {
+                name: fields[0],
+                uid: parse_id(fields.get(2)?)?,
+                gid: parse_id(fields.get(3)?)?,
+                home: fields.get(5).copied().unwrap_or("/"),
+            })
+        })
+    }
+
+    fn group(&self, text: &str) -> Result<u32, SpecError> {
+        let mut named = entries(self.group).filter(|fields| fields[0] == text);
+        number(text)?
+            .or_else(|| named.find_map(|fields| parse_id(fields.get(2)?)))
+            .ok_or_else(|| SpecError::UnknownGroup(text.to_owned()))
+    }
+
+    /// The groups that list `user` as a member. As with containerd, the one with the user's own name is left out.
+    fn groups_of(&self, user: &str) -> Vec<u32> {
+        let listing = entries(self.group).filter(|fields| {
+            let mut members = fields.get(3).copied().unwrap_or_default().split(',');
+            !user.is_empty() && fields[0] != user && members.any(|one| one.trim() == user)
+        });
+        listing.filter_map(|fields| parse_id(fields[2])).collect()
+    }
+}
+
+fn entries(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    let lines = text.lines().map(str::trim);
+    let lines = lines.filter(|line| !line.starts_with('#'));
+    lines.map(|line| line.split(':').collect())
+}
+
+/// `None` if `text` is a name.
+fn number(text: &str) -> Result<Option<u32>, SpecError> {
+    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(None);
+    }
+    let id = parse_id(text).ok_or_else(|| SpecError::IdOutOfRange(text.to_owned()))?;
+    Ok(Some(id))
+}
+
+/// The kernel reads 2³² − 1 as "keep the present id", which is root's.
+fn parse_id(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|id| *id != u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const ACCOUNTS: Accounts<'_> = Accounts {
+        passwd: "# users\nroot:x:0:0::/root:\r\n app:x:7:8::/app:\nalias:x:7:5::/alias:\nodd:x:4294967295:1::/:\n",
+        group: "app:x:8:app\nextra:x:9:other, app\nwheel:x:10:alias\n",
+    };
+
+    fn ids(of_image: &str, security: &Value) -> Result<String, SpecError> {
+        let spec = json!({"securityContext": security, "containers": [{"name": "a"}]});
+        let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        let container = &pod.spec.as_ref().unwrap().containers[0];
+        let User { ids, home } = choose(&pod, container, of_image, &ACCOUNTS)?;
+        let (uid, gid, groups) = (ids.uid, ids.gid, ids.additional_gids);
+        Ok(format!("{uid}:{gid} {groups:?} {home}"))
+    }
+
+    #[test]
+    fn image_and_pod_together_decide_the_ids() {
+        let strict =
+            json!({"supplementalGroupsPolicy": "Strict", "supplementalGroups": [60], "fsGroup": 2});
+        for (of_image, security, expected) in [
+            ("", json!({}), "0:0 [0] /root"),
+            ("app", json!({}), "7:8 [8, 9] /app"),
+            ("7", json!({}), "7:8 [8, 9] /app"),
+            ("alias", json!({}), "7:5 [5, 10] /alias"),
+            ("app:wheel", json!({}), "7:10 [9, 10] /app"),
+            ("1000:3", json!({}), "1000:3 [3] /"),
+            ("1000", json!({}), "1000:0 [0] /"),
+            ("gone:gone", json!({"runAsUser": 7}), "7:8 [8, 9] /app"),
+            ("app:gone", json!({"runAsGroup": 4}), "7:4 [4, 9] /app"),
+            ("app", strict, "7:8 [2, 8, 60] /app"),
+        ] {
+            assert_eq!(ids(of_image, &security).unwrap(), expected, "{of_image}");
+        }
+    }
+
+    #[test]
+    fn id_that_the_kernel_would_read_as_root_is_refused() {
+        let non_root = json!({"runAsNonRoot": true});
+        for id in ["4294967295", "4294967296", "-1"] {
+            let refusal = Err(SpecError::IdOutOfRange(id.to_owned()));
+            assert_eq!(ids(id, &non_root), refusal);
+            assert_eq!(ids(&format!("7:{id}"), &non_root), refusal);
+        }
+        let unknown = Err(SpecError::UnknownUser("odd".to_owned()));
+        assert_eq!(ids("odd", &non_root), unknown);
     }
 }
