@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::sleep};
 use crate::health_port::Notifier;
 
 /// A pod that starts or ends may be cut off for a moment.
-const PATIENCE: Duration = Duration::from_secs(3);
+const GRACE: Duration = Duration::from_secs(3);
 
 /// By namespace and name.
 type Pods = BTreeMap<(String, String), CutOff>;
@@ -27,7 +27,7 @@ pub(crate) async fn follow(mut cut_off: watch::Receiver<Pods>, tell: Notifier) {
             }
             continue;
         }
-        sleep(PATIENCE).await;
+        sleep(GRACE).await;
         let now = cut_off.borrow().clone();
         for (pod, why) in now.into_iter().filter(|(pod, _)| new.contains_key(pod)) {
             let (namespace, name) = pod.clone();

@@ -22,7 +22,7 @@ const CONNECTS: usize = 4_000;
 /// Connections that are opened one after the other.
 const CONNECTIONS: usize = 500;
 /// How long anything may take that should take no time.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A figure, and what is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -215,10 +215,10 @@ fn listen(pair: &Pair) -> Result<TcpListener> {
 fn connect(pair: &Pair, to: SocketAddr) -> Result<TcpStream> {
     let connected = pair
         .client
-        .run(|| TcpStream::connect_timeout(&to, PATIENCE))?;
+        .run(|| TcpStream::connect_timeout(&to, TIMEOUT))?;
     let stream = connected.with_context(|| format!("connect to {to}"))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 

@@ -37,7 +37,7 @@ use self::shared_maps::SharedMaps;
 /// The most that one change in a hundred may take.
 const P99_MS_MAX: f64 = 100.0;
 /// How long anything may take before it counts as lost.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two changes.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Connections by which the cluster is filled.
@@ -305,7 +305,7 @@ impl Driver<'_> {
     }
 
     async fn until(&mut self, path: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let object = self.api.json(Call::get(path)).await;
             match object {
@@ -322,7 +322,7 @@ impl Driver<'_> {
     async fn wait_for_rest(&self, control: &Control) -> Result<()> {
         const LOOK: Duration = Duration::from_secs(2);
         eprintln!("prepare: wait until all is quiet");
-        let deadline = Instant::now() + 2 * PATIENCE;
+        let deadline = Instant::now() + 2 * TIMEOUT;
         loop {
             let before = control.cpu_time()?;
             sleep(LOOK).await;
@@ -429,7 +429,7 @@ impl Driver<'_> {
         let answered = Instant::now();
         let mut times = Vec::new();
         while times.len() < usize::from(self.size.nodes) {
-            let seen = timeout(PATIENCE, self.sights.recv()).await;
+            let seen = timeout(TIMEOUT, self.sights.recv()).await;
             let seen = seen.with_context(|| {
                 let (held, all) = (times.len(), self.size.nodes);
                 format!("{held} of {all} nodes show {sight:?} as {is_there}")

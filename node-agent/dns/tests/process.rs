@@ -23,7 +23,7 @@ use nix::{
 use serde_json::json;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_fairlead-dns-process");
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a query waits if the process may not listen yet.
 const ATTEMPT: Duration = Duration::from_millis(500);
 
@@ -73,7 +73,7 @@ impl Node {
 
     /// Asks a process that is known to listen.
     fn exchange_udp(&self, message: &Message) -> Message {
-        let answer = self.try_udp(Ipv4Addr::LOCALHOST, message, PATIENCE);
+        let answer = self.try_udp(Ipv4Addr::LOCALHOST, message, TIMEOUT);
         answer.expect("an answer")
     }
 
@@ -90,7 +90,7 @@ impl Node {
 
     fn exchange_tcp(&self, messages: &[Message]) -> Vec<Message> {
         let mut stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         for message in messages {
             let bytes = message.to_vec().unwrap();
             stream
@@ -112,7 +112,7 @@ impl Node {
     async fn end(&self, keeper: Keeper) {
         drop(keeper);
         Keeper::stop(&self.config().socket).await.unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // Its way in may be closed a moment after the connection.
         while let Some(pid) = self.pid() {
             assert!(Instant::now() < deadline, "{pid} still runs");
@@ -122,7 +122,7 @@ impl Node {
 
     /// Asks until the answer has so many addresses, or none and `code`.
     async fn wait_for(&self, name: &str, count: usize, code: ResponseCode) -> Message {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let answer = self.try_udp(Ipv4Addr::LOCALHOST, &query(name), ATTEMPT);
             if let Some(answer) = &answer
@@ -193,7 +193,7 @@ fn whole() -> Changes {
 }
 
 async fn wait_until_kept(path: &Path) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !path.exists() {
         assert!(Instant::now() < deadline, "{} is not there", path.display());
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -247,7 +247,7 @@ async fn client_of_another_vpc_is_told_the_names_there() {
         let clients = clients.iter().map(|client| (IpAddr::from(*client), 7));
         keeper.set_clients(clients.collect());
         let expected = format!("{WEB} 5 IN A {}", Ipv4Addr::from(expected));
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let answer = node.try_udp(tenant, &query(WEB), ATTEMPT);
             let answers = answer.map(|answer| answer.answers).unwrap_or_default();
@@ -313,7 +313,7 @@ async fn cut_answers_have_all_addresses_in_turn() {
     let keeper = node.keeper();
     keeper.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut told = BTreeSet::new();
     while told.len() < 300 {
         assert!(Instant::now() < deadline, "only {} were told", told.len());
@@ -351,7 +351,7 @@ async fn process_outlives_its_agent_and_is_adopted_by_the_next() {
     let next = node.keeper();
     // What it has not been told yet it has found.
     assert_eq!(next.cluster().unwrap().domain, "cluster.local");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while next.view(&json!({})).await.is_err() {
         assert!(Instant::now() < deadline);
     }
@@ -372,7 +372,7 @@ async fn process_of_another_program_is_replaced_by_one_of_this() {
     let upgraded = node.folder.path().join("upgraded");
     std::fs::copy(env!("CARGO_BIN_EXE_fairlead-dns-process"), &upgraded).unwrap();
     let keeper = Keeper::start(upgraded.into(), node.config());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     // Somebody always answers, and at last it is the new one alone.
     while kill(former, None).is_ok() {
         node.wait_for(WEB, 1, ResponseCode::NoError).await;

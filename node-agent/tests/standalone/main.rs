@@ -14,7 +14,7 @@ use testbed::Deadline;
 
 use self::client::Load;
 use self::server::Serving;
-use self::site::{Family, PATIENCE, SERVERS, Site, skip};
+use self::site::{Family, TIMEOUT, SERVERS, Site, skip};
 
 /// A site whose servers have the VIPs.
 fn site() -> Site {
@@ -74,7 +74,7 @@ fn reloads_and_restarts_under_load_lose_no_connection() {
     assert!(cleanup.unwrap().output().unwrap().status.success());
     // The kernel detaches programs a moment after their pins have gone.
     let is_gone = || site.connect().is_err();
-    let waited = Deadline::after(PATIENCE).until("nothing is left that forwards", is_gone);
+    let waited = Deadline::after(TIMEOUT).until("nothing is left that forwards", is_gone);
     waited.unwrap();
 }
 
@@ -129,7 +129,7 @@ fn server_that_does_not_answer_gets_no_connections_until_it_does() {
         states.sort();
         states
     };
-    let deadline = Deadline::after(PATIENCE);
+    let deadline = Deadline::after(TIMEOUT);
     let is_out = || states()[0] == (0, "\"unhealthy\"".to_owned());
     deadline.until("the server is out", is_out).unwrap();
     assert_eq!(site.spread(), [100, 0]);

@@ -10,7 +10,7 @@ use testbed::Deadline;
 
 use crate::client::{Conversation, Datagrams, Load};
 use crate::server::Serving;
-use crate::site::{BALANCER, CLIENT, Family, PATIENCE, SERVERS, Site, skip};
+use crate::site::{BALANCER, CLIENT, Family, TIMEOUT, SERVERS, Site, skip};
 use crate::tunnel::Tunnels;
 
 /// A forwarding mode. Each has its own port on the VIPs.
@@ -119,7 +119,7 @@ fn all(modes: &[Mode], segment: u8, weights: [u16; 2]) -> String {
 /// neighbours are not known yet.
 fn ask(site: &Site, to: SocketAddr, data: &[u8]) -> (String, IpAddr) {
     let flow = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
-    let answer = Deadline::after(PATIENCE).wait_for("an answer", || Ok(flow.ask(data).ok()));
+    let answer = Deadline::after(TIMEOUT).wait_for("an answer", || Ok(flow.ask(data).ok()));
     answer.unwrap_or_else(|error| {
         panic!(
             "{} bytes to {to}: {error:#}; {}; the log:\n{}",
@@ -261,7 +261,7 @@ fn errors_reach_clients_and_servers_through_nat() {
         let to: SocketAddr = (family.vip(), mode.port).into();
         // Nobody listens: the server's kernel says so, and the client hears it of the VIP.
         let flow = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
-        let refused = Deadline::after(PATIENCE).until("a refusal", || {
+        let refused = Deadline::after(TIMEOUT).until("a refusal", || {
             let asked = flow.ask(b"anybody?");
             asked.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
         });
@@ -308,7 +308,7 @@ fn flow_that_finds_no_port_is_refused_and_counted_and_those_that_have_one_go_on(
         Ok::<_, std::io::Error>(())
     });
     sent.unwrap().unwrap();
-    let deadline = Deadline::after(PATIENCE);
+    let deadline = Deadline::after(TIMEOUT);
     let refused = deadline.until("refusals", || site.drops("NatExhausted") > 0);
     refused.unwrap_or_else(|error| panic!("{error:#}; {}", site.view("drops")));
     kept.ask(b"still there?").unwrap();

@@ -19,7 +19,7 @@ use crate::server::Server;
 pub(crate) const BALANCER: u8 = 11;
 pub(crate) const CLIENT: u8 = 50;
 pub(crate) const SERVERS: [u8; 2] = [21, 22];
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The last part of the VIPs' addresses.
 const VIP: u8 = 200;
 
@@ -182,7 +182,7 @@ impl Site {
     pub(crate) fn stop(&mut self, signal: Signal) {
         let agent = self.agent.take().unwrap();
         agent.signal(signal).unwrap();
-        agent.wait_for_end(Deadline::after(PATIENCE)).unwrap();
+        agent.wait_for_end(Deadline::after(TIMEOUT)).unwrap();
     }
 
     fn times_in_force(&self) -> usize {
@@ -191,7 +191,7 @@ impl Site {
 
     /// Waits until the agent has logged this once more than `before`.
     pub(crate) fn wait_for_log(&self, text: &str, before: usize) {
-        let deadline = Deadline::after(PATIENCE);
+        let deadline = Deadline::after(TIMEOUT);
         let found = || self.log().matches(text).count() > before;
         let waited = deadline.until(text, found);
         waited.unwrap_or_else(|error| panic!("{error:#}; the log:\n{}", self.log()));
@@ -239,7 +239,7 @@ impl Site {
     }
 
     pub(crate) fn wait_for_answer_at(&self, to: SocketAddr) -> String {
-        let deadline = Deadline::after(PATIENCE);
+        let deadline = Deadline::after(TIMEOUT);
         let answer = deadline.wait_for("an answer at the VIP", || Ok(self.connect_to(to).ok()));
         let answer = answer.unwrap_or_else(|error| {
             panic!(
@@ -267,7 +267,7 @@ impl Drop for Site {
     fn drop(&mut self) {
         if let Some(agent) = self.agent.take() {
             let _ = agent.signal(Signal::SIGKILL);
-            let _ = agent.wait_for_end(Deadline::after(PATIENCE));
+            let _ = agent.wait_for_end(Deadline::after(TIMEOUT));
         }
         let cleanup = self.launch(&["cleanup", "--standalone"]).command();
         let _ = cleanup.map(|mut command| command.output());

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, KUBECTL, KUBECTL_OLD, Spec};
 use testbed::{Deadline, Kubectl};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn both_kubectls_connect_to_pods() {
@@ -231,7 +231,7 @@ fn client_leaves(kubectl: &Kubectl) -> Result<()> {
     let living = || anyhow::Ok(shell(kubectl, &list_living).output()?);
     ensure!(living()?.stdout == b"/\n/\n", "the processes do not run");
     drop(client);
-    Deadline::after(PATIENCE).until("the processes' end", || {
+    Deadline::after(TIMEOUT).until("the processes' end", || {
         living().is_ok_and(|done| done.status.success() && done.stdout.is_empty())
     })
 }
@@ -264,7 +264,7 @@ fn port_forward(kubectl: &Kubectl) -> Result<()> {
     let sockets: Vec<_> = (0..8).map(|_| TcpStream::connect(address)).collect();
     for socket in sockets.into_iter().rev() {
         let (mut socket, mut reply) = (socket?, String::new());
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         socket.write_all(b"GET / HTTP/1.1\r\nHost: p\r\n\r\n")?;
         socket.shutdown(Shutdown::Write)?;
         socket.read_to_string(&mut reply)?;
@@ -312,7 +312,7 @@ impl Client {
     fn line_with(&self, text: &str) -> Result<String> {
         let mut skipped = Vec::new();
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.lines.recv_timeout(TIMEOUT);
             let line = line.with_context(|| format!("no {text:?} after {skipped:?}"))?;
             if line.contains(text) {
                 return Ok(line);

@@ -7,7 +7,7 @@ use http::HeaderName;
 use serde_json::{Value, json};
 use tokio::time::{interval, timeout};
 
-use crate::fixture::{Answer, PATIENCE, Server, Setting};
+use crate::fixture::{Answer, TIMEOUT, Server, Setting};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -51,7 +51,7 @@ async fn events(path: &Path, stage: &str, matches: impl Fn(&Value) -> bool) -> V
             }
         }
     };
-    timeout(PATIENCE, found)
+    timeout(TIMEOUT, found)
         .await
         .expect("the event is written")
 }

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    fixture::{PATIENCE, Server},
+    fixture::{TIMEOUT, Server},
     members::{bound_pod, leader_and_follower},
     objects::pod,
 };
@@ -46,7 +46,7 @@ async fn connect(server: &Server, target: &str) -> TokioIo<Upgraded> {
 
 async fn read_to_end(mut connection: TokioIo<Upgraded>) -> String {
     let mut bytes = Vec::new();
-    timeout(PATIENCE, connection.read_to_end(&mut bytes))
+    timeout(TIMEOUT, connection.read_to_end(&mut bytes))
         .await
         .unwrap()
         .unwrap();
@@ -62,7 +62,7 @@ async fn exec_through_a_follower_reaches_the_node() {
     let target = "exec?command=a+b&command=&stdin=1&stdout=1&stderr=1&tty=1";
     let mut client = connect(&follower, target).await;
     client.write_all(b"\x82\x83\0\0\0\0\0in").await.unwrap();
-    let input = timeout(PATIENCE, Input::recv(&mut node.receiver)).await;
+    let input = timeout(TIMEOUT, Input::recv(&mut node.receiver)).await;
     assert_eq!(input.unwrap(), Ok(Some(Input::Stdin("in".into()))));
     for output in [Output::Stdout("out".into()), Output::Exit(0)] {
         output.send(&node.sender).await.unwrap();
@@ -95,7 +95,7 @@ async fn log_is_sent_over_websocket_through_a_follower() {
         assert_eq!(agreed.is_some(), protocol.is_some());
         let mut connection = TokioIo::new(upgrade::on(response).await.unwrap());
         let mut frames = [0; 14];
-        let read = timeout(PATIENCE, connection.read_exact(&mut frames)).await;
+        let read = timeout(TIMEOUT, connection.read_exact(&mut frames)).await;
         read.unwrap().unwrap();
         assert_eq!(&frames, b"\x82\0\x82\x06alive\n\x88\x02\x03\xe8");
     }

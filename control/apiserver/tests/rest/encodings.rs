@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::timeout;
 use zlib_rs::{InflateConfig, decompress_slice};
 
-use crate::fixture::{Client, PATIENCE, Server};
+use crate::fixture::{Client, TIMEOUT, Server};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
@@ -62,7 +62,7 @@ async fn watch_in_protobuf_has_framed_events() {
         .await;
     let media = format!("{PROTOBUF};stream=watch");
     assert_eq!(watch.headers()[CONTENT_TYPE], media);
-    let piece = timeout(PATIENCE, watch.frame()).await.unwrap();
+    let piece = timeout(TIMEOUT, watch.frame()).await.unwrap();
     let piece = piece.unwrap().unwrap().into_data().unwrap();
     let (length, event) = piece.split_first_chunk().unwrap();
     assert_eq!(u32::from_be_bytes(*length) as usize, event.len());

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::{
     backend::{Backend, Secured},
-    fixture::{Answer, Client, PATIENCE, Server},
+    fixture::{Answer, Client, TIMEOUT, Server},
 };
 
 const FLOW_SCHEMAS: &str = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas";
@@ -49,7 +49,7 @@ async fn metric_becomes(client: &Client, name: &str, more_labels: &str, value: u
     let labels = r#"flow_schema="global-default",priority_level="global-default""#;
     let line = format!("apiserver_flowcontrol_{name}{{{labels}{more_labels}}} {value}\n");
     let scraping = async { while !client.get("/metrics").await.text.contains(&line) {} };
-    timeout(PATIENCE, scraping).await.expect(&line);
+    timeout(TIMEOUT, scraping).await.expect(&line);
 }
 
 fn uid(answer: &Answer, of: &str) -> String {

@@ -29,7 +29,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
 use tokio_stream::wrappers::TcpListenerStream;
 
 /// Nothing in these tests takes so long unless it hangs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The test's nodes. They send scripted replies, and record the requests.
 #[derive(Default)]
@@ -127,7 +127,7 @@ impl Default for Setting {
             service_cidr: "10.96.0.0/16",
             // Tests depend on which member leads, so a busy machine must not cause an election.
             timing: Timing {
-                election: PATIENCE,
+                election: TIMEOUT,
                 ..Timing::default()
             },
             limits: Limits::default(),
@@ -341,7 +341,7 @@ impl Server {
     pub(crate) async fn stop(&mut self) {
         drop(self.stop.take());
         if let Some(serving) = self.serving.take() {
-            timeout(PATIENCE, serving)
+            timeout(TIMEOUT, serving)
                 .await
                 .expect("the server stops")
                 .unwrap();
@@ -432,7 +432,7 @@ impl Client {
                 text: String::from_utf8_lossy(&bytes).into_owned(),
             }
         };
-        timeout(PATIENCE, answered)
+        timeout(TIMEOUT, answered)
             .await
             .expect("the server answers")
     }
@@ -444,7 +444,7 @@ impl Client {
 
     pub(crate) async fn watch_as(&self, path: &str, accept: &str) -> Watching {
         let headers = [("accept", accept)];
-        let response = timeout(PATIENCE, self.request("GET", path, &headers, ""))
+        let response = timeout(TIMEOUT, self.request("GET", path, &headers, ""))
             .await
             .unwrap();
         assert_eq!(response.status(), 200);
@@ -508,7 +508,7 @@ impl Watching {
                 self.unread.extend_from_slice(frame.data_ref().unwrap());
             }
         };
-        timeout(PATIENCE, event).await.expect("an event comes")
+        timeout(TIMEOUT, event).await.expect("an event comes")
     }
 
     /// The next event's type and object name.

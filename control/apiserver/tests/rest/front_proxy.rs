@@ -22,7 +22,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    fixture::{PATIENCE, Server},
+    fixture::{TIMEOUT, Server},
     members::leader_and_follower,
 };
 
@@ -120,7 +120,7 @@ impl Members {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect("in time")
+    timeout(TIMEOUT, future).await.expect("in time")
 }
 
 /// Writes `data`, half-closes, and returns everything that arrived at the other end.

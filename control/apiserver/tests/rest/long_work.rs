@@ -9,7 +9,7 @@ use fairlead_api::{
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::fixture::{PATIENCE, Server};
+use crate::fixture::{TIMEOUT, Server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn health_is_answered_while_an_object_is_checked() {
@@ -21,7 +21,7 @@ async fn health_is_answered_while_an_object_is_checked() {
             checks_take_long: if is_slow_kind { |_| true } else { |_| false },
             validate: Box::new(move |_, _| {
                 has_begun.notify_one();
-                released.lock().unwrap().recv_timeout(PATIENCE / 2).unwrap();
+                released.lock().unwrap().recv_timeout(TIMEOUT / 2).unwrap();
                 Vec::new()
             }),
             ..kinds::plain(

@@ -23,7 +23,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    fixture::{PATIENCE, Server, Setting},
+    fixture::{TIMEOUT, Server, Setting},
     rbac::WHOAMI,
     tokens::send,
 };
@@ -120,7 +120,7 @@ async fn id_token_names_a_user_and_follows_the_providers_keys() {
             look.tick().await;
         }
     };
-    timeout(PATIENCE, accepted)
+    timeout(TIMEOUT, accepted)
         .await
         .expect("the new key is fetched");
     send(&server, &old, "GET", "/api").await.expect(401);

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     backend::{Backend, Secured, expose},
-    fixture::{PATIENCE, Server},
+    fixture::{TIMEOUT, Server},
     members::leader_and_follower,
 };
 
@@ -56,7 +56,7 @@ async fn every_member_reaches_a_service_and_reuses_connections() {
     let body = "x".repeat(100_000);
     for server in [&leader, &follower] {
         for _ in 0..10 {
-            let answer = post(server, &config, &body, PATIENCE).await;
+            let answer = post(server, &config, &body, TIMEOUT).await;
             assert!(answer == format!("/a?timeout=20s {body}"), "{answer:.300}");
         }
     }
@@ -80,7 +80,7 @@ async fn url_is_dialled_directly() {
             "url": format!("https://127.0.0.1:{}/b", backend.port),
             "caBundle": BASE64_STANDARD.encode(bundle),
         });
-        let answer = post(&server, &config, "{}", PATIENCE).await;
+        let answer = post(&server, &config, "{}", TIMEOUT).await;
         assert_eq!(answer, "/b?timeout=20s {}");
     }
     assert!(server.nodes.asked.lock().unwrap().is_empty());
@@ -110,16 +110,16 @@ async fn failed_call_names_the_url_and_the_cause() {
         (service("hook", "/", &stranger), "invalid peer certificate"),
         (service("hook", "/", "text"), "holds no PEM certificate"),
     ] {
-        let error = post(&server, &config, "", PATIENCE).await;
+        let error = post(&server, &config, "", TIMEOUT).await;
         assert!(error.contains(expected), "{error}");
     }
     backend.stop().await;
-    let error = post(&server, &service("other", "/", &authority), "", PATIENCE).await;
+    let error = post(&server, &service("other", "/", &authority), "", TIMEOUT).await;
     assert!(error.contains("in the pod: Connection refused"), "{error}");
 
     let pod = "/api/v1/namespaces/default/pods/other?gracePeriodSeconds=0";
     server.admin().delete(pod).await.expect(200);
-    let error = post(&server, &service("other", "/", &authority), "", PATIENCE).await;
+    let error = post(&server, &service("other", "/", &authority), "", TIMEOUT).await;
     assert!(error.contains("no endpoints available"), "{error}");
 }
 

@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     backend::{Backend, Secured, echo, expose},
-    fixture::{PATIENCE, Server},
+    fixture::{TIMEOUT, Server},
     members::{bound_pod, leader_and_follower},
 };
 
@@ -108,7 +108,7 @@ async fn upgrade_is_passed_through_a_follower() {
     socket.write_all(b"ping").await.unwrap();
     socket.shutdown().await.unwrap();
     let mut echoed = String::new();
-    let read = timeout(PATIENCE, socket.read_to_string(&mut echoed)).await;
+    let read = timeout(TIMEOUT, socket.read_to_string(&mut echoed)).await;
     read.unwrap().unwrap();
     assert_eq!(echoed, "ping");
 }

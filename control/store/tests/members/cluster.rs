@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::support::{
-    CLUSTER, Cluster, PATIENCE, config, eventually, knows_leader, pod, put, shows,
+    CLUSTER, Cluster, TIMEOUT, config, eventually, knows_leader, pod, put, shows,
 };
 use fairlead_store::{CommitError, Expect, JoinError, Key, Limits, MemberId, OpenError, Store};
 use fairlead_types::Revision;
@@ -110,7 +110,7 @@ async fn leader_shut_down_under_load_loses_no_acknowledged_write_and_doubles_non
 
     let mut revisions = Vec::new();
     for writer in writers {
-        let written = timeout(PATIENCE, writer).await.expect("the others go on");
+        let written = timeout(TIMEOUT, writer).await.expect("the others go on");
         revisions.extend(written.expect("every write is acknowledged once"));
     }
     revisions.sort();
@@ -341,7 +341,7 @@ async fn member_whose_log_cannot_be_written_stops_and_the_others_go_on() {
             .commit(put(&pod(i), Expect::Absent, &large));
         written.await.expect("two members are a quorum");
     }
-    timeout(PATIENCE, cluster.store(leader).stopped())
+    timeout(TIMEOUT, cluster.store(leader).stopped())
         .await
         .expect("it stops");
     let write = cluster
@@ -448,7 +448,7 @@ async fn concurrent_increments_by_revision_lose_no_update() {
         })
         .collect();
     for worker in workers {
-        timeout(PATIENCE, worker)
+        timeout(TIMEOUT, worker)
             .await
             .expect("in time")
             .expect("no panic");

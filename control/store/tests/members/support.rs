@@ -23,7 +23,7 @@ use tokio::{
 use tonic::transport::{Server, server::TcpIncoming};
 
 /// How long anything may take before a test fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const CLUSTER: &str = "test-cluster";
 
@@ -172,7 +172,7 @@ impl Cluster {
 
     /// Which member leads, once one of those that run does.
     pub(crate) async fn leader(&self) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             for (i, member) in self.members.iter().enumerate() {
                 let Some(running) = &member.running else {
@@ -208,7 +208,7 @@ pub(crate) fn config(
         timing: Timing {
             heartbeat: Duration::from_millis(100),
             election: Duration::from_millis(500),
-            request: PATIENCE,
+            request: TIMEOUT,
         },
         limits,
     }
@@ -227,7 +227,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 async fn listen(address: SocketAddr) -> TcpListener {
-    let listener = timeout(PATIENCE, async {
+    let listener = timeout(TIMEOUT, async {
         loop {
             match TcpListener::bind(address).await {
                 Ok(listener) => return listener,
@@ -243,7 +243,7 @@ async fn listen(address: SocketAddr) -> TcpListener {
 pub(crate) async fn knows_leader(store: &Store) -> Leadership {
     let mut leadership = store.leadership();
     let known = leadership.wait_for(|now| now.leader.is_some());
-    let known = timeout(PATIENCE, known)
+    let known = timeout(TIMEOUT, known)
         .await
         .expect("a leader is seen in time");
     known.expect("the store runs").clone()
@@ -257,7 +257,7 @@ pub(crate) async fn shows(store: &Store, key: &str) {
 
 /// Waits for a condition that a member reaches in the background.
 pub(crate) async fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         sleep(Duration::from_millis(10)).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Cluster, PATIENCE, delete, pod, put};
+use crate::support::{Cluster, TIMEOUT, delete, pod, put};
 use fairlead_store::{Event, Expect, Key, Limits, RevisionError, Store, Watch, WatchError};
 use fairlead_types::Revision;
 use tokio::time::timeout;
@@ -13,7 +13,7 @@ async fn write(store: &Store, key: &str, text: &str) -> Revision {
 }
 
 async fn next(watch: &mut Watch) -> Event {
-    let event = timeout(PATIENCE, watch.next()).await;
+    let event = timeout(TIMEOUT, watch.next()).await;
     event.expect("an event in time").expect("the watch goes on")
 }
 
@@ -175,7 +175,7 @@ async fn shutdown_ends_watches() {
         .expect("it is kept");
     let waiting = tokio::spawn(async move { watch.next().await });
     cluster.stop(0).await;
-    let ended = timeout(PATIENCE, waiting).await.expect("in time");
+    let ended = timeout(TIMEOUT, waiting).await.expect("in time");
     assert_eq!(ended.expect("no panic"), Err(WatchError::Closed));
 }
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::node::{Node, on_node};
 use crate::pod_fields::{run, status_line};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `command` in the container `a` of the pod `p`, or attaches if it is empty. Closes the input,
 /// and returns all output and the exit code.
@@ -57,7 +57,7 @@ pub(crate) async fn converse_with(
             }
         }
     };
-    timeout(PATIENCE, async { tokio::join!(serving, reading).1 })
+    timeout(TIMEOUT, async { tokio::join!(serving, reading).1 })
         .await
         .unwrap()
 }
@@ -137,7 +137,7 @@ fn pod_of_an_older_agent_serves_only_ports() {
             let uid = "p-uid".to_owned();
             let pods = node.pods.as_ref().unwrap();
             timeout(
-                PATIENCE,
+                TIMEOUT,
                 pods.forward_port(PortRequest { uid, port, address }, far),
             )
             .await

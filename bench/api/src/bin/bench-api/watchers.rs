@@ -18,7 +18,7 @@ const CHANGES: usize = 100;
 /// 20 changes a second.
 const PAUSE: Duration = Duration::from_millis(50);
 /// An event that takes longer counts as lost.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -71,7 +71,7 @@ pub(crate) fn measure(watchers: u32) -> Result<Delays> {
 async fn arrivals(mut watch: Incoming) -> Result<Vec<Instant>> {
     let mut arrivals = Vec::new();
     while arrivals.len() < CHANGES {
-        let frame = timeout(PATIENCE, watch.frame()).await;
+        let frame = timeout(TIMEOUT, watch.frame()).await;
         let frame = frame.ok().flatten().context("an event was lost")??;
         let bytes = frame.data_ref().into_iter().flatten();
         arrivals.extend(bytes.filter(|byte| **byte == b'\n').map(|_| Instant::now()));

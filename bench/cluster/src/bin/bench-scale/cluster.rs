@@ -14,7 +14,7 @@ pub(crate) const SERVICES_PER_NODE: u32 = 5;
 pub(crate) const PODS_PER_SERVICE: u32 = 6;
 const SERVICES_PER_NAMESPACE: u32 = 100;
 const CONNECTIONS: usize = 128;
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The slices of the benchmark's Services.
 pub(crate) const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=bench";
@@ -75,7 +75,7 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
         if ready == (services * PODS_PER_SERVICE) as usize {
             break slices.iter().map(revision).max().unwrap_or(0);
         }
-        ensure!(began.elapsed() < PATIENCE, "only {ready} pods are ready");
+        ensure!(began.elapsed() < TIMEOUT, "only {ready} pods are ready");
         eprintln!("prepare: {ready} pods are ready");
         sleep(Duration::from_secs(2)).await;
     };
@@ -96,7 +96,7 @@ pub(crate) fn revision(object: &Value) -> u64 {
 pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
     let began = Instant::now();
     while !holds() {
-        ensure!(began.elapsed() < PATIENCE, "not in time: {what}");
+        ensure!(began.elapsed() < TIMEOUT, "not in time: {what}");
         sleep(Duration::from_millis(50)).await;
     }
     Ok(())

@@ -26,7 +26,7 @@ const CONNECTIONS: usize = 32;
 /// Each look makes the member count its objects.
 const LOOK_PERIOD: Duration = Duration::from_millis(250);
 /// The nodes have no agents, and count as unreachable 40 s after the member's start.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measures the scheduler.
 #[derive(Parser)]
@@ -122,7 +122,7 @@ fn measure(workload: Workload, &Options { nodes, pods, .. }: &Options) -> Result
     std::fs::write(&file, settings.to_string()).context("write the profile")?;
     control.restart(&["--scheduler-config-file".as_ref(), file.path().as_os_str()])?;
     control.run(async || {
-        let watched = timeout(PATIENCE, watch(&control, pods.into())).await;
+        let watched = timeout(TIMEOUT, watch(&control, pods.into())).await;
         let (pods_per_second, page) = watched.context("not all pods were bound in time")??;
         let count = figure(&page, &format!("{DECISIONS}_count"));
         Ok(Row {

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use super::*;
 
 /// The read timeout after which a client counts as hung.
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(20));
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(20));
 
 /// Keeps this process in the cgroup whose sockets are translated, until dropped.
 struct Member;
@@ -102,10 +102,10 @@ fn clients_of_a_backend_that_goes_are_told_instead_of_left_waiting() {
         let client = NetNsHandle::open(&client).unwrap();
         let connected = client.run(|| {
             let socket = UdpSocket::bind("0.0.0.0:0")?;
-            socket.set_read_timeout(PATIENCE)?;
+            socket.set_read_timeout(TIMEOUT)?;
             socket.connect("10.96.0.2:80")?;
             let stream = TcpStream::connect("10.96.0.1:80")?;
-            stream.set_read_timeout(PATIENCE)?;
+            stream.set_read_timeout(TIMEOUT)?;
             Ok::<_, std::io::Error>((socket, stream))
         });
         let (socket, stream) = connected.unwrap().unwrap();

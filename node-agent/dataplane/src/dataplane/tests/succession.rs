@@ -34,7 +34,7 @@ const IN_FLIGHT: usize = 16;
 const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 18, 100, 1));
 
 /// The timeout for a reply.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of replies that proves that a version is serving.
 const ENOUGH: usize = 500;
@@ -117,10 +117,10 @@ impl Served {
     fn connect(&self) -> BufReader<TcpStream> {
         let connected = self.fixture.peer.run(|| {
             let begun = Instant::now();
-            let stream = TcpStream::connect_timeout(&(VIP, 80).into(), PATIENCE).unwrap();
+            let stream = TcpStream::connect_timeout(&(VIP, 80).into(), TIMEOUT).unwrap();
             // TCP retransmits a lost SYN after 1 s.
             assert!(begun.elapsed() < Duration::from_secs(1), "a SYN was lost");
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             BufReader::new(stream)
         });
         connected.unwrap()
@@ -156,7 +156,7 @@ impl Served {
         let bound = self.fixture.peer.run(|| UdpSocket::bind("0.0.0.0:0"));
         let socket = bound.unwrap().unwrap();
         socket.connect((VIP, 80)).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut in_flight = BTreeSet::new();
         let mut numbers = 0_u64..;
         loop {

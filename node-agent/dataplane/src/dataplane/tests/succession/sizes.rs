@@ -37,9 +37,9 @@ fn with_services(count: u32, backends: u32) -> Arc<Changes> {
 
 impl Served {
     fn assert_echoes(&self, port: u16) {
-        let connect = || TcpStream::connect_timeout(&(VIP, port).into(), PATIENCE).unwrap();
+        let connect = || TcpStream::connect_timeout(&(VIP, port).into(), TIMEOUT).unwrap();
         let mut stream = BufReader::new(self.fixture.peer.run(connect).unwrap());
-        stream.get_ref().set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.get_ref().set_read_timeout(Some(TIMEOUT)).unwrap();
         writeln!(stream.get_mut(), "once").unwrap();
         let mut line = String::new();
         stream.read_line(&mut line).unwrap();
