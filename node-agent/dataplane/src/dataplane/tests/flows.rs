@@ -83,10 +83,12 @@ fn base_stays_if_any_packet_met_the_table_before_programs_left_it() {
                 if has_met {
                     count_packets(held, 11, 1);
                 }
-                Ok(())
+                // Under the same lock, because any background task may settle the state afterwards.
+                let service = held.observed.service(fairlead_types::ServiceId(1));
+                Ok(service.unwrap().1.base_length)
             };
-            dataplane.with_state(applied).await.unwrap();
-            assert!(hello(&dataplane).base_length > 0, "until it is known");
+            let base_length = dataplane.with_state(applied).await.unwrap();
+            assert!(base_length > 0, "until it is known");
             dataplane.settle().await.unwrap();
             assert_eq!(hello(&dataplane).base_length > 0, has_met);
             assert_eq!(restless(&dataplane) > 0, has_met);
