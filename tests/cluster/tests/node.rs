@@ -116,8 +116,12 @@ fn static_pod(cluster: &mut Cluster) -> Result<()> {
     kubectl.ok(&format!("logs {name}"))?;
     let uid = || kubectl.ok(&format!("get {name} -o jsonpath={{.metadata.uid}}"));
     let first = uid()?;
-    kubectl.ok(&format!("delete {name}"))?;
-    ensure!(shows(cluster, &run, "running")? == before && uid()? != first);
+    // kubectl would wait forever if the mirror came back between its last read and the start of its watch.
+    kubectl.ok(&format!("delete {name} --wait=false"))?;
+    cluster.wait_for(Deadline::seconds(90), "a new mirror", || {
+        Ok((uid()? != first).then_some(()))
+    })?;
+    ensure!(shows(cluster, &run, "running")? == before);
     Ok(())
 }
 
