@@ -1,5 +1,7 @@
 //! Maps of other sizes take over a node under traffic.
 
+use std::pin::pin;
+
 use fairlead_plan::capacity::TableSizes;
 
 use super::*;
@@ -88,17 +90,29 @@ fn counters_events_and_traces_outlast_a_growth() {
     life(&served.fixture, OLD, async |dataplane| {
         let view = |name, params| dataplane.view(name, &params).unwrap();
         let connections = || view("services", json!({}))[0]["connections"].clone();
-        view("events", json!({"reader": "test"}));
+        let mut events = Vec::new();
+        let mut read = || {
+            let new = view("events", json!({"reader": "test"}));
+            events.extend_from_slice(new.as_array().unwrap());
+        };
+        read();
         served.assert_echoes(80);
-        let applied = dataplane.apply(with_services(20, 1), Generation(6)).await;
+        // A reader that stops asking expires, and on a busy machine the growth takes longer than that.
+        let mut growth = pin!(dataplane.apply(with_services(20, 1), Generation(6)));
+        let applied = loop {
+            match tokio::time::timeout(Duration::from_millis(500), &mut growth).await {
+                Ok(applied) => break applied,
+                Err(_) => read(),
+            }
+        };
         applied.unwrap();
         assert_eq!(connections(), 1);
         served.assert_echoes(80);
         assert_eq!(connections(), 2);
 
         served.assert_echoes(1_019);
-        let events = view("events", json!({"reader": "test"}));
-        assert_eq!(events.as_array().unwrap().len(), 3, "{events}");
+        read();
+        assert_eq!(events.len(), 3, "{events:?}");
         let packet = json!({"from": "198.18.0.102:5000", "to": "198.18.100.1:1019"});
         assert_eq!(view("trace", packet)["verdict"], "redirect");
     });
