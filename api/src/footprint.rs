@@ -21,7 +21,7 @@ pub const INFEASIBLE: &str = "Infeasible";
 /// Quantities by the name of their resource.
 pub type Amounts = BTreeMap<String, Quantity>;
 
-/// One of the two lists in a container's `resources`.
+/// One of the two lists in the `resources` of a container or a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// What is reserved for the container.
@@ -39,7 +39,12 @@ impl Side {
         }))
     }
 
-    /// Reads this list of the member `resources` of a container or its status.
+    /// Reads this list of a pod's `spec.resources`.
+    pub fn of_pod(self, pod: &Pod) -> Amounts {
+        self.of(pod.spec.as_ref().and_then(|spec| spec.resources.as_ref()))
+    }
+
+    /// Reads this list of the member `resources` of a container, a pod's spec, or their statuses.
     pub fn of_json(self, parent: &Value) -> Amounts {
         read_json(match self {
             Self::Requests => &parent["resources"]["requests"],
@@ -126,19 +131,14 @@ pub fn held(pod: &Pod, container: &Container, side: Side) -> Amounts {
     if side == Side::Requests {
         raise(&mut held, &read(own.allocated_resources.as_ref()));
     }
-    let is_infeasible = status.conditions.iter().flatten().any(|condition| {
-        condition.type_ == RESIZE_PENDING
-            && condition.reason.as_deref() == Some(INFEASIBLE)
-            && condition.observed_generation == pod.metadata.generation
-    });
-    if !is_infeasible {
+    if !is_infeasible(pod) {
         raise(&mut held, &desired);
     }
     held
 }
 
 /// As [`held`], for JSON.
-pub fn held_json(pod: &Value, container: &Value, side: Side) -> Amounts {
+fn held_json(pod: &Value, container: &Value, side: Side) -> Amounts {
     let desired = side.of_json(container);
     let lists = ["/status/containerStatuses", "/status/initContainerStatuses"];
     let mut statuses = lists.into_iter().flat_map(|at| list(pod, at));
@@ -151,20 +151,119 @@ pub fn held_json(pod: &Value, container: &Value, side: Side) -> Amounts {
     if side == Side::Requests {
         raise(&mut held, &read_json(&own["allocatedResources"]));
     }
-    let is_infeasible = list(pod, "/status/conditions").iter().any(|condition| {
-        condition["type"] == RESIZE_PENDING
-            && condition["reason"] == INFEASIBLE
-            && condition["observedGeneration"] == pod["metadata"]["generation"]
-    });
-    if !is_infeasible {
+    if !is_infeasible_json(pod) {
         raise(&mut held, &desired);
     }
     held
 }
 
-/// The [`total`] of what the containers count as.
+/// What the spec gives the pod, without its overhead. A pod-level amount replaces the containers' [`total`].
+pub fn total_desired(pod: &Pod, side: Side) -> Amounts {
+    let mut total = total(pod, |container| side.of(container.resources.as_ref()));
+    total.extend(side.of_pod(pod));
+    total
+}
+
+/// As [`total_desired`], for JSON.
+pub fn total_desired_json(pod: &Value, side: Side) -> Amounts {
+    let mut total = total_json(pod, |container| side.of_json(container));
+    total.extend(side.of_json(&pod["spec"]));
+    total
+}
+
+/// What the pod counts as, without its overhead. A pod-level amount replaces what the containers are [`held`] to have.
 pub fn total_held(pod: &Pod, side: Side) -> Amounts {
-    total(pod, |container| held(pod, container, side))
+    let mut total = total(pod, |container| held(pod, container, side));
+    total.extend(pod_level_held(pod, side));
+    total
+}
+
+/// As [`total_held`], for JSON.
+pub fn total_held_json(pod: &Value, side: Side) -> Amounts {
+    let mut total = total_json(pod, |container| held_json(pod, container, side));
+    let desired = side.of_json(&pod["spec"]);
+    if !desired.is_empty() {
+        let mut granted = side.of_json(&pod["status"]);
+        if side == Side::Requests {
+            raise(
+                &mut granted,
+                &read_json(&pod["status"]["allocatedResources"]),
+            );
+        }
+        let overhead = read_json(&pod["spec"]["overhead"]);
+        total.extend(largest(
+            desired,
+            &granted,
+            &overhead,
+            is_infeasible_json(pod),
+        ));
+    }
+    total
+}
+
+/// As [`held`], for the resources that the pod's `spec.resources` names.
+pub fn pod_level_held(pod: &Pod, side: Side) -> Amounts {
+    let desired = side.of_pod(pod);
+    let Some(status) = pod.status.as_ref().filter(|_| !desired.is_empty()) else {
+        return desired;
+    };
+    let mut granted = side.of(status.resources.as_ref());
+    if side == Side::Requests {
+        raise(&mut granted, &read(status.allocated_resources.as_ref()));
+    }
+    largest(desired, &granted, &overhead(pod), is_infeasible(pod))
+}
+
+/// What the pod's runtime takes beside its containers.
+pub fn overhead(pod: &Pod) -> Amounts {
+    read(pod.spec.as_ref().and_then(|spec| spec.overhead.as_ref()))
+}
+
+/// Whether a pod, given as JSON, has a request or a limit in its `spec.resources`.
+pub fn has_pod_level(pod: &Value) -> bool {
+    let mut sides = [Side::Requests, Side::Limits].into_iter();
+    sides.any(|side| !side.of_json(&pod["spec"]).is_empty())
+}
+
+/// Raises each desired amount to the granted one. `granted` comes from a pod's status, which includes the overhead.
+fn largest(
+    mut desired: Amounts,
+    granted: &Amounts,
+    overhead: &Amounts,
+    is_infeasible: bool,
+) -> Amounts {
+    for (name, amount) in &mut desired {
+        if let Some(granted) = granted.get(name) {
+            let granted = *granted - of(overhead, name);
+            *amount = if is_infeasible {
+                granted
+            } else {
+                granted.max(*amount)
+            };
+        }
+    }
+    desired
+}
+
+/// Whether the node has found the present spec too large for it.
+fn is_infeasible(pod: &Pod) -> bool {
+    let mut conditions = pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| {
+        condition.type_ == RESIZE_PENDING
+            && condition.reason.as_deref() == Some(INFEASIBLE)
+            && condition.observed_generation == pod.metadata.generation
+    })
+}
+
+fn is_infeasible_json(pod: &Value) -> bool {
+    list(pod, "/status/conditions").iter().any(|condition| {
+        condition["type"] == RESIZE_PENDING
+            && condition["reason"] == INFEASIBLE
+            && condition["observedGeneration"] == pod["metadata"]["generation"]
+    })
 }
 
 /// An item of `init` says whether the container is a sidecar, which runs beside all later containers.
@@ -195,7 +294,7 @@ mod tests {
 
     #[track_caller]
     fn check(pod: &Value, expected: &str) {
-        let untyped = total_json(pod, |one| held_json(pod, one, Side::Requests));
+        let untyped = total_held_json(pod, Side::Requests);
         let typed: Pod = serde_json::from_value(pod.clone()).unwrap();
         assert_eq!(total_held(&typed, Side::Requests), untyped, "{pod}");
         assert_eq!(untyped["cpu"].to_string(), expected, "{pod}");
@@ -241,6 +340,27 @@ mod tests {
                 "metadata": {"generation": 2},
                 "spec": {"containers": [plain(desired)]},
                 "status": {"containerStatuses": [status], "conditions": [condition]},
+            });
+            check(&pod, expected);
+        }
+    }
+
+    #[test]
+    fn pod_level_request_replaces_the_containers_total() {
+        // The status includes an overhead of 1.
+        for (desired, granted, pending, expected) in [
+            (json!({"cpu": "4"}), json!({}), "", "4"),
+            (json!({"memory": "1Gi"}), json!({"cpu": "9"}), "", "1"),
+            (json!({"cpu": "4"}), json!({"cpu": "5"}), "", "4"),
+            (json!({"cpu": "2"}), json!({"cpu": "5"}), "", "4"),
+            (json!({"cpu": "9"}), json!({"cpu": "5"}), "Deferred", "9"),
+            (json!({"cpu": "9"}), json!({"cpu": "5"}), INFEASIBLE, "4"),
+        ] {
+            let condition = json!({"type": RESIZE_PENDING, "status": "True", "reason": pending});
+            let pod = json!({
+                "metadata": {},
+                "spec": {"containers": [plain("1")], "resources": {"requests": desired}, "overhead": {"cpu": "1"}},
+                "status": {"allocatedResources": granted, "conditions": [condition]},
             });
             check(&pod, expected);
         }

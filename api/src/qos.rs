@@ -3,12 +3,14 @@
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 
+use crate::footprint::{self, Side};
 use crate::quantity::Quantity;
 
 /// Other resources do not affect the class.
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
-/// The class that follows from the CPU and memory of all containers, init containers included.
+/// The class that follows from the CPU and memory of all containers, init containers included. If the pod has
+/// pod-level resources, it counts as one container with these.
 ///
 /// As in Kubernetes, an absent request defaults to the limit, and an amount of zero then counts as
 /// not set.
@@ -31,12 +33,21 @@ struct Demand {
 impl QosClass {
     /// Classifies a typed pod.
     pub fn of(pod: &Pod) -> Self {
-        let containers = pod.spec.iter().flat_map(|spec| {
+        let has_own = [Side::Requests, Side::Limits]
+            .into_iter()
+            .any(|side| !side.of_pod(pod).is_empty());
+        let specs = pod.spec.iter();
+        let own = specs
+            .clone()
+            .filter(|_| has_own)
+            .map(|spec| &spec.resources);
+        let containers = specs.filter(|_| !has_own).flat_map(|spec| {
             let init = spec.init_containers.iter().flatten();
             spec.containers.iter().chain(init)
         });
-        Self::of_demands(containers.flat_map(|container| {
-            let resources = container.resources.as_ref();
+        let all = own.chain(containers.map(|container| &container.resources));
+        Self::of_demands(all.flat_map(|resources| {
+            let resources = resources.as_ref();
             let requests = resources.and_then(|resources| resources.requests.as_ref());
             let limits = resources.and_then(|resources| resources.limits.as_ref());
             RESOURCES.map(|name| Demand {
@@ -50,8 +61,10 @@ impl QosClass {
     pub fn of_json(pod: &Value) -> Self {
         let lists = ["containers", "initContainers"].into_iter();
         let lists = lists.filter_map(|list| pod["spec"][list].as_array());
-        Self::of_demands(lists.flatten().flat_map(|container| {
-            let resources = &container["resources"];
+        let own = footprint::has_pod_level(pod).then(|| &pod["spec"]);
+        let containers = lists.flatten().filter(|_| own.is_none());
+        Self::of_demands(containers.chain(own).flat_map(|parent| {
+            let resources = &parent["resources"];
             RESOURCES.map(|name| Demand {
                 request: Quantity::from_json(&resources["requests"][name]).ok(),
                 limit: Quantity::from_json(&resources["limits"][name]).ok(),
@@ -129,5 +142,24 @@ mod tests {
         let fixed = json!({"name": "c", "resources": {"limits": both()}});
         let spec = json!({"containers": [fixed], "initContainers": [{"name": "i"}]});
         check_spec(spec, Burstable);
+    }
+
+    #[test]
+    fn pod_level_resources_alone_decide() {
+        for (own, of_container, expected) in [
+            (json!({"limits": both()}), json!({}), Guaranteed),
+            (
+                json!({"requests": both()}),
+                json!({"limits": both()}),
+                Burstable,
+            ),
+            (json!({"limits": {}}), json!({"limits": both()}), Guaranteed),
+        ] {
+            let containers = json!([{"name": "c", "resources": of_container}]);
+            check_spec(
+                json!({"resources": own, "containers": containers}),
+                expected,
+            );
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! LimitRanger: applies the defaults and the bounds of a namespace's LimitRanges to new and resized pods, and to claims.
 
 use fairlead_api::{
-    footprint::Side,
+    footprint::{self, Side},
     json::{items, list, text},
     metadata,
     quantity::Quantity,
@@ -53,10 +53,14 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
 }
 
 pub(crate) fn validate_pod(write: &Write<'_>, pod: &Value) -> Result<(), Status> {
-    // A default limit can be lower than the container's own request, and a controller's pod is not validated.
-    if !pod["metadata"]["annotations"][ANNOTATION].is_null() {
+    // A controller's pod is not validated, and its defaults can contradict its template: a default limit can be below
+    // the container's own request, and the containers can need more than the pod-level resources.
+    if !pod["metadata"]["annotations"][ANNOTATION].is_null() || footprint::has_pod_level(pod) {
         let mut errors = (write.resource.validate)(pod, None);
-        errors.retain(|error| error.field.ends_with(".resources.requests"));
+        errors.retain(|error| {
+            error.field.ends_with(".resources.requests")
+                || error.field.starts_with("spec.resources.")
+        });
         if !errors.is_empty() {
             return Err(write.resource.invalid(write.lasting_name(pod), errors));
         }
@@ -71,8 +75,8 @@ pub(crate) fn validate_pod(write: &Write<'_>, pod: &Value) -> Result<(), Status>
             demands.collect()
         }
         "Pod" => vec![Demand {
-            requests: pod::total(pod, Side::Requests),
-            limits: Some(pod::total(pod, Side::Limits)),
+            requests: footprint::total_desired_json(pod, Side::Requests),
+            limits: Some(footprint::total_desired_json(pod, Side::Limits)),
         }],
         _ => Vec::new(),
     })
@@ -228,6 +232,17 @@ mod tests {
                 .unwrap_err()
                 .ends_with("less than or equal to cpu limit of 500m")
         );
+    }
+
+    #[test]
+    fn pod_level_resources_meet_the_range_and_its_defaults() {
+        let limited = |cpu| json!({"resources": {"limits": {"cpu": cpu}}});
+        let world = range(json!({"type": "Pod", "max": {"cpu": "1"}}));
+        world.create_pod(limited("1")).unwrap();
+        let refused = world.create_pod(limited("2")).unwrap_err();
+        assert_eq!(refused, "maximum cpu usage per Pod is 1, but limit is 2");
+        let refused = defaults().create_pod(limited("200m")).unwrap_err();
+        assert!(refused.ends_with("pod limits of 200m"), "{refused}");
     }
 
     #[test]

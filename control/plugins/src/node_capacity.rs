@@ -1,9 +1,14 @@
 //! PodResizeValidator: refuses a resize that the pod's node could not grant even if it were empty.
 
-use fairlead_api::{footprint::Side, json::text, quantity::Quantity, status::Status};
+use fairlead_api::{
+    footprint::{self, Side},
+    json::text,
+    quantity::Quantity,
+    status::Status,
+};
 use serde_json::{Value, json};
 
-use crate::{Write, amounts, pod};
+use crate::{Write, amounts};
 
 pub(crate) fn validate(write: &Write<'_>, old: &Value, pod: &Value) -> Result<(), Status> {
     let name = text(pod, "/spec/nodeName");
@@ -14,7 +19,7 @@ pub(crate) fn validate(write: &Write<'_>, old: &Value, pod: &Value) -> Result<()
         .get(("", "nodes"), None, name)
         .ok_or_else(|| write.forbidden(pod, &format!("node {name:?} not found")))?;
     let allocatable = amounts::read(&node["status"]["allocatable"]);
-    let mut requests = pod::total(pod, Side::Requests);
+    let mut requests = footprint::total_desired_json(pod, Side::Requests);
     amounts::add(&mut requests, &amounts::read(&pod["spec"]["overhead"]));
     let mut lacking = Vec::new();
     for (resource, unit) in [

@@ -1,9 +1,6 @@
-//! The containers of a pod or a template, and their total resources.
+//! The containers of a pod or a template.
 
-use fairlead_api::{
-    footprint::{self, Amounts, Side},
-    json::list,
-};
+use fairlead_api::json::list;
 use serde_json::Value;
 
 /// The lists of containers that a new pod can have, and how messages name their items.
@@ -34,14 +31,4 @@ pub(crate) fn push(parent: &mut Value, key: &str, item: Value) {
 pub(crate) fn sized_containers(pod: &Value) -> impl Iterator<Item = &Value> {
     let lists = ["/spec/initContainers", "/spec/containers"];
     lists.into_iter().flat_map(|at| list(pod, at))
-}
-
-/// The most that the spec lets the containers hold at one time, without the pod's overhead.
-pub(crate) fn total(pod: &Value, side: Side) -> Amounts {
-    footprint::total_json(pod, |container| side.of_json(container))
-}
-
-/// As [`total`], but a container that is being resized counts with its largest size.
-pub(crate) fn total_held(pod: &Value, side: Side) -> Amounts {
-    footprint::total_json(pod, |container| footprint::held_json(pod, container, side))
 }

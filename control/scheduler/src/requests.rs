@@ -71,21 +71,21 @@ pub(crate) fn amounts(of: Option<&BTreeMap<String, resource::Quantity>>) -> Amou
     in_millis(footprint::read(of))
 }
 
-/// What a pod's containers need at the same time: all that run together, or the greediest moment
-/// of its start, whichever is more.
+/// A pod's own requests, or else the most that its containers need at one time.
 pub(crate) fn of_pod(pod: &Pod) -> Amounts {
     with_overhead(pod, footprint::total_held(pod, Side::Requests))
 }
 
 /// The same with a floor for containers that do not say.
 pub(crate) fn of_pod_for_scores(pod: &Pod) -> Amounts {
-    let total = footprint::total(pod, |container| {
+    let mut total = footprint::total(pod, |container| {
         let mut held = footprint::held(pod, container, Side::Requests);
         for (name, idle) in *IDLE {
             held.entry(name.to_owned()).or_insert(idle);
         }
         held
     });
+    total.extend(footprint::pod_level_held(pod, Side::Requests));
     with_overhead(pod, total)
 }
 
@@ -110,4 +110,26 @@ fn in_millis(amounts: footprint::Amounts) -> Amounts {
         millis.change(&name, amount.millis());
     }
     millis
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn pod_level_requests_count_for_filters_and_scores() {
+        let spec = json!({
+            "resources": {"requests": {"cpu": "2"}}, "overhead": {"cpu": "10m"},
+            "containers": [{"name": "a", "resources": {"requests": {"cpu": "1", "memory": "7"}}}],
+        });
+        let pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        for found in [of_pod(&pod), of_pod_for_scores(&pod)] {
+            assert_eq!(
+                Vec::from_iter(found.iter()),
+                [("cpu", 2010), ("memory", 7000)]
+            );
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use fairlead_api::footprint;
+use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{ObjectFieldSelector, Pod, ResourceFieldSelector};
 
@@ -114,9 +114,12 @@ pub fn resource(
         _ => return Err(unknown()),
     };
     let own = Quantity::from_list(list, resource).map_or(0, Quantity::wide_millis);
-    // A container without a limit may use all that the node has, except for huge pages.
+    // A container without a limit may use all that its pod or else its node has, except for huge pages.
     let milli = if own == 0 && kind == "limits" && !resource.starts_with("hugepages-") {
-        footprint::of(&pod_context.allocatable, resource).wide_millis()
+        match footprint::of(&Side::Limits.of_pod(pod), resource).wide_millis() {
+            0 => footprint::of(&pod_context.allocatable, resource).wide_millis(),
+            of_pod => of_pod,
+        }
     } else {
         own
     };
@@ -144,10 +147,12 @@ mod tests {
     }
 
     #[test]
-    fn missing_limit_is_what_the_node_can_allocate() {
+    fn missing_limit_is_the_pods_or_the_nodes() {
         let container = json!({"name": "a", "resources": {"limits": {"cpu": "0"}}});
-        let pod = serde_json::from_value(json!({"spec": {"containers": [container]}})).unwrap();
+        let spec = json!({"containers": [container], "resources": {"limits": {"memory": "77"}}});
+        let pod = serde_json::from_value(json!({"spec": spec})).unwrap();
         for (name, expected) in [
+            ("limits.memory", "77"),
             ("limits.cpu", "2"),
             ("limits.ephemeral-storage", "1024"),
             ("requests.memory", "0"),

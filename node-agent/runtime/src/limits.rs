@@ -1,9 +1,11 @@
-//! The CPU and memory limits of a group: their values, and their files in v1 and v2.
+//! The limits of a pod's or a container's group: their values, and their files in v1 and v2.
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::path::Path;
 
 use fairlead_api::footprint::{self, Amounts, Side};
+use fairlead_api::quantity::Quantity;
 use fairlead_shim::PodCgroups;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 
@@ -14,6 +16,8 @@ const QUOTA_US_MIN: i64 = 1000;
 /// The range of `cpu.shares`. A whole processor is 1024.
 const SHARES_MIN: i64 = 2;
 const SHARES_MAX: i64 = 262_144;
+/// The beginning of the names of huge pages.
+const HUGE_PAGES: &str = "hugepages-";
 
 /// What a group may use. `None` is unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,25 +50,19 @@ pub enum Limit {
 impl Limits {
     /// Those of a container with these requests and limits.
     pub fn of_container(resources: Option<&ResourceRequirements>) -> Self {
-        Self::new(&requests(resources), &Side::Limits.of(resources))
+        Self::new(&[requests(resources), Side::Limits.of(resources)])
     }
 
-    /// A pod is limited only in a resource that all its containers limit. `share` returns a container's amounts.
-    pub fn of_pod(pod: &Pod, share: impl Fn(&Container, Side) -> Amounts) -> Self {
-        let overhead = pod.spec.as_ref().and_then(|spec| spec.overhead.as_ref());
-        let [requests, mut limits] = [Side::Requests, Side::Limits].map(|side| {
-            let mut total = footprint::total(pod, |container| share(container, side));
-            footprint::add(&mut total, &footprint::read(overhead));
-            total
-        });
-        for (_, container) in fairlead_podspec::roles(pod) {
-            let own = share(container, Side::Limits);
-            limits.retain(|name, _| footprint::of(&own, name).nanos() > 0);
-        }
-        Self::new(&requests, &limits)
+    /// Those of a pod with the resources of its spec.
+    pub fn of_pod(pod: &Pod) -> Self {
+        let own = pod.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+        Self::new(&pod_amounts(pod, own, |one, side| {
+            side.of(one.resources.as_ref())
+        }))
     }
 
-    fn new(requests: &Amounts, limits: &Amounts) -> Self {
+    /// Those of a group with these requests and limits.
+    pub fn new([requests, limits]: &[Amounts; 2]) -> Self {
         let milli = |amounts| footprint::of(amounts, "cpu").millis();
         let quota_us = milli(limits).saturating_mul(CPU_PERIOD_US) / 1000;
         let memory_bytes = footprint::of(limits, "memory").value();
@@ -94,6 +92,77 @@ impl Limits {
         } = self;
         [Limit::Memory { bytes }, Limit::Cpu { shares, quota_us }]
     }
+}
+
+/// The requests and the limits of a pod's group, with its overhead. `own` are its pod-level resources, and `share`
+/// returns a container's amounts. Without a limit of its own, a pod is limited only if all its containers are.
+pub fn pod_amounts(
+    pod: &Pod,
+    own: Option<&ResourceRequirements>,
+    share: impl Fn(&Container, Side) -> Amounts,
+) -> [Amounts; 2] {
+    let [mut requests, mut limits] =
+        [Side::Requests, Side::Limits].map(|side| footprint::total(pod, |one| share(one, side)));
+    for (_, container) in fairlead_podspec::roles(pod) {
+        let of_container = share(container, Side::Limits);
+        limits.retain(|name, _| footprint::of(&of_container, name).nanos() > 0);
+    }
+    requests.extend(Side::Requests.of(own));
+    limits.extend(
+        Side::Limits
+            .of(own)
+            .into_iter()
+            .filter(|(_, most)| most.nanos() > 0),
+    );
+    let mut overhead = footprint::overhead(pod);
+    footprint::add(&mut requests, &overhead);
+    overhead.retain(|name, _| limits.contains_key(name));
+    footprint::add(&mut limits, &overhead);
+    [requests, limits]
+}
+
+/// A container's resources, with the pod-level limit of each resource that it does not limit itself.
+pub fn with_pod_limits(
+    own: &ResourceRequirements,
+    of_pod: &ResourceRequirements,
+) -> ResourceRequirements {
+    let (mut effective, own_limits) = (own.clone(), Side::Limits.of(Some(own)));
+    for (name, most) in of_pod.limits.iter().flatten() {
+        // A limit of 0 means no limit for CPU and memory, but no pages for huge pages.
+        let is_limited = |own: &Quantity| own.nanos() > 0 || name.starts_with(HUGE_PAGES);
+        if !own_limits.get(name).is_some_and(is_limited) {
+            effective
+                .limits
+                .get_or_insert_default()
+                .insert(name.clone(), most.clone());
+        }
+    }
+    effective
+}
+
+/// Writes a pod's own limits of huge pages to its group, so that its containers share them.
+///
+/// # Errors
+/// `NotFound` if the group does not exist.
+pub fn limit_huge_pages(groups: &PodCgroups, limits: &Amounts) -> io::Result<()> {
+    let Some(group) = groups.of_controller("hugetlb") else {
+        return Ok(());
+    };
+    let suffix = if groups.is_unified() {
+        "max"
+    } else {
+        "limit_in_bytes"
+    };
+    for (name, most) in limits {
+        if let Some(size) = name
+            .strip_prefix(HUGE_PAGES)
+            .filter(|_| groups.limits_huge_pages())
+        {
+            let name = format!("hugetlb.{}.{suffix}", size.replace('i', "B"));
+            write_file(&group, &name, &most.value().to_string())?;
+        }
+    }
+    Ok(())
 }
 
 /// A limit without a request is also the request.
@@ -140,20 +209,22 @@ impl Limit {
             }
         }
         for (name, text) in files(self, !groups.is_unified()) {
-            let file = fs::File::options()
-                .write(true)
-                .truncate(true)
-                .open(group.join(name));
-            file.and_then(|mut file| file.write_all(text.as_bytes()))
-                .map_err(|error| {
-                    io::Error::new(error.kind(), format!("{name} to {text}: {error}"))
-                })?;
+            write_file(&group, name, &text)?;
         }
         match groups.slice() {
             Some(slice) => crate::systemd::keep(container.unwrap_or(slice), self),
             None => Ok(()),
         }
     }
+}
+
+fn write_file(group: &Path, name: &str, text: &str) -> io::Result<()> {
+    let file = fs::File::options()
+        .write(true)
+        .truncate(true)
+        .open(group.join(name));
+    file.and_then(|mut file| file.write_all(text.as_bytes()))
+        .map_err(|error| io::Error::new(error.kind(), format!("{name} to {text}: {error}")))
 }
 
 fn files(limit: Limit, is_legacy: bool) -> Vec<(&'static str, String)> {
@@ -224,5 +295,21 @@ mod tests {
             refused.to_string(),
             "memory limit (3000) below current usage (4000)"
         );
+    }
+
+    #[test]
+    fn pod_level_huge_pages_limit_the_pods_group() {
+        let node = tempfile::tempdir().unwrap();
+        let file = node.path().join("pod42/hugetlb.2MB.max");
+        fs::create_dir(node.path().join("pod42")).unwrap();
+        fs::write(&file, "max").unwrap();
+        fs::write(node.path().join("cgroup.controllers"), "cpu hugetlb\n").unwrap();
+        let mounts = Mounts::parse(&format!(
+            "cgroup2 {} cgroup2 rw 0 0\n",
+            node.path().display()
+        ));
+        let limits = footprint::read_json(&serde_json::json!({"cpu": "1", "hugepages-2Mi": "4Mi"}));
+        limit_huge_pages(&PodCgroups::of_pod(&mounts, "", node.path(), "42"), &limits).unwrap();
+        assert_eq!(fs::read_to_string(file).unwrap(), "4194304");
     }
 }

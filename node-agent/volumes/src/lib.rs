@@ -231,7 +231,7 @@ impl Volumes<'_> {
     /// The size of the pages that a medium with this `suffix` means, and how much of them the pod requests.
     fn huge_pages(&self, volume: &str, suffix: &str) -> Result<(Quantity, Quantity), VolumeError> {
         let wanted = suffix.strip_prefix('-').map(Quantity::parse);
-        let limits = footprint::total(self.pod, |one| Side::Limits.of(one.resources.as_ref()));
+        let limits = footprint::total_desired(self.pod, Side::Limits);
         let sizes = limits.into_iter().filter_map(|(name, amount)| {
             let size = Quantity::parse(name.strip_prefix("hugepages-")?).ok()?;
             wanted

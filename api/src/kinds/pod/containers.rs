@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{environment, ephemeral, probes, security, volumes};
-use crate::footprint::amounts;
+use super::{environment, ephemeral, probes, resources, security, volumes};
 use crate::kinds::located::Located;
-use crate::kinds::resource_names::{allows_overcommit, container_name, resource_list};
 use crate::kinds::validation::{PROTOCOLS, port};
 use crate::names;
-use crate::quantity::Quantity;
 use crate::status::FieldError;
 
 /// All containers of `spec`, which may mount `volumes`.
@@ -70,7 +67,7 @@ pub(super) fn container(container: &Located<'_>, volumes: &BTreeSet<&str>) -> Ve
             .get("imagePullPolicy")
             .one_of(&["Always", "IfNotPresent", "Never"]),
     );
-    errors.extend(resources(&container.get("resources")));
+    errors.extend(resources::of_container(container));
     errors.extend(security::of_container(&container.get("securityContext")));
     errors
 }
@@ -145,56 +142,6 @@ fn host_ports(container: &Located<'_>, seen: &mut BTreeSet<String>) -> Vec<Field
         .into_iter()
         .filter_map(repeated)
         .collect()
-}
-
-/// Source: `validateResourceRequirements`.
-fn resources(resources: &Located<'_>) -> Vec<FieldError> {
-    if resources.is_empty() {
-        return Vec::new();
-    }
-    let (limits, requests) = (resources.get("limits"), resources.get("requests"));
-    let mut errors = Vec::new();
-    let (mut has_huge_pages, mut has_cpu_or_memory) = (false, false);
-    for list in [&limits, &requests] {
-        errors.extend(resource_list(list.value, &list.path, container_name));
-        for (name, amount) in amounts(list.value) {
-            has_cpu_or_memory |= matches!(name, "cpu" | "memory");
-            let Some(page) = name.strip_prefix("hugepages-") else {
-                continue;
-            };
-            has_huge_pages = true;
-            let page_bytes = Quantity::parse(page).map_or(0, Quantity::value);
-            if page_bytes <= 0 || amount.value() % page_bytes != 0 {
-                let rule = format!("{amount} is not positive integer multiple of {name}");
-                let field = format!("{}[{name}]", list.path);
-                errors.push(FieldError::invalid(field, amount.to_string(), &rule));
-            }
-        }
-    }
-    for (name, asked) in amounts(requests.value) {
-        let rule = match Quantity::from_json(&limits.value[name]) {
-            Ok(limit) if asked != limit && !allows_overcommit(name) => {
-                format!("must be equal to {name} limit of {limit}")
-            }
-            Ok(limit) if asked > limit => {
-                format!("must be less than or equal to {name} limit of {limit}")
-            }
-            Err(_) if !allows_overcommit(name) => {
-                errors.push(limits.required("Limit must be set for non overcommitable resources"));
-                continue;
-            }
-            Ok(_) | Err(_) => continue,
-        };
-        errors.push(FieldError::invalid(
-            &requests.path,
-            asked.to_string(),
-            &rule,
-        ));
-    }
-    if has_huge_pages && !has_cpu_or_memory {
-        errors.push(resources.forbidden("HugePages require cpu or memory"));
-    }
-    errors
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ pub(super) fn pod(pod: &mut Value) {
             }
         }
     }
+    super::resources::default_pod_level(pod);
     if let Some(status) = object(pod, "status") {
         set(status, "phase", "Pending");
     }

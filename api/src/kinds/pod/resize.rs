@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::footprint::Side;
+use crate::footprint::{Side, has_pod_level};
 use crate::json::copy_member;
 use crate::json::{items, list, text};
 use crate::qos::QosClass;
@@ -14,9 +14,10 @@ const LISTS: [&str; 2] = ["containers", "initContainers"];
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 const POLICIES: [&str; 2] = ["NotRequired", "RestartContainer"];
 
-/// Copies the containers' resources and policies from one spec to another. A list with other names is copied
-/// whole, so that validation can say what is wrong with it.
+/// Copies all resources and resize policies from one spec to another. A list of containers with other names is
+/// copied whole, so that validation can say what is wrong with it.
 pub(super) fn merge(from: &Value, to: &mut Value) {
+    copy_member(from, to, "resources");
     for key in LISTS {
         if !names(from, key).eq(names(to, key)) {
             copy_member(from, to, key);
@@ -81,6 +82,7 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
         let why = "Pod running on node without support for resize";
         errors.push(FieldError::forbidden("spec", why));
     }
+    errors.extend(pod_level(new, old));
     for key in LISTS {
         let (after, before) = (containers(&new["spec"], key), containers(&old["spec"], key));
         if after.len() != before.len() {
@@ -95,29 +97,27 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     errors
 }
 
+fn pod_level(new: &Value, old: &Value) -> Vec<FieldError> {
+    if has_pod_level(old) && new["spec"]["resources"].is_null() {
+        let why = "pod-level resources cannot be removed";
+        return vec![FieldError::forbidden("spec.resources", why)];
+    }
+    let (mut errors, changes_others) =
+        amounts(&new["spec"], &old["spec"], "spec", "pod-level resource");
+    if changes_others {
+        let why = "only cpu and memory resources are mutable at pod-level";
+        errors.push(FieldError::forbidden("spec", why));
+    }
+    errors
+}
+
 fn container(new: &Value, old: &Value, key: &str, position: usize) -> Vec<FieldError> {
     let at = format!("spec.{key}[{position}]");
     if new["name"] != old["name"] {
         let why = format!("{key} may not be renamed or reordered on resize");
         return vec![FieldError::forbidden(format!("{at}.name"), &why)];
     }
-    let mut errors = Vec::new();
-    let mut changes_others = new["resources"]["claims"] != old["resources"]["claims"];
-    for (side, noun) in [(Side::Requests, "requests"), (Side::Limits, "limits")] {
-        let [mut after, mut before] = [new, old].map(|container| side.of_json(container));
-        if before.keys().any(|name| !after.contains_key(name)) {
-            let why = format!("resource {noun} cannot be removed");
-            errors.push(FieldError::forbidden(
-                format!("{at}.resources.{noun}"),
-                &why,
-            ));
-        }
-        for name in RESOURCES {
-            after.remove(name);
-            before.remove(name);
-        }
-        changes_others |= after != before;
-    }
+    let (mut errors, changes_others) = amounts(new, old, &at, "resource");
     if changes_others {
         errors.push(match key {
             "containers" => {
@@ -130,6 +130,29 @@ fn container(new: &Value, old: &Value, key: &str, position: usize) -> Vec<FieldE
         });
     }
     errors
+}
+
+/// Compares the `resources` of a container or a spec, whose path is `at`. Returns the errors for removed amounts, and
+/// whether anything but CPU and memory has changed.
+fn amounts(new: &Value, old: &Value, at: &str, subject: &str) -> (Vec<FieldError>, bool) {
+    let mut errors = Vec::new();
+    let mut changes_others = new["resources"]["claims"] != old["resources"]["claims"];
+    for (side, noun) in [(Side::Requests, "requests"), (Side::Limits, "limits")] {
+        let [mut after, mut before] = [new, old].map(|parent| side.of_json(parent));
+        if before.keys().any(|name| !after.contains_key(name)) {
+            let why = format!("{subject} {noun} cannot be removed");
+            errors.push(FieldError::forbidden(
+                format!("{at}.resources.{noun}"),
+                &why,
+            ));
+        }
+        for name in RESOURCES {
+            after.remove(name);
+            before.remove(name);
+        }
+        changes_others |= after != before;
+    }
+    (errors, changes_others)
 }
 
 fn containers<'a>(spec: &'a Value, key: &str) -> &'a [Value] {

@@ -20,10 +20,11 @@ pub const EPHEMERAL_CONTAINERS: Section = Section {
     },
 };
 
-/// `resources` and `resizePolicy` of the containers and init containers.
+/// The pod's `resources`, and `resources` and `resizePolicy` of its containers and init containers.
 pub const RESIZE: Section = Section {
     name: "resize",
     paths: &[
+        &["spec", "resources"],
         &["spec", "containers", "*", "resources"],
         &["spec", "containers", "*", "resizePolicy"],
         &["spec", "initContainers", "*", "resources"],

@@ -35,7 +35,7 @@ struct Support {
 #[derive(Clone, Debug, PartialEq)]
 struct Finding {
     verdict: Verdict,
-    /// `spec.os.name`.
+    /// For example `spec.volumes[0].fc`.
     path: String,
     value: Value,
     why: &'static str,
@@ -224,8 +224,11 @@ mod tests {
     #[test]
     fn what_is_not_honoured_is_refused_or_told_by_path() {
         check(
-            json!({ "os": { "name": "windows" }, "containers": [{ "name": "a", "securityContext": { "seLinuxOptions": { "type": "a" } } }] }),
-            &["spec.os.name: Forbidden: nodes run Linux"],
+            json!({ "containers": [{
+                "name": "a", "securityContext": { "seLinuxOptions": { "type": "a" } },
+                "startupProbe": { "grpc": { "mode": "TLS" } }, "livenessProbe": { "grpc": { "mode": "Plaintext" } },
+            }] }),
+            &["spec.containers[0].startupProbe.grpc.mode: Forbidden: gRPC is asked without TLS"],
             &[
                 "spec.containers[0].securityContext.seLinuxOptions has no effect: containers get no SELinux labels",
             ],

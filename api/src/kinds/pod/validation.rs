@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use super::placement::placement;
-use super::{containers, gates, network, resize, security, status, support, tokens, volumes};
+use super::{
+    containers, gates, network, os, resize, resources, security, status, support, tokens, volumes,
+};
 use crate::balancing::weight_of_pod;
 use crate::kinds::columns::list;
 use crate::kinds::located::Located;
@@ -81,6 +83,8 @@ pub(in crate::kinds) fn pod_spec(spec: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let volumes = volumes::of_pod(&spec.get("volumes"), &mut errors);
     errors.extend(containers::of_pod(&spec, &volumes));
+    errors.extend(resources::of_pod(&spec));
+    errors.extend(os::of_pod(&spec));
     errors.extend(super::storage::validate(spec.value, at));
     errors.extend(resize::policies(spec.value, at));
     errors.extend(

@@ -4,7 +4,10 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use fairlead_api::quantity::Quantity;
+use fairlead_api::{
+    footprint::{self, Side},
+    quantity::Quantity,
+};
 use fairlead_objects::{Object, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -350,6 +353,14 @@ fn by_total(
 
 /// What a pod, or one container of it, requests of a resource.
 fn request(pod: &Pod, resource: &str, only: Option<&str>) -> Result<i64, String> {
+    if only.is_none() && !Side::Requests.of_pod(pod).is_empty() {
+        let mut total = footprint::total_desired(pod, Side::Requests);
+        footprint::add(&mut total, &footprint::overhead(pod));
+        return total.get(resource).map(|all| all.millis()).ok_or_else(|| {
+            let name = pod.object_name().name;
+            format!("missing pod-level request for {resource} in Pod {name}")
+        });
+    }
     let containers = pod.spec.iter().flat_map(|spec| {
         let sidecars = spec.init_containers.iter().flatten();
         spec.containers
@@ -510,6 +521,12 @@ mod tests {
         ] {
             assert_eq!(propose(cpu(50), None, &pods), Ok(expected), "{what}");
         }
+    }
+
+    #[test]
+    fn utilization_is_of_the_pod_level_request() {
+        let sized = json!({"spec": {"resources": {"requests": {"cpu": "2"}}}});
+        assert_eq!(propose(cpu(50), None, &[(Some(3000), sized)]), Ok(3));
     }
 
     #[test]

@@ -342,3 +342,15 @@ fn scopes_select_pods_and_claims() {
         assert!(!matches(("", "services"), &inside), "{term}");
     }
 }
+
+#[test]
+fn pod_level_resources_are_charged_for_silent_containers() {
+    let world = quota(json!({"requests.cpu": "2", "limits.memory": "1Gi"}));
+    let sized = |cpu| pod(json!({"resources": {"limits": {"cpu": cpu, "memory": "1Gi"}}}));
+    assert_eq!(
+        charged(&world, &POD, None, &sized("2")),
+        Ok(json!({"requests.cpu": "2", "limits.memory": "1Gi"}))
+    );
+    let refused = charged(&world, &POD, None, &sized("3")).unwrap_err();
+    assert!(refused.starts_with("exceeded quota"), "{refused}");
+}

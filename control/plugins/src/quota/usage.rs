@@ -3,7 +3,7 @@
 //! Source: `k8s.io/kubernetes/pkg/quota/v1/evaluator/core`.
 
 use fairlead_api::{
-    footprint::Side,
+    footprint::{self, Side},
     json::{list, number, text},
     kinds::is_extended,
     quantity::Quantity,
@@ -82,9 +82,9 @@ pub(super) fn of(kind: Kind<'_>, object: &Value, now: Timestamp) -> Amounts {
     usage
 }
 
-/// If a quota limits CPU or memory, every container must state its share.
+/// If a quota limits CPU or memory, every container must state its share, unless the pod has resources of its own.
 pub(super) fn require_stated(kind: Kind<'_>, pod: &Value, hard: &Amounts) -> Result<(), String> {
-    if kind != PODS {
+    if kind != PODS || footprint::has_pod_level(pod) {
         return Ok(());
     }
     let mut missing = Vec::new();
@@ -124,7 +124,7 @@ fn holds_resources(pod: &Value, now: Timestamp) -> bool {
 fn add_pod(usage: &mut Amounts, pod: &Value) {
     usage.insert("pods".to_owned(), Quantity::count(1));
     let overhead = amounts::read(&pod["spec"]["overhead"]);
-    let mut requests = pod::total_held(pod, Side::Requests);
+    let mut requests = footprint::total_held_json(pod, Side::Requests);
     amounts::add(&mut requests, &overhead);
     for (name, amount) in requests {
         if is_standard(&name) {
@@ -132,7 +132,7 @@ fn add_pod(usage: &mut Amounts, pod: &Value) {
         }
         usage.insert(format!("requests.{name}"), amount);
     }
-    for (name, amount) in pod::total_held(pod, Side::Limits) {
+    for (name, amount) in footprint::total_held_json(pod, Side::Limits) {
         usage.insert(
             format!("limits.{name}"),
             amount + amounts::of(&overhead, &name),

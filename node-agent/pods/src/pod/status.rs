@@ -1,8 +1,9 @@
 //! What is said about a pod: phase, conditions, container states, as a kubelet says them.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use fairlead_api::footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING};
+use fairlead_api::footprint::{Amounts, RESIZE_IN_PROGRESS, RESIZE_PENDING};
 use fairlead_api::qos::QosClass;
 use fairlead_podspec::{Role, ephemeral};
 use fairlead_shim::protocol::{ContainerState, Exit, Phase};
@@ -10,8 +11,9 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated,
     ContainerStateWaiting, ContainerStatus, ContainerUser, HostIP, LinuxContainerUser,
-    PodCondition, PodIP, PodStatus,
+    PodCondition, PodIP, PodStatus, ResourceRequirements,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::View;
@@ -52,7 +54,15 @@ pub(crate) fn status(view: &View<'_>, context: &StatusContext<'_>) -> PodStatus 
     let outcome = outcome(view);
     let phase = phase(view, outcome);
     let failure = failure(view).filter(|_| phase == "Failed");
+    let [allocated, _] = view.sizes.allocated_to_pod(view.pod).map(resource_list);
+    let [requests, limits] = view.sizes.actual_of_pod(view.pod).map(resource_list);
     PodStatus {
+        allocated_resources: allocated,
+        resources: Some(ResourceRequirements {
+            requests,
+            limits,
+            claims: None,
+        }),
         phase: Some(phase.to_owned()),
         conditions: Some(conditions(view, context, outcome, &main)),
         init_container_statuses: Some(init).filter(|statuses| !statuses.is_empty()),
@@ -75,6 +85,14 @@ pub(crate) fn status(view: &View<'_>, context: &StatusContext<'_>) -> PodStatus 
 fn listed<T>(addresses: &[IpAddr], entry: impl Fn(String) -> T) -> Option<Vec<T>> {
     let entries = addresses.iter().map(|address| entry(address.to_string()));
     Some(entries.collect()).filter(|list: &Vec<T>| !list.is_empty())
+}
+
+/// Amounts as a list of the API's, which is absent rather than empty.
+fn resource_list(amounts: Amounts) -> Option<BTreeMap<String, Quantity>> {
+    let entries = amounts
+        .into_iter()
+        .map(|(name, amount)| (name, Quantity(amount.to_string())));
+    Some(BTreeMap::from_iter(entries)).filter(|list| !list.is_empty())
 }
 
 fn phase(view: &View<'_>, outcome: Option<Outcome>) -> &'static str {

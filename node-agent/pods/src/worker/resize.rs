@@ -5,9 +5,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use fairlead_api::footprint::Side;
 use fairlead_files::write_atomically;
 use fairlead_podspec::{Role, roles};
-use fairlead_runtime::{Limit, Limits, PodState};
+use fairlead_runtime::{Limit, Limits, PodState, limit_huge_pages};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -85,6 +86,10 @@ impl Resizing {
             self.save_sizes(cx);
             is_done = self.adjust(cx, &desired.pod, state).await;
         }
+        let is_complete = is_done && self.sizes.is_applied();
+        if is_complete {
+            self.sizes.applied_to_pod();
+        }
         let sizes = &self.sizes;
         if sizes.resizing.is_some() {
             cx.shared.ledger.hold(&cx.uid, &sizes.held(&desired.pod));
@@ -92,7 +97,7 @@ impl Resizing {
         if is_allocated {
             on_allocated(&self.as_allocated(desired));
         }
-        if let Some(generation) = sizes.resizing.filter(|_| is_done && sizes.is_applied()) {
+        if let Some(generation) = sizes.resizing.filter(|_| is_complete) {
             let message = summary(
                 "completed",
                 &sizes.as_allocated(&desired.pod),
@@ -140,7 +145,7 @@ impl Resizing {
     /// Makes the writes that are due, up to the first that fails. Returns whether none did.
     async fn adjust(&mut self, cx: &Context, pod: &Arc<Pod>, state: &PodState) -> bool {
         for step in self.sizes.adjustments(pod, &state.containers, self.written) {
-            let Err(error) = self.apply(cx, &step, state).await else {
+            let Err(error) = self.apply(cx, pod, &step, state).await else {
                 continue;
             };
             // The usage in the message changes all the time; the status need not follow it.
@@ -170,7 +175,13 @@ impl Resizing {
         true
     }
 
-    async fn apply(&mut self, cx: &Context, step: &Adjustment, state: &PodState) -> io::Result<()> {
+    async fn apply(
+        &mut self,
+        cx: &Context,
+        pod: &Pod,
+        step: &Adjustment,
+        state: &PodState,
+    ) -> io::Result<()> {
         match step {
             Adjustment::Container { name, id, limit } => {
                 let run = state.containers.iter().find(|run| run.record.id == *id);
@@ -182,7 +193,8 @@ impl Resizing {
                 let before = self.written.take().map(Limits::parts);
                 let mut changed = limits.parts().to_vec();
                 changed.retain(|part| before.is_none_or(|before| !before.contains(part)));
-                match write(cx, None, changed).await {
+                let pages = || limit_huge_pages(&cx.cgroups(), &Side::Limits.of_pod(pod));
+                match write(cx, None, changed).await.and_then(|()| pages()) {
                     Ok(()) => self.written = Some(*limits),
                     // The runtime makes the pod's group with its first container.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -163,7 +163,7 @@ fn place_of_secrets(cx: &Context) -> PathBuf {
 /// The pod's memory limit, or the node's allocatable memory if that is less.
 fn memory_bytes_max(cx: &Context, pod: &Pod) -> u64 {
     let of_node = footprint::of(&cx.shared.allocatable, "memory").value();
-    let of_pod = Limits::of_pod(pod, |one, side| side.of(one.resources.as_ref())).memory_bytes;
+    let of_pod = Limits::of_pod(pod).memory_bytes;
     of_pod.unwrap_or(of_node).min(of_node).cast_unsigned()
 }
 

@@ -206,3 +206,48 @@ fn ephemeral_container_sees_its_target_and_runs_once() {
         node.assert_nothing_left();
     });
 }
+
+#[test]
+fn pod_level_limits_are_inherited_and_resized() {
+    on_node(|mut node| async move {
+        let field = json!({"containerName": "a", "resource": "limits.memory", "divisor": "1Mi"});
+        let own = json!({"limits": {"cpu": "100m", "memory": "32Mi"}});
+        let spec = json!({
+            "resources": size("500m", "64Mi"),
+            "volumes": [{"name": "v", "downwardAPI": {"items": [{"path": "most", "resourceFieldRef": field}]}}],
+            "containers": [
+                {"name": "a", "args": ["sleep"], "volumeMounts": [{"name": "v", "mountPath": "/v"}]},
+                {"name": "b", "args": ["sleep"], "resources": own},
+            ],
+        });
+        let mut pod = run(&mut node, "p", spec).await;
+        // The first size is the pod's already.
+        for (generation, (cpu_millis, memory_mib)) in (1..).zip([(500, 64), (1500, 128), (200, 48)])
+        {
+            let wanted = size(&format!("{cpu_millis}m"), &format!("{memory_mib}Mi"));
+            pod.spec.as_mut().unwrap().resources = serde_json::from_value(wanted.clone()).unwrap();
+            pod.metadata.generation = Some(generation);
+            node.restart_agent().await;
+            node.assign(&[&pod]).await;
+            let status = settle(&mut node, &pod, &[]).await;
+            for group in [None, Some("a")] {
+                assert_eq!(
+                    limits(&node, group).await,
+                    [memory_mib << 20, cpu_millis * 100]
+                );
+            }
+            assert_eq!(limits(&node, Some("b")).await, [32 << 20, 10_000]);
+            assert_eq!(read(&node, "a", "/v/most").await, memory_mib.to_string());
+            assert_eq!(json!(status.resources), wanted);
+            assert_eq!(json!(status.allocated_resources), wanted["requests"]);
+            assert_eq!(container(&status).restart_count, 0);
+        }
+
+        let huge = json!({"requests": {"cpu": "100k"}, "limits": {"cpu": "100k"}});
+        pod.spec.as_mut().unwrap().resources = serde_json::from_value(huge).unwrap();
+        resize(&mut pod, &[]);
+        node.assign(&[&pod]).await;
+        let status = settle(&mut node, &pod, &["Infeasible"]).await;
+        assert_eq!(json!(status.resources), size("200m", "48Mi"));
+    });
+}

@@ -6,11 +6,12 @@ use std::fs;
 use fairlead_api::footprint::{self, Side};
 use fairlead_api::qos::QosClass;
 use fairlead_podspec::{Role, is_critical, roles};
+use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 use serde_json::{Value, json};
 
 use super::ContainerInputs;
 use crate::Limits;
-use crate::limits::CPU_PERIOD_US;
+use crate::limits::{CPU_PERIOD_US, with_pod_limits};
 use crate::machine::binary;
 use crate::settings::Swap;
 
@@ -48,7 +49,8 @@ impl Resources {
             QosClass::Guaranteed => -997,
             QosClass::BestEffort => 1000,
             QosClass::Burstable => {
-                let bytes = u128::from(request.max(sidecars_floor(from)));
+                let bytes = u128::from(request.max(sidecars_floor(from)))
+                    + u128::from(unclaimed_share(from.pod));
                 let permille = 1000 * bytes / u128::from(machine.memory_bytes.max(1));
                 (1000 - permille.min(1000) as i32).clamp(3, 999)
             }
@@ -57,13 +59,17 @@ impl Resources {
         let swap = from
             .swap
             .filter(|_| machine.swap_bytes > 0 && from.groups.is_unified());
+        let effective = effective(from);
+        let limits = Side::Limits.of(Some(&effective));
         let pools = machine.huge_pages.iter();
         let pools = pools.filter(|(_, pool)| **pool > 0 && from.groups.limits_huge_pages());
         let huge_pages = pools.map(|(page, _)| {
             let size = binary(*page);
             (
                 size.replace('i', "B"),
-                amount(Side::Limits, &format!("hugepages-{size}")),
+                footprint::of(&limits, &format!("hugepages-{size}"))
+                    .value()
+                    .unsigned_abs(),
             )
         });
         let cpuset = from.hardware.numa_node.and_then(|node| {
@@ -72,7 +78,7 @@ impl Resources {
             Some([list.trim().to_owned(), node.to_string()]).filter(|[cpus, _]| !cpus.is_empty())
         });
         Self {
-            limits: Limits::of_container(own),
+            limits: Limits::of_container(Some(&effective)),
             oom_score_adj: machine.clamp_oom_score_adj(oom_score_adj),
             swap_bytes: swap.map(|swap| match swap {
                 Swap::Limited if may_swap => share(machine.swap_bytes),
@@ -122,6 +128,29 @@ impl Resources {
         }
         value
     }
+}
+
+/// The container's resources with its pod's limits. An ephemeral container gets none: it is never resized, and with
+/// cgroup v1 its quota would keep the pod's from shrinking.
+fn effective(from: &ContainerInputs<'_>) -> ResourceRequirements {
+    let own = from.container.resources.clone().unwrap_or_default();
+    let of_pod = from
+        .pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.resources.as_ref());
+    match of_pod.filter(|_| roles(from.pod).any(|(_, one)| one.name == from.container.name)) {
+        Some(of_pod) => with_pod_limits(&own, of_pod),
+        None => own,
+    }
+}
+
+/// Each container's equal share of the pod-level memory request that no container requests.
+fn unclaimed_share(pod: &Pod) -> u64 {
+    let of_containers = footprint::total(pod, |one| Side::Requests.of(one.resources.as_ref()));
+    let [all, claimed] = [Side::Requests.of_pod(pod), of_containers]
+        .map(|requests| footprint::of(&requests, "memory").value().unsigned_abs());
+    all.saturating_sub(claimed) / roles(pod).count().max(1) as u64
 }
 
 fn is_node_critical(from: &ContainerInputs<'_>) -> bool {

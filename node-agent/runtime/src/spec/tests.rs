@@ -192,3 +192,18 @@ fn root_is_refused_where_the_pod_must_not_run_as_it() {
     let refused = spec(json!({"name": "c", "securityContext": {"runAsNonRoot": true}}));
     assert_eq!(refused, Err(SpecError::Root));
 }
+
+#[test]
+fn container_gets_its_pods_limits_and_a_share_of_its_request() {
+    let own = json!({"requests": {"memory": "100Mi"}, "limits": {"cpu": "1"}});
+    let spec = Node::default().spec(json!({
+        "resources": {"requests": {"memory": "500Mi"}, "limits": {"cpu": "2", "memory": "600Mi"}},
+        "containers": [{"name": "a", "resources": own}, {"name": "b"}],
+    }));
+    let spec = spec.unwrap();
+    let resources = &spec["linux"]["resources"];
+    assert_eq!(resources["cpu"]["quota"], 100_000);
+    assert_eq!(resources["memory"]["limit"], 600 << 20);
+    // Its own 100 MiB and half of the other 400, on a node of 1,000.
+    assert_eq!(spec["process"]["oomScoreAdj"], 700);
+}

@@ -53,6 +53,39 @@
           - 'spec: Invalid value: "Burstable": Pod QOS Class may not change as a result of resizing'
 
 - path: /api/v1/namespaces/default/pods
+  object:
+    metadata: {name: pod-level}
+    spec: {resources: {limits: {cpu: "2", memory: 1Gi}}, containers: [{name: a, image: b}]}
+  created: {spec: {resources: {requests: {cpu: "2", memory: 1Gi}}}, status: {qosClass: Guaranteed}}
+  invalid:
+    - [{spec: {resources: {limits: {ephemeral-storage: 1Gi}}}}, 'spec.resources.limits[ephemeral-storage]: Unsupported value: "ephemeral-storage": supported values: "cpu", "hugepages-", "memory"']
+    - [{spec: {resources: {requests: {cpu: "3"}}}}, 'spec.resources.requests: Invalid value: "3": must be less than or equal to cpu limit of 2']
+    - [{spec: {resources: {requests: {cpu: "1"}}, containers: [{name: a, image: b, resources: {requests: {cpu: "2"}}}]}}, 'spec.resources.requests[cpu]: Invalid value: "1": must be greater than or equal to aggregate container requests of 2']
+    - [{spec: {containers: [{name: a, image: b, resources: {requests: {cpu: "1"}, limits: {cpu: "3"}}}]}}, 'spec.resources.containers[0][cpu].limits: Invalid value: "3": must be less than or equal to pod limits of 2']
+    - [{spec: {os: {name: windows}}}, 'spec.resources: Forbidden: may not be set for a windows pod']
+  refused_changes:
+    - [{spec: {resources: {limits: {cpu: "3"}}}}, 'spec: Forbidden: pod updates may not change fields other than']
+  status: {message: hello}
+  subresources:
+    - name: resize
+      changes:
+        - - {spec: {resources: {requests: {cpu: "3"}, limits: {cpu: "3"}}}}
+          - {metadata: {generation: 2}, spec: {resources: {limits: {cpu: "3", memory: 1Gi}}}}
+      refused:
+        - [{spec: {resources: null}}, 'spec.resources: Forbidden: pod-level resources cannot be removed']
+        - [{spec: {resources: {limits: {memory: null}}}}, 'spec.resources.limits: Forbidden: pod-level resource limits cannot be removed']
+        - [{spec: {resources: {limits: {hugepages-2Mi: 2Mi}}}}, 'spec: Forbidden: only cpu and memory resources are mutable at pod-level']
+        - [{spec: {resources: {limits: {cpu: "4"}}}}, 'spec: Invalid value: "Guaranteed": Pod QOS Class may not change']
+
+- path: /api/v1/namespaces/default/pods
+  object: {metadata: {name: for-windows}, spec: {os: {name: windows}, containers: [{name: a, image: b}]}}
+  invalid:
+    - [{spec: {os: {name: dos}}}, 'spec.os: Unsupported value: "dos": supported values: "linux", "windows"']
+    - [{spec: {hostPID: true}}, 'spec.hostPID: Forbidden: cannot be set for a windows pod']
+    - [{spec: {containers: [{name: a, image: b, securityContext: {privileged: true}}]}}, 'spec.containers[0].securityContext.privileged: Forbidden: cannot be set for a windows pod']
+  status: {message: hello}
+
+- path: /api/v1/namespaces/default/pods
   object: {metadata: {name: of-an-older-agent}, spec: {containers: [{name: a, image: b, resources: {requests: {cpu: "1"}}}]}}
   status: {containerStatuses: [{name: a, state: {running: {}}}]}
   subresources:

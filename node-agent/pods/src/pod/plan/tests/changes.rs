@@ -44,7 +44,7 @@ fn resized(from: [Value; 2], to: [Value; 2]) -> (Case, Limits) {
     let old = case(sized(from)).pod;
     let mut new = case(sized(to)).running("a").running("b");
     new.sizes = Sizes::of(&old);
-    let written = Limits::of_pod(&old, |one, side| side.of(one.resources.as_ref()));
+    let written = Limits::of_pod(&old);
     new.sizes.allocate(&new.pod, &new.containers);
     (new, written)
 }
