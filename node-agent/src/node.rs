@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use fairlead_api::Generation;
 use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
-use fairlead_api::{Generation, quantity};
 use fairlead_pods::{Availability, Pressure};
 use fairlead_proto::node::Event;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -197,10 +197,7 @@ pub(crate) fn status(
 ) -> Value {
     let now = jiff::Timestamp::now();
     let mut capacity = fairlead_pods::node_resources(data_dir, config.pods.max);
-    let mut allocatable = fairlead_pods::allocatable(&capacity, &config.pods.reserved);
-    if let Some(memory) = allocatable.get_mut("memory") {
-        *memory = without_maps(memory, maps_bytes);
-    }
+    let mut allocatable = fairlead_pods::allocatable(&capacity, &config.pods.reserved, maps_bytes);
     for (resource, (all, healthy)) in &availability.devices {
         capacity.insert(resource.clone(), Quantity(all.to_string()));
         allocatable.insert(resource.clone(), Quantity(healthy.to_string()));
@@ -234,15 +231,6 @@ pub(crate) fn status(
         "nodeInfo": fairlead_pods::node_info(),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": config.kubelet_port}},
     })
-}
-
-/// `memory` less that of the dataplane's maps, which counts in whole MiB.
-fn without_maps(memory: &Quantity, maps_bytes: u64) -> Quantity {
-    let bytes = quantity::Quantity::from_field(memory).map_or(0, quantity::Quantity::value);
-    let left = bytes
-        .unsigned_abs()
-        .saturating_sub(maps_bytes.next_multiple_of(1 << 20));
-    Quantity(format!("{}Ki", left >> 10))
 }
 
 /// An event about this node, without type, reason or message.
@@ -320,18 +308,6 @@ mod tests {
             condition["message"],
             "a (and 1 more: see the node's events)"
         );
-    }
-
-    #[test]
-    fn maps_are_not_allocatable() {
-        for (memory, maps_bytes, left) in [
-            ("1Gi", 24 << 20, "1024000Ki"),
-            ("2048Ki", 1, "1024Ki"),
-            ("1Mi", 80 << 20, "0Ki"),
-        ] {
-            let found = without_maps(&Quantity(memory.to_owned()), maps_bytes);
-            assert_eq!(found.0, left);
-        }
     }
 
     #[test]

@@ -308,12 +308,13 @@ impl Node {
     pub(crate) async fn watch_offer(&self) {
         let (mut availability, mut maps_bytes) =
             (self.pods.availability(), self.dataplane.maps_bytes());
+        self.pods.set_maps_bytes(*maps_bytes.borrow());
         loop {
             tokio::select! {
                 Ok(()) = availability.changed() => {
                     tracing::info!(availability = ?*availability.borrow(), "the node's pressure or devices changed");
                 }
-                Ok(()) = maps_bytes.changed() => {}
+                Ok(()) = maps_bytes.changed() => self.pods.set_maps_bytes(*maps_bytes.borrow()),
                 else => return,
             }
             self.report();

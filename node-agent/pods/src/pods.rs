@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairlead_api::footprint;
+use fairlead_api::footprint::{self, Amounts};
 use fairlead_images::Images;
 use fairlead_podspec::{Objects, is_static};
 use fairlead_runtime::{
@@ -36,7 +36,7 @@ use crate::logs::{self, LogRequest};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
 use crate::report::Report;
-use crate::worker::{Desired, Shared, Termination, Worker};
+use crate::worker::{Desired, Shared, Termination, Worker, has_ended};
 
 /// Why the node's pods could not be taken up or removed.
 #[derive(Debug, thiserror::Error)]
@@ -210,14 +210,11 @@ impl Pods {
                 Arc::clone(&network),
             ));
         }
-        let capacity = node_resources(&config.data_dir, config.settings.max);
-        let allocatable = footprint::read(Some(&allocatable(&capacity, &config.settings.reserved)));
         let shared = Arc::new(Shared {
             cgroups: Mounts::discover().map_err(Error::Cgroups)?,
-            ledger: Ledger::new(&allocatable),
+            ledger: Ledger::new(allocatable_beside(&config, 0)),
             machine: Machine::probe(),
             layers_dir: images.layers_dir(),
-            allocatable,
             images,
             config,
             runtimes,
@@ -247,6 +244,12 @@ impl Pods {
         self.shared.availability.subscribe()
     }
 
+    /// Sets the memory that the dataplane's maps take, and that pods therefore cannot have.
+    pub fn set_maps_bytes(&self, maps_bytes: u64) {
+        let Shared { config, ledger, .. } = &*self.shared;
+        ledger.set_allocatable(allocatable_beside(config, maps_bytes));
+    }
+
     /// Runs these pods before the first [`Pods::assign`], and leaves those of an earlier agent as they are.
     pub fn begin(&self, pods: Vec<Pod>) -> BoxFuture<'_, ()> {
         Box::pin(self.begin_workers(pods))
@@ -260,10 +263,12 @@ impl Pods {
                 .filter_map(|pod| pod.metadata.uid.clone())
                 .collect(),
         );
+        // Static pods are critical, so none is rejected.
+        self.reserve(&roster, &pods);
         for pod in pods {
             let uid = pod.metadata.uid.clone().unwrap_or_default();
             roster.left_behind.remove(&uid);
-            self.sync_worker(&mut roster, uid, Desired::new(pod, Arc::default()))
+            self.sync_worker(&mut roster, uid, Desired::new(pod, Arc::default()), None)
                 .await;
         }
     }
@@ -287,14 +292,7 @@ impl Pods {
             self.objects.send_replace(Arc::clone(&roster.objects));
         }
         let objects = Arc::clone(&roster.objects);
-        for pod in &pods {
-            if let Some(uid) = &pod.metadata.uid
-                && !roster.workers.contains_key(uid)
-                && !roster.gone.contains(uid)
-            {
-                self.shared.reserve(uid, pod);
-            }
-        }
+        let mut shortages = self.reserve(&roster, &pods);
         let mut named = BTreeSet::new();
         for pod in pods {
             let Some(uid) = pod.metadata.uid.clone() else {
@@ -303,7 +301,8 @@ impl Pods {
             named.insert(uid.clone());
             let desired = Desired::new(pod, Arc::clone(&objects));
             roster.left_behind.remove(&uid);
-            self.sync_worker(&mut roster, uid, desired).await;
+            let shortage = shortages.remove(&uid);
+            self.sync_worker(&mut roster, uid, desired, shortage).await;
         }
         // What an earlier agent left and nobody wants: known by no more than its sandbox.
         for (uid, pod) in std::mem::take(&mut roster.left_behind) {
@@ -312,13 +311,34 @@ impl Pods {
                 removed: true,
                 ..Desired::new(pod, Arc::clone(&objects))
             };
-            self.sync_worker(&mut roster, uid, desired).await;
+            self.sync_worker(&mut roster, uid, desired, None).await;
         }
         roster.keep(&named);
     }
 
+    /// Brings the ledger up to date with all pods of the node. Returns by uid the new pods that do not fit.
+    fn reserve(&self, roster: &Roster, pods: &[Pod]) -> BTreeMap<String, Failure> {
+        // The scheduler no longer counts a pod that has ended or was deleted by force, although it may still be stopping.
+        let counted = pods.iter().filter(|pod| !has_ended(pod));
+        let counted = BTreeSet::from_iter(counted.filter_map(|pod| pod.metadata.uid.as_ref()));
+        for uid in roster.workers.keys().filter(|uid| !counted.contains(uid)) {
+            self.shared.ledger.release(uid);
+        }
+        let is_new = |uid: &String| !roster.workers.contains_key(uid) && !roster.gone.contains(uid);
+        let new = pods
+            .iter()
+            .filter(|pod| pod.metadata.uid.as_ref().is_some_and(is_new));
+        self.shared.reserve(new)
+    }
+
     /// Hands what is wanted to the pod's worker, or starts one.
-    async fn sync_worker(&self, roster: &mut Roster, uid: String, mut desired: Desired) {
+    async fn sync_worker(
+        &self,
+        roster: &mut Roster,
+        uid: String,
+        mut desired: Desired,
+        shortage: Option<Failure>,
+    ) {
         if let Some(entry) = roster.workers.get(&uid) {
             if !entry.task.is_finished() {
                 // A terminating pod cannot come back.
@@ -363,6 +383,7 @@ impl Pods {
             if Worker::run(
                 shared,
                 chosen,
+                shortage,
                 desired_receiver,
                 state_sender,
                 status_sender,
@@ -465,6 +486,15 @@ impl Drop for Pods {
             entry.task.abort();
         }
     }
+}
+
+fn allocatable_beside(config: &Config, maps_bytes: u64) -> Amounts {
+    let capacity = node_resources(&config.data_dir, config.settings.max);
+    footprint::read(Some(&allocatable(
+        &capacity,
+        &config.settings.reserved,
+        maps_bytes,
+    )))
 }
 
 /// Makes a directory that only root enters, or makes it so.

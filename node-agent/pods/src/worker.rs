@@ -2,6 +2,7 @@
 //!
 //! Each state of the pod is a type of its own, in a child module. [`Worker`] only calls them in the right order.
 
+mod admission;
 mod context;
 mod creation;
 mod desired;
@@ -46,11 +47,12 @@ use self::runs::Runs;
 use self::sandbox::SandboxSetup;
 pub(crate) use self::shared::Shared;
 use self::start::Starts;
-use self::status::{StatusReporter, has_ended};
+use self::status::StatusReporter;
+pub(crate) use self::status::has_ended;
 use self::stop::Stops;
 use self::superseded::Superseded;
 use self::volumes::PodVolumes;
-use crate::pod::{Action, View, failure, plan};
+use crate::pod::{Action, Failure, View, failure, plan};
 use crate::probes::{ProbeCounts, Probes, Target};
 
 /// A pod is synced this often even if nothing happens.
@@ -89,10 +91,11 @@ enum Step {
 
 impl Worker {
     /// Takes up a pod, running or not, and keeps `published` and `reported` up to date. Returns true when nothing
-    /// is left of the pod, and false when the agent ends.
+    /// is left of the pod, and false when the agent ends. With a `shortage`, the pod fails instead of starting.
     pub(crate) async fn run(
         shared: Arc<Shared>,
         (runtime, missing_runtime): (Arc<dyn Runtime>, Option<String>),
+        shortage: Option<Failure>,
         mut desired: watch::Receiver<Desired>,
         published: watch::Sender<PodState>,
         reported: watch::Sender<Option<PodStatus>>,
@@ -104,7 +107,10 @@ impl Worker {
             desired,
             runs: Runs::new(published),
             log_links: LogLinks::default(),
-            sandbox: SandboxSetup::new(missing_runtime),
+            sandbox: SandboxSetup::new(
+                missing_runtime,
+                shortage.or_else(|| cx.shared.unsupported(&pod)),
+            ),
             network: Network::default(),
             volumes: PodVolumes::new(&cx, &pod),
             starts: Starts::default(),

@@ -49,7 +49,7 @@ pub use settings::{Eviction, RuntimeSettings, Settings, Shutdown, Swap, Topology
 pub use signal::stop_signal;
 pub use spec::{ContainerInputs, Hardware, Namespaces, Processes, SpecError};
 pub use streams::port;
-pub use sysctls::sysctls;
+pub use sysctls::{check_sysctls, sysctls};
 
 /// Why the runtime did not do what it was asked.
 #[derive(Debug, thiserror::Error)]

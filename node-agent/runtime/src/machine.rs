@@ -192,10 +192,12 @@ pub fn node_resources(data_dir: &Path, max_pods: u32) -> BTreeMap<String, Quanti
         .collect()
 }
 
-/// What pods can request: the capacity without what is reserved. Huge pages are not ordinary memory.
+/// What pods can request: the capacity without what is reserved, and without the dataplane's maps, which count in
+/// whole MiB. Huge pages are not ordinary memory.
 pub fn allocatable(
     capacity: &BTreeMap<String, Quantity>,
     reserved: &BTreeMap<String, String>,
+    maps_bytes: u64,
 ) -> BTreeMap<String, Quantity> {
     let amounts = footprint::read(Some(capacity));
     let reserved = reserved
@@ -204,8 +206,11 @@ pub fn allocatable(
     let pools = amounts
         .iter()
         .filter(|(name, pool)| name.starts_with("hugepages-") && pool.value() > 0);
+    let maps = (maps_bytes > 0)
+        .then(|| quantity::Quantity::count(maps_bytes.next_multiple_of(1 << 20) as usize));
+    let memory = pools.map(|(_, pool)| *pool).chain(maps);
     let mut left = capacity.clone();
-    for (name, taken) in reserved.chain(pools.map(|(_, pool)| ("memory", *pool))) {
+    for (name, taken) in reserved.chain(memory.map(|taken| ("memory", taken))) {
         if let Some(amount) = left.get_mut(name) {
             let before = quantity::Quantity::from_field(amount).unwrap_or(quantity::Quantity::ZERO);
             *amount = Quantity((before - taken).max(quantity::Quantity::ZERO).to_string());
@@ -269,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn reserve_and_huge_pages_are_not_allocatable() {
+    fn reserve_huge_pages_and_maps_are_not_allocatable() {
         let list = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
             pairs
                 .iter()
@@ -283,9 +288,10 @@ mod tests {
         let left = allocatable(
             &capacity.collect(),
             &list(&[("cpu", "3"), ("memory", "512Mi")]),
+            (24 << 20) + 1,
         );
         let left = Vec::from_iter(left.into_values().map(|amount| amount.0));
-        assert_eq!(left, ["0", "1Gi", "6656Mi"]);
+        assert_eq!(left, ["0", "1Gi", "6631Mi"]);
     }
 
     #[test]

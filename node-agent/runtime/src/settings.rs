@@ -8,7 +8,7 @@ use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
 use fairlead_api::quantity::Quantity;
 use serde::{Deserialize, Serialize};
 
-use crate::Config;
+use crate::{Config, sysctls};
 
 const RESERVABLE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 
@@ -22,6 +22,10 @@ pub struct Settings {
     pub default_runtime: Option<String>,
     /// Quantities of `cpu`, `memory` and `ephemeral-storage` that pods cannot request.
     pub reserved: BTreeMap<String, String>,
+    /// Run a pod that is bound to the node even if its requests do not fit.
+    pub overcommit_requests: bool,
+    /// Sysctls that pods may set beside Kubernetes' safe ones. A final `*` matches any ending.
+    pub allowed_unsafe_sysctls: Vec<String>,
     /// How much containers may swap [default: as much as the kernel allows].
     pub swap: Option<Swap>,
     /// With cgroup v2 alone, let the OOM killer end one process instead of its whole container.
@@ -112,6 +116,8 @@ impl Default for Settings {
             max: 110,
             default_runtime: None,
             reserved: BTreeMap::new(),
+            overcommit_requests: false,
+            allowed_unsafe_sysctls: Vec::new(),
             swap: None,
             single_process_oom_kill: false,
             topology: Topology::None,
@@ -153,6 +159,7 @@ impl Config {
             reserved,
             eviction,
             default_runtime,
+            allowed_unsafe_sysctls,
             ..
         } = &self.settings;
         let reserved_amounts = reserved
@@ -175,6 +182,15 @@ impl Config {
             return Err(format!(
                 "pods.reserved.{name}: only {} can be reserved",
                 RESERVABLE.join(", ")
+            ));
+        }
+        if let Some(pattern) = allowed_unsafe_sysctls
+            .iter()
+            .find(|one| !sysctls::is_pattern(one))
+        {
+            return Err(format!(
+                "pods.allowed_unsafe_sysctls: {pattern:?} names no sysctl of a pod: write a name, or its beginning \
+                 and *, below net., kernel.msg, kernel.sem, kernel.shm or fs.mqueue."
             ));
         }
         for (field, percent) in [

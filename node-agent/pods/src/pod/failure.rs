@@ -3,7 +3,6 @@
 use fairlead_podspec::Role;
 use fairlead_shim::protocol::Phase;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Pod;
 
 use super::View;
 use super::completion::ended;
@@ -28,6 +27,14 @@ impl Failure {
         }
     }
 
+    /// The node does not take the pod.
+    pub(crate) fn rejection(reason: &'static str, why: &str) -> Self {
+        Self {
+            reason,
+            message: format!("Pod was rejected: {why}"),
+        }
+    }
+
     pub(crate) fn shutdown() -> Self {
         Self {
             reason: Self::TERMINATED,
@@ -43,8 +50,7 @@ impl Failure {
 
 /// Why the pod has failed, if that is not for its containers to say.
 pub(crate) fn failure(view: &View<'_>) -> Option<Failure> {
-    let refused = view.evicted.cloned().or_else(|| forbidden_sysctl(view.pod));
-    refused.or_else(|| {
+    view.evicted.cloned().or_else(|| {
         let deadline = deadline(view).filter(|deadline| *deadline <= view.now)?;
         let had_ended = ended(view).is_some() && last_exit(view).is_some_and(|at| at <= deadline);
         (!had_ended).then(|| Failure {
@@ -72,39 +78,4 @@ fn last_exit(view: &View<'_>) -> Option<Timestamp> {
         },
     );
     exits.max()
-}
-
-/// A container may only set what the kernel keeps apart for its pod.
-fn forbidden_sysctl(pod: &Pod) -> Option<Failure> {
-    let spec = pod.spec.as_ref()?;
-    let sysctls = spec.security_context.as_ref()?.sysctls.as_ref()?;
-    let is_own = |name: &str| {
-        if name.starts_with("net.") {
-            spec.host_network != Some(true)
-        } else {
-            spec.host_ipc != Some(true) && is_of_ipc(name)
-        }
-    };
-    let named = sysctls.iter().map(|sysctl| sysctl.name.replace('/', "."));
-    let forbidden = named.into_iter().find(|name| !is_own(name))?;
-    Some(Failure {
-        reason: "SysctlForbidden",
-        message: format!(
-            "forbidden sysctl: {forbidden:?} is the whole node's: pods set those of their own network and IPC only"
-        ),
-    })
-}
-
-fn is_of_ipc(name: &str) -> bool {
-    const IPC: [&str; 8] = [
-        "kernel.msgmax",
-        "kernel.msgmnb",
-        "kernel.msgmni",
-        "kernel.sem",
-        "kernel.shmall",
-        "kernel.shmmax",
-        "kernel.shmmni",
-        "kernel.shm_rmid_forced",
-    ];
-    IPC.contains(&name) || name.starts_with("fs.mqueue.")
 }

@@ -123,7 +123,7 @@ impl Pods {
             if config.settings.reserved.contains_key("memory") {
                 let pods = self.sample().await.pods;
                 let used = pods.iter().map(|pod| pod.counters.working_set_bytes).sum();
-                let all = footprint::of(&self.shared.allocatable, "memory").value();
+                let all = footprint::of(&self.shared.ledger.allocatable(), "memory").value();
                 left_for_pods_bytes = Some(all.unsigned_abs().saturating_sub(used));
             }
             let disk = Filesystem::at(&config.data_dir).unwrap_or_default();

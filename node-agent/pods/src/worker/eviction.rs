@@ -11,7 +11,7 @@ use fairlead_volumes::is_in_memory;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Context, Desired};
+use super::{Context, Desired, admission};
 use crate::pod::Failure;
 
 /// Time between two looks, as with kubelet's eviction manager.
@@ -98,12 +98,9 @@ impl Eviction {
 /// Why the API says that the pod was evicted or rejected, if it does.
 fn known_eviction(pod: &Pod) -> Option<Failure> {
     let status = pod.status.as_ref()?;
-    let mut reasons = [
-        Failure::EVICTED,
-        Failure::TERMINATED,
-        super::sandbox::HOST_PORT_TAKEN,
-    ]
-    .into_iter();
+    let mut reasons = [Failure::EVICTED, Failure::TERMINATED]
+        .into_iter()
+        .chain(admission::reasons());
     Some(Failure {
         reason: reasons.find(|reason| status.reason.as_deref() == Some(reason))?,
         message: status.message.clone().unwrap_or_default(),

@@ -88,7 +88,7 @@ impl Network {
             node_name: shared.config.node_name.to_string(),
             node_ips: shared.config.node_ips.clone(),
             pod_ips: self.pod_ips.clone(),
-            allocatable: shared.allocatable.clone(),
+            allocatable: shared.ledger.allocatable(),
             services: shared.network.services(&cx.uid, &cx.namespace),
         }
     }

@@ -8,6 +8,7 @@ use fairlead_runtime::cni;
 use fairlead_shim::protocol::{STEPS, Sandbox};
 use jiff::{SignedDuration, Timestamp};
 
+use super::admission::HOST_PORT_TAKEN;
 use super::network::Network;
 use super::runs::Runs;
 use super::volumes::PodVolumes;
@@ -22,22 +23,25 @@ const SHM_BYTES: u64 = 64 * 1024 * 1024;
 const RETRY_S_MAX: i64 = 30;
 /// The tries for a host port. They give its holder 3 s to leave, and pace a controller that pins its pods to the node.
 const HOST_PORT_TRIES: u32 = 3;
-/// The kubelet's reason for rejecting a pod whose host port is taken.
-pub(super) const HOST_PORT_TAKEN: &str = "NodePorts";
+/// A controller replaces a rejected pod at once, and its next pod may fare no better. This wait paces it.
+const REJECTION_DELAY: SignedDuration = SignedDuration::from_secs(3);
 
 /// The attempts to start a pod's sandbox.
 pub(super) struct SandboxSetup {
     /// Why the pod cannot start, if the node lacks the runtime that it asks for.
     missing_runtime: Option<String>,
+    /// Why the node does not take the pod.
+    rejection: Option<Failure>,
     /// In a row.
     failures: u32,
     pub(super) retry_at: Option<Timestamp>,
 }
 
 impl SandboxSetup {
-    pub(super) fn new(missing_runtime: Option<String>) -> Self {
+    pub(super) fn new(missing_runtime: Option<String>, rejection: Option<Failure>) -> Self {
         Self {
             missing_runtime,
+            rejection,
             failures: 0,
             retry_at: None,
         }
@@ -52,6 +56,13 @@ impl SandboxSetup {
         volumes: &mut PodVolumes,
         runs: &mut Runs,
     ) -> Option<Failure> {
+        if let Some(rejection) = &self.rejection {
+            if is_replaced(desired) && self.retry_at.is_none() {
+                self.retry_at = Some(Timestamp::now() + REJECTION_DELAY);
+                return None;
+            }
+            return Some(rejection.clone());
+        }
         volumes.begin(cx);
         let started = match &self.missing_runtime {
             Some(why) => Err(failed(why)),
@@ -59,7 +70,7 @@ impl SandboxSetup {
         };
         if let Err(failure) = started {
             self.back_off(cx, failure).await;
-            let rejection = self.rejection(cx, desired)?;
+            let rejection = self.host_port_taken(cx, desired)?;
             self.retry_at = Some(Timestamp::now());
             return Some(rejection);
         }
@@ -72,17 +83,12 @@ impl SandboxSetup {
     }
 
     /// Fails a pod whose host port stays taken, if a controller will replace it.
-    fn rejection(&self, cx: &Context, desired: &Desired) -> Option<Failure> {
-        let mut owners = desired.pod.metadata.owner_references.iter().flatten();
-        let is_replaced = owners.any(|owner| owner.controller == Some(true));
-        if !is_replaced || self.failures < HOST_PORT_TRIES {
+    fn host_port_taken(&self, cx: &Context, desired: &Desired) -> Option<Failure> {
+        if !is_replaced(desired) || self.failures < HOST_PORT_TRIES {
             return None;
         }
         let taken = cx.shared.network.check_host_ports(&cx.uid).err()?;
-        Some(Failure {
-            reason: HOST_PORT_TAKEN,
-            message: format!("Pod was rejected: {taken}"),
-        })
+        Some(Failure::rejection(HOST_PORT_TAKEN, &taken.to_string()))
     }
 
     async fn back_off(&mut self, cx: &Context, Failure { reason, message }: Failure) {
@@ -92,6 +98,12 @@ impl SandboxSetup {
         self.failures = self.failures.saturating_add(1);
         self.retry_at = Some(Timestamp::now() + SignedDuration::from_secs(delay_s));
     }
+}
+
+/// Whether a controller makes another pod if this one fails.
+fn is_replaced(desired: &Desired) -> bool {
+    let mut owners = desired.pod.metadata.owner_references.iter().flatten();
+    owners.any(|owner| owner.controller == Some(true))
 }
 
 async fn start(

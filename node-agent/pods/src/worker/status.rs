@@ -145,7 +145,7 @@ impl StatusReporter {
 }
 
 /// Whether the API says that the pod has run to its end.
-pub(super) fn has_ended(pod: &Pod) -> bool {
+pub(crate) fn has_ended(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(is_terminal)
 }
 

@@ -162,7 +162,7 @@ fn place_of_secrets(cx: &Context) -> PathBuf {
 
 /// The pod's memory limit, or the node's allocatable memory if that is less.
 fn memory_bytes_max(cx: &Context, pod: &Pod) -> u64 {
-    let of_node = footprint::of(&cx.shared.allocatable, "memory").value();
+    let of_node = footprint::of(&cx.shared.ledger.allocatable(), "memory").value();
     let of_pod = Limits::of_pod(pod).memory_bytes;
     of_pod.unwrap_or(of_node).min(of_node).cast_unsigned()
 }

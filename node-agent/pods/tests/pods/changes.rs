@@ -129,8 +129,9 @@ fn resize_waits_for_room_and_restarts_by_its_policy() {
         ]});
         let mut resized = run(&mut node, "p", spec).await;
         let all = fairlead_pods::node_resources(&node.config.data_dir, 1)["cpu"].clone();
+        let rest = format!("{}m", all.0.parse::<u32>().unwrap() * 1000 - 10);
         let greedy =
-            json!({"name": "a", "image": "absent", "resources": {"requests": {"cpu": all}}});
+            json!({"name": "a", "image": "absent", "resources": {"requests": {"cpu": rest}}});
         let greedy = pod("greedy", json!({"containers": [greedy]}));
         for (cpu, reason) in [("100k", "Infeasible"), ("1", "Deferred")] {
             resize(

@@ -1,5 +1,6 @@
 //! Real containers on a real node, as root.
 
+mod admission;
 mod changes;
 mod csi;
 mod devices;

@@ -431,27 +431,6 @@ fn pod_past_its_deadline_fails_however_its_containers_end() {
 }
 
 #[test]
-fn pod_that_would_set_what_is_the_nodes_never_starts() {
-    let check = |spec: serde_json::Value, name: &str, expected: bool| {
-        let mut spec = spec;
-        spec["containers"] = json!([{"name": "a"}]);
-        spec["securityContext"] = json!({"sysctls": [{"name": name, "value": "1"}]});
-        let case = case(spec).without_sandbox();
-        let refused = outcome(&case.view()) == Some(Outcome::Failed);
-        assert_eq!(
-            (refused, case.plan().actions.is_empty()),
-            (expected, expected),
-            "{name}"
-        );
-    };
-    check(json!({}), "kernel.shm_rmid_forced", false);
-    check(json!({}), "net/ipv4/ip_forward", false);
-    check(json!({}), "vm.swappiness", true);
-    check(json!({"hostNetwork": true}), "net.ipv4.ip_forward", true);
-    check(json!({"hostIPC": true}), "kernel.shmmax", true);
-}
-
-#[test]
 fn finished_pod_stops_its_sidecars_and_its_sandbox() {
     let mut never = with_init();
     never["restartPolicy"] = json!("Never");
