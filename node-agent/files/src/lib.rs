@@ -17,7 +17,7 @@ use std::path::Path;
 use nix::mount::{MntFlags, umount2};
 
 pub use removal::remove_tree_if_any;
-pub use sub_path::{bind_sub_path, unbind};
+pub use sub_path::{bind_sub_path, open_beneath, unbind};
 pub use tmpfs::{Tmpfs, can_map_tmpfs_owners, mount_tmpfs};
 
 /// Where the node's tools are, whatever environment the agent was started in.

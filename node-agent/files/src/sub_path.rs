@@ -1,4 +1,4 @@
-//! Mounts a part of a volume while pods may be changing that volume.
+//! Opens and mounts a part of a volume while pods may be changing that volume.
 //!
 //! A pod can replace any name in its volume by a link at any moment. So no path into a volume is used twice: the
 //! `subPath` is opened beneath the volume's root, and the descriptor is mounted at a path that no pod can change.
@@ -51,6 +51,31 @@ pub fn unbind(target: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => remove_file_if_any(target),
         other => other,
     }
+}
+
+/// Opens what `path` names below `root`, with `O_PATH`. It follows links only if they end below `root`.
+///
+/// # Errors
+/// `NotFound` also for any path that leads elsewhere, so that the error tells nothing about files outside.
+pub fn open_beneath(root: &Path, path: &str) -> io::Result<File> {
+    let root = root.canonicalize()?;
+    let dir = File::from(open(
+        &root,
+        OFlag::O_PATH | OFlag::O_CLOEXEC,
+        Mode::empty(),
+    )?);
+    let mut found = root.clone();
+    for name in Path::new(path)
+        .components()
+        .filter(|one| *one != Component::RootDir)
+    {
+        let next = found.join(name).canonicalize().ok();
+        found = next
+            .filter(|next| next.starts_with(&root))
+            .ok_or(Errno::ENOENT)?;
+    }
+    let inside = found.strip_prefix(&root).map_err(io::Error::other)?;
+    open_without_links(&dir, &Path::new(".").join(inside), OFlag::O_PATH)
 }
 
 fn open_sub_path(root: &Path, sub_path: &str) -> io::Result<File> {
@@ -144,6 +169,30 @@ mod tests {
             );
         }
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn what_lies_outside_counts_as_missing() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volume, outside) = volume_and_outside(dir.path());
+        symlink(&outside, volume.join("escape")).unwrap();
+        symlink(volume.join("real"), volume.join("absolute")).unwrap();
+        for path in ["real", "/absolute/", "real/../real"] {
+            assert_eq!(
+                path_of(&open_beneath(&volume, path).unwrap()),
+                volume.join("real")
+            );
+        }
+        for path in [
+            "none",
+            "escape",
+            "escape/../v/real",
+            "../outside",
+            outside.to_str().unwrap(),
+        ] {
+            let error = open_beneath(&volume, path).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::NotFound, "{path}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fairlead_files::open_beneath;
 use fairlead_images::{Image, Keyring, Policy, Progress, PullSecret, Request};
 use fairlead_podspec::Source;
 use fairlead_runtime::Runtime;
@@ -127,7 +128,7 @@ impl Pulls {
             if let Some(path) = mount
                 .sub_path
                 .as_ref()
-                .filter(|path| !dir.join(path).exists())
+                .filter(|path| open_beneath(&dir, path).is_err())
             {
                 return Err(unusable(&format!("the image has no subPath {path:?}")));
             }
