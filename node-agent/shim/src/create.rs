@@ -69,10 +69,12 @@ fn create(container_dir: &Path) -> Result<(), String> {
         Streams::Inherited
     };
 
-    // Only a process's children enter a pid namespace.
-    enter_namespaces(linux, |kind| kind == LinuxNamespaceType::Pid)?;
+    // Only a process's children enter a pid namespace. Other containers may share it, and must not find the node's
+    // network in the new process's /proc/PID/net.
+    let is_early = |kind| matches!(kind, LinuxNamespaceType::Pid | LinuxNamespaceType::Network);
+    enter_namespaces(linux, is_early)?;
     let process = Waiting::fork(&program, || {
-        enter_namespaces(linux, |kind| kind != LinuxNamespaceType::Pid)?;
+        enter_namespaces(linux, |kind| !is_early(kind))?;
         mounts::enter(&open_root()?, &spec, &mut direct)?;
         streams.connect(program.uid())?;
         direct.cover_dev()

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use fairlead_files::remove_file_if_any;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::prctl::set_name;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -49,6 +49,12 @@ pub(super) fn share(pod_dir: &Path) -> Result<(), String> {
     fs::create_dir_all(&group)
         .and_then(|()| fs::write(group.join("cgroup.procs"), "0"))
         .map_err(|error| format!("cannot join the cgroup {}: {error}", group.display()))?;
+    // Every container can read /proc/1/net.
+    if let Some(path) = &sandbox.netns {
+        fs::File::open(path)
+            .and_then(|netns| Ok(setns(netns, CloneFlags::CLONE_NEWNET)?))
+            .map_err(|error| format!("cannot enter {}: {error}", path.display()))?;
+    }
     unshare(CloneFlags::CLONE_NEWPID).map_err(|error| text(&error))?;
     let mut first = Command::new("/proc/self/exe")
         .args(&sandbox.step_args)

@@ -122,6 +122,7 @@ fn containers_share_the_namespaces_they_ask_for() {
             .collect();
         let first: i32 = first.trim().parse().unwrap();
         assert_eq!(status_line(first, "CapPrm"), "0000000000000000");
+        assert_eq!(namespace(first, "net"), namespace(a, "net"));
         let root = fs::read_dir(format!("/proc/{first}/root")).unwrap();
         assert_eq!(root.count(), 0);
         node.assign(&[]).await;
