@@ -1,6 +1,9 @@
 //! A member's optional settings: the table `[options]` of `control.toml`, and the flags of `run`, which override it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -117,10 +120,13 @@ impl Options {
             size_bytes_max: u64::from(size_mb) << 20,
             backups_max: self.audit_log_maxbackup.unwrap_or(AUDIT_BACKUPS_DEFAULT),
         };
-        let log = AuditLog::open(policy, rotation);
-        Ok(Some(log.with_context(|| {
-            format!("cannot open {}", path.display())
-        })?))
+        AuditLog::open(policy, rotation).map(Some).map_err(|error| {
+            let hint = match error.kind() {
+                ErrorKind::ReadOnlyFilesystem => "; under systemd, use /var/log/fairlead, or add the directory to the unit's ReadWritePaths",
+                _ => "",
+            };
+            anyhow!("cannot open {}: {error}{hint}", path.display())
+        })
     }
 
     pub(crate) fn oidc_provider(&self) -> anyhow::Result<Option<Provider>> {
