@@ -6,7 +6,7 @@ use std::{net::IpAddr, path::Path};
 use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_dataplane::Dataplane;
-use fairlead_dns::Keeper;
+use fairlead_dns::DnsHandle;
 use fairlead_pods::{ClusterDns, ClusterService, NetworkError, PodNetwork, Pods};
 
 use crate::config::Layout;
@@ -18,7 +18,7 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     Pods::destroy(&config.pods(&layout), &NoNetwork)
         .await
         .context("cannot remove the pods")?;
-    Keeper::stop(&config.dns(&layout).socket)
+    DnsHandle::stop(&config.dns(&layout).socket)
         .await
         .context("cannot stop the DNS")?;
     Dataplane::destroy(&dataplane)

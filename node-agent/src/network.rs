@@ -4,18 +4,18 @@ use std::{net::IpAddr, path::Path, sync::Arc};
 
 use async_trait::async_trait;
 use fairlead_dataplane::Dataplane;
-use fairlead_dns::Keeper;
+use fairlead_dns::DnsHandle;
 use fairlead_pods::{ClusterDns, ClusterService, ClusterServicePort, NetworkError, PodNetwork};
 use fairlead_proto::node::{DnsName, DnsPort, Protocol};
 
 /// Gives pods their namespaces and addresses through the dataplane, and names through the DNS.
 pub(crate) struct DataplaneNetwork {
     dataplane: Arc<Dataplane>,
-    dns: Arc<Keeper>,
+    dns: Arc<DnsHandle>,
 }
 
 impl DataplaneNetwork {
-    pub(crate) fn new(dataplane: Arc<Dataplane>, dns: Arc<Keeper>) -> Self {
+    pub(crate) fn new(dataplane: Arc<Dataplane>, dns: Arc<DnsHandle>) -> Self {
         let network = Self { dataplane, dns };
         network.tell_dns();
         network

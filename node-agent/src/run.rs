@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Context;
 use fairlead_dataplane::Dataplane;
-use fairlead_dns::Keeper;
+use fairlead_dns::DnsHandle;
 use fairlead_pods::{Pods, Report};
 use fairlead_proto::node::{CsiDriver, Event, NodeStorage, PodGone, PodStatus, VolumeStatus};
 use tokio::{
@@ -45,7 +45,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
             .context("cannot open the dataplane")?,
     );
     tokio::spawn(fairlead_dataplane::return_unused_memory());
-    let dns = Arc::new(Keeper::start(
+    let dns = Arc::new(DnsHandle::start(
         // The link follows the running binary even when an upgrade has replaced the file.
         "/proc/self/exe".into(),
         config.dns(&layout),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fairlead_dataplane::Dataplane;
-use fairlead_dns::Keeper;
+use fairlead_dns::DnsHandle;
 use fairlead_images::Images;
 use fairlead_views::{Query, View, query};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 pub(crate) struct Views {
     pub(crate) dataplane: Arc<Dataplane>,
     /// `None` on a standalone balancer.
-    pub(crate) dns: Option<Arc<Keeper>>,
+    pub(crate) dns: Option<Arc<DnsHandle>>,
     /// `None` on a standalone balancer.
     pub(crate) images: Option<Arc<Images>>,
 }

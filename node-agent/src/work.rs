@@ -15,7 +15,7 @@ use std::{
 
 use fairlead_api::error_chain;
 use fairlead_dataplane::Dataplane;
-use fairlead_dns::{Changes as NameChanges, Keeper};
+use fairlead_dns::{Changes as NameChanges, DnsHandle};
 use fairlead_pods::{Objects, Pods, StorageObjects};
 use fairlead_proto::node::{Acknowledgement, Event, NodeStatus, StaticPods};
 use ipnetwork::IpNetwork;
@@ -42,7 +42,7 @@ pub(crate) struct Node {
     /// Whose file system holds what pods write.
     pub(crate) data_dir: PathBuf,
     pub(crate) dataplane: Arc<Dataplane>,
-    pub(crate) dns: Arc<Keeper>,
+    pub(crate) dns: Arc<DnsHandle>,
     /// What the node's status says of its images.
     pub(crate) images: watch::Sender<Vec<v1::ContainerImage>>,
     pub(crate) pods: Arc<Pods>,

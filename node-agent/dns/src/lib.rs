@@ -2,8 +2,8 @@
 //!
 //! [`Zones`] holds what the control plane said of names, and answers from it alone: a pure function
 //! of names and a question. Around it, [`process`] serves sockets in a process of its own, so that
-//! names are found while the agent is away, and [`Keeper`] is the agent's hold on that process: it
-//! starts it, adopts it after a restart, and passes on what changed.
+//! names are found while the agent is away, and the agent's [`DnsHandle`]
+//! starts that process, adopts it after a restart, and sends it the changes.
 //!
 //! Names follow the Kubernetes DNS specification, version 1.1.0
 //! (<https://github.com/kubernetes/dns/blob/master/docs/specification.md>).
@@ -20,7 +20,7 @@ mod config;
 mod counters;
 #[cfg(test)]
 mod examples;
-mod keeper;
+mod handle;
 mod message;
 mod overrides;
 pub mod process;
@@ -35,6 +35,6 @@ mod zone;
 pub use changes::Changes;
 pub use check::{ClusterDns, Invalid};
 pub use config::{Config, Listen};
-pub use keeper::Keeper;
+pub use handle::DnsHandle;
 pub use process::PROCESS_ARGUMENT;
 pub use zone::Zones;

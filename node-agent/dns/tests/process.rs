@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_dns::{Changes, Config, Keeper, Listen};
+use fairlead_dns::{Changes, Config, DnsHandle, Listen};
 use fairlead_proto::node::{
     ClusterDns, DataplaneState, Delta, DnsEndpoint, DnsEndpoints, DnsKey, DnsName, Parameters,
 };
@@ -60,8 +60,8 @@ impl Node {
         }
     }
 
-    fn keeper(&self) -> Keeper {
-        Keeper::start(PROGRAM.into(), self.config())
+    fn handle(&self) -> DnsHandle {
+        DnsHandle::start(PROGRAM.into(), self.config())
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -109,9 +109,9 @@ impl Node {
     }
 
     /// Lets go of the process and ends it.
-    async fn end(&self, keeper: Keeper) {
-        drop(keeper);
-        Keeper::stop(&self.config().socket).await.unwrap();
+    async fn end(&self, handle: DnsHandle) {
+        drop(handle);
+        DnsHandle::stop(&self.config().socket).await.unwrap();
         let deadline = Instant::now() + TIMEOUT;
         // Its way in may be closed a moment after the connection.
         while let Some(pid) = self.pid() {
@@ -207,8 +207,8 @@ const MANY: &str = "many.shop.svc.cluster.local.";
 #[tokio::test(flavor = "multi_thread")]
 async fn names_that_come_and_go_are_answered_for() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     let answer = node.wait_for(WEB, 1, ResponseCode::NoError).await;
     assert!(answer.authoritative && answer.recursion_available);
     let mut delta = Delta {
@@ -220,24 +220,24 @@ async fn names_that_come_and_go_are_answered_for() {
         }],
         ..Delta::default()
     };
-    keeper.update(Changes::take_from(&mut delta)).unwrap();
+    handle.update(Changes::take_from(&mut delta)).unwrap();
     node.wait_for(API, 1, ResponseCode::NoError).await;
     node.wait_for(WEB, 0, ResponseCode::NXDomain).await;
     let mut spoiled = Delta {
         dns_names: vec![name("No", [10, 96, 0, 8])],
         ..Delta::default()
     };
-    let error = keeper.update(Changes::take_from(&mut spoiled)).unwrap_err();
+    let error = handle.update(Changes::take_from(&mut spoiled)).unwrap_err();
     assert_eq!(error.field, "dns_names[shop/No].name");
-    let cluster = keeper.cluster().unwrap();
+    let cluster = handle.cluster().unwrap();
     assert_eq!(cluster.addresses, [IpAddr::from([10, 96, 0, 10])]);
-    node.end(keeper).await;
+    node.end(handle).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_of_another_vpc_is_told_the_names_there() {
     let node = Node::new();
-    let keeper = node.keeper();
+    let handle = node.handle();
     let tenant = Ipv4Addr::new(127, 0, 0, 9);
     let other = DnsName {
         vpc: 7,
@@ -245,7 +245,7 @@ async fn client_of_another_vpc_is_told_the_names_there() {
     };
     let known = async |clients: &[Ipv4Addr], expected: [u8; 4]| {
         let clients = clients.iter().map(|client| (IpAddr::from(*client), 7));
-        keeper.set_clients(clients.collect());
+        handle.set_clients(clients.collect());
         let expected = format!("{WEB} 5 IN A {}", Ipv4Addr::from(expected));
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -261,27 +261,27 @@ async fn client_of_another_vpc_is_told_the_names_there() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    keeper.set_clients([(tenant.into(), 7)].into());
+    handle.set_clients([(tenant.into(), 7)].into());
     // All names are told anew with each session of the agent; who is where is not.
     let mut names = whole();
     names
         .names
         .insert((7, "shop".to_owned(), "web".to_owned()), Some(other));
-    keeper.update(names).unwrap();
+    handle.update(names).unwrap();
     known(&[tenant], [10, 96, 0, 77]).await;
     kill(node.pid().unwrap(), Signal::SIGKILL).unwrap();
     known(&[tenant], [10, 96, 0, 77]).await;
     let own = node.wait_for(WEB, 1, ResponseCode::NoError).await;
     assert!(own.answers[0].to_string().ends_with("10.96.0.7"));
     known(&[], [10, 96, 0, 7]).await;
-    node.end(keeper).await;
+    node.end(handle).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn answer_too_large_for_a_datagram_is_whole_over_tcp() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     let mut large = query(MANY);
     large.edns = Some(Edns::new());
@@ -290,28 +290,28 @@ async fn answer_too_large_for_a_datagram_is_whole_over_tcp() {
     let answers = node.exchange_tcp(&[large, query(WEB)]);
     let counts: Vec<_> = answers.iter().map(|answer| answer.answers.len()).collect();
     assert_eq!(counts, [300, 1]);
-    let view = keeper.view(&json!({})).await.unwrap();
+    let view = handle.view(&json!({})).await.unwrap();
     assert_eq!(view["counters"]["truncated"], 1);
     assert_eq!(view["counters"]["queries_tcp"], 2);
     assert_eq!(
         view["zones"],
         json!([{"vpc": 0, "namespaces": 0, "services": 2}])
     );
-    let view = keeper.view(&json!({"name": WEB})).await.unwrap();
+    let view = handle.view(&json!({"name": WEB})).await.unwrap();
     assert_eq!(view["answers"], json!([format!("{WEB} 5 IN A 10.96.0.7")]));
-    let error = keeper
+    let error = handle
         .view(&json!({"name": WEB, "type": "NONE7"}))
         .await
         .unwrap_err();
     assert!(error.contains("no type of records"), "{error}");
-    node.end(keeper).await;
+    node.end(handle).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cut_answers_have_all_addresses_in_turn() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     let deadline = Instant::now() + TIMEOUT;
     let mut told = BTreeSet::new();
@@ -322,33 +322,33 @@ async fn cut_answers_have_all_addresses_in_turn() {
         assert!(cut.truncation && cut.answers.len() == 29, "{cut:?}");
         told.extend(cut.answers.iter().map(ToString::to_string));
     }
-    node.end(keeper).await;
+    node.end(handle).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_process_is_started_again_and_knows_its_names() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     let before = node.pid().unwrap();
     kill(before, Signal::SIGKILL).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     assert_ne!(node.pid(), Some(before));
-    node.end(keeper).await;
+    node.end(handle).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_outlives_its_agent_and_is_adopted_by_the_next() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     wait_until_kept(&node.config().state).await;
     let pid = node.pid();
-    drop(keeper);
+    drop(handle);
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
-    let next = node.keeper();
+    let next = node.handle();
     // What it has not been told yet it has found.
     assert_eq!(next.cluster().unwrap().domain, "cluster.local");
     let deadline = Instant::now() + TIMEOUT;
@@ -363,15 +363,15 @@ async fn process_outlives_its_agent_and_is_adopted_by_the_next() {
 #[tokio::test(flavor = "multi_thread")]
 async fn process_of_another_program_is_replaced_by_one_of_this() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     wait_until_kept(&node.config().state).await;
     let former = node.pid().unwrap();
-    drop(keeper);
+    drop(handle);
     let upgraded = node.folder.path().join("upgraded");
     std::fs::copy(env!("CARGO_BIN_EXE_fairlead-dns-process"), &upgraded).unwrap();
-    let keeper = Keeper::start(upgraded.into(), node.config());
+    let handle = DnsHandle::start(upgraded.into(), node.config());
     let deadline = Instant::now() + TIMEOUT;
     // Somebody always answers, and at last it is the new one alone.
     while kill(former, None).is_ok() {
@@ -380,18 +380,18 @@ async fn process_of_another_program_is_replaced_by_one_of_this() {
     }
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     assert_ne!(node.pid(), Some(former));
-    node.end(keeper).await;
+    node.end(handle).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_that_starts_alone_answers_from_what_was_kept() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     wait_until_kept(&node.config().state).await;
-    drop(keeper);
+    drop(handle);
     kill(node.pid().unwrap(), Signal::SIGKILL).unwrap();
-    let next = node.keeper();
+    let next = node.handle();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     node.end(next).await;
 }
@@ -399,19 +399,19 @@ async fn process_that_starts_alone_answers_from_what_was_kept() {
 #[tokio::test(flavor = "multi_thread")]
 async fn adopted_process_takes_the_new_agents_hosts() {
     let node = Node::new();
-    let keeper = node.keeper();
-    keeper.update(whole()).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     node.wait_for("db.example.", 0, ResponseCode::ServFail)
         .await;
     let pid = node.pid();
-    drop(keeper);
+    drop(handle);
     let config = Config {
         hosts: [("db.example".to_owned(), vec![[192, 0, 2, 7].into()])].into(),
         ..node.config()
     };
-    let keeper = Keeper::start(PROGRAM.into(), config);
+    let handle = DnsHandle::start(PROGRAM.into(), config);
     node.wait_for("db.example.", 1, ResponseCode::NoError).await;
     assert_eq!(node.pid(), pid);
-    node.end(keeper).await;
+    node.end(handle).await;
 }

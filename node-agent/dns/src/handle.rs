@@ -28,13 +28,13 @@ use crate::{
 
 /// Pods find no names while the process is away, so the pause before a restart does not grow.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// How long a look at it may take: others may have to be asked for a name.
+/// How long a view may take. It may have to ask an upstream server.
 const VIEW_MAX: Duration = Duration::from_secs(6);
-/// Looks that wait.
+/// The most views that wait for the process.
 const VIEWS_MAX: usize = 16;
 
-/// Keeps the process, in the background.
-pub struct Keeper {
+/// The agent's handle to the DNS process. A task keeps the process running until this is dropped.
+pub struct DnsHandle {
     held: Arc<Held>,
     views: mpsc::Sender<Asked>,
 }
@@ -60,8 +60,8 @@ struct Asked {
     answer: oneshot::Sender<Result<Value, String>>,
 }
 
-impl Keeper {
-    /// Starts to keep it. `program` calls [`process::main`](crate::process::main) when its first
+impl DnsHandle {
+    /// Starts or adopts the process. `program` calls [`process::main`](crate::process::main) when its first
     /// argument is [`PROCESS_ARGUMENT`]. Must be called in a runtime.
     pub fn start(program: OsString, config: Config) -> Self {
         let kept = protocol::kept(&config.state).ok().flatten();
@@ -76,7 +76,7 @@ impl Keeper {
             changed: Notify::new(),
         });
         let (views, asked) = mpsc::channel(VIEWS_MAX);
-        tokio::spawn(keep(Arc::clone(&held), program, config, asked));
+        tokio::spawn(supervise(Arc::clone(&held), program, config, asked));
         Self { held, views }
     }
 
@@ -138,7 +138,7 @@ impl Keeper {
         Some(own.chain(api).collect())
     }
 
-    /// A look at the process: all of it, or its answer to `name` (of `type`, in `vpc`).
+    /// The process's state, or its answer to `name` (of `type`, in `vpc`).
     ///
     /// # Errors
     /// A sentence for people.
@@ -171,7 +171,7 @@ impl Held {
     }
 }
 
-async fn keep(
+async fn supervise(
     held: Arc<Held>,
     program: OsString,
     config: Config,
@@ -188,7 +188,7 @@ async fn keep(
         socket: config.socket,
         pause_max: RESTART_PAUSE,
     });
-    // Once the `Keeper` is dropped, a process that ends has been stopped on purpose.
+    // Once the `DnsHandle` is dropped, a process that ends has been stopped on purpose.
     while let Err(error) = talk(&held, &argument, &mut supervisor, &mut asked).await
         && !asked.is_closed()
     {
@@ -196,7 +196,7 @@ async fn keep(
     }
 }
 
-/// Sends one process the names and the requests for views, until it is gone. `Ok` once the [`Keeper`] is dropped.
+/// Sends one process the names and the requests for views, until it is gone. `Ok` once the [`DnsHandle`] is dropped.
 async fn talk(
     held: &Held,
     config_json: &str,
