@@ -62,6 +62,12 @@ pub(crate) struct Config {
         skip_serializing_if = "is_default_kubelet_port"
     )]
     pub(crate) kubelet_port: u16,
+    /// The directory whose files authorised clients read below `/logs/`. An empty path turns that off.
+    #[serde(
+        default = "default_node_logs_dir",
+        skip_serializing_if = "is_default_node_logs_dir"
+    )]
+    pub(crate) node_logs_dir: PathBuf,
     /// Balancers outside the cluster that send packets for VIPs to this node in IP in IP or GUE.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tunnel_sources: Vec<IpNetwork>,
@@ -102,6 +108,14 @@ pub(crate) fn default_kubelet_port() -> u16 {
 
 fn is_default_kubelet_port(port: &u16) -> bool {
     *port == default_kubelet_port()
+}
+
+pub(crate) fn default_node_logs_dir() -> PathBuf {
+    PathBuf::from("/var/log")
+}
+
+fn is_default_node_logs_dir(dir: &Path) -> bool {
+    dir == default_node_logs_dir()
 }
 
 /// Checks a table of the DNS. The error names the key within it.
@@ -436,6 +450,7 @@ mod tests {
             defaults: serde_json::json!({
                 "resolv_conf": resolv_conf(),
                 "kubelet_port": default_kubelet_port(),
+                "node_logs_dir": default_node_logs_dir(),
                 "xdp": default_xdp(),
                 "flows": Flows::default(),
                 "images": Settings::default(),
@@ -465,7 +480,9 @@ mod tests {
         layout.save_config(&config).unwrap();
         let saved = std::fs::read_to_string(layout.config()).unwrap();
         assert!(
-            !saved.contains("kubelet_port") && !saved.contains("dns_"),
+            !["kubelet_port", "node_logs_dir", "dns_"]
+                .iter()
+                .any(|key| saved.contains(key)),
             "{saved}"
         );
         load("dns_stub_domains = {'10.in-addr.arpa' = ['192.0.2.53:53']}").unwrap();

@@ -9,7 +9,7 @@ use fairlead_pki::JoinToken;
 
 use crate::{
     Join,
-    config::{Config, Flows, Layout, default_kubelet_port, default_xdp},
+    config::{Config, Flows, Layout, default_kubelet_port, default_node_logs_dir, default_xdp},
 };
 
 pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
@@ -45,6 +45,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         dns_stub_domains: Default::default(),
         dns_hosts: Default::default(),
         kubelet_port: default_kubelet_port(),
+        node_logs_dir: default_node_logs_dir(),
         tunnel_sources: Vec::new(),
         flows: Flows::default(),
         xdp: default_xdp(),

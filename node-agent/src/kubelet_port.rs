@@ -4,15 +4,24 @@ mod access;
 mod cache;
 mod route;
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context;
+use bytes::Bytes;
 use fairlead_config::read;
 use fairlead_pki::{Clients, Identity, Leaf};
 use fairlead_proto::node::Event;
-use futures::future::{BoxFuture, join_all};
+use futures::{
+    StreamExt, TryStreamExt,
+    future::{BoxFuture, join_all},
+    stream,
+};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
-use hyper::{body::Incoming, service::service_fn};
+use http_body_util::{BodyExt, StreamBody, combinators::UnsyncBoxBody};
+use hyper::{
+    body::{Frame, Incoming},
+    service::service_fn,
+};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::json;
 use tokio::{
@@ -26,7 +35,12 @@ use self::{
     access::{Access, Refusal},
     route::Route,
 };
-use crate::{config::Layout, node, work::Node};
+use crate::{
+    config::Layout,
+    node,
+    node_logs::{self, Content},
+    work::Node,
+};
 
 /// The port of the Kubernetes API at each member.
 const API_PORT: u16 = 6443;
@@ -40,11 +54,15 @@ const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Connections to one address at the same time; more wait.
 const CLIENTS_MAX: usize = 256;
 
+type Body = UnsyncBoxBody<Bytes, io::Error>;
+/// The body for a route, or why there is none.
+type Rendering = BoxFuture<'static, Result<Content, String>>;
+
 /// What all connections share.
 struct Server {
     layout: Layout,
     access: Access,
-    render: Box<dyn Fn(Route) -> BoxFuture<'static, String> + Send + Sync>,
+    render: Box<dyn Fn(Route) -> Rendering + Send + Sync>,
 }
 
 /// Serves at each of the node's addresses, unless the port is turned off. Never returns.
@@ -52,24 +70,11 @@ pub(crate) async fn serve(node: &Arc<Node>, layout: Layout) {
     let config = &node.config;
     let members = config.control_endpoints.iter();
     let members = members.map(|member| SocketAddr::new(member.ip(), API_PORT));
-    let pods = Arc::clone(&node.pods);
+    let source = Arc::clone(node);
     let server = Arc::new(Server {
         access: Access::new(config.node_name.as_str(), members.collect(), layout.clone()),
         layout,
-        render: Box::new(move |route| {
-            let pods = Arc::clone(&pods);
-            Box::pin(async move {
-                match route {
-                    Route::Health => "ok".to_owned(),
-                    Route::Page(request) => pods.page(&request).await,
-                    Route::Probes => pods.probe_metrics().await,
-                    Route::Pods => {
-                        let items = pods.list().await;
-                        json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}).to_string()
-                    }
-                }
-            })
-        }),
+        render: Box::new(move |route| Box::pin(render(Arc::clone(&source), route))),
     });
     let addresses = config.addresses().filter(|_| config.kubelet_port != 0);
     join_all(addresses.map(async |address| {
@@ -78,6 +83,25 @@ pub(crate) async fn serve(node: &Arc<Node>, layout: Layout) {
     }))
     .await;
     std::future::pending().await
+}
+
+async fn render(node: Arc<Node>, route: Route) -> Result<Content, String> {
+    let pods = &node.pods;
+    Ok(whole(match route {
+        Route::Log(request) => return node_logs::read(&node.config.node_logs_dir, request).await,
+        Route::Health => "ok".to_owned(),
+        Route::Page(request) => pods.page(&request).await,
+        Route::Probes => pods.probe_metrics().await,
+        Route::Pods => {
+            let items = pods.list().await;
+            json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
+                .to_string()
+        }
+    }))
+}
+
+fn whole(text: String) -> Content {
+    stream::iter([Ok(text.into())]).boxed()
 }
 
 /// Opens the port, and tries again until it is free.
@@ -166,8 +190,8 @@ impl Server {
         Ok(connection.await?)
     }
 
-    async fn answer(&self, peer: Option<Identity>, head: &Parts) -> Response<String> {
-        let plain = |code, text: String| respond(code, route::PLAIN, text);
+    async fn answer(&self, peer: Option<Identity>, head: &Parts) -> Response<Body> {
+        let plain = |code, text: String| respond(code, route::PLAIN, whole(text));
         if let Err(Refusal(code, text)) = self.access.check(peer, head).await {
             return plain(code, text);
         }
@@ -175,7 +199,10 @@ impl Server {
             Err(text) => plain(StatusCode::NOT_FOUND, text),
             Ok(route) if matches!(head.method, Method::GET | Method::HEAD) => {
                 let media = route.media_type();
-                respond(StatusCode::OK, media, (self.render)(route).await)
+                match (self.render)(route).await {
+                    Ok(content) => respond(StatusCode::OK, media, content),
+                    Err(text) => plain(StatusCode::NOT_FOUND, text),
+                }
             }
             Ok(_) => plain(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -185,8 +212,8 @@ impl Server {
     }
 }
 
-fn respond(code: StatusCode, media: &'static str, body: String) -> Response<String> {
-    let mut response = Response::new(body);
+fn respond(code: StatusCode, media: &'static str, content: Content) -> Response<Body> {
+    let mut response = Response::new(StreamBody::new(content.map_ok(Frame::data)).boxed_unsync());
     *response.status_mut() = code;
     let media = HeaderValue::from_static(media);
     response.headers_mut().insert(header::CONTENT_TYPE, media);

@@ -16,6 +16,7 @@ mod kubelet_port;
 mod loads;
 mod network;
 mod node;
+mod node_logs;
 mod outbox;
 mod renewal;
 mod run;

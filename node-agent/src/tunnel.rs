@@ -7,10 +7,11 @@ use fairlead_pods::LogRequest;
 use fairlead_proto::node::OpenTunnel;
 use fairlead_stream::{Sender, Stream, pod, tunnel};
 use fairlead_views::{query::Relayed, usage};
+use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
 
-use crate::work::Node;
+use crate::{node_logs, work::Node};
 
 /// Answers one request and ends.
 pub(crate) async fn serve(node: Arc<Node>, channel: Channel, mut open: OpenTunnel) {
@@ -77,6 +78,16 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             let mut lines = node.pods.logs(request).await?;
             while let Some(data) = lines.recv().await {
                 if sender.send(data?).await.is_err() {
+                    break;
+                }
+            }
+            return Ok(());
+        }
+        usage::NODE_LOG => {
+            let mut content = node_logs::read(&node.config.node_logs_dir, parse(open)?).await?;
+            while let Some(chunk) = content.next().await {
+                let chunk = chunk.map_err(|error| format!("cannot read the log: {error}"))?;
+                if sender.send(chunk).await.is_err() {
                     break;
                 }
             }

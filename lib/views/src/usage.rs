@@ -8,6 +8,8 @@ pub const USAGE: &str = "usage";
 pub const TRAFFIC: &str = "traffic";
 /// The kind of stream that answers a [`PageRequest`].
 pub const PAGE: &str = "page";
+/// The kind of stream that answers a [`NodeLogRequest`].
+pub const NODE_LOG: &str = "node-log";
 
 /// A node's latest rates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +68,32 @@ pub struct PageRequest {
     pub namespace: Option<String>,
     /// Limits [`Page::History`] to the pods of this name.
     pub pod: Option<String>,
+}
+
+/// Asks for a file of the node's own logs, or for the list of a directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeLogRequest {
+    /// Below the directory of the logs. It is empty or begins with a slash.
+    pub path: String,
+}
+
+impl NodeLogRequest {
+    /// The request for a decoded path, if that is `/logs` or lies below it.
+    pub fn of(path: &str) -> Option<Self> {
+        let rest = path.trim_start_matches('/').strip_prefix("logs")?;
+        (rest.is_empty() || rest.starts_with('/')).then(|| Self {
+            path: rest.to_owned(),
+        })
+    }
+
+    /// Only a directory's list is HTML, because pods choose what their logs contain.
+    pub fn media_type(&self) -> &'static str {
+        if self.path.ends_with('/') {
+            "text/html; charset=utf-8"
+        } else {
+            "text/plain; charset=utf-8"
+        }
+    }
 }
 
 /// A page below `nodes/proxy`.

@@ -1,7 +1,8 @@
 //! The paths of kubelet's port, and the permissions that they need.
 
-use fairlead_views::usage::{Page, PageRequest};
+use fairlead_views::usage::{NodeLogRequest, Page, PageRequest};
 use http::Uri;
+use percent_encoding::percent_decode_str;
 
 pub(super) const PLAIN: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
@@ -13,12 +14,18 @@ pub(super) enum Route {
     Pods,
     Probes,
     Page(PageRequest),
+    Log(NodeLogRequest),
 }
 
 impl Route {
     /// # Errors
     /// A message that lists the known paths.
     pub(super) fn of(uri: &Uri) -> Result<Self, String> {
+        // Decoded only afterwards, so that the route is the one that `subresources` has seen.
+        if let Some(NodeLogRequest { path }) = NodeLogRequest::of(uri.path()) {
+            let path = percent_decode_str(&path).decode_utf8_lossy().into_owned();
+            return Ok(Self::Log(NodeLogRequest { path }));
+        }
         let path = uri.path().trim_matches('/');
         match path {
             "healthz" => return Ok(Self::Health),
@@ -29,7 +36,7 @@ impl Route {
         let Some((page, _)) = Page::PATHS.into_iter().find(|(_, known)| *known == path) else {
             let pages = Page::PATHS.map(|(_, path)| path).join(", /");
             return Err(format!(
-                "/{path} is not served: this port has /healthz, /pods, /metrics/probes, /{pages}"
+                "/{path} is not served: this port has /healthz, /pods, /logs/, /metrics/probes, /{pages}"
             ));
         };
         let [namespace, pod] = ["namespace", "pod"].map(|wanted| {
@@ -47,6 +54,7 @@ impl Route {
         match self {
             Self::Health => PLAIN,
             Self::Pods => JSON,
+            Self::Log(request) => request.media_type(),
             Self::Probes => fairlead_metrics::CONTENT_TYPE,
             Self::Page(request) => match request.page {
                 Page::Summary | Page::History => JSON,

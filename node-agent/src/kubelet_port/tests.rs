@@ -2,7 +2,6 @@ use std::sync::Mutex;
 
 use fairlead_config::write_private;
 use fairlead_pki::{Authority, Subject, Usage};
-use http_body_util::BodyExt;
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
 
@@ -95,7 +94,7 @@ impl Site {
         let server = Server {
             access: Access::new("n", vec![broken_member, member], layout.clone()),
             layout,
-            render: Box::new(|route| Box::pin(async move { format!("{route:?}") })),
+            render: Box::new(|route| Box::pin(async move { Ok(whole(format!("{route:?}"))) })),
         };
         let (listener, address) = listen().await;
         tokio::spawn(Arc::new(server).accept(listener));
@@ -165,6 +164,7 @@ async fn token_needs_the_subresource_of_the_path() {
             404,
             "this port has",
         ),
+        (Method::GET, "/logs/syslog", Some("scraper"), 403, "[log]"),
         (Method::POST, "/metrics", Some("scraper"), 405, "read-only"),
     ] {
         let (found, body) = site.ask(method, path, token, None).await;

@@ -77,3 +77,29 @@ async fn view_of_a_node_is_relayed() {
     let status = client.get("/fairlead/v1/status").await.expect(200);
     assert_eq!(status[0]["node"], "node-1");
 }
+
+#[tokio::test]
+async fn nodes_own_logs_come_from_its_agent() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let node = json!({"metadata": {"name": "node-1"}});
+    client.post("/api/v1/nodes", &node).await.expect(201);
+    for (path, piece, code, below) in [
+        ("node-1/proxy/logs/", Ok("<pre>"), 200, "/"),
+        ("node-1:10250/proxy/logs/a%20b", Ok("line"), 200, "/a b"),
+        ("node-1/proxy/logs/none", Err("no such file"), 404, "/none"),
+    ] {
+        *server.nodes.pieces.lock().unwrap() = vec![piece.map(Bytes::from).map_err(str::to_owned)];
+        let answer = client.get(&format!("/api/v1/nodes/{path}")).await;
+        let (Ok(text) | Err(text)) = piece;
+        assert!(
+            answer.code == code && answer.text.contains(text),
+            "{answer:?}"
+        );
+        let (_, kind, request) = server.nodes.asked.lock().unwrap().pop().unwrap();
+        assert_eq!(
+            (kind.as_str(), request),
+            ("node-log", json!({"path": below}))
+        );
+    }
+}

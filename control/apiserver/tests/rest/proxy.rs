@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     backend::{Backend, Secured, echo, expose},
-    fixture::{TIMEOUT, Server},
+    fixture::{Server, TIMEOUT},
     members::{bound_pod, leader_and_follower},
 };
 
@@ -161,7 +161,7 @@ async fn node_proxy_serves_health_and_pods() {
         ("node-1/proxy/pods", 200, r#""name":"p""#),
         ("away/proxy/pods/", 200, r#""items":[]"#),
         ("away/proxy/healthz", 503, "is not connected"),
-        ("node-1/proxy/logs", 404, "is not served"),
+        ("node-1/proxy/logsx", 404, "is not served"),
         ("none/proxy/healthz", 404, "not found"),
     ] {
         let answer = client.get(&format!("/api/v1/nodes/{path}")).await;

@@ -1,11 +1,12 @@
-//! `nodes/proxy`. An agent has no HTTP port, so the leader answers what it knows itself, and asks the agent
+//! `nodes/proxy`. The control plane never dials a node, so the leader answers what it knows itself, and asks the agent
 //! for the rest.
 
 use fairlead_api::{NodeName, kinds::POD, status::Status};
 use fairlead_registry::Subject;
 use fairlead_store::Key;
-use fairlead_views::usage::{PAGE, Page, PageRequest};
+use fairlead_views::usage::{NODE_LOG, NodeLogRequest, PAGE, Page, PageRequest};
 use http::{Method, StatusCode};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use crate::{
@@ -27,6 +28,18 @@ pub(super) async fn answer(
     snapshot.get(&node.key()).ok_or_else(|| node.not_found())?;
     if !matches!(*method, Method::GET | Method::HEAD) {
         return Err(Status::method_not_allowed());
+    }
+    if let Some(request) = NodeLogRequest::of(&percent_decode_str(path).decode_utf8_lossy()) {
+        api.require_leader()?;
+        let stream = api
+            .nodes
+            .open(&NodeName::new(node.name), NODE_LOG, json!(request))
+            .await?;
+        let relayed = relay(request.media_type(), stream, api.stopping.clone()).await;
+        return relayed.map_err(|Status { message, .. }| Status {
+            message,
+            ..Status::unknown_path()
+        });
     }
     match path.trim_matches('/') {
         "healthz" => {
@@ -62,7 +75,7 @@ pub(super) async fn answer(
             let found = Page::PATHS.into_iter().find(|(_, path)| *path == other);
             let (page, _) = found.ok_or_else(|| Status {
                 message: format!(
-                    "/{other} is not served: a node's proxy has /healthz, /pods, /{}",
+                    "/{other} is not served: a node's proxy has /healthz, /pods, /logs/, /{}",
                     Page::PATHS.map(|(_, path)| path).join(", /")
                 ),
                 ..Status::unknown_path()
