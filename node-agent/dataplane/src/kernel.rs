@@ -1,6 +1,7 @@
 //! Thin wrappers of kernel interfaces: `bpf(2)`, netlink, namespaces, sockets and clocks.
 
 pub(crate) mod jiffies;
+mod messages;
 pub mod netlink;
 pub mod netns;
 pub mod packet_socket;
