@@ -46,8 +46,8 @@ pub fn record(client: &Address, service: &ServiceEntry, backend_slot: u32, backe
         backend_slot,
     };
     let key = key(client, service);
-    // An LRU map evicts when full. If the insert still fails, the client's next connection is
-    // hashed by its address, like this one.
+    // An LRU map evicts when full. If the insert still fails, the client's next connection gets a
+    // new pick.
     let _ = AFFINITY.insert(&key, &entry, u64::from(BPF_ANY));
 }
 

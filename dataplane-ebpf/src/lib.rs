@@ -8,7 +8,7 @@
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
 //! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `rewrite` |
-//! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `policy`, `border`, `hop`, `snat` |
+//! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat` |
 //!
 //! Code that every packet runs is inlined, because a call costs as much as a map lookup. Rarer code
 //! is `#[inline(never)]`: the verifier allows 512 bytes of stack for a whole call chain, and the
@@ -74,6 +74,7 @@ mod server;
 mod shortcut;
 mod snat;
 pub mod socket;
+mod source_ranges;
 mod stage;
 mod stats;
 pub mod tail;

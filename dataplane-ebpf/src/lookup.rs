@@ -11,8 +11,8 @@ use fairlead_dataplane_common::{
 
 use crate::frontend::Frontend;
 use crate::maps::{
-    BACKEND_IDS, BACKENDS, CONFIG, ENDPOINTS, FRONTENDS, LUT, NETNS, NEXT_HOPS, NODE_ADDRESSES,
-    NODE_IDS, NODES, PODS, PORTS, ROUTERS, ROUTES, SOURCE_RANGES, UPLINKS,
+    BACKEND_IDS, BACKENDS, CONFIG, ENDPOINTS, FRONTENDS, LUT, NETNS, NETNS_PODS, NEXT_HOPS,
+    NODE_ADDRESSES, NODE_IDS, NODES, PODS, PORTS, ROUTERS, ROUTES, SOURCE_RANGES, UPLINKS,
 };
 use crate::prefix;
 
@@ -112,6 +112,13 @@ pub fn vpc_of(config: &Config, netns_cookie: u64) -> u32 {
     }
     // SAFETY: the value is one word and is copied at once.
     unsafe { NETNS.get(&netns_cookie) }.copied().unwrap_or(0)
+}
+
+/// The local pod whose network namespace has this cookie.
+#[inline(always)]
+pub fn pod_of(netns_cookie: u64) -> Option<&'static PodEntry> {
+    // SAFETY: the value is one word and is copied at once.
+    pod(*unsafe { NETNS_PODS.get(&netns_cookie) }?)
 }
 
 /// Whether `client` may use the service with this id, which has source ranges.

@@ -95,6 +95,10 @@ pub static ROUTERS: HashMap<EndpointKey, u32> =
 #[map(name = "netns")]
 pub static NETNS: HashMap<u64, u32> = HashMap::with_max_entries(PODS_MAX, BPF_F_NO_PREALLOC);
 
+/// The cookie of a pod's network namespace to the pod's key in `pods`.
+#[map(name = "netns_pods")]
+pub static NETNS_PODS: HashMap<u64, u32> = HashMap::with_max_entries(PODS_MAX, BPF_F_NO_PREALLOC);
+
 /// Pod address to floating address, and the reverse.
 #[map(name = "floating")]
 pub static FLOATING: HashMap<EndpointKey, EndpointKey> =

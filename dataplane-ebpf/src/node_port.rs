@@ -40,12 +40,8 @@ pub fn is_host(netns_cookie: u64) -> bool {
 
 /// The node port for a socket whose `key` matches no frontend, because it addresses the loopback or
 /// another node, or is in a tenant's VPC.
-///
-/// With `externalTrafficPolicy: Local`, a host process's request to another node is left to that
-/// node. Pods are exempt from the traffic policy, as if their packets went out and returned through
-/// a load balancer.
 #[inline(always)]
-pub fn of_socket(config: &Config, key: &FrontendKey, is_host: bool) -> Option<Frontend> {
+pub fn of_socket(config: &Config, key: &FrontendKey) -> Option<Frontend> {
     let found = here(config, key)?;
     if config.is_own(&key.address) {
         return Some(found);
@@ -56,11 +52,16 @@ pub fn of_socket(config: &Config, key: &FrontendKey, is_host: bool) -> Option<Fr
     if key.address.is_this_host() {
         return Some(found);
     }
-    if !is_other_node(key.address) {
-        return None;
-    }
-    let service = SERVICES.get(ServiceEntry::index(config.bank, found.service()))?;
-    (!is_host || service.flags & SERVICE_EXTERNAL_LOCAL == 0).then_some(found)
+    (is_other_node(key.address) && is_alike_everywhere(config, found)).then_some(found)
+}
+
+/// Whether this node can pick for another node's node port. With `externalTrafficPolicy: Local`,
+/// only that node can.
+#[inline(always)]
+fn is_alike_everywhere(config: &Config, frontend: Frontend) -> bool {
+    SERVICES
+        .get(ServiceEntry::index(config.bank, frontend.service()))
+        .is_some_and(|service| service.flags & SERVICE_EXTERNAL_LOCAL == 0)
 }
 
 /// Sends a reply from one of this node's addresses, by the saved flow. The request may have arrived
@@ -104,10 +105,10 @@ pub fn is_local_service(config: &Config, flow: &FlowKey) -> bool {
     here(config, &key_of(flow)).is_some()
 }
 
-/// Whether a flow to another node addresses a node port that every node has.
+/// Whether a flow to another node addresses a node port that this node can balance.
 #[inline(always)]
 pub fn is_remote_service(config: &Config, flow: &FlowKey) -> bool {
-    of_other_node(config, flow).is_some()
+    of_other_node(config, flow).is_some_and(|found| is_alike_everywhere(config, found))
 }
 
 /// The local frontend for a flow to another node's node port.

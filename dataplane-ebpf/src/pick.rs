@@ -216,9 +216,8 @@ pub fn resolve_saved() -> Result<Next, Refusal> {
     Ok(Stage::Forward.into())
 }
 
-/// Whether a frontend has an external address. No traffic policy applies to clients inside the
-/// cluster that use one: the internal policy covers ClusterIPs, and the external policy covers
-/// external clients.
+/// Whether a frontend has an external address. No traffic policy applies to this node's clients
+/// there: the internal policy covers ClusterIPs, and the external policy covers other machines.
 #[inline(always)]
 fn is_external(frontend: Frontend) -> bool {
     frontend.flags() & FRONTEND_EXTERNAL != 0

@@ -15,7 +15,7 @@ use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
     alias, border, fib, hop, inter_node, kernel, lookup, mss, node_port, pod_service, policy,
-    receiver, reply, shortcut, snat, track,
+    receiver, reply, shortcut, snat, source_ranges, track,
 };
 
 /// ff02::16.
@@ -40,7 +40,14 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(next);
     }
     let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
-    policy::check_pod_egress(ctx, pod)?;
+    if policy::check_pod_egress(ctx, pod)?.is(Stage::PickForPolicy) {
+        // This path skips the check of the source below.
+        return match pod.owns(&track::current_flow()?.source) {
+            true => Ok(Stage::PickForPolicy.into()),
+            false => Err(DropReason::PolicyEgress),
+        };
+    }
+    source_ranges::check_pod(ctx, pod)?;
     let mut next = check_and_route(skb, pod).unpack_skb()?;
     if next.is(Stage::ReplyFragment) {
         let vpc = reply::translate_fragment(skb, pod.vpc).unpack()?;
@@ -72,11 +79,11 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(next)
 }
 
-/// Runs [`Stage::PodService`] for a local pod's packet, in `tc_balance`.
+/// Continues with a local pod's packet for a service, in `tc_balance`.
 #[inline(always)]
-pub fn send_to_service(ctx: &TcContext) -> Result<Next, Refusal> {
+pub fn send_to_service(ctx: &TcContext, first: Next) -> Result<Next, Refusal> {
     let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
-    match pod_service::balance(ctx.skb.skb, pod)? {
+    match pod_service::balance(ctx.skb.skb, pod, first)? {
         Next::PASS => Ok(fib::forward(ctx.skb.skb).unpack_skb()?),
         next => Ok(policy::admit_or_defer(ctx, next)),
     }

@@ -1,9 +1,9 @@
 //! Balances pods' packets for a ClusterIP or for a node port of any node.
 //!
 //! Such packets exist only if no cgroup program translated the socket: it is in a nested network
-//! namespace, or in a virtual machine's kernel. They are balanced like packets for a VIP. The
-//! backend's node records the flow and the reply comes from the ClusterIP ([`reply`]), so the
-//! client's node translates nothing.
+//! namespace, in a virtual machine's kernel, or in a pod that redirects its own traffic. They are
+//! balanced like packets for a VIP. The backend's node records the flow and the reply comes from the
+//! ClusterIP ([`reply`]), so the client's node translates nothing.
 //!
 //! A pod may be its own backend (*hairpin*). Kernels reject packets from their own address, so the
 //! pod sees the ClusterIP as its client. Its reply to that address is translated and delivered back
@@ -24,14 +24,24 @@ use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::reply::{self, Delivery};
 use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
+use crate::track::{QUERY_ERROR, QUERY_REMOTE};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{alias, forward, fragment, lookup, nat, node_port, pick, receiver, track};
 
-/// Sends a local pod's packet to a backend of the service that it addresses. A stage of another
-/// program may remain.
+/// Sends a local pod's packet to a backend of the service that it addresses, beginning with the
+/// stage `first`. A stage of another program may remain.
 #[inline(always)]
-pub fn balance(skb: *mut __sk_buff, pod: &PodEntry) -> Result<Next, Refusal> {
-    let next = pick_and_send(skb, pod.vpc)?;
+pub fn balance(skb: *mut __sk_buff, pod: &PodEntry, first: Next) -> Result<Next, Refusal> {
+    let mut next = Stage::Forward.into();
+    if !first.is(Stage::PodForward) {
+        next = pick_backend(skb, pod.vpc, 0)?;
+    }
+    if next.is(Stage::Forward) {
+        if first.is(Stage::PickForPolicy) {
+            return Ok(Stage::AdmitBackend.into());
+        }
+        next = send_to_backend(skb, pod.vpc).unpack_skb_refusal()?;
+    }
     Ok(match next.stage()? {
         Stage::Deliver if is_for_node()? => {
             deliver_to_node(skb).unpack()?;
@@ -52,17 +62,25 @@ pub fn balance(skb: *mut __sk_buff, pod: &PodEntry) -> Result<Next, Refusal> {
     })
 }
 
-/// Picks a backend for the packet of a pod in `vpc`, on any node, and sends it there.
+/// Sends a remote pod's packet for a port of this node to a backend.
 #[inline(always)]
-pub fn pick_and_send(skb: *mut __sk_buff, vpc: u32) -> Result<Next, Refusal> {
-    let mut next = prepare_query(skb, vpc).unpack_skb()?;
-    if next.is(Stage::Resolve) {
-        next = pick::resolve_saved()?;
+pub fn balance_remote(skb: *mut __sk_buff) -> Result<Next, Refusal> {
+    match pick_backend(skb, 0, QUERY_REMOTE)? {
+        next if next.is(Stage::Forward) => send_to_backend(skb, 0).unpack_skb_refusal(),
+        next => Ok(next),
     }
-    if next.is(Stage::Forward) {
-        next = send_to_backend(skb, vpc).unpack_skb_refusal()?;
+}
+
+/// Picks a backend for the packet of a pod in `vpc`, and saves the pick. `traits` are added to the
+/// query's.
+#[inline(always)]
+fn pick_backend(skb: *mut __sk_buff, vpc: u32, traits: u32) -> Result<Next, Refusal> {
+    let next = prepare_query(skb, vpc).unpack_skb()?;
+    if !next.is(Stage::Resolve) {
+        return Ok(next);
     }
-    Ok(next)
+    track::current_query()?.traits |= traits;
+    pick::resolve_saved()
 }
 
 /// Finds the packet's service, and fills in the query for the pick.
@@ -273,6 +291,14 @@ extern "C" fn send_to_backend(skb: *mut __sk_buff, vpc: u32) -> Packed {
 fn try_send_to_backend(ctx: &TcContext, vpc: u32) -> Result<Next, Refusal> {
     let config = lookup::config()?;
     let (service_slot, pick) = pick::saved()?;
+    // A real server may have this node's address, as a member of the control plane often does.
+    if pick.backend.node != NODE_LOCAL
+        && config.is_own(&pick.backend.address)
+        && track::current_query()?.traits & QUERY_ERROR == 0
+    {
+        let (flow, slot) = (track::current_flow()?, pick.found.backend_slot());
+        return Ok(reply::prepare_delivery(flow, slot, Stage::Deliver)?);
+    }
     if pick.backend.node != NODE_LOCAL
         && let Some(route) = lookup::route(0, pick.backend.address)
         && route.kind == ROUTE_NODE_HOST

@@ -5,6 +5,9 @@
 //! initiator, so that replies pass. The entry is valid for one revision of the rules. Denied flows
 //! are not recorded.
 //!
+//! If the rules do not allow a pod's packet to a ClusterIP, they decide again for the backend that
+//! is picked, as they do for a socket that was translated.
+//!
 //! [`recognize`] finds the flow and its entry, then [`evaluate`] looks for a rule. A pod without
 //! policies pays for one flag test.
 
@@ -14,15 +17,17 @@ use aya_ebpf::maps::lpm_trie::Key;
 use aya_ebpf::programs::TcContext;
 use core::mem;
 use fairlead_dataplane_common::{
-    BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT, CONFIG_NODE_SUBJECT, DropReason, EndpointKey,
-    FLOW_OUTSIDE, FlowKey, POD_SUBJECT, POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS,
-    POLICY_PEER_IDENTITY, PodEntry, PolicyFlow, PolicyKey, PolicyValue, RULE_DENIED, RuleKey,
-    SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, protocol,
+    Address, BACKEND_EMPTY, BEGUN_AT_SHIFT, BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT,
+    CONFIG_NODE_SUBJECT, DropReason, EndpointKey, FLOW_OUTSIDE, FlowKey, POD_SUBJECT,
+    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PodEntry, PolicyFlow,
+    PolicyKey, PolicyValue, ROUTE_SERVICES, RULE_DENIED, RuleKey, SUBJECT_ISOLATED_EGRESS,
+    SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, protocol,
 };
 
 use crate::frame::{Frame, pull};
 use crate::maps::{
-    IDENTITIES, NEWCOMERS, POLICIES, POLICY_BLOCKS, POLICY_COUNTS, POLICY_FLOWS, REPLIES, SUBJECTS,
+    BACKENDS, IDENTITIES, NEWCOMERS, POLICIES, POLICY_BLOCKS, POLICY_COUNTS, POLICY_FLOWS, REPLIES,
+    SUBJECTS,
 };
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::{Next, Stage};
@@ -47,14 +52,31 @@ const EVALUATE: u32 = 4;
 const RECORD: u32 = 8;
 /// The start of the connection was not seen.
 const MIDWAY: u32 = 16;
+/// If the rules refuse a ClusterIP, a backend may be picked for them to decide on.
+const MAY_PICK: u32 = 32;
+/// The bits that hold the slot of that backend.
+const BACKEND: u32 = u32::MAX << BEGUN_AT_SHIFT;
 
-/// Checks a packet that a pod sends, before any translation.
+/// Checks a packet that a pod sends, before any translation. Returns [`Next::PASS`] or
+/// [`Stage::PickForPolicy`].
 #[inline(always)]
-pub fn check_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<(), DropReason> {
+pub fn check_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     if pod.flags & POD_SUBJECT == 0 {
-        return Ok(());
+        return Ok(Next::PASS);
     }
-    check(ctx.skb.skb, ctx.ifindex(), true)
+    match recognize(ctx.skb.skb, ctx.ifindex(), true).unpack()? {
+        ALLOWED => Ok(Next::PASS),
+        request => evaluate(ctx.skb.skb, ctx.ifindex(), request | MAY_PICK).unpack_skb(),
+    }
+}
+
+/// Runs [`Stage::AdmitBackend`]: checks a pod's saved flow against the saved pick.
+#[inline(always)]
+pub fn admit_backend(ctx: &TcContext) -> Result<Next, DropReason> {
+    let slot = track::current_query()?.found.backend_slot();
+    let request = EVALUATE | RECORD | BEGUN_BY_SUBJECT | slot << BEGUN_AT_SHIFT;
+    evaluate(ctx.skb.skb, ctx.ifindex(), request).unpack()?;
+    Ok(Stage::PodForward.into())
 }
 
 /// Runs [`Stage::Admit`]: checks the receiver's policies and redirects the packet into the pod.
@@ -235,7 +257,7 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     if entry.revision == subject.revision || entry.begun_by == BEGUN_BY_NODE {
         return Ok(ALLOWED);
     }
-    Ok(EVALUATE | RECORD | entry.begun_by & BEGUN_BY_PEER)
+    Ok(EVALUATE | RECORD | entry.begun_by & (BEGUN_BY_PEER | BACKEND))
 }
 
 /// Looks for a rule that allows the saved flow, and records the flow.
@@ -259,8 +281,16 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         };
     }
     let is_egress = begun_by == BEGUN_BY_SUBJECT;
+    let (mut peer, mut peer_port_be) = (&flow.destination, flow.destination_port_be);
+    let mut is_exempt = false;
+    if let Some(backend) = BACKENDS.get(request >> BEGUN_AT_SHIFT)
+        && backend.state != BACKEND_EMPTY
+    {
+        (peer, peer_port_be) = (&backend.address, backend.port_be);
+        is_exempt = lookup::config()?.is_own(peer) || peer.difference(&flow.source) == 0;
+    }
     let (isolated, flags, port_be, reason) = if is_egress {
-        let port_be = flow.destination_port_be;
+        let port_be = peer_port_be;
         (
             SUBJECT_ISOLATED_EGRESS,
             POLICY_EGRESS,
@@ -276,7 +306,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
             DropReason::PolicyIngress,
         )
     };
-    if subject.flags & isolated != 0 {
+    if subject.flags & isolated != 0 && !is_exempt {
         let key = PolicyKey {
             subject: subject.identity,
             peer: [0; 2],
@@ -284,10 +314,14 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
             protocol: flow.protocol,
             port_be,
         };
-        let rule = rule(key, flow);
+        let rule = rule(key, flow, peer);
+        let may_pick = is_egress && request & (MAY_PICK | RECORD) == MAY_PICK | RECORD;
+        if rule.is_none() && may_pick && is_for_cluster_ip(flow) {
+            return Ok(Stage::PickForPolicy.into());
+        }
         let counted = RuleKey {
             subject: subject.identity,
-            rule: rule.unwrap_or([RULE_DENIED, is_egress.into()]),
+            rule: rule.map_or([RULE_DENIED, is_egress.into()], |rule| *rule),
         };
         count(&counted);
         if rule.is_none() {
@@ -295,40 +329,48 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         }
     }
     if request & RECORD != 0 {
-        record_flow(Some(&raw const subject), begun_by)?;
+        record_flow(Some(&raw const subject), begun_by | request & BACKEND)?;
     }
     Ok(Next::PASS)
 }
 
-/// The rule that allows `flow`. This function fills in the peer of `key`.
 #[inline(always)]
-fn rule(mut key: PolicyKey, flow: &FlowKey) -> Option<PolicyValue> {
+fn is_for_cluster_ip(flow: &FlowKey) -> bool {
+    lookup::route(flow.vpc, flow.destination).is_some_and(|route| route.kind == ROUTE_SERVICES)
+}
+
+/// The rule that allows `flow` with `peer` at its other end. This function fills in the peer of
+/// `key`.
+///
+/// It returns a reference, so that `None` leaves nothing undefined. Otherwise the compiler shifts a
+/// register that still holds a pointer, which Linux 6.1 rejects.
+#[inline(always)]
+fn rule(mut key: PolicyKey, flow: &FlowKey, peer: &Address) -> Option<&'static PolicyValue> {
     let flags = key.flags;
     key.flags = flags | POLICY_PEER_ANY;
     if let Some(rule) = POLICIES.get(Key::new(PolicyKey::BITS, key)) {
-        return Some(*rule);
+        return Some(rule);
     }
-    let peer = flow.destination;
-    if let Some(identity) = identity(flow) {
+    if let Some(identity) = identity(flow, peer) {
         key.flags = flags | POLICY_PEER_IDENTITY;
         key.peer = identity;
         if let Some(rule) = POLICIES.get(Key::new(PolicyKey::BITS, key)) {
-            return Some(*rule);
+            return Some(rule);
         }
     }
-    key.peer = *POLICY_BLOCKS.get(Key::new(128, peer))?;
+    key.peer = *POLICY_BLOCKS.get(Key::new(128, *peer))?;
     key.flags = flags | POLICY_PEER_CLASS;
-    POLICIES.get(Key::new(PolicyKey::BITS, key)).copied()
+    POLICIES.get(Key::new(PolicyKey::BITS, key))
 }
 
 /// The peer's identity, if the peer is a pod.
 #[inline(always)]
-fn identity(flow: &FlowKey) -> Option<[u32; 2]> {
+fn identity(flow: &FlowKey, peer: &Address) -> Option<[u32; 2]> {
     if flow.vpc != 0 && is_from_outside(flow) {
         return None;
     }
     let key = EndpointKey {
-        address: flow.destination,
+        address: *peer,
         vpc: flow.vpc,
     };
     // SAFETY: the eight bytes are copied at once. After a concurrent update the revision changes

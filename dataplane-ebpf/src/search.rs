@@ -1,6 +1,6 @@
 //! Searches for the backend of a connection that has no flow entry, if no table can tell: the
-//! service uses round robin, least load or session affinity. The entry may have expired, or this
-//! node may have taken over from the node that held it.
+//! service uses round robin, least load, session affinity or a local traffic policy. The entry may
+//! have expired, or this node may have taken over the VIP from another.
 //!
 //! 1. The balancing node guesses a backend and records the guess in a flow entry.
 //! 2. That backend's node checks all its backends of the service. If none knows the connection, it

@@ -11,14 +11,15 @@ use aya_ebpf::bindings::BPF_ANY;
 use aya_ebpf::helpers::{bpf_get_netns_cookie, bpf_get_socket_cookie, bpf_set_retval};
 use aya_ebpf::programs::SockAddrContext;
 use fairlead_dataplane_common::{
-    Address, BackendEntry, DropReason, FrontendKey, SocketKey, SocketOrigin, hash,
+    Address, BackendEntry, CONFIG_REDIRECTS, DropReason, FRONTEND_CLUSTER, FrontendKey,
+    POD_REDIRECTS, SocketKey, SocketOrigin, hash,
 };
 
 use crate::maps::SOCKET_ORIGINS;
 use crate::parse::Family;
 use crate::pick::{self, SocketClient};
 use crate::verdict::{Refusal, SOCKET_PROCEED};
-use crate::{lookup, node_port, stats};
+use crate::{lookup, node_port, source_ranges, stats};
 
 /// The error that a closed port would cause.
 const ECONNREFUSED: i32 = 111;
@@ -76,11 +77,17 @@ fn translate(
     }
     let (frontend, is_elsewhere) = match lookup::of_socket(config, &destination) {
         Some(found) => (found, false),
-        None => match node_port::of_socket(config, &destination, is_host) {
+        None => match node_port::of_socket(config, &destination) {
             Some(found) => (found, true),
             None => return Ok(None),
         },
     };
+    let is_cluster_ip = frontend.flags() & FRONTEND_CLUSTER != 0;
+    if config.has(CONFIG_REDIRECTS) && is_cluster_ip && redirects(netns_cookie)
+        || !source_ranges::allow_socket(config, frontend, netns_cookie, address.is_v4())
+    {
+        return Ok(None);
+    }
     let client = SocketClient {
         hash: hash::socket(&config.seed, cookie(ctx), &address, port_be),
         netns_cookie,
@@ -101,6 +108,13 @@ fn translate(
     remember(ctx, &destination, backend);
     set_peer(ctx, family, backend.address, backend.port_be);
     Ok(Some(backend_slot))
+}
+
+/// Whether a network namespace belongs to a pod with [`POD_REDIRECTS`].
+#[inline(never)]
+#[unsafe(export_name = "socket_redirects")]
+extern "C" fn redirects(netns_cookie: u64) -> bool {
+    lookup::pod_of(netns_cookie).is_some_and(|pod| pod.flags & POD_REDIRECTS != 0)
 }
 
 /// Sets the system call's error and returns `refusal`.

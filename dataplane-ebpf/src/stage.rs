@@ -83,6 +83,12 @@ pub enum Stage {
     NodePortReply,
     /// A pod's packet is for a ClusterIP or a node port.
     PodService,
+    /// Like [`Self::PodService`], but the pod's policies must allow the backend that is picked.
+    PickForPolicy,
+    /// A backend was picked for a pod's packet, and the pod's policies must still allow it.
+    AdmitBackend,
+    /// The pod's policies allow the backend that was picked.
+    PodForward,
     /// A pod replies to a request that it sent to itself through a service.
     HairpinReply,
     /// A pod's packet is for an address outside its VPC.

@@ -73,7 +73,7 @@ pub fn balance(ctx: &TcContext) -> i32 {
         return TC_ACT_SHOT;
     };
     let result = if origin.is_pod {
-        pod::send_to_service(ctx)
+        pod::send_to_service(ctx, stage(*result))
     } else {
         uplink::track(ctx, stage(*result))
     };
@@ -125,6 +125,8 @@ pub fn admit(ctx: &TcContext) -> i32 {
     };
     let result = if stage(*result).is(Stage::AdmitNode) {
         policy::admit_to_node(ctx)
+    } else if stage(*result).is(Stage::AdmitBackend) {
+        policy::admit_backend(ctx)
     } else {
         policy::admit(ctx).inspect(|_| {
             // `tc_from_pod` runs `AdmitFlow` itself, so this packet came from another node.
@@ -201,11 +203,15 @@ fn call_for(ctx: &TcContext, stage: Stage) {
     match stage {
         Stage::Resolve
         | Stage::PodService
+        | Stage::PickForPolicy
+        | Stage::PodForward
         | Stage::UnknownConnection
         | Stage::BackendGone
         | Stage::ResumeSearch => call::<{ Tail::Balance as u32 }>(ctx),
         Stage::NatRequest | Stage::NatReply | Stage::NextHop => call::<{ Tail::Nat as u32 }>(ctx),
-        Stage::Admit | Stage::AdmitFlow | Stage::AdmitNode => call::<{ Tail::Admit as u32 }>(ctx),
+        Stage::Admit | Stage::AdmitFlow | Stage::AdmitNode | Stage::AdmitBackend => {
+            call::<{ Tail::Admit as u32 }>(ctx)
+        }
         Stage::TooBig | Stage::Reset | Stage::ResetByRoute => call::<{ Tail::Refuse as u32 }>(ctx),
         // These run in the program that names them. If one remains, it is an `UNEXPECTED_STAGE`.
         Stage::Done

@@ -12,21 +12,22 @@ mod table;
 
 use fairlead_dataplane_common::{
     BACKEND_EMPTY, Counter, DropReason, LUT_EMPTY, LUT_MOVING, LUT_STABLE, SERVICE_AFFINITY,
-    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
+    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_SOURCE_RANGES, ServiceEntry,
+    protocol,
 };
 
 use self::entry::{EntryLookup, follow, insert, is_left_to_tc};
 pub use self::entry::{follow_established, record_packet, sure_backend};
 pub use self::query::{
-    Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_VIP, QUERY_XDP, Query,
-    current_flow, current_query, save_flow,
+    Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_REMOTE, QUERY_VIP, QUERY_XDP,
+    Query, current_flow, current_query, save_flow,
 };
-use self::query::{QUERY_RECENT, no_backend};
+use self::query::{QUERY_HANDED_ON, QUERY_RECENT, no_backend};
 pub use self::socket::{SocketQuery, resolve_socket};
 use self::table::{TableSlot, is_here};
 pub use self::table::{former, presumed, table_hash, table_slot};
-use crate::maps::{BACKENDS, SERVICES};
-use crate::{affinity, flow_limits, lookup, recent, schedule, stats};
+use crate::maps::{BACKENDS, LOADS, SERVICES};
+use crate::{affinity, flow_limits, flow_table, lookup, recent, schedule, stats};
 
 /// Resolves this CPU's query and returns the bits of a [`Found`].
 #[inline(never)]
@@ -50,14 +51,24 @@ fn find() -> Found {
     {
         return Found::refused(DropReason::SourceNotAllowed);
     }
+    if service.flags & SERVICE_LEAVING != 0 && query.opens() && query.may_be_remote(service) {
+        query.traits |= QUERY_HANDED_ON;
+    }
     let flow = &query.flow;
     let (source, destination) = (&flow.source, &flow.destination);
-    let hash = table_hash(config, service, flow.vpc, source, destination, query.hash);
-    let is_local = query.is_local(service);
-    let Some(slot) = table_slot(service, hash, is_local) else {
-        return no_backend(service, is_local);
+    // As in `resolve_socket`, a pod's affinity needs no hash of its address.
+    let hash = if service.flags & SERVICE_AFFINITY != 0 && query.has(QUERY_POD) {
+        query.hash
+    } else {
+        table_hash(config, service, flow.vpc, source, destination, query.hash)
     };
-    if !query.is_tracked(service) && slot.state == LUT_STABLE {
+    let is_local = query.is_local(service);
+    let slot = match table_slot(service, hash, is_local) {
+        Some(slot) => slot,
+        None if query.may_be_remote(service) => TableSlot::EMPTY,
+        None => return no_backend(service, is_local),
+    };
+    if !query.is_tracked(service) && slot.state == LUT_STABLE && !query.may_be_remote(service) {
         let found = Found::plain(slot.current, query.opens()).or_no_backend(service, is_local);
         return with_mark(query, service, found);
     }
@@ -154,7 +165,7 @@ fn without_entry(query: &Query, service: &ServiceEntry, slot: &TableSlot) -> Opt
 #[inline(always)]
 fn pick_new(query: &Query, service: &ServiceEntry, hash: u32, current: u32) -> Found {
     let mut picked = LUT_EMPTY;
-    if service.flags & SERVICE_AFFINITY != 0 {
+    if service.flags & SERVICE_AFFINITY != 0 && !query.has(QUERY_HANDED_ON) {
         picked = last_backend();
     }
     if picked == LUT_EMPTY && service.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) != 0 {
@@ -165,6 +176,33 @@ fn pick_new(query: &Query, service: &ServiceEntry, hash: u32, current: u32) -> F
         record_affinity(found.backend_slot());
     }
     found
+}
+
+/// Inserts a flow entry for the saved pick, whose backend does not know the connection, if the
+/// connection [may be another node's](Query::may_be_remote). A [`search`](crate::search) needs the
+/// entry.
+#[inline(always)]
+pub fn record_guess() {
+    let slot = unrecorded_guess();
+    if slot != LUT_EMPTY {
+        insert_new(slot, slot);
+    }
+}
+
+/// The slot of the saved pick if [`record_guess`] should insert an entry, or else [`LUT_EMPTY`].
+#[inline(never)]
+#[unsafe(export_name = "track_unrecorded_guess")]
+extern "C" fn unrecorded_guess() -> u32 {
+    let Some((query, service)) = query_and_service() else {
+        return LUT_EMPTY;
+    };
+    let slot = query.found.backend_slot();
+    let is_wanted = query.may_be_remote(service)
+        && query.may_track()
+        && LOADS.get(slot).is_some_and(|load| load.next != 0)
+        && flow_table::get(&query.key).is_none()
+        && flow_limits::is_admitted(query.service_index);
+    if is_wanted { slot } else { LUT_EMPTY }
 }
 
 /// This CPU's query and its service.

@@ -137,8 +137,9 @@ fn admit(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
 #[inline(always)]
 pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
     let skb = ctx.skb.skb;
+    let has_query = next.is(Stage::Resolve);
     if next.is(Stage::PodService) {
-        next = pod_service::pick_and_send(skb, 0)?;
+        next = pod_service::balance_remote(skb)?;
     } else if next.is(Stage::Resolve) {
         next = pick::resolve_saved()?;
         if next.is(Stage::Forward) {
@@ -147,6 +148,9 @@ pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
     }
     if next.is(Stage::Deliver) {
         next = reply::deliver(skb, true).unpack_skb()?;
+        if has_query && next.is(Stage::UnknownConnection) {
+            crate::track::record_guess();
+        }
     }
     let next = match next.stage()? {
         Stage::DeliverError => reply::deliver_error(skb).unpack_skb()?,

@@ -18,6 +18,7 @@ mod network;
 mod node;
 mod node_logs;
 mod outbox;
+mod pod_traits;
 mod renewal;
 mod run;
 mod session;

@@ -30,6 +30,7 @@ use crate::{
     host_ports,
     node::{self, Readiness},
     outbox::Outbox,
+    pod_traits,
     view::Views,
 };
 
@@ -285,6 +286,11 @@ impl Node {
             let name = (metadata.namespace.clone()?, metadata.name.clone()?);
             Some((metadata.uid.clone()?, name))
         });
+        let traits = pods.iter().filter_map(pod_traits::of).collect();
+        if let Err(error) = self.dataplane.set_pod_traits(traits).await {
+            let error = error_chain(&error);
+            tracing::error!(error, "pods' annotations could not be put in force");
+        }
         // Before any of them is connected: what policies say of it is found by this.
         if let Err(error) = self.dataplane.set_pod_names(names.collect()).await {
             let error = error_chain(&error);

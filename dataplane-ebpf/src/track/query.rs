@@ -22,7 +22,7 @@ pub const QUERY_DR: u32 = 1 << 3;
 
 /// A pod sent the packet to a ClusterIP or a node port.
 pub const QUERY_POD: u32 = 1 << 5;
-/// With [`QUERY_POD`]: the destination is a node port, and no traffic policy applies.
+/// With [`QUERY_POD`]: the destination is a node port, so the internal traffic policy does not apply.
 pub const QUERY_EXTERNAL: u32 = 1 << 6;
 /// Another flow's entry has the same key.
 const QUERY_COLLISION: u32 = 1 << 4;
@@ -30,6 +30,11 @@ const QUERY_COLLISION: u32 = 1 << 4;
 pub(super) const QUERY_STALE: u32 = 1 << 7;
 /// The datagram is at a moving slot and has no flow entry, but its flow is not new.
 pub(super) const QUERY_RECENT: u32 = 1 << 8;
+/// With [`QUERY_POD`]: the pod is on another node, so the external traffic policy applies.
+pub const QUERY_REMOTE: u32 = 1 << 9;
+/// The packet begins a connection that goes to another node, because of
+/// [`SERVICE_LEAVING`](fairlead_dataplane_common::SERVICE_LEAVING).
+pub(super) const QUERY_HANDED_ON: u32 = 1 << 10;
 
 /// The current packet's flow and, later, its backend. It is too large for the stack.
 #[repr(C)]
@@ -202,7 +207,7 @@ impl Query {
     #[inline(always)]
     pub(super) fn is_tracked(&self, service: &ServiceEntry) -> bool {
         service.flags & SERVICE_ALL_TRACKED != 0
-            || self.has(QUERY_POD)
+            || self.has(QUERY_POD | QUERY_HANDED_ON)
             || self.may_be_translated(service)
     }
 
@@ -215,11 +220,20 @@ impl Query {
     /// Whether only local backends count. The pick then uses the list that follows the table.
     #[inline(always)]
     pub(super) fn is_local(&self, service: &ServiceEntry) -> bool {
-        if self.has(QUERY_POD) {
+        if self.traits & (QUERY_POD | QUERY_REMOTE) == QUERY_POD {
             service.keeps_inside(self.has(QUERY_EXTERNAL))
         } else {
-            service.flags & SERVICE_EXTERNAL_LOCAL != 0
+            service.flags & SERVICE_EXTERNAL_LOCAL != 0 && !self.has(QUERY_HANDED_ON)
         }
+    }
+
+    /// Whether the connection may belong to another node although its service has a local policy:
+    /// it began before its VIP moved here, or it was [handed on](QUERY_HANDED_ON).
+    #[inline(always)]
+    pub(super) fn may_be_remote(&self, service: &ServiceEntry) -> bool {
+        service.flags & SERVICE_EXTERNAL_LOCAL != 0
+            && self.traits & (QUERY_VIP | QUERY_DR) == QUERY_VIP
+            && self.flow.protocol == protocol::TCP
     }
 
     /// Whether the packet may reach its backend by nat. See [`SERVICE_SERVERS`].

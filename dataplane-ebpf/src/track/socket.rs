@@ -36,14 +36,14 @@ pub fn resolve_socket(query: &SocketQuery) -> Found {
         return Found::refused(DropReason::NoBackend);
     };
     let is_local = service.keeps_inside(query.is_external != 0);
-    let hash = table_hash(
-        config,
-        service,
-        0,
-        &query.client,
-        &query.destination,
-        query.hash,
-    );
+    // This node makes all picks for the client, so its affinity needs no hash of the client. After
+    // the timeout, the client may then get another backend.
+    let hash = if service.flags & SERVICE_AFFINITY != 0 {
+        query.hash
+    } else {
+        let (client, destination) = (&query.client, &query.destination);
+        table_hash(config, service, 0, client, destination, query.hash)
+    };
     let index = if is_local {
         service.local_index(hash)
     } else {

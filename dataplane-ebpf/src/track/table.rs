@@ -20,6 +20,15 @@ pub struct TableSlot {
     pub state: u32,
 }
 
+impl TableSlot {
+    /// A slot without an owner.
+    pub const EMPTY: Self = Self {
+        current: LUT_EMPTY,
+        base: LUT_EMPTY,
+        state: LUT_STABLE,
+    };
+}
+
 /// The hash that selects the table slot: of the source, of the destination, or `of_flow`.
 #[inline(always)]
 pub fn table_hash(

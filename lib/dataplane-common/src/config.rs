@@ -54,6 +54,10 @@ pub const CONFIG_PORTS: u8 = 16;
 
 /// This node has secondary addresses, see [`FRONTEND_HERE`](crate::FRONTEND_HERE).
 pub const CONFIG_ADDRESSES: u8 = 32;
+/// A service has [source ranges](crate::SERVICE_SOURCE_RANGES).
+pub const CONFIG_SOURCE_RANGES: u8 = 64;
+/// A local pod has the flag [`POD_REDIRECTS`](crate::POD_REDIRECTS).
+pub const CONFIG_REDIRECTS: u8 = 128;
 
 impl Config {
     /// Whether `flag` is set.

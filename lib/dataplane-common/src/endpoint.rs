@@ -1,5 +1,9 @@
 use crate::Address;
 
+/// A flag of [`PodEntry`]: the pod redirects its own connections to a proxy, which must see the
+/// ClusterIP. Its sockets keep that address, and its packets are balanced when they leave the pod.
+pub const POD_REDIRECTS: u16 = 2;
+
 /// Finds a pod of this node by its address; the key of `endpoints`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
@@ -19,7 +23,7 @@ pub struct EndpointEntry {
     pub ifindex: u32,
     /// The MAC address of the pod's end.
     pub mac: [u8; 6],
-    /// [`POD_SUBJECT`](crate::POD_SUBJECT) or 0.
+    /// [`POD_SUBJECT`](crate::POD_SUBJECT) and [`POD_REDIRECTS`].
     pub flags: u16,
 }
 map_struct!(EndpointEntry, 12);
@@ -32,7 +36,7 @@ pub struct PodEntry {
     pub addresses: [Address; 2],
     /// The network it belongs to.
     pub vpc: u32,
-    /// [`POD_SUBJECT`](crate::POD_SUBJECT) or 0.
+    /// [`POD_SUBJECT`](crate::POD_SUBJECT) and [`POD_REDIRECTS`].
     pub flags: u16,
     /// The number of the pod's [`alias`]. 0 in the default VPC, where the node uses the pod's own
     /// addresses.

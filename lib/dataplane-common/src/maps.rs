@@ -69,6 +69,8 @@ names! {
     VPCS "vpcs",
     /// Hash: cookie (`u64`) of a pod's network namespace → its VPC (`u32`), unless that is the default one.
     NETNS "netns",
+    /// Hash: cookie (`u64`) of a pod's network namespace → the pod's key in [`PODS`].
+    NETNS_PODS "netns_pods",
     /// Hash: [`EndpointKey`](crate::EndpointKey) of a pod → its floating address, and the reverse.
     FLOATING "floating",
     /// LRU hash: [`FlowKey`](crate::FlowKey) pod → client, to [`FlowEntry`](crate::FlowEntry) VIP.

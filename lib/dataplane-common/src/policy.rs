@@ -120,7 +120,8 @@ pub type BlockKey = Address;
 pub struct PolicyFlow {
     /// [`SubjectEntry::revision`] when it was allowed.
     pub revision: u32,
-    /// [`BEGUN_BY_SUBJECT`], [`BEGUN_BY_PEER`] or [`BEGUN_BY_NODE`].
+    /// [`BEGUN_BY_SUBJECT`], [`BEGUN_BY_PEER`] or [`BEGUN_BY_NODE`], and a backend's slot at
+    /// [`BEGUN_AT_SHIFT`].
     pub begun_by: u32,
     /// `CLOCK_MONOTONIC_COARSE` at the flow's last packet, accurate to a second.
     pub seen_ns: u64,
@@ -133,6 +134,9 @@ pub const BEGUN_BY_SUBJECT: u32 = 0;
 pub const BEGUN_BY_PEER: u32 = 1;
 /// The pod's own node opened the flow, which is always allowed.
 pub const BEGUN_BY_NODE: u32 = 2;
+/// The position of a backend's slot in [`PolicyFlow::begun_by`]. If the slot is not 0, the flow goes
+/// to a ClusterIP, and the rules allowed it for this backend.
+pub const BEGUN_AT_SHIFT: u32 = 8;
 
 #[cfg(test)]
 mod tests {

@@ -62,6 +62,9 @@ pub const SERVICE_CLOSE: u32 = 1 << 13;
 /// A UDP service that does not track every flow. Its flows leave a mark in the
 /// [filter](crate::recent), which tells old from new ones when a slot moves.
 pub const SERVICE_DATAGRAMS: u32 = 1 << 14;
+/// With [`SERVICE_EXTERNAL_LOCAL`]: all local backends drain, and another node has a ready one. New
+/// connections to a VIP then pick from the whole table, and are tracked.
+pub const SERVICE_LEAVING: u32 = 1 << 15;
 /// Flags that send a packet to the slow path even if its table slot is stable. Without them, one
 /// read of the table is enough.
 pub const SERVICE_SLOW: u32 = SERVICE_TRACK

@@ -39,6 +39,7 @@ use crate::state::shared::{apply, lock, settle_soon, with_state};
 use crate::tasks::announce::Announcer;
 use crate::tasks::follow::{follow_addresses, follow_neighbours, follow_uplinks, keep_up};
 use crate::tasks::orphans::Orphans;
+use crate::tasks::redirects::follow_redirects;
 use crate::tasks::resync::keep_in_sync;
 use crate::tasks::sweep::{keep_swept, sweep_once};
 use crate::tasks::upkeep::Upkeep;
@@ -128,6 +129,7 @@ pub struct Dataplane {
     announcer: Arc<Announcer>,
     in_force: watch::Sender<Generation>,
     maps_bytes: watch::Receiver<u64>,
+    redirects: JoinHandle<()>,
     resync: JoinHandle<()>,
     sweep: JoinHandle<()>,
     jiffies: Arc<Jiffies>,
@@ -152,6 +154,7 @@ impl Drop for Dataplane {
         self.uplinks.abort();
         self.addresses.abort();
         self.heartbeat.abort();
+        self.redirects.abort();
         self.resync.abort();
         self.sweep.abort();
     }
@@ -239,6 +242,7 @@ impl Dataplane {
         let socket = PacketSocket::open().map_err(Error::Socket)?;
         let probing = probing::keep_proving(Arc::clone(&state), socket, Arc::clone(&to_probe));
         let probing = tokio::spawn(probing);
+        let redirects = tokio::spawn(follow_redirects(Arc::clone(&pods), Arc::clone(&state)));
         let resync = tokio::spawn(keep_in_sync(Arc::clone(&state)));
         let jiffies = Arc::new(Jiffies::open().map_err(Error::Clock)?);
         let sweep = tokio::spawn(keep_swept(Arc::clone(&state), Arc::clone(&jiffies)));
@@ -263,6 +267,7 @@ impl Dataplane {
             announcer,
             in_force: watch::Sender::new(Generation::default()),
             maps_bytes,
+            redirects,
             resync,
             sweep,
             jiffies,

@@ -4,6 +4,7 @@ pub(crate) mod jiffies;
 mod messages;
 pub mod netlink;
 pub mod netns;
+pub(crate) mod nftables;
 pub mod packet_socket;
 pub(crate) mod requests;
 pub(crate) mod socket_diag;

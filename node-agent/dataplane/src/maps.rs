@@ -55,6 +55,7 @@ pub struct Tables {
     pub routers: HashMap<MapData, EndpointKey, u32>,
     pub vpcs: HashMap<MapData, u32, u32>,
     pub netns: HashMap<MapData, u64, u32>,
+    pub netns_pods: HashMap<MapData, u64, u32>,
     pub floating: HashMap<MapData, EndpointKey, EndpointKey>,
     pub replies: HashMap<MapData, FlowKey, FlowEntry>,
     pub newcomers: HashMap<MapData, FlowKey, FlowEntry>,

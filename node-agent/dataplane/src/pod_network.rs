@@ -289,6 +289,15 @@ impl PodNetwork {
         Some(lease.namespace.clone())
     }
 
+    /// The namespaces of all pods, by uid.
+    pub fn namespaces(&self) -> Vec<(String, PathBuf)> {
+        let ipam = self.ipam();
+        let leases = ipam.leases();
+        leases
+            .map(|(uid, lease)| (uid.to_owned(), lease.namespace.clone()))
+            .collect()
+    }
+
     /// The VPCs of tenants' pods, by alias.
     pub fn vpcs(&self) -> BTreeMap<IpAddr, u32> {
         let ipam = self.ipam();
@@ -381,8 +390,7 @@ pub async fn remove_all(netlink: &Netlink, state_dir: &Path) -> Result<(), Error
 }
 
 async fn pod_link(uid: &str, lease: Lease, host: Link) -> Result<PodLink, Error> {
-    let is_tenants = lease.subnet.vpc != 0;
-    let netns_cookie = if is_tenants && netns::is_pinned(&lease.namespace)? {
+    let netns_cookie = if netns::is_pinned(&lease.namespace)? {
         Some(netns::cookie(&lease.namespace).await?)
     } else {
         None

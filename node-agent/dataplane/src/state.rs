@@ -8,13 +8,14 @@ mod policies;
 mod probes;
 mod progress;
 pub(crate) mod shared;
+pub(crate) mod traits;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Instant;
 
-use fairlead_dataplane_common::UplinkEntry;
+use fairlead_dataplane_common::{CONFIG_REDIRECTS, UplinkEntry};
 use fairlead_plan::action::Action;
 use fairlead_plan::capacity::TableSizes;
 use fairlead_plan::desired::{Changes, Desired, Scope, Touched};
@@ -31,6 +32,7 @@ use fairlead_plan::tables::moving::Seconds;
 use fairlead_types::{BackendId, Generation, NodeName, ServiceId};
 use tokio::sync::{Notify, watch};
 
+use self::traits::PodTraits;
 use crate::Error;
 use crate::kernel::sys;
 use crate::loader::{Growth, Loaded};
@@ -63,6 +65,8 @@ pub(crate) struct State {
     revision: u32,
     /// The names of pods, by uid.
     pod_names: HashMap<String, (String, String)>,
+    /// The traits of pods, by uid.
+    pod_traits: HashMap<String, PodTraits>,
     /// The pods' host ports.
     host_ports: HostPorts,
     /// The pods that can reach only this node, each with the reason.
@@ -91,8 +95,9 @@ pub(crate) enum Attempt {
 
 impl State {
     /// Adopts what the maps hold.
-    pub(crate) fn read(loaded: Loaded, local: Local) -> Result<Self, Error> {
+    pub(crate) fn read(loaded: Loaded, mut local: Local) -> Result<Self, Error> {
         let observed = loaded.tables.observe()?;
+        local.has_redirects = observed.config.has(CONFIG_REDIRECTS);
         let uplinks = loaded.tables.known_uplinks()?;
         let mut state = Self {
             loaded,
@@ -108,6 +113,7 @@ impl State {
             connections: HashMap::new(),
             revision: RandomState::new().hash_one(()) as u32,
             pod_names: HashMap::new(),
+            pod_traits: HashMap::new(),
             host_ports: HostPorts::default(),
             cut_off: watch::Sender::default(),
             uplinks,

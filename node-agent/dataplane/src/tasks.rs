@@ -5,6 +5,7 @@ pub(crate) mod follow;
 pub(crate) mod heartbeat;
 pub(crate) mod orphans;
 pub(crate) mod probing;
+pub(crate) mod redirects;
 pub(crate) mod resync;
 pub(crate) mod sweep;
 pub(crate) mod upkeep;

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use fairlead_dataplane_common::{
-    Address, EndpointKey, FORMERS_PER_SLOT, FrontendKey, POD_SUBJECT, RouteKey, ServiceEntry,
-    SourceRangeKey, VipPrefix,
+    Address, EndpointKey, FORMERS_PER_SLOT, FrontendKey, POD_REDIRECTS, POD_SUBJECT, RouteKey,
+    ServiceEntry, SourceRangeKey, VipPrefix,
 };
 use fairlead_types::{ServiceId, VpcId};
 use ipnetwork::IpNetwork;
@@ -138,12 +138,14 @@ pub struct PodEntries {
     pub vpc: u32,
     /// The number of the pod's [`alias`](fairlead_dataplane_common::alias); 0 in the default VPC.
     pub alias: u16,
-    /// The cookie of its network namespace. Only pods outside the default VPC need it.
+    /// The cookie of its network namespace, if that still exists.
     pub netns_cookie: Option<u64>,
     /// The id of its network namespace, if known.
     pub namespace: Option<u32>,
     /// Whether the programs check its packets against policies.
     pub is_subject: bool,
+    /// Whether it redirects its own traffic; see [`POD_REDIRECTS`].
+    pub redirects: bool,
 }
 
 impl PodEntries {
@@ -154,7 +156,8 @@ impl PodEntries {
 
     /// The `POD_*` flags of its entries.
     pub fn flags(&self) -> u16 {
-        if self.is_subject { POD_SUBJECT } else { 0 }
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        flag(self.is_subject, POD_SUBJECT) | flag(self.redirects, POD_REDIRECTS)
     }
 
     /// Its keys in `endpoints`, one for each address.

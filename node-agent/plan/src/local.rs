@@ -9,7 +9,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    Address, CONFIG_PORTS, Config, NODE_ADJACENT, NODE_RESOLVED, NODE_SERVER, NodeEntry,
+    Address, CONFIG_PORTS, CONFIG_REDIRECTS, Config, NODE_ADJACENT, NODE_RESOLVED, NODE_SERVER,
+    NodeEntry,
 };
 use fairlead_types::BackendId;
 use ipnetwork::IpNetwork;
@@ -39,6 +40,8 @@ pub struct Local {
     pub has_one_uplink: bool,
     /// Whether any uplink is a bond, whose ports run XDP instead of it.
     pub has_ports: bool,
+    /// Whether any pod redirects its own traffic.
+    pub has_redirects: bool,
     /// The MTU of the uplinks, in bytes.
     pub mtu: u32,
     /// The known paths to other nodes and real servers, by address.
@@ -86,6 +89,7 @@ impl Local {
             uplink,
             has_one_uplink: true,
             has_ports: false,
+            has_redirects: false,
             mtu,
             paths: HashMap::new(),
             proved: HashMap::new(),
@@ -166,7 +170,7 @@ impl Local {
             None => (Address::UNSPECIFIED, Address::UNSPECIFIED),
         };
         let config = self.flow_limits.in_config(config);
-        let flags = config.flags & !CONFIG_PORTS | self.config_flags();
+        let flags = config.flags & !(CONFIG_PORTS | CONFIG_REDIRECTS) | self.config_flags();
         Config {
             node_address: self.address.into(),
             other_address: self.other_address.unwrap_or(self.address).into(),
@@ -181,6 +185,7 @@ impl Local {
 
     /// The `CONFIG_*` flags that depend only on this node.
     pub fn config_flags(&self) -> u8 {
-        if self.has_ports { CONFIG_PORTS } else { 0 }
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        flag(self.has_ports, CONFIG_PORTS) | flag(self.has_redirects, CONFIG_REDIRECTS)
     }
 }

@@ -24,9 +24,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    Address, CONFIG_ADDRESSES, CONFIG_NODE_SUBJECT, CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES,
-    CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_HERE, FRONTEND_TRANSLATED, FrontendEntry,
-    FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
+    Address, CONFIG_ADDRESSES, CONFIG_NODE_SUBJECT, CONFIG_SOURCE_RANGES, CONFIG_TRANSLATED,
+    CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_HERE, FRONTEND_TRANSLATED,
+    FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
 };
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
@@ -88,6 +88,7 @@ pub fn plan(
         backend_slots: HashMap::new(),
         services: BTreeMap::new(),
         new_source_ranges: 0,
+        stale_source_ranges: 0,
         translated: desired.translated().collect(),
         lut: observed.lut().clone(),
     };
@@ -142,6 +143,7 @@ struct Planner<'a> {
     /// The changed elements of `services`, by slot.
     services: BTreeMap<u32, ServiceEntry>,
     new_source_ranges: usize,
+    stale_source_ranges: usize,
     /// See [`Desired::translated`].
     translated: BTreeSet<IpAddr>,
     lut: lut::Allocator,
@@ -313,6 +315,7 @@ impl Planner<'_> {
             (CONFIG_VIP_PREFIXES, !self.desired.vip_prefixes.is_empty()),
             (CONFIG_VPCS, !self.vpcs().is_empty()),
             (CONFIG_TRANSLATED, !self.translated.is_empty()),
+            (CONFIG_SOURCE_RANGES, self.has_source_ranges()),
             (
                 CONFIG_ADDRESSES,
                 !self.desired.further_addresses().is_empty(),

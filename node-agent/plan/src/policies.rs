@@ -48,6 +48,9 @@ pub struct LocalPod {
     /// Its namespace and name, if the caller that connected it gave them. A named pod is cut off
     /// until the control plane sends its identity.
     pub name: Option<(String, String)>,
+    /// Whether it is a static pod. The control plane may never learn of such a pod, so it is cut off
+    /// only if it loses an identity that policies isolated.
+    pub is_static: bool,
 }
 
 /// The content of the policy maps, and the inputs that it was built from.
@@ -433,8 +436,10 @@ fn standing(desired: &Desired, pod: &LocalPod, identities: &Identities<'_>) -> S
     let mut places = pod.entries.places();
     let Some(identity) = places.find_map(|at| identities.get(at)) else {
         return match pod.name {
-            Some(_) => Standing::CutOff(CutOff::Unknown),
-            None => Standing::Free,
+            Some(_) if !pod.is_static || pod.entries.is_subject => {
+                Standing::CutOff(CutOff::Unknown)
+            }
+            Some(_) | None => Standing::Free,
         };
     };
     let subject = desired.subjects.get(&identity);

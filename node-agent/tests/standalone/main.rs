@@ -14,7 +14,7 @@ use testbed::Deadline;
 
 use self::client::Load;
 use self::server::Serving;
-use self::site::{Family, TIMEOUT, SERVERS, Site, skip};
+use self::site::{Family, SERVERS, Site, TIMEOUT, skip};
 
 /// A site whose servers have the VIPs.
 fn site() -> Site {

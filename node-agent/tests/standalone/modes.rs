@@ -10,7 +10,7 @@ use testbed::Deadline;
 
 use crate::client::{Conversation, Datagrams, Load};
 use crate::server::Serving;
-use crate::site::{BALANCER, CLIENT, Family, TIMEOUT, SERVERS, Site, skip};
+use crate::site::{BALANCER, CLIENT, Family, SERVERS, Site, TIMEOUT, skip};
 use crate::tunnel::Tunnels;
 
 /// A forwarding mode. Each has its own port on the VIPs.

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use fairlead_dataplane_common::{
     FRONTEND_EVERY_NODE, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, SERVICE_DR,
-    SERVICE_EXTERNAL_LOCAL, SERVICE_GUE, SERVICE_SERVERS, mac, protocol,
+    SERVICE_GUE, SERVICE_SERVERS, mac, protocol,
 };
 use packet_tests::frame::{ACK, OVERHEAD, ROUTER_MAC, SYN, assert_checksums, ends, tcp};
 use packet_tests::{CLIENT, NODE_1, NODE_2, POD_1, POD_2, VIP, Verdict, World};
@@ -130,8 +130,6 @@ fn pod_of_another_node_is_answered_at_a_port_of_this_one() {
         return;
     };
     let slot = world.add_service(protocol::TCP, NODE_PORT, &[1]);
-    // The policy applies only to traffic from outside.
-    world.set_flags(slot, SERVICE_EXTERNAL_LOCAL);
     let key = FrontendKey::new(0, NODE_1.into(), protocol::TCP, NODE_PORT.to_be());
     world.add_frontend(key, slot, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT);
     let mut asked = tcp((POD_2, 5000), (NODE_1, NODE_PORT), SYN, b"");

@@ -1,5 +1,7 @@
 //! The packets that policies allow a pod, or the node itself, to send and receive.
 
+mod cluster_ips;
+
 use std::net::{IpAddr, Ipv4Addr};
 
 use aya::maps::lpm_trie::Key;

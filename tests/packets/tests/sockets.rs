@@ -3,6 +3,7 @@
 
 mod choice;
 mod node_ports;
+mod untranslated;
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};
@@ -223,6 +224,11 @@ impl Sockets {
             }
             assert!(Instant::now() < deadline, "no server receives");
         }
+    }
+
+    /// How many sockets were given a server.
+    fn translated(&self) -> usize {
+        self.loaded.tables.socket_origins.keys().count()
     }
 
     fn drops(&self, reason: DropReason) -> u64 {

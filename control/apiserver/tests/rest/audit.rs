@@ -7,7 +7,7 @@ use http::HeaderName;
 use serde_json::{Value, json};
 use tokio::time::{interval, timeout};
 
-use crate::fixture::{Answer, TIMEOUT, Server, Setting};
+use crate::fixture::{Answer, Server, Setting, TIMEOUT};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -51,9 +51,7 @@ async fn events(path: &Path, stage: &str, matches: impl Fn(&Value) -> bool) -> V
             }
         }
     };
-    timeout(TIMEOUT, found)
-        .await
-        .expect("the event is written")
+    timeout(TIMEOUT, found).await.expect("the event is written")
 }
 
 pub(crate) async fn events_of(path: &Path, answer: &Answer) -> Vec<Value> {

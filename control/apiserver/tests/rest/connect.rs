@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    fixture::{TIMEOUT, Server},
+    fixture::{Server, TIMEOUT},
     members::{bound_pod, leader_and_follower},
     objects::pod,
 };

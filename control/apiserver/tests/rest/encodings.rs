@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::timeout;
 use zlib_rs::{InflateConfig, decompress_slice};
 
-use crate::fixture::{Client, TIMEOUT, Server};
+use crate::fixture::{Client, Server, TIMEOUT};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::{
     backend::{Backend, Secured},
-    fixture::{Answer, Client, TIMEOUT, Server},
+    fixture::{Answer, Client, Server, TIMEOUT},
 };
 
 const FLOW_SCHEMAS: &str = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas";

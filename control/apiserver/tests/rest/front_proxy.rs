@@ -22,7 +22,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    fixture::{TIMEOUT, Server},
+    fixture::{Server, TIMEOUT},
     members::leader_and_follower,
 };
 

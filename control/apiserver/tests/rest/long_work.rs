@@ -9,7 +9,7 @@ use fairlead_api::{
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::fixture::{TIMEOUT, Server};
+use crate::fixture::{Server, TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn health_is_answered_while_an_object_is_checked() {

@@ -23,7 +23,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    fixture::{TIMEOUT, Server, Setting},
+    fixture::{Server, Setting, TIMEOUT},
     rbac::WHOAMI,
     tokens::send,
 };

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     backend::{Backend, Secured, expose},
-    fixture::{TIMEOUT, Server},
+    fixture::{Server, TIMEOUT},
     members::leader_and_follower,
 };
 

@@ -15,6 +15,7 @@ use crate::Error;
 use crate::pod_network::ipam::Subnet;
 use crate::state::pods::connect;
 use crate::state::shared::settle_soon;
+use crate::state::traits::PodTraits;
 
 impl Dataplane {
     /// Sets the address ranges for new pods, one per family. Connected pods keep their addresses.
@@ -53,9 +54,15 @@ impl Dataplane {
         Ok(())
     }
 
+    /// Sets the pods' traits, by uid. Call it before [`Self::set_pod_names`].
+    pub async fn set_pod_traits(&self, traits: HashMap<String, PodTraits>) -> Result<(), Error> {
+        self.with_state(move |state| state.set_pod_traits(traits))
+            .await
+    }
+
     /// Sets the pods' namespaces and names, by uid. A listed pod reaches only this node until the
-    /// control plane sends its identity. Other pods are unrestricted unless a policy applies to
-    /// their address.
+    /// control plane sends its identity, unless it is static. Other pods are unrestricted unless a
+    /// policy applies to their address.
     pub async fn set_pod_names(
         &self,
         names: HashMap<String, (String, String)>,

@@ -8,6 +8,7 @@ mod observing;
 mod orphans;
 mod servers;
 mod succession;
+mod traits;
 mod upkeep;
 mod uplinks;
 mod views;

@@ -22,6 +22,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
+use rtnetlink::sys::Socket;
+use tokio::io::unix::AsyncFd;
+
 pub(crate) use array::{read_array, read_per_cpu, write_array};
 pub(crate) use clock::{coarse_now, coarse_resolution, load_jiffies_program, run_jiffies_program};
 pub(crate) use ethtool::keep_vlan_tags;
@@ -89,6 +92,12 @@ pub(crate) fn netns_cookie(socket: BorrowedFd<'_>) -> io::Result<u64> {
 pub(crate) fn own_netns_cookie() -> io::Result<u64> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     netns_cookie(socket.as_fd())
+}
+
+/// Registers a non-blocking netlink socket with the runtime.
+pub(crate) fn register(socket: Socket) -> io::Result<AsyncFd<Socket>> {
+    // SAFETY: the `AsyncFd` owns the socket, and no caller replaces it.
+    Ok(unsafe { AsyncFd::register(socket) }?)
 }
 
 /// Where a link attaches its program.

@@ -144,6 +144,7 @@ impl Tables {
             routers: open(ebpf, maps::ROUTERS, maps::NEXT_HOPS_MAX)?,
             vpcs: open(ebpf, maps::VPCS, maps::VPCS_MAX)?,
             netns: open(ebpf, maps::NETNS, maps::PODS_MAX)?,
+            netns_pods: open(ebpf, maps::NETNS_PODS, maps::PODS_MAX)?,
             floating: open(ebpf, maps::FLOATING, maps::FLOATING_MAX)?,
             replies: open(ebpf, maps::REPLIES, ANY_SIZE)?,
             newcomers: open(ebpf, maps::NEWCOMERS, ANY_SIZE)?,

@@ -147,7 +147,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 40] = [
+const SHARED: [(&str, Needs); 41] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -169,6 +169,7 @@ const SHARED: [(&str, Needs); 40] = [
     (maps::ENDPOINTS, Nothing),
     (maps::PODS, Nothing),
     (maps::NETNS, Nothing),
+    (maps::NETNS_PODS, Nothing),
     (maps::IDENTITIES, Nothing),
     (maps::SUBJECTS, Nothing),
     (maps::POLICIES, Nothing),

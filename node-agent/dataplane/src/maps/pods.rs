@@ -21,7 +21,15 @@ impl Tables {
             alias: pod.alias,
         };
         if let Some(cookie) = pod.netns_cookie {
-            insert(&mut self.netns, names::NETNS, cookie, pod.vpc)?;
+            if pod.vpc != 0 {
+                insert(&mut self.netns, names::NETNS, cookie, pod.vpc)?;
+            }
+            insert(
+                &mut self.netns_pods,
+                names::NETNS_PODS,
+                cookie,
+                pod.interface,
+            )?;
         }
         insert(&mut self.pods, names::PODS, pod.interface, guard)?;
         let endpoint = EndpointEntry {
@@ -42,8 +50,15 @@ impl Tables {
         }
         if let Some(cookie) = pod.netns_cookie {
             remove(&mut self.netns, names::NETNS, &cookie)?;
+            remove(&mut self.netns_pods, names::NETNS_PODS, &cookie)?;
         }
         remove(&mut self.pods, names::PODS, &pod.interface)
+    }
+
+    /// Whether the pod behind `interface` has this `POD_*` flag.
+    pub(crate) fn has_flag(&self, interface: u32, flag: u16) -> bool {
+        let pod = self.pods.get(&interface, 0);
+        pod.is_ok_and(|pod| pod.flags & flag != 0)
     }
 
     /// Whether a pod of this node has the address.
@@ -69,10 +84,15 @@ impl Tables {
                 remove(&mut self.pods, names::PODS, &interface)?;
             }
         }
-        let namespaces: BTreeMap<u64, u32> = collect(self.netns.iter(), names::NETNS)?;
-        for cookie in namespaces.into_keys() {
-            if !kept.iter().any(|pod| pod.netns_cookie == Some(cookie)) {
-                remove(&mut self.netns, names::NETNS, &cookie)?;
+        for (map, name) in [
+            (&mut self.netns, names::NETNS),
+            (&mut self.netns_pods, names::NETNS_PODS),
+        ] {
+            let namespaces: BTreeMap<u64, u32> = collect(map.iter(), name)?;
+            for cookie in namespaces.into_keys() {
+                if !kept.iter().any(|pod| pod.netns_cookie == Some(cookie)) {
+                    remove(map, name, &cookie)?;
+                }
             }
         }
         Ok(())

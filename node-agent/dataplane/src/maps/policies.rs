@@ -1,9 +1,7 @@
 use std::cmp::Reverse;
 
 use aya::maps::lpm_trie::Key;
-use fairlead_dataplane_common::{
-    EndpointKey, POD_SUBJECT, RuleKey, identity_of, identity_words, maps as names,
-};
+use fairlead_dataplane_common::{EndpointKey, RuleKey, identity_of, identity_words, maps as names};
 use fairlead_plan::policies::{Action, Held};
 
 use super::Tables;
@@ -79,12 +77,6 @@ impl Tables {
             Action::RemoveSubject { whom } => remove(&mut self.subjects, names::SUBJECTS, whom),
             Action::WritePod { pod } => self.set_pod(pod),
         }
-    }
-
-    /// Whether the programs check policies for the pod behind `interface`.
-    pub(crate) fn is_subject(&self, interface: u32) -> bool {
-        let pod = self.pods.get(&interface, 0);
-        pod.is_ok_and(|pod| pod.flags & POD_SUBJECT != 0)
     }
 
     /// The number of connections that a rule has decided for the identity `subject`. `rule` is a

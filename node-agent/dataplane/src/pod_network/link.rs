@@ -23,7 +23,7 @@ pub struct PodLink {
     pub vpc: u32,
     /// The number of its [alias](fairlead_dataplane_common::alias); 0 in the default VPC.
     pub alias: u16,
-    /// The cookie of its network namespace, unique until reboot. Set only for tenants' pods.
+    /// The cookie of its network namespace, unique until reboot.
     pub netns_cookie: Option<u64>,
 }
 
@@ -54,6 +54,7 @@ impl From<&PodLink> for PodEntries {
             netns_cookie: pod.netns_cookie,
             namespace: pod.host.peer_namespace,
             is_subject: false,
+            redirects: false,
         }
     }
 }

@@ -37,9 +37,12 @@ pub(crate) async fn connect(
     {
         // Attach the programs before the link is up, so that they check the pod's first packet.
         let mut state = lock(state);
-        state.forget_former_links(&pod)?;
+        let redirected = state.forget_former_links(&pod)?;
         state.loaded.attach_pod_veth(pod.host.index)?;
         state.connect_pod(&pod)?;
+        if redirected {
+            state.follow_redirects(|one| one.uid == uid)?;
+        }
     }
     settle_soon(state);
     pods.raise(&pod).await?;

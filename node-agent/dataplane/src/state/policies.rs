@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use fairlead_dataplane_common::{POD_REDIRECTS, POD_SUBJECT};
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::Desired;
 use fairlead_plan::entries::PodEntries;
@@ -18,12 +19,15 @@ impl State {
         let interface = pod.host.index;
         let name = self.pod_names.get(&pod.uid).cloned();
         let known = self.observed.policies.pods.get(&interface);
+        let traits = self.pod_traits.get(&pod.uid).copied().unwrap_or_default();
+        let had = |flag| self.loaded.tables.has_flag(interface, flag);
         let entries = PodEntries {
             // A new pod is isolated until its policies are known. A connected pod keeps its flag.
             is_subject: match known {
                 Some(known) => known.entries.is_subject,
-                None => name.is_some() || self.loaded.tables.is_subject(interface),
+                None => name.is_some() && !traits.is_static || had(POD_SUBJECT),
             },
+            redirects: traits.redirects.unwrap_or_else(|| had(POD_REDIRECTS)),
             ..PodEntries::from(pod)
         };
         let tables = &mut self.loaded.tables;
@@ -32,14 +36,17 @@ impl State {
             uid: pod.uid.clone(),
             entries,
             name,
+            is_static: traits.is_static,
         };
         self.observed.policies.pods.insert(interface, pod);
+        self.set_has_redirects(self.local.has_redirects || entries.redirects)?;
         self.follow_policies()?;
         self.follow_host_ports()
     }
 
-    /// Removes the map entries and programs of a pod's earlier veths.
-    pub(crate) fn forget_former_links(&mut self, pod: &PodLink) -> Result<(), Error> {
+    /// Removes the map entries and programs of a pod's earlier veths. Returns whether the pod
+    /// redirected its own traffic there.
+    pub(crate) fn forget_former_links(&mut self, pod: &PodLink) -> Result<bool, Error> {
         let pods = &self.observed.policies.pods;
         let is_former = |(interface, known): &(&u32, &LocalPod)| {
             known.uid == pod.uid && **interface != pod.host.index
@@ -48,6 +55,7 @@ impl State {
         let former: Vec<_> = former
             .map(|(interface, known)| (*interface, known.entries))
             .collect();
+        let redirected = former.iter().any(|(_, entries)| entries.redirects);
         for (interface, entries) in former {
             self.loaded
                 .tables
@@ -55,7 +63,7 @@ impl State {
             self.observed.policies.pods.remove(&interface);
             self.loaded.detach_pod_veth(interface)?;
         }
-        Ok(())
+        Ok(redirected)
     }
 
     /// Whether an interface leads to a pod.
@@ -68,6 +76,7 @@ impl State {
         let tables = &mut self.loaded.tables;
         tables.change(|tables| tables.remove_pod(&PodEntries::from(pod)))?;
         self.observed.policies.pods.remove(&pod.host.index);
+        self.follow_redirects(|_| false)?;
         self.follow_policies()?;
         self.follow_host_ports()
     }

@@ -42,6 +42,7 @@ const SHARED: &[&str] = &[
     maps::ROUTERS,
     maps::VPCS,
     maps::NETNS,
+    maps::NETNS_PODS,
     maps::FLOATING,
     maps::IDENTITIES,
     maps::SUBJECTS,

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::{
     Address, BACKEND_SERVER, BackendEntry, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_ESTABLISHED,
     FLOW_GUESSED, FLOW_OPENING, FRONTEND_HERE, FRONTEND_TRANSLATED, NODE_LOCAL, SERVICE_AFFINITY,
     SERVICE_ALL_TRACKED, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_IN_TURN,
-    SERVICE_LEAST_LOAD, SERVICE_SOURCE_HASH, TrackEntry, mac, protocol,
+    SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_SOURCE_HASH, TrackEntry, mac, protocol,
 };
 use fairlead_plan::desired::range_text;
 use fairlead_plan::entries::range_of_key;
@@ -200,6 +200,11 @@ impl Explanation<'_> {
                 ", clients keep their backend for {} s",
                 service.affinity_seconds
             ));
+        }
+        if service.flags & SERVICE_LEAVING != 0 {
+            text.push_str(
+                ", new connections to a VIP go to other nodes while this node's pods drain",
+            );
         }
         lines.add("service", text);
         if let Some(is_allowed) = self.facts().is_source_allowed {

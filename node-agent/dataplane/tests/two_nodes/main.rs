@@ -2,6 +2,7 @@
 
 mod family;
 mod inside;
+mod local_policy;
 mod mtu;
 mod node;
 mod policies;

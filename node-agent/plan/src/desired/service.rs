@@ -176,13 +176,16 @@ impl Service {
     }
 
     /// Whether nodes search all backends for the owner of an unknown connection, because no table
-    /// determines it. A nat connection cannot be recovered, because its nat port is unknown.
+    /// determines it. With a local policy, the owner is on the node that the connection first
+    /// reached. A nat connection cannot be recovered, because its nat port is unknown.
     pub fn is_searched(&self) -> bool {
         let is_tracked = self.is_always_tracked
             || self.affinity.is_some()
             || self.scheduler.is_in_turn()
             || self.scheduler.counts_connections();
-        is_tracked && self.protocol == protocol::TCP && self.forwarding != Forwarding::Nat
+        (is_tracked || self.external_local)
+            && self.protocol == protocol::TCP
+            && self.forwarding != Forwarding::Nat
     }
 
     /// Whether any backend has topology hints.

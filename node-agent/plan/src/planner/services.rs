@@ -6,9 +6,9 @@ use std::mem;
 use fairlead_dataplane_common::{
     FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_CLOSE,
     SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
-    SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_SERVERS,
-    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, hash, maps, protocol,
-    recent,
+    SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_NAT,
+    SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry,
+    SourceRangeKey, hash, maps, protocol, recent,
 };
 use fairlead_types::balancing::{Forwarding, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
@@ -118,6 +118,9 @@ impl Planner<'_> {
             if matches!(close, PreferredBackends::Listed(_)) {
                 flags |= SERVICE_INTERNAL_LOCAL | SERVICE_CLOSE;
             }
+            if self.is_leaving(service) {
+                flags |= SERVICE_LEAVING;
+            }
             let before = before.map(|(_, entry)| entry);
             let placed = self.plan_tables(id, slot, service, flags, before.as_ref(), &close)?;
             self.services.insert(slot, placed.entry(id, flags, service));
@@ -130,6 +133,24 @@ impl Planner<'_> {
         self.services
             .retain(|slot, entry| bank.get(*slot).copied().unwrap_or_default() != *entry);
         Ok(())
+    }
+
+    /// Whether the service needs [`SERVICE_LEAVING`]. A router keeps sending to this node until the
+    /// VIP has moved, or for ever if it spreads the VIP over all nodes.
+    fn is_leaving(&self, service: &Service) -> bool {
+        if !service.external_local || !service.is_searched() {
+            return false;
+        }
+        let (mut drains_here, mut is_ready_elsewhere) = (false, false);
+        for (&id, backend) in &service.backends {
+            match (self.desired.place(backend), self.is_picked(id, backend)) {
+                (Place::Here, true) => return false,
+                (Place::Here, false) => drains_here = true,
+                (Place::Node(node), true) => is_ready_elsewhere |= !node.silent,
+                (Place::Node(_), false) | (Place::Server(_) | Place::Elsewhere, _) => {}
+            }
+        }
+        drains_here && is_ready_elsewhere
     }
 
     /// Plans a service's tables. Unchanged tables keep their range, and changed ones get a new
@@ -422,10 +443,18 @@ impl Planner<'_> {
         )?;
         let enter = new().map(|&range| Action::AddSourceRange { range });
         self.plan.enter.extend(enter);
-        let stale = of_service().filter(|range| !wanted.contains(range));
-        let leave = stale.map(|&range| Action::RemoveSourceRange { range });
+        let stale = || of_service().filter(|range| !wanted.contains(range));
+        self.stale_source_ranges += stale().count();
+        let leave = stale().map(|&range| Action::RemoveSourceRange { range });
         self.plan.leave.extend(leave);
         Ok(())
+    }
+
+    /// Whether any service has source ranges after this plan.
+    pub(super) fn has_source_ranges(&self) -> bool {
+        let held = &self.observed.source_ranges;
+        let tunnels = held.range(SourceRange::all_of(ServiceId(SourceRangeKey::TUNNELS)));
+        held.len() + self.new_source_ranges > tunnels.count() + self.stale_source_ranges
     }
 }
 

@@ -63,7 +63,9 @@ fn pod(name: Option<&str>, address: &str) -> LocalPod {
             netns_cookie: None,
             namespace: Some(3),
             is_subject: name.is_some(),
+            redirects: false,
         },
+        is_static: false,
         name: name.map(|name| ("shop".to_owned(), name.to_owned())),
     }
 }
@@ -328,6 +330,25 @@ fn pod_of_which_nothing_is_known_is_cut_off_until_it_is() {
             !allows(&held, "203.0.113.9", (TCP, 80)) || !is_subject,
             "{what}"
         );
+    }
+}
+
+#[test]
+fn static_pod_without_a_mirror_is_free_unless_it_was_isolated() {
+    let isolating = desired(vec![]);
+    let mut no_mirror = isolating.clone();
+    no_mirror.endpoints.clear();
+    let mut held = held();
+    let pod = held.pods.get_mut(&VETH).unwrap();
+    (pod.is_static, pod.entries.is_subject) = (true, false);
+    for (desired, is_free, cut_off) in [
+        (&no_mirror, true, None),
+        (&isolating, false, None),
+        (&no_mirror, false, Some(CutOff::Unknown)),
+    ] {
+        let plan = apply(&mut held, desired, 7, |_| {});
+        assert_eq!(allows(&held, "203.0.113.9", (TCP, 80)), is_free);
+        assert_eq!(plan.cut_off.get(&VETH).copied(), cut_off);
     }
 }
 

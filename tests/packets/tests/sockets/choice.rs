@@ -146,6 +146,23 @@ fn client_with_affinity_keeps_its_server_while_that_is_fresh_and_takes_connectio
 }
 
 #[test]
+fn client_may_get_any_server_once_its_affinity_is_over() {
+    let Some(mut sockets) = Sockets::new() else {
+        return;
+    };
+    sockets.serve(&Service {
+        table: &hashed(&[1, 2, 3]),
+        flags: SERVICE_AFFINITY | SERVICE_SOURCE_HASH,
+        affinity_seconds: 0,
+        ..Service::default()
+    });
+    for name in NAMES {
+        let servers: BTreeSet<u32> = sockets.connect_often(name, 64).into_iter().collect();
+        assert_eq!(servers.len(), 3, "{name}");
+    }
+}
+
+#[test]
 fn affinity_is_of_a_network_namespace() {
     let Some(mut sockets) = Sockets::new() else {
         return;

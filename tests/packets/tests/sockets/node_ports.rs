@@ -36,11 +36,6 @@ impl Sockets {
             }
         }
     }
-
-    /// How many sockets were given a server.
-    fn translated(&self) -> usize {
-        self.loaded.tables.socket_origins.keys().count()
-    }
 }
 
 #[test]
@@ -112,21 +107,23 @@ fn pod_has_a_loopback_of_its_own_and_finds_node_ports_at_nodes() {
         return;
     };
     sockets.add_nodes(FRONTEND_EVERY_NODE);
-    sockets.serve(&Service {
-        table: &[2],
-        flags: SERVICE_EXTERNAL_LOCAL,
-        ..Service::default()
-    });
     let mut expected = 0;
-    for (name, is_translated) in [
-        (Ipv4Addr::LOCALHOST, false),
-        (Ipv4Addr::UNSPECIFIED, false),
-        (HOST, true),
-        (OTHER, true),
+    for (name, flags, is_translated) in [
+        (Ipv4Addr::LOCALHOST, 0, false),
+        (Ipv4Addr::UNSPECIFIED, 0, false),
+        (HOST, SERVICE_EXTERNAL_LOCAL, true),
+        (OTHER, 0, true),
+        (OTHER, SERVICE_EXTERNAL_LOCAL, false),
     ] {
+        sockets.serve(&Service {
+            table: &[2],
+            flags,
+            ..Service::default()
+        });
         let connecting = thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET).expect("a pod's namespace");
             packet_tests::node::ip("link set lo up");
+            packet_tests::node::ip("route add default dev lo");
             let client = UdpSocket::bind("0.0.0.0:0").expect("bind");
             // Its servers are in the other namespace: connecting is enough.
             client.connect((name, PORT))

@@ -583,6 +583,7 @@ fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
         "flow_spills",
         "recent",
         "recent_counts",
+        "netns_pods",
     ] {
         fs::remove_file(pins.join(name)).unwrap();
     }

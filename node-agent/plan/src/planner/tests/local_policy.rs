@@ -1,6 +1,6 @@
 //! The local list, for packets and sockets that must use this node's backends.
 
-use fairlead_dataplane_common::LUT_MOVING;
+use fairlead_dataplane_common::{LUT_MOVING, SERVICE_LEAVING};
 
 use super::*;
 
@@ -193,4 +193,26 @@ fn pod_stands_in_until_another_is_ready_again() {
     state.services[0].backends.pop();
     apply(&mut maps, &state, 3);
     assert_eq!(state_of(&maps, 11), BACKEND_ACTIVE);
+}
+
+#[test]
+fn node_is_leaving_while_only_other_nodes_have_ready_pods() {
+    let cases: [(Change, bool); 6] = [
+        (|_| {}, true),
+        (|service| service.backends[0].weight = 0, true),
+        (|service| service.external_local = false, false),
+        (|service| service.forwarding = "nat".to_owned(), false),
+        (|service| service.backends.truncate(1), false),
+        (
+            |service| service.backends[1].node = service.backends[0].node.clone(),
+            false,
+        ),
+    ];
+    for (number, (change, is_leaving)) in cases.into_iter().enumerate() {
+        let (_, entry) = ending_here(|service| {
+            service.external_local = true;
+            change(service);
+        });
+        assert_eq!(entry.flags & SERVICE_LEAVING != 0, is_leaving, "{number}");
+    }
 }

@@ -1,10 +1,10 @@
 //! The flags, tables, loads and source ranges that a service's settings produce.
 
 use fairlead_dataplane_common::{
-    LUT_MOVING, LUT_SETTLING, SCHEDULER_LEAST_CONNECTIONS, SCHEDULER_NEVER_QUEUE,
-    SCHEDULER_SHORTEST_EXPECTED_DELAY, SCHEDULER_WEIGHTED_LEAST_CONNECTIONS, SERVICE_AFFINITY,
-    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
-    SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT,
+    CONFIG_SOURCE_RANGES, LUT_MOVING, LUT_SETTLING, SCHEDULER_LEAST_CONNECTIONS,
+    SCHEDULER_NEVER_QUEUE, SCHEDULER_SHORTEST_EXPECTED_DELAY, SCHEDULER_WEIGHTED_LEAST_CONNECTIONS,
+    SERVICE_AFFINITY, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL,
+    SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT,
     SERVICE_SCHEDULER_SHIFT, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK,
 };
 use fairlead_proto::node::{Protocol, Service as ServiceMessage};
@@ -447,4 +447,18 @@ fn silence_says_nothing_where_nobody_else_is_left_nor_of_this_node() {
         (backend.state, backend.flags),
         (BACKEND_ACTIVE, BACKEND_SILENT)
     );
+}
+
+#[test]
+fn config_tells_whether_any_service_has_source_ranges() {
+    let mut maps = Maps::default();
+    let mut state = state();
+    let ranges: [&[&str]; 4] = [&[], &["10.0.0.0/8"], &["192.0.2.0/24"], &[]];
+    for (generation, ranges) in (1..).zip(ranges) {
+        state.services[0].source_ranges = ranges.iter().map(|&one| one.to_owned()).collect();
+        apply(&mut maps, &state, generation);
+        let has_flag = maps.observed.config.has(CONFIG_SOURCE_RANGES);
+        assert_eq!(has_flag, !ranges.is_empty(), "{ranges:?}");
+        assert_eq!(planned(&state, &maps, generation), []);
+    }
 }

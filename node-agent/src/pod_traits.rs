@@ -1,0 +1,67 @@
+//! Reads from a pod's annotations what the dataplane must know of it.
+
+use fairlead_api::kinds::pod::mirror::HASH_ANNOTATION;
+use fairlead_dataplane::PodTraits;
+use k8s_openapi::api::core::v1::Pod;
+
+/// States whether the pod redirects its own connections. Every value but `false` says that it does.
+const REDIRECTS: &str = "net.fairlead.io/redirects-traffic";
+
+/// The annotations that meshes give their pods. They may redirect with legacy iptables, whose rules
+/// the dataplane does not see.
+const MESHES: [&str; 2] = ["sidecar.istio.io/status", "linkerd.io/proxy-version"];
+
+/// The pod's uid and traits.
+pub(crate) fn of(pod: &Pod) -> Option<(String, PodTraits)> {
+    let (uid, annotations) = (
+        pod.metadata.uid.as_ref()?,
+        pod.metadata.annotations.as_ref()?,
+    );
+    let stated = annotations.get(REDIRECTS).map(|value| value != "false");
+    let is_meshed = MESHES.iter().any(|name| annotations.contains_key(*name));
+    let traits = PodTraits {
+        // A client cannot know the uid of a pod that it creates.
+        is_static: annotations.get(HASH_ANNOTATION) == Some(uid),
+        redirects: stated.or(is_meshed.then_some(true)),
+    };
+    Some((uid.clone(), traits))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn annotations_give_the_traits() {
+        for (annotations, is_static, redirects) in [
+            (json!({"linkerd.io/inject": "disabled"}), false, None),
+            (
+                json!({"linkerd.io/proxy-version": "edge"}),
+                false,
+                Some(true),
+            ),
+            (json!({"sidecar.istio.io/status": "{}"}), false, Some(true)),
+            (json!({REDIRECTS: "true"}), false, Some(true)),
+            (
+                json!({REDIRECTS: "false", "sidecar.istio.io/status": "{}"}),
+                false,
+                Some(false),
+            ),
+            (json!({HASH_ANNOTATION: "abc"}), true, None),
+            (json!({HASH_ANNOTATION: "guessed"}), false, None),
+        ] {
+            let pod = json!({"metadata": {"uid": "abc", "annotations": annotations}});
+            let (_, traits) = of(&serde_json::from_value(pod).unwrap()).unwrap();
+            assert_eq!(
+                traits,
+                PodTraits {
+                    is_static,
+                    redirects
+                },
+                "{annotations}"
+            );
+        }
+    }
+}
