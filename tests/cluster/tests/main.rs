@@ -7,6 +7,7 @@ mod dns;
 mod dual_stack;
 mod east_west;
 mod images;
+mod inside;
 mod kubectl;
 mod matrix;
 mod network_policy;
