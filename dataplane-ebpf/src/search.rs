@@ -104,9 +104,10 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
         flow_table::renew_head(key);
         return send(ctx, config, packet, entry.backend_slot, is_sure);
     }
-    let is_first = entry.search == 0;
-    if is_first {
-        entry.search = delivery.backend_slot;
+    // A round begins at another node, because the walk never stops at this one.
+    let is_first = entry.search & LUT_SLOT_MASK == 0;
+    if is_first && refused.node != NODE_LOCAL {
+        entry.search |= delivery.backend_slot;
     }
     let has_come_round = !is_first && is_same_node(entry.search & LUT_SLOT_MASK, refused);
     let steps = entry.search >> LUT_SLOT_MASK.count_ones();

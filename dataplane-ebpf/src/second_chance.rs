@@ -71,6 +71,12 @@ pub fn prepare_redirect(
         return Err(DropReason::UnknownBackend);
     }
     let frontend = lookup::external(config, flow).ok_or(DropReason::UnknownBackend)?;
+    // With a local policy, the sender's guess may have gone while the connection's backend lives.
+    // The sender will search again for the retransmission.
+    let service = SERVICES.get(ServiceEntry::index(config.bank, frontend.service()));
+    if service.is_some_and(|service| service.flags & SERVICE_EXTERNAL_LOCAL != 0) {
+        return Err(DropReason::UnknownBackend);
+    }
     reset::prepare(frontend.service())?;
     reply::prepare_remote_delivery(flow, LUT_EMPTY, chances_left, 0, Stage::BackendGone)
 }

@@ -88,6 +88,11 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> EntryLookup {
     }
     let backend = match BACKENDS.get(entry.backend_slot) {
         Some(backend) if backend.state != BACKEND_EMPTY && backend.id == entry.backend => backend,
+        // A guess names the connection's node, but perhaps not its backend. Search again.
+        _ if entry.flags & FLOW_GUESSED != 0 && query.may_be_remote(service) => {
+            flow_table::remove(query.key);
+            return EntryLookup::Nowhere;
+        }
         _ => return gone(query),
     };
     // A retransmitted SYN follows the entry. A SYN that reuses an old connection's ports gets a new
