@@ -150,9 +150,13 @@ pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {
 
 /// Restores and unblocks all signals. A container would inherit those that Rust or the agent's parent ignores.
 pub(crate) fn reset_signals() -> nix::Result<()> {
+    // The kernel's `struct sigaction`, and the size of its mask. All zeros are the default disposition.
+    let (default, mask_bytes) = ([0_u64; 4], size_of::<u64>());
+    let (action, old) = (default.as_ptr(), std::ptr::null_mut::<u64>());
     for signal in 1..=libc::SIGRTMAX() {
-        // SAFETY: the default disposition installs no handler. The call fails only for signals that cannot change.
-        unsafe { libc::signal(signal, libc::SIG_DFL) };
+        // glibc's own function refuses the signals 32 and 33, which its `posix_spawn` leaves ignored.
+        // SAFETY: the action is readable, and installs no handler. The call fails only for signals that cannot change.
+        unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, action, old, mask_bytes) };
     }
     SigSet::empty().thread_set_mask()
 }
