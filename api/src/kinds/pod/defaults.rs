@@ -102,6 +102,9 @@ fn container_defaults(container: &mut Value) {
         if let Some(field) = variable.pointer_mut("/valueFrom/fieldRef") {
             set(field, "apiVersion", "v1");
         }
+        if let Some(key) = variable.pointer_mut("/valueFrom/fileKeyRef") {
+            set(key, "optional", false);
+        }
     }
 }
 

@@ -22,7 +22,15 @@ pub(super) fn choose(
         return Ok(());
     }
     let configured = ranges.families();
+    let is_headless = text(new, "clusterIP") == "None";
+    let has_selector = new
+        .pointer("/spec/selector")
+        .and_then(Value::as_object)
+        .is_some_and(|selector| !selector.is_empty());
+    // Somebody else says where a headless Service without a selector leads, in any family.
+    let is_free = is_headless && !has_selector;
     let policy = match text(new, "ipFamilyPolicy") {
+        "" if is_free && old.is_none() => "RequireDualStack".to_owned(),
         "" => "SingleStack".to_owned(),
         given => given.to_owned(),
     };
@@ -52,13 +60,6 @@ pub(super) fn choose(
             "must be 'RequireDualStack' or 'PreferDualStack' when multiple cluster IPs are specified",
         ));
     }
-    let is_headless = text(new, "clusterIP") == "None";
-    let has_selector = new
-        .pointer("/spec/selector")
-        .and_then(Value::as_object)
-        .is_some_and(|selector| !selector.is_empty());
-    // Somebody else says where a headless Service without a selector leads, in any family.
-    let is_free = is_headless && !has_selector;
     if !is_free {
         if policy == "RequireDualStack" && configured.len() < 2 {
             errors.push(FieldError::invalid(
