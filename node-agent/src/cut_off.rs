@@ -34,6 +34,7 @@ pub(crate) async fn follow(mut cut_off: watch::Receiver<Pods>, tell: Notifier) {
             tracing::warn!(pod = format!("{namespace}/{name}"), %why, "pod reaches nobody but this node");
             tell(Event {
                 kind: "Pod".to_owned(),
+                container: String::new(),
                 namespace,
                 name,
                 // The control plane looks it up.

@@ -31,6 +31,7 @@ pub(crate) fn about_service(
         r#type: if is_warning { "Warning" } else { "Normal" }.to_owned(),
         reason: reason.to_owned(),
         message,
+        container: String::new(),
     }
 }
 
@@ -68,12 +69,9 @@ impl Outbox {
         self.mark(Unsent::Status(uid));
     }
 
-    /// A pod of which nothing is left here.
+    /// A pod of which nothing is left here. Its last status goes first: a finalizer may keep the pod for a Job to read.
     pub(crate) fn put_gone(&mut self, gone: PodGone) {
         let uid = gone.uid.clone();
-        self.statuses.remove(&uid);
-        self.unsent
-            .retain(|unsent| *unsent != Unsent::Status(uid.clone()));
         self.gone.insert(uid.clone(), gone);
         self.mark(Unsent::Gone(uid));
     }
@@ -245,14 +243,14 @@ mod tests {
     }
 
     #[test]
-    fn a_gone_pod_has_no_status_any_more() {
+    fn last_status_is_sent_before_the_pod_is_gone() {
         let mut outbox = Outbox::default();
-        outbox.put_status(status("1", "Running"));
+        outbox.put_status(status("1", "Failed"));
         outbox.put_gone(PodGone {
             uid: "1".into(),
             ..PodGone::default()
         });
-        assert_eq!(drain(&mut outbox), ["1 gone"]);
+        assert_eq!(drain(&mut outbox), ["1 Failed", "1 gone"]);
         outbox.retain_pods(|_| false);
         outbox.begin_session();
         assert!(drain(&mut outbox).is_empty());

@@ -187,6 +187,7 @@ async fn forward(node: &Node, mut reported: mpsc::Receiver<Report>) {
                     r#type: event.event_type.to_owned(),
                     reason: event.reason.to_owned(),
                     message: event.message,
+                    container: event.container,
                 };
                 node.tell(|outbox| outbox.put_event(event));
             }

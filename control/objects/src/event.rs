@@ -61,6 +61,7 @@ impl About {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Key {
     about: About,
+    field_path: Option<String>,
     kind: &'static str,
     reason: String,
     message: String,
@@ -73,6 +74,7 @@ pub struct Recorder {
     writer: Writer,
     component: String,
     host: Option<String>,
+    field_path: Option<String>,
     recent: Arc<Mutex<HashMap<Key, ObjectName>>>,
 }
 
@@ -83,6 +85,7 @@ impl Recorder {
             writer,
             component: component.into(),
             host: None,
+            field_path: None,
             recent: Arc::default(),
         }
     }
@@ -92,6 +95,14 @@ impl Recorder {
         Self {
             component: component.to_owned(),
             host: host.map(str::to_owned),
+            ..self.clone()
+        }
+    }
+
+    /// The same recorder for events about a part of an object, such as `spec.containers{web}`.
+    pub fn about_part(&self, field_path: Option<String>) -> Self {
+        Self {
+            field_path,
             ..self.clone()
         }
     }
@@ -118,6 +129,7 @@ impl Recorder {
     ) {
         let key = Key {
             about: about.clone(),
+            field_path: self.field_path.clone(),
             kind: event_type.as_str(),
             reason: reason.to_owned(),
             message: message.into(),
@@ -169,6 +181,7 @@ impl Recorder {
                 namespace: about.name.namespace().map(str::to_owned),
                 name: Some(about.name.name.clone()),
                 uid: Some(about.uid.clone()),
+                field_path: key.field_path.clone(),
                 ..ObjectReference::default()
             },
             reason: Some(key.reason.clone()),

@@ -226,7 +226,7 @@ impl Reports {
 
     /// Records an event about the node, one of its pods, or a Service.
     pub(crate) async fn event(&self, event: &node::Event) -> Result<(), Error> {
-        let mut uid = event.uid.clone();
+        let (mut uid, mut field_path) = (event.uid.clone(), None);
         let name = match event.kind.as_str() {
             "Node" if event.name == self.node => ObjectName::cluster(&event.name),
             "Pod" => {
@@ -241,6 +241,7 @@ impl Reports {
                 if uid.is_empty() || mirrors::stands_for(&pod, &uid) {
                     uid = pod.uid().to_owned();
                 }
+                field_path = path_of_container(&pod, &event.container);
                 name
             }
             // Agents report on real servers and on the ports of Services.
@@ -278,6 +279,7 @@ impl Reports {
             EventType::Normal
         };
         self.recorder
+            .about_part(field_path)
             .record(&about, event_type, &event.reason, event.message.clone())
             .await;
         Ok(())
@@ -436,6 +438,22 @@ fn merged(old: PodStatus, mut new: PodStatus) -> PodStatus {
     new.qos_class = new.qos_class.or(old.qos_class);
     new.start_time = old.start_time.or(new.start_time);
     new
+}
+
+/// How an event names a container. `None` if the pod has none of that name.
+fn path_of_container(pod: &Pod, name: &str) -> Option<String> {
+    let spec = pod.spec.as_ref()?;
+    let mut init = spec.init_containers.iter().flatten();
+    let mut ephemeral = spec.ephemeral_containers.iter().flatten();
+    let list = if spec.containers.iter().any(|one| one.name == name) {
+        "containers"
+    } else if init.any(|one| one.name == name) {
+        "initContainers"
+    } else {
+        ephemeral.find(|one| one.name == name)?;
+        "ephemeralContainers"
+    };
+    Some(format!("spec.{list}{{{name}}}"))
 }
 
 #[cfg(test)]

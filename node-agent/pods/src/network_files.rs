@@ -39,13 +39,15 @@ pub(crate) fn hosts_file(
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             other => other.map_err(|error| format!("cannot read {NODE_HOSTS}: {error}"))?,
         };
-        format!("# Kubernetes-managed hosts file (host network).\n{nodes}\n")
+        format!("# Kubernetes-managed hosts file (host network).\n{nodes}")
     } else {
         own_hosts(names, pod_context)
     };
-    let aliases = spec
-        .into_iter()
-        .flat_map(|spec| spec.host_aliases.iter().flatten());
+    let aliases = spec.and_then(|spec| spec.host_aliases.as_deref());
+    let aliases = aliases.unwrap_or_default();
+    if !aliases.is_empty() {
+        text.push_str("\n# Entries added by HostAliases.\n");
+    }
     for alias in aliases {
         let names = alias.hostnames.clone().unwrap_or_default().join("\t");
         text.push_str(&format!("{}\t{names}\n", alias.ip));
@@ -223,17 +225,17 @@ fn once_each<T: Clone + PartialEq>(items: &[T]) -> Vec<T> {
     found
 }
 
+/// In containerd's order.
 fn written(conf: &ResolvConf) -> String {
-    let mut text = String::new();
+    let line = |keyword: &str, words: &[String]| match words {
+        [] => String::new(),
+        words => format!("{keyword} {}\n", words.join(" ")),
+    };
+    let mut text = line("search", &conf.searches);
     for server in &conf.nameservers {
         text.push_str(&format!("nameserver {server}\n"));
     }
-    for (keyword, words) in [("search", &conf.searches), ("options", &conf.options)] {
-        if !words.is_empty() {
-            text.push_str(&format!("{keyword} {}\n", words.join(" ")));
-        }
-    }
-    text
+    text + &line("options", &conf.options)
 }
 
 #[cfg(test)]

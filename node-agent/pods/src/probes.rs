@@ -20,8 +20,8 @@ use tokio::task::JoinHandle;
 pub(crate) use self::counts::ProbeCounts;
 use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
 
-/// Sends a warning event with a reason and a message.
-pub(crate) type Warn = Arc<dyn Fn(&'static str, String) + Send + Sync>;
+/// Sends a warning event about a container, with a reason and a message.
+pub(crate) type Warn = Arc<dyn Fn(&str, &'static str, String) + Send + Sync>;
 
 /// The message of an event about a probe or hook that has succeeded with a flaw.
 #[derive(Debug, PartialEq, Eq)]
@@ -237,13 +237,19 @@ async fn run(
         results
             .counts
             .add(&target.container.name, kind, response.is_ok());
-        let name = kind.name();
+        let (name, container) = (kind.name(), &target.container.name);
         match &response {
             Ok(None) => {}
-            Ok(Some(Warning(text))) => {
-                warn("ProbeWarning", format!("{name} probe warning: {text}"))
-            }
-            Err(why) => warn("Unhealthy", format!("{name} probe failed: {why}")),
+            Ok(Some(Warning(text))) => warn(
+                container,
+                "ProbeWarning",
+                format!("{name} probe warning: {text}"),
+            ),
+            Err(why) => warn(
+                container,
+                "Unhealthy",
+                format!("{name} probe failed: {why}"),
+            ),
         }
         match (kind, counter.observe(response.is_ok())) {
             (_, None) | (ProbeKind::Liveness, Some(true)) => {}

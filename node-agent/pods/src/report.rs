@@ -70,6 +70,8 @@ pub struct Event {
     pub name: String,
     /// The pod's uid.
     pub uid: String,
+    /// The container that it is about. Empty for the whole pod.
+    pub container: String,
     /// `Normal` or `Warning`.
     pub event_type: &'static str,
     /// One word: `Started`, `BackOff` …

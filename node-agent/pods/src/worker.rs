@@ -320,7 +320,7 @@ impl Worker {
             Action::Stop(stop) => {
                 let target = self.target(desired, &stop.id);
                 self.stops
-                    .stop(cx, stop, target, self.runs.subscribe())
+                    .stop(cx, &desired.pod, stop, target, self.runs.subscribe())
                     .await;
                 Ok(Step::Wait(None))
             }

@@ -48,7 +48,7 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
 /// Where a container finds its own cgroups.
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// Why a container cannot be described: `CreateContainerConfigError`.
+/// Why a container cannot be described.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
     /// An object or a field that the container refers to is missing.

@@ -246,8 +246,8 @@ fn pod_asks_kube_dns(cluster: &mut Cluster) -> Result<()> {
     let conf = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
     ensure!(
         conf == format!(
-            "nameserver {SERVER}\nsearch hello.svc.cluster.local svc.cluster.local \
-             cluster.local\noptions ndots:5\n"
+            "search hello.svc.cluster.local svc.cluster.local cluster.local\n\
+             nameserver {SERVER}\noptions ndots:5\n"
         ),
         "{conf}"
     );

@@ -194,6 +194,7 @@ async fn reports_are_written_only_about_the_nodes_own() {
         r#type: "Warning".to_owned(),
         reason: "BackOff".to_owned(),
         message: "again".to_owned(),
+        container: String::new(),
     };
     for _ in 0..3 {
         agent.say(ToControl::Event(event.clone())).await;

@@ -267,6 +267,9 @@ pub struct Event {
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub message: ::prost::alloc::string::String,
+    /// The pod's container that it is about, if any.
+    #[prost(string, tag = "8")]
+    pub container: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

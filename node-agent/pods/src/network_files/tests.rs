@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 
 const NODE: &str =
-    "nameserver 192.0.2.1\nsearch corp.example lab.example\noptions timeout:1 edns0\n";
+    "search corp.example lab.example\nnameserver 192.0.2.1\noptions timeout:1 edns0\n";
 
 fn pod(spec: Value) -> Pod {
     let mut pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {"containers": []}});
@@ -66,9 +66,8 @@ fn hosts_of_a_pod_in_the_nodes_network_are_the_nodes() {
 
 #[test]
 fn policy_decides_who_is_asked() {
-    let cluster = "nameserver 10.96.0.10\n\
-        search n.svc.cluster.local svc.cluster.local cluster.local corp.example lab.example\n\
-        options ndots:5\n";
+    let cluster = "search n.svc.cluster.local svc.cluster.local cluster.local corp.example lab.example\n\
+        nameserver 10.96.0.10\noptions ndots:5\n";
     for (spec, expected) in [
         (json!({}), cluster),
         (json!({"dnsPolicy": "ClusterFirst"}), cluster),
@@ -111,16 +110,15 @@ fn config_of_the_pod_is_merged_into_one_search_line_and_options_by_name() {
     let (text, problems) = forms(json!({"dnsConfig": config.clone()}), Some(&dns()));
     assert_eq!(
         text,
-        "nameserver 10.96.0.10\nnameserver 192.0.2.53\n\
-         search n.svc.cluster.local svc.cluster.local cluster.local corp.example lab.example \
-         a.example\noptions ndots:2 edns0\n"
+        "search n.svc.cluster.local svc.cluster.local cluster.local corp.example lab.example \
+         a.example\nnameserver 10.96.0.10\nnameserver 192.0.2.53\noptions ndots:2 edns0\n"
     );
     assert_eq!(problems, []);
     let none = json!({"dnsPolicy": "None", "dnsConfig": config});
     assert_eq!(
         forms(none, Some(&dns())).0,
-        "nameserver 192.0.2.53\nnameserver 10.96.0.10\n\
-         search a.example svc.cluster.local\noptions ndots:2 edns0\n"
+        "search a.example svc.cluster.local\n\
+         nameserver 192.0.2.53\nnameserver 10.96.0.10\noptions ndots:2 edns0\n"
     );
 }
 

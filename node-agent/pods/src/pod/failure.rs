@@ -19,6 +19,8 @@ impl Failure {
     pub(crate) const EVICTED: &str = "Evicted";
     /// The reason of a pod whose node has shut down.
     pub(crate) const TERMINATED: &str = "Terminated";
+    /// The reason of a pod that has outlived its `activeDeadlineSeconds`.
+    pub(crate) const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
 
     pub(crate) fn pressure(message: String) -> Self {
         Self {
@@ -54,7 +56,7 @@ pub(crate) fn failure(view: &View<'_>) -> Option<Failure> {
         let deadline = deadline(view).filter(|deadline| *deadline <= view.now)?;
         let had_ended = ended(view).is_some() && last_exit(view).is_some_and(|at| at <= deadline);
         (!had_ended).then(|| Failure {
-            reason: "DeadlineExceeded",
+            reason: Failure::DEADLINE_EXCEEDED,
             message: "Pod was active on the node longer than the specified deadline".to_owned(),
         })
     })

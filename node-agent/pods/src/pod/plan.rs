@@ -143,8 +143,27 @@ pub(crate) fn plan(view: &View<'_>) -> Plan {
 pub(crate) fn outcome(view: &View<'_>) -> Option<Outcome> {
     match failure(view) {
         Some(_) => Some(Outcome::Failed),
-        None => ended(view),
+        None => ended(view).or_else(|| stopped_for_good(view)),
     }
+}
+
+/// A deleted pod ends when nothing of it runs, whatever its restart policy says. A Job may wait for that.
+fn stopped_for_good(view: &View<'_>) -> Option<Outcome> {
+    if view.pod.metadata.deletion_timestamp.is_none() || any_running(view) {
+        return None;
+    }
+    let mut mains = view.roles().filter(|(role, _)| *role == Role::Main);
+    let has_succeeded = mains.all(|(_, container)| {
+        let phase = view.latest(&container.name).map(|run| &run.phase);
+        matches!(phase, Some(Phase::Exited(exit)) if exit.code == 0)
+    });
+    // The runs may be removed already.
+    let reported = (view.pod.status.as_ref()).and_then(|status| status.phase.as_deref());
+    Some(if has_succeeded || reported == Some("Succeeded") {
+        Outcome::Succeeded
+    } else {
+        Outcome::Failed
+    })
 }
 
 /// When the next run of an exited container is due, and the back-off that then was.

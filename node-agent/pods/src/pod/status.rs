@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated,
     ContainerStateWaiting, ContainerStatus, ContainerUser, HostIP, LinuxContainerUser,
-    PodCondition, PodIP, PodStatus, ResourceRequirements,
+    PodCondition, PodIP, PodStatus, ResourceRequirements, VolumeMountStatus,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -126,6 +126,7 @@ fn container_status(
         name: name.clone(),
         image: container.image.clone().unwrap_or_default(),
         started: Some(false),
+        volume_mounts: volume_mounts(container),
         ..ContainerStatus::default()
     };
     if role != Role::Ephemeral {
@@ -196,11 +197,30 @@ fn container_status(
             }
         }
         Some((_, Phase::Creating | Phase::Running { .. })) => (waiting(begins(view), ""), before),
+        None if role == Role::Main && is_given_up(view) => (never_ran(), None),
         None => (not_created(view, name), None),
     };
     status.state = Some(state);
     status.last_state = Some(last_state.unwrap_or_default());
     status
+}
+
+fn volume_mounts(container: &Container) -> Option<Vec<VolumeMountStatus>> {
+    let mounts = container.volume_mounts.iter().flatten().map(|mount| {
+        let read_only = mount.read_only.filter(|is| *is);
+        let below = match mount.recursive_read_only.as_deref() {
+            Some("Enabled" | "IfPossible") => "Enabled",
+            _ => "Disabled",
+        };
+        VolumeMountStatus {
+            name: mount.name.clone(),
+            mount_path: mount.mount_path.clone(),
+            read_only,
+            recursive_read_only: read_only.map(|_| below.to_owned()),
+            ..VolumeMountStatus::default()
+        }
+    });
+    Some(Vec::from_iter(mounts)).filter(|mounts| !mounts.is_empty())
 }
 
 fn user(ids: &fairlead_shim::protocol::ContainerUser) -> ContainerUser {
@@ -248,6 +268,25 @@ fn lost(recorded: &ContainerStatus) -> ContainerStatus {
             ..ApiState::default()
         }),
         ..recorded.clone()
+    }
+}
+
+/// Whether the pod was deleted while it waited for nothing but its own containers.
+fn is_given_up(view: &View<'_>) -> bool {
+    view.pod.metadata.deletion_timestamp.is_some() && outcome(view).is_some() && initialized(view)
+}
+
+/// In kubelet's words. A Job's failure policy can match the code.
+fn never_ran() -> ApiState {
+    let message = "The container could not be located when the pod was terminated";
+    ApiState {
+        terminated: Some(ContainerStateTerminated {
+            exit_code: 137,
+            reason: Some("ContainerStatusUnknown".to_owned()),
+            message: Some(message.to_owned()),
+            ..ContainerStateTerminated::default()
+        }),
+        ..ApiState::default()
     }
 }
 
@@ -432,6 +471,9 @@ fn conditions(
     let generation = view.pod.metadata.generation;
     for condition in &mut conditions {
         condition.observed_generation = generation;
+        if condition.type_ == "Initialized" && outcome == Some(Outcome::Succeeded) {
+            condition.reason = Some("PodCompleted".to_owned());
+        }
     }
     if outcome.is_none() {
         conditions.extend(resize_conditions(view, context, previous));

@@ -64,6 +64,7 @@ impl Pods {
                     namespace: place.namespace.clone(),
                     name: place.name.clone(),
                     uid: place.uid.clone(),
+                    container: String::new(),
                     event_type,
                     reason,
                     message: format!("Volume {name}: {what}"),

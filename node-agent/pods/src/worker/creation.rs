@@ -9,7 +9,9 @@ use fairlead_images::Image;
 use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto::device_plugin::Allocation;
-use fairlead_runtime::{ContainerInputs, Hardware, Namespaces, Processes, StartError, stop_signal};
+use fairlead_runtime::{
+    ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, stop_signal,
+};
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Container;
@@ -155,11 +157,12 @@ impl Creation<'_> {
         };
         let started = cx.runtime.start_container(&cx.uid, record, &from).await;
         started.map_err(|error| match error {
-            StartError::Spec(error) => unusable(error),
-            StartError::Runtime(error) => StartFailure {
-                reason: "CreateContainerError",
-                message: error.to_string(),
-            },
+            // Kubelet finds these two itself, and leaves the others to the runtime.
+            StartError::Spec(error @ (SpecError::Reference(_) | SpecError::Root)) => {
+                unusable(error)
+            }
+            StartError::Spec(error) => not_created(error),
+            StartError::Runtime(error) => not_created(error),
         })
     }
 
@@ -236,6 +239,13 @@ impl Creation<'_> {
 fn unusable(error: impl ToString) -> StartFailure {
     StartFailure {
         reason: "CreateContainerConfigError",
+        message: error.to_string(),
+    }
+}
+
+fn not_created(error: impl ToString) -> StartFailure {
+    StartFailure {
+        reason: "CreateContainerError",
         message: error.to_string(),
     }
 }

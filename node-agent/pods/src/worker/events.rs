@@ -14,6 +14,7 @@ pub(super) struct Events {
     namespace: String,
     name: String,
     uid: String,
+    container: String,
 }
 
 impl Events {
@@ -28,6 +29,15 @@ impl Events {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             uid: uid.to_owned(),
+            container: String::new(),
+        }
+    }
+
+    /// Sends the Events of one of the pod's containers.
+    pub(super) fn of(&self, container: &str) -> Self {
+        Self {
+            container: container.to_owned(),
+            ..self.clone()
         }
     }
 
@@ -59,8 +69,8 @@ impl Events {
     /// For probes. If the agent's queue is full, the event is dropped: the next probe repeats it.
     pub(super) fn warn_without_waiting(&self) -> Warn {
         let events = self.clone();
-        Arc::new(move |reason, message| {
-            let event = events.event("Warning", reason, message);
+        Arc::new(move |container, reason, message| {
+            let event = events.of(container).event("Warning", reason, message);
             let _ = events.reports.try_send(Report::Event(event));
         })
     }
@@ -76,6 +86,7 @@ impl Events {
             namespace: self.namespace.clone(),
             name: self.name.clone(),
             uid: self.uid.clone(),
+            container: self.container.clone(),
             event_type,
             reason,
             message,

@@ -36,6 +36,8 @@ pub(super) struct Pulls {
 /// The back-off belongs to the request: another image or a changed Secret is tried at once.
 struct Attempt {
     request: Request,
+    /// The container's.
+    events: Events,
     pull: Option<Pull>,
     delay_s: u32,
     retry_at: Timestamp,
@@ -49,20 +51,20 @@ struct Pull {
 
 impl Attempt {
     /// Reports a failure, and returns the wait that follows it.
-    async fn back_off(&mut self, cx: &Context, failure: StartFailure) -> Wait {
+    async fn back_off(&mut self, failure: StartFailure) -> Wait {
         let StartFailure { reason, message } = failure;
         let event = match reason {
             "InvalidImageName" => "InspectFailed",
             "ErrImageNeverPull" => reason,
             _ => "Failed",
         };
-        cx.events.warning(event, message.as_str()).await;
-        cx.events
+        self.events.warning(event, message.as_str()).await;
+        self.events
             .warning("Failed", format!("Error: {reason}"))
             .await;
         if self.pull.take().is_some() {
             let message = format!("Back-off pulling image {:?}", self.request.name);
-            cx.events.normal("BackOff", message).await;
+            self.events.normal("BackOff", message).await;
         }
         let now = Timestamp::now();
         self.delay_s = next_backoff_s(self.delay_s);
@@ -175,6 +177,7 @@ impl Pulls {
         let earlier = earlier.filter(|attempt| attempt.request == request);
         let mut attempt = earlier.unwrap_or(Attempt {
             request,
+            events: cx.events.of(container),
             pull: None,
             delay_s: 0,
             retry_at: Timestamp::MIN,
@@ -183,7 +186,7 @@ impl Pulls {
             Ok(Some(image)) => return Some(image),
             Ok(None) => {}
             Err(failure) => {
-                waits.insert(container.to_owned(), attempt.back_off(cx, failure).await);
+                waits.insert(container.to_owned(), attempt.back_off(failure).await);
             }
         }
         let now = Timestamp::now();
@@ -234,7 +237,7 @@ impl Pulls {
                 let message = format!(
                     "Container image {name:?} already present on machine and can be accessed by the pod"
                 );
-                cx.events.normal("Pulled", message).await;
+                attempt.events.normal("Pulled", message).await;
                 Ok(Some(image))
             }
             _ if attempt.pull.is_some() || attempt.retry_at > Timestamp::now() => Ok(None),
@@ -250,8 +253,14 @@ impl Pulls {
             }),
             Ok(None) => {
                 attempt.pull = Some(
-                    self.start_pull(cx, Arc::clone(store), request, unusable_secrets)
-                        .await,
+                    self.start_pull(
+                        cx,
+                        attempt.events.clone(),
+                        Arc::clone(store),
+                        request,
+                        unusable_secrets,
+                    )
+                    .await,
                 );
                 Ok(None)
             }
@@ -261,6 +270,7 @@ impl Pulls {
     async fn start_pull(
         &self,
         cx: &Context,
+        events: Events,
         store: Arc<dyn Runtime>,
         request: Request,
         unusable_secrets: &[String],
@@ -273,7 +283,6 @@ impl Pulls {
             let reason = "FailedToRetrieveImagePullSecret";
             cx.events.warning(reason, message).await;
         }
-        let events = cx.events.clone();
         let ended = self.ended.clone();
         let (sender, outcome) = oneshot::channel();
         let task = tokio::spawn(async move {

@@ -34,7 +34,7 @@ impl PostStarts {
         let (id, runtime, events) = (
             target.id.clone(),
             Arc::clone(&cx.runtime),
-            cx.events.clone(),
+            cx.events.of(&target.container.name),
         );
         self.unfinished.insert(id.clone(), PostStart::Running);
         let abort = self.tasks.spawn(async move {

@@ -119,11 +119,13 @@ impl Runs {
                 Phase::Exited(exit) if exit.started_at.is_none() => {
                     let message = exit.message.as_deref().unwrap_or("unknown");
                     cx.events
+                        .of(&record.name)
                         .warning("Failed", format!("Error: {message}"))
                         .await;
                 }
                 Phase::Running { .. } | Phase::Exited(_) => {
                     cx.events
+                        .of(&record.name)
                         .normal("Started", format!("Container started: {}", record.name))
                         .await;
                     started

@@ -57,6 +57,7 @@ impl Starts {
         match created {
             Ok(id) => {
                 cx.events
+                    .of(name)
                     .normal("Created", format!("Container created: {name}"))
                     .await;
                 self.waits.remove(name);
@@ -104,6 +105,7 @@ impl Starts {
         let failed_at = before.map_or(now, |wait| wait.failed_at);
         if before.is_none_or(|wait| wait.message != message) {
             cx.events
+                .of(name)
                 .warning("Failed", format!("Error: {message}"))
                 .await;
         }

@@ -112,7 +112,11 @@ impl StatusReporter {
             && !self.had_failed
             && known != Some(failure.reason)
         {
-            cx.events.warning(failure.reason, &*failure.message).await;
+            if failure.reason == Failure::DEADLINE_EXCEEDED {
+                cx.events.normal(failure.reason, &*failure.message).await;
+            } else {
+                cx.events.warning(failure.reason, &*failure.message).await;
+            }
         }
         self.had_failed = failure.is_some();
     }
@@ -125,7 +129,7 @@ impl StatusReporter {
                     "Back-off restarting failed container {container} in pod {}_{}({})",
                     cx.name, cx.namespace, cx.uid
                 );
-                cx.events.warning("BackOff", message).await;
+                cx.events.of(container).warning("BackOff", message).await;
             }
         }
         self.backed_off

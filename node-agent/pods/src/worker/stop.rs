@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_podspec::container;
 use fairlead_runtime::{PodState, Runtime};
 use fairlead_shim::protocol::{ContainerState, Phase};
+use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
@@ -37,6 +39,7 @@ impl Stops {
     pub(super) async fn stop(
         &mut self,
         cx: &Context,
+        pod: &Pod,
         stop: Stop,
         target: Option<Target>,
         mut state: watch::Receiver<PodState>,
@@ -52,7 +55,10 @@ impl Stops {
         let mut deadline = Instant::now() + grace;
         let is_first = self.graces_s.insert(id.clone(), grace_s).is_none();
         if is_first {
-            cx.events.normal("Killing", message(&name, &reason)).await;
+            cx.events
+                .of(&name)
+                .normal("Killing", message(pod, &name, &reason))
+                .await;
         }
         let earlier = self.waiting.remove(&id);
         if let Some((task, earlier)) = &earlier {
@@ -69,7 +75,7 @@ impl Stops {
             self.stop_now(cx, &id, grace).await;
             return;
         }
-        let (runtime, events) = (Arc::clone(&cx.runtime), cx.events.clone());
+        let (runtime, events) = (Arc::clone(&cx.runtime), cx.events.of(&name));
         let (uid, own_id) = (cx.uid.clone(), id.clone());
         // Not in the worker's own task: other containers must not wait for this one.
         let task = tokio::spawn(async move {
@@ -121,7 +127,7 @@ impl Stops {
     }
 }
 
-fn message(name: &str, reason: &StopReason) -> String {
+fn message(pod: &Pod, name: &str, reason: &StopReason) -> String {
     match reason {
         StopReason::Terminating | StopReason::Done | StopReason::RestartAll => {
             format!("Stopping container {name}")
@@ -129,10 +135,16 @@ fn message(name: &str, reason: &StopReason) -> String {
         StopReason::PostStart => "FailedPostStartHook".to_owned(),
         StopReason::Resize => format!("Container {name} resize requires restart"),
         StopReason::NewImage => format!("Container {name} definition changed, will be restarted"),
-        StopReason::Probe(kind) => format!(
-            "Container {name} failed {} probe, will be restarted",
-            kind.name().to_lowercase()
-        ),
+        StopReason::Probe(kind) => {
+            let own = container(pod, name).and_then(|one| one.restart_policy.clone());
+            let policy = own.or_else(|| pod.spec.as_ref()?.restart_policy.clone());
+            let next = match policy.as_deref() {
+                Some("Never") => "",
+                _ => ", will be restarted",
+            };
+            let kind = kind.name().to_lowercase();
+            format!("Container {name} failed {kind} probe{next}")
+        }
     }
 }
 
