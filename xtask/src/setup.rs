@@ -11,6 +11,7 @@ mod debian;
 pub(crate) mod guest;
 pub(crate) mod kernels;
 mod kubectl;
+mod kubernetes;
 mod packages;
 mod registry;
 mod tools;
@@ -124,6 +125,22 @@ const NEED_OF_ARM64: Need = Need {
     install: |_| packages::install(CROSS_TOOLS),
 };
 
+/// What only the comparison with Kubernetes needs.
+const NEEDS_OF_KUBERNETES: [Need; 2] = [
+    Need {
+        name: "Kubernetes",
+        purpose: "its servers, kubelet and etcd, in target/tools/bin",
+        find: kubernetes::find,
+        install: kubernetes::install,
+    },
+    Need {
+        name: "containerd 1.7",
+        purpose: "kubelet's runtime, in target/tools/containerd-1.7",
+        find: kubernetes::find_containerd,
+        install: kubernetes::install_containerd,
+    },
+];
+
 /// The tools that only the tests need.
 const NEEDS_OF_TESTS: [Need; 11] = [
     Need {
@@ -234,6 +251,14 @@ pub(crate) fn ensure_tests(workspace: &Workspace, progress: &Progress) -> Result
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_arm64(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide([&NEED_OF_ARM64], workspace, progress, false)
+}
+
+/// Finds or installs what the comparison with Kubernetes needs, and reports only what changed.
+///
+/// # Errors
+/// Something could not be installed; the error says what to do.
+pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide(&NEEDS_OF_KUBERNETES, workspace, progress, false)
 }
 
 fn provide(

@@ -46,18 +46,22 @@ impl Registry {
         certificate_pem: &str,
         key_pem: &str,
     ) -> Result<Self> {
-        let (certificate, key, users) = (
-            folder.join("registry.pem"),
-            folder.join("registry.key"),
-            folder.join("htpasswd"),
-        );
+        let (certificate, key) = (folder.join("registry.pem"), folder.join("registry.key"));
         fs::write(&certificate, certificate_pem)?;
         fs::write(&key, key_pem)?;
-        fs::write(&users, format!("{}:{PASSWORD_HASH}\n", Self::USER))?;
         let config = json!({
             "http": {"tls": {"certificate": certificate, "key": key}},
-            "auth": {"htpasswd": {"realm": "test", "path": users}},
+            "auth": Self::password_in(folder)?,
         });
+        Self::start_with(command, folder, config)
+    }
+
+    /// Like [`Self::start`], without TLS.
+    ///
+    /// # Errors
+    /// It does not start to listen.
+    pub fn start_without_tls(command: Command, folder: &Path) -> Result<Self> {
+        let config = json!({"auth": Self::password_in(folder)?});
         Self::start_with(command, folder, config)
     }
 
@@ -67,6 +71,13 @@ impl Registry {
     /// It does not start to listen.
     pub fn start_open(command: Command, folder: &Path) -> Result<Self> {
         Self::start_with(command, folder, json!({}))
+    }
+
+    /// Writes the file of users, and returns the settings that name it.
+    fn password_in(folder: &Path) -> Result<Value> {
+        let users = folder.join("htpasswd");
+        fs::write(&users, format!("{}:{PASSWORD_HASH}\n", Self::USER))?;
+        Ok(json!({"htpasswd": {"realm": "test", "path": users}}))
     }
 
     fn start_with(mut command: Command, folder: &Path, mut config: Value) -> Result<Self> {

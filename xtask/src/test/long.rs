@@ -16,6 +16,8 @@ pub(super) enum Part {
     Kills,
     /// Rollouts under 100,000 requests, beside nftables.
     Rollouts,
+    /// The same pods and objects on Fairlead and on Kubernetes.
+    Kubernetes,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
     Kernels,
     /// An upgrade from the last release, under load.
@@ -50,6 +52,8 @@ pub(super) fn run(
             Part::Packets => at_full_size("package(packet-tests) & test(/^random::/)"),
             Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
             Part::Rollouts => at_full_size("package(cluster-tests) & test(/^rollouts::/)"),
+            Part::Kubernetes => setup::ensure_kubernetes(workspace, progress)
+                .and_then(|()| at_full_size("package(kubernetes-tests)")),
             Part::Kernels => times.phase(name, || {
                 kernels::run(&kernels::Options::default(), workspace, progress)
             }),

@@ -1,0 +1,55 @@
+//! Sends one object and its variants to an API server, and collects what the server stores or refuses.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use crate::cases::{ObjectCase, merge};
+use crate::http::{Api, is_refusal};
+
+pub(crate) fn answer(api: &Api, case: &ObjectCase) -> Result<Value> {
+    let mut object = json!({"metadata": {"name": "x"}});
+    if case.object.is_object() {
+        json_patch::merge(&mut object, &case.object);
+    }
+    let stored = api.send("POST", &case.path, &object)?;
+    if is_refusal(&stored) {
+        return Ok(json!({"refused": refusal(&stored)}));
+    }
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    let path = format!("{}/{name}", case.path);
+    let mut answer = json!({"stored": stored});
+    let refused = case.refused_changes.iter().map(|(patch, _)| patch);
+    for (number, patch) in (1..).zip(case.changes.iter().chain(refused)) {
+        let changed = api.send("MERGE", &format!("{path}?dryRun=All"), patch)?;
+        answer[format!("change-{number}")] = outcome(changed);
+    }
+    api.ok("DELETE", &path, &json!({"propagationPolicy": "Background"}))?;
+    for (patch, expected) in &case.invalid {
+        let mut variant = object.clone();
+        json_patch::merge(&mut variant, patch);
+        let created = api.send("POST", &format!("{}?dryRun=All", case.path), &variant)?;
+        let field = expected.split(':').next().unwrap_or_default();
+        let entry = json!([{"name": field, "outcome": outcome(created)}]);
+        merge(&mut answer["invalid"], &entry);
+    }
+    Ok(answer)
+}
+
+/// Leaves out what controllers may have written in the meantime.
+fn outcome(mut answer: Value) -> Value {
+    if is_refusal(&answer) {
+        return refusal(&answer).into();
+    }
+    answer["metadata"] = json!({"generation": answer["metadata"]["generation"]});
+    answer["status"].take();
+    answer
+}
+
+/// The code, and the fields that are blamed. Messages change from release to release.
+pub(crate) fn refusal(status: &Value) -> String {
+    let causes = status["details"]["causes"].as_array().into_iter().flatten();
+    let fields = BTreeSet::from_iter(causes.filter_map(|cause| cause["field"].as_str()));
+    format!("{} {}", status["code"], Vec::from_iter(fields).join(" "))
+}

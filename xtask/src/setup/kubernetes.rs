@@ -1,0 +1,97 @@
+//! Kubernetes' own programs, which the long suite compares Fairlead with. Only one release counts, because the
+//! differences that the docs list are that release's.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use testbed::Workspace;
+
+use super::conda::Program;
+use super::trixie;
+use crate::cargo::probe;
+
+const SERVER: &str = "kubernetes-server=1.34.3=h6950dcc_0";
+
+const PROGRAMS: [Program; 5] = [
+    Program {
+        name: "etcd",
+        package: "etcd=3.4.16=ha8f183a_0",
+        sha256: "2f41d4e180d766213eba231a2e86e3d9f6c04a37df7af0a3da6941fec8d09677",
+        version: |program| version(program, "Version: 3."),
+    },
+    Program {
+        name: "kube-apiserver",
+        package: SERVER,
+        sha256: "05062aeefc3ba1cd7cf8cbd5c8a69f03655f3b034c35a61f3e2fddc20993e5bb",
+        version: release,
+    },
+    Program {
+        name: "kube-controller-manager",
+        package: SERVER,
+        sha256: "ad5d27036dbfc02ba7b512ff7e3b924e38702a2366ca0dc2628de195ef8d77d9",
+        version: release,
+    },
+    Program {
+        name: "kube-scheduler",
+        package: SERVER,
+        sha256: "2a1ceda5d5bb23ff2c63c7a0fbd955bb5d4efa7446a0bf7170fbd07db63d86fa",
+        version: release,
+    },
+    Program {
+        name: "kubelet",
+        package: "kubernetes-node=1.34.3=h6950dcc_0",
+        sha256: "2ad870ad8534b0060053fae12b24bd7983ca093ab445e1f8effb52b5cf0690d7",
+        version: release,
+    },
+];
+
+pub(super) fn find(workspace: &Workspace) -> Option<String> {
+    let versions = PROGRAMS.iter().map(|program| program.find(workspace));
+    versions.collect::<Option<Vec<_>>>()?.pop()
+}
+
+/// # Errors
+/// micromamba is missing, or conda-forge is out of reach.
+pub(super) fn install(workspace: &Workspace) -> Result<()> {
+    for program in PROGRAMS.iter().filter(|one| one.find(workspace).is_none()) {
+        ensure!(
+            program.install(workspace)?,
+            "put micromamba on the PATH, or {} of {}",
+            program.name,
+            program.package
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn find_containerd(workspace: &Workspace) -> Option<String> {
+    version(&containerd(workspace).join("usr/bin/containerd"), "1.7.")
+}
+
+/// Unpacks Debian 13's containerd. Neither Debian nor conda-forge has version 2.
+///
+/// # Errors
+/// Debian's packages are out of reach.
+pub(super) fn install_containerd(workspace: &Workspace) -> Result<()> {
+    let folder = super::fresh_folder(workspace, "containerd-1.7")?;
+    trixie::unpack(&folder, "containerd", "containerd")?;
+    let place = containerd(workspace);
+    fs::rename(folder.join("root"), &place)
+        .and_then(|()| fs::remove_dir_all(&folder))
+        .with_context(|| format!("place {}", place.display()))
+}
+
+fn containerd(workspace: &Workspace) -> PathBuf {
+    workspace.tools().with_file_name("containerd-1.7")
+}
+
+fn release(program: &Path) -> Option<String> {
+    version(program, "v1.34.")
+}
+
+fn version(program: &Path, wanted: &str) -> Option<String> {
+    let printed = probe(program, &["--version"])?;
+    let line = printed.lines().find(|line| line.contains(wanted))?;
+    Some(line.to_owned())
+}
