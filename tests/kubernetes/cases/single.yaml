@@ -15,6 +15,7 @@ own-users: {spec: {hostUsers: false}, c: {securityContext: {procMount: Unmasked}
 seccomp-missing: {c: {securityContext: {seccompProfile: {type: Localhost, localhostProfile: missing.json}}}}
 ipc-sysctls: {spec: {securityContext: {sysctls: [{name: kernel.shm_rmid_forced, value: "1"}]}}}
 node-sysctl: {spec: {securityContext: {sysctls: [{name: vm.no_such_setting, value: "1"}]}}}
+pod-resources: {spec: {resources: {requests: {cpu: 10m}, limits: {cpu: 500m, memory: 100Mi}}}}
 node-critical: {spec: {priorityClassName: system-node-critical}}
 
 # Names and addresses.
