@@ -110,14 +110,14 @@ pub struct RuntimeSettings {
 }
 
 impl Default for Settings {
-    /// Kubelet's.
+    /// Kubelet's, except for the sysctls: pods that set others than the safe ones must survive an upgrade.
     fn default() -> Self {
         Self {
             max: 110,
             default_runtime: None,
             reserved: BTreeMap::new(),
             overcommit_requests: false,
-            allowed_unsafe_sysctls: Vec::new(),
+            allowed_unsafe_sysctls: vec!["*".to_owned()],
             swap: None,
             single_process_oom_kill: false,
             topology: Topology::None,

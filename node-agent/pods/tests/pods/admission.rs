@@ -34,6 +34,8 @@ async fn expect_rejection(node: &mut Node, pod: &mut Pod, reason: &str) {
 #[test]
 fn rejected_pod_fails_and_leaves_nothing() {
     on_node(|mut node| async move {
+        node.config.settings.allowed_unsafe_sysctls.clear();
+        node.restart_agent().await;
         for (mut pod, reason) in [
             (
                 with("windows", json!({"os": {"name": "windows"}})),
@@ -65,9 +67,19 @@ fn rejected_pod_fails_and_leaves_nothing() {
 }
 
 #[test]
+fn unsafe_sysctl_of_the_pods_own_is_allowed_by_default() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let tuned = with_sysctl("tuned", "kernel.msgmax");
+        node.assign(&[&tuned]).await;
+        node.wait_until_ready(&tuned).await;
+    });
+}
+
+#[test]
 fn controllers_pod_is_rejected_after_a_pause() {
     on_node(|mut node| async move {
-        let mut pod = with_sysctl("owned", "net.core.somaxconn");
+        let mut pod = with_sysctl("owned", "vm.swappiness");
         let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "uid": "1", "controller": true});
         pod.metadata.owner_references = serde_json::from_value(json!([owner])).unwrap();
         let began = Instant::now();
@@ -80,6 +92,7 @@ fn controllers_pod_is_rejected_after_a_pause() {
 #[test]
 fn settings_admit_more_and_a_running_pod_outlives_them() {
     on_node(|mut node| async move {
+        node.config.settings.allowed_unsafe_sysctls.clear();
         let strict = node.config.settings.clone();
         node.config.settings.allowed_unsafe_sysctls = vec!["kernel.msg*".to_owned()];
         node.config.settings.overcommit_requests = true;
