@@ -126,7 +126,10 @@ fn exec(kubectl: &Kubectl) -> Result<()> {
     ensure!(counted.success && counted.stdout == "4\n", "{counted:?}");
     ensure!(counted.stderr.matches("/exec?").count() == 1, "{counted:?}");
     let missing = kubectl.run("exec p -c web -- missing")?;
-    check_contains(&missing.stderr, &["'missing' not found"])
+    check_contains(
+        &missing.stderr,
+        &[r#""missing": executable file not found"#],
+    )
 }
 
 /// Client libraries use the address, and discovery documents the name.
