@@ -1,6 +1,5 @@
 //! Reads from a pod's annotations what the dataplane must know of it.
 
-use fairlead_api::kinds::pod::mirror::HASH_ANNOTATION;
 use fairlead_dataplane::PodTraits;
 use k8s_openapi::api::core::v1::Pod;
 
@@ -20,8 +19,7 @@ pub(crate) fn of(pod: &Pod) -> Option<(String, PodTraits)> {
     let stated = annotations.get(REDIRECTS).map(|value| value != "false");
     let is_meshed = MESHES.iter().any(|name| annotations.contains_key(*name));
     let traits = PodTraits {
-        // A client cannot know the uid of a pod that it creates.
-        is_static: annotations.get(HASH_ANNOTATION) == Some(uid),
+        is_static: fairlead_pods::is_static(pod),
         redirects: stated.or(is_meshed.then_some(true)),
     };
     Some((uid.clone(), traits))
@@ -29,6 +27,7 @@ pub(crate) fn of(pod: &Pod) -> Option<(String, PodTraits)> {
 
 #[cfg(test)]
 mod tests {
+    use fairlead_api::kinds::pod::mirror::{HASH_ANNOTATION, SOURCE_ANNOTATION};
     use serde_json::json;
 
     use super::*;
@@ -49,8 +48,7 @@ mod tests {
                 false,
                 Some(false),
             ),
-            (json!({HASH_ANNOTATION: "abc"}), true, None),
-            (json!({HASH_ANNOTATION: "guessed"}), false, None),
+            (json!({SOURCE_ANNOTATION: "file"}), true, None),
         ] {
             let pod = json!({"metadata": {"uid": "abc", "annotations": annotations}});
             let (_, traits) = of(&serde_json::from_value(pod).unwrap()).unwrap();
@@ -63,5 +61,13 @@ mod tests {
                 "{annotations}"
             );
         }
+    }
+
+    #[test]
+    fn pod_of_the_api_cannot_pass_for_a_static_one() {
+        let annotations = json!({SOURCE_ANNOTATION: "file", HASH_ANNOTATION: "abc"});
+        let pod = json!({"metadata": {"uid": "abc", "creationTimestamp": "2026-01-01T00:00:00Z", "annotations": annotations}});
+        let (_, traits) = of(&serde_json::from_value(pod).unwrap()).unwrap();
+        assert!(!traits.is_static);
     }
 }

@@ -22,7 +22,9 @@ mod probes;
 mod report;
 mod worker;
 
-pub use fairlead_podspec::{ClusterService, ClusterServicePort, Objects, StorageObjects};
+pub use fairlead_podspec::{
+    ClusterService, ClusterServicePort, Objects, StorageObjects, is_static,
+};
 pub use fairlead_runtime::cni::{cni_main, is_cni_call};
 pub use fairlead_runtime::{
     ClusterDns, Config, Eviction, NetworkError, PodNetwork, RuntimeError, RuntimeSettings,
