@@ -11,6 +11,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use fairlead_api::footprint::{self, Amounts};
@@ -92,6 +93,7 @@ pub struct Pods {
     /// The objects that the storage follows.
     objects: watch::Sender<Arc<Objects>>,
     recorder: std::sync::Mutex<Recorder>,
+    maps_bytes: AtomicU64,
     /// Dropping it ends the node's tasks.
     _tasks: JoinSet<()>,
 }
@@ -235,6 +237,7 @@ impl Pods {
             roster,
             objects,
             recorder: std::sync::Mutex::default(),
+            maps_bytes: AtomicU64::new(0),
             _tasks: tasks,
         })
     }
@@ -246,7 +249,13 @@ impl Pods {
 
     /// Sets the memory that the dataplane's maps take, and that pods therefore cannot have.
     pub fn set_maps_bytes(&self, maps_bytes: u64) {
+        self.maps_bytes.store(maps_bytes, Ordering::Relaxed);
+        self.measure_allocatable();
+    }
+
+    fn measure_allocatable(&self) {
         let Shared { config, ledger, .. } = &*self.shared;
+        let maps_bytes = self.maps_bytes.load(Ordering::Relaxed);
         ledger.set_allocatable(allocatable_beside(config, maps_bytes));
     }
 
@@ -325,9 +334,14 @@ impl Pods {
             self.shared.ledger.release(uid);
         }
         let is_new = |uid: &String| !roster.workers.contains_key(uid) && !roster.gone.contains(uid);
-        let new = pods
+        let mut new = pods
             .iter()
-            .filter(|pod| pod.metadata.uid.as_ref().is_some_and(is_new));
+            .filter(|pod| pod.metadata.uid.as_ref().is_some_and(is_new))
+            .peekable();
+        if new.peek().is_some() {
+            // The disk or the memory may have grown, and the scheduler knows that from the Node's status.
+            self.measure_allocatable();
+        }
         self.shared.reserve(new)
     }
 
