@@ -112,7 +112,8 @@ impl Content {
             && self.files.iter().all(|(path, file)| {
                 let path = version.join(path);
                 let bits = path.metadata().map(|found| found.mode() & 0o7777);
-                bits.is_ok_and(|bits| bits == self.mode_of(file))
+                // 0.1.0 left the mode alone. A new version would empty a running pod's `subPath` mounts.
+                bits.is_ok_and(|bits| bits == self.mode_of(file) || bits == file.mode)
                     && fs::read(path).is_ok_and(|content| content == file.content)
             })
     }
