@@ -193,7 +193,11 @@ impl Server {
     async fn answer(&self, peer: Option<Identity>, head: &Parts) -> Response<Body> {
         let plain = |code, text: String| respond(code, route::PLAIN, whole(text));
         if let Err(Refusal(code, text)) = self.access.check(peer, head).await {
-            return plain(code, text);
+            // Otherwise strangers could hold all connections.
+            let mut refusal = plain(code, text);
+            let close = HeaderValue::from_static("close");
+            refusal.headers_mut().insert(header::CONNECTION, close);
+            return refusal;
         }
         match Route::of(&head.uri) {
             Err(text) => plain(StatusCode::NOT_FOUND, text),
