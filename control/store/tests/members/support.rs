@@ -75,7 +75,7 @@ impl Cluster {
 
     /// Starts a member that belongs to no cluster yet.
     pub(crate) async fn add(&mut self, id: MemberId) {
-        let listener = listen("127.0.0.1:0".parse().expect("an address")).await;
+        let listener = listen(new_address()).await;
         let member = Member {
             id,
             address: listener.local_addr().expect("it is bound"),
@@ -142,7 +142,7 @@ impl Cluster {
 
     /// Starts a stopped member again, from its disk, at another address.
     pub(crate) async fn restart_elsewhere(&mut self, member: usize) {
-        let listener = listen("127.0.0.1:0".parse().expect("an address")).await;
+        let listener = listen(new_address()).await;
         self.members[member].address = listener.local_addr().expect("it is bound");
         self.run(member, listener).await;
     }
@@ -224,6 +224,13 @@ fn copy(from: &Path, to: &Path) {
             false => drop(fs::copy(entry.path(), to).expect("there is room")),
         }
     }
+}
+
+/// Any free port at a loopback address that only this cluster's process uses. At a shared address, another test could
+/// take a stopped member's port, and would then get the messages for that member.
+fn new_address() -> SocketAddr {
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    SocketAddr::from(([127, 64 | high, middle, low], 0))
 }
 
 async fn listen(address: SocketAddr) -> TcpListener {
