@@ -7,6 +7,9 @@ use jiff::{SignedDuration, Timestamp};
 use super::View;
 use super::completion::ended;
 
+/// The message of a rejected pod begins with this.
+const REJECTED: &str = "Pod was rejected: ";
+
 /// Why a pod has failed, for its status and its events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
@@ -33,8 +36,12 @@ impl Failure {
     pub(crate) fn rejection(reason: &'static str, why: &str) -> Self {
         Self {
             reason,
-            message: format!("Pod was rejected: {why}"),
+            message: format!("{REJECTED}{why}"),
         }
+    }
+
+    pub(crate) fn is_rejection(&self) -> bool {
+        self.message.starts_with(REJECTED)
     }
 
     pub(crate) fn shutdown() -> Self {

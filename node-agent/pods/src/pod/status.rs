@@ -54,6 +54,8 @@ pub(crate) fn status(view: &View<'_>, context: &StatusContext<'_>) -> PodStatus 
     let outcome = outcome(view);
     let phase = phase(view, outcome);
     let failure = failure(view).filter(|_| phase == "Failed");
+    // kubectl would show a waiting container's reason instead of the pod's.
+    let is_admitted = failure.as_ref().is_none_or(|it| !it.is_rejection());
     let [allocated, _] = view.sizes.allocated_to_pod(view.pod).map(resource_list);
     let [requests, limits] = view.sizes.actual_of_pod(view.pod).map(resource_list);
     PodStatus {
@@ -65,8 +67,8 @@ pub(crate) fn status(view: &View<'_>, context: &StatusContext<'_>) -> PodStatus 
         }),
         phase: Some(phase.to_owned()),
         conditions: Some(conditions(view, context, outcome, &main)),
-        init_container_statuses: Some(init).filter(|statuses| !statuses.is_empty()),
-        container_statuses: Some(main),
+        init_container_statuses: Some(init).filter(|all| is_admitted && !all.is_empty()),
+        container_statuses: is_admitted.then_some(main),
         ephemeral_container_statuses: ephemeral_statuses(view, context),
         host_ip: context.node_ips.first().map(ToString::to_string),
         host_ips: listed(context.node_ips, |ip| HostIP { ip }),

@@ -27,6 +27,7 @@ fn with_sysctl(name: &str, sysctl: &str) -> Pod {
 async fn expect_rejection(node: &mut Node, pod: &mut Pod, reason: &str) {
     let status = node.wait_until_ended(pod).await;
     assert_eq!(status.reason.as_deref(), Some(reason), "{status:?}");
+    assert_eq!(status.container_statuses, None);
     node.wait_for_event(reason, "Pod was rejected: ").await;
     pod.status = Some(status);
 }
