@@ -86,8 +86,8 @@ pub(super) fn all(workspace: &Workspace, dist: &Path, compression: &str) -> Resu
     let folder = tempfile::tempdir().context("make a folder for the packages")?;
     let pack = |package: &Package| {
         let tree = folder.path().join(package.name);
-        let program = fill(package, dist, &tree)?;
-        describe(package, &tree, &version, &architecture, &program)?;
+        fill(package, dist, &tree)?;
+        describe(package, &tree, &version, &architecture)?;
         let file = dist.join(format!("{}_{version}_{architecture}.deb", package.name));
         let mut dpkg = Command::new("dpkg-deb");
         dpkg.args(["--root-owner-group", &format!("-Z{compression}"), "--build"])
@@ -111,8 +111,8 @@ fn version(workspace: &Workspace) -> String {
     )
 }
 
-/// Lays the package's files out as they will be on a machine, and gives the program's bytes.
-fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<Vec<u8>> {
+/// Lays the package's files out as they will be on a machine.
+fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<()> {
     let program = dist.join("bin").join(package.name);
     copy(&program, &tree.join("usr/bin").join(package.name))?;
     copy(
@@ -154,24 +154,21 @@ fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<Vec<u8>> {
         compress.arg("-9n").args(pages.map(|page| page.path()));
         run_to_end(&mut compress, "gzip")?;
     }
-    fs::read(&program).with_context(|| format!("read {}", program.display()))
+    Ok(())
 }
 
 /// Writes what dpkg wants to know: deb-control(5).
-fn describe(
-    package: &Package,
-    tree: &Path,
-    version: &str,
-    architecture: &str,
-    program: &[u8],
-) -> Result<()> {
+fn describe(package: &Package, tree: &Path, version: &str, architecture: &str) -> Result<()> {
+    let program = tree.join("usr/bin").join(package.name);
+    let versions = probe("readelf", &["--version-info", &program.to_string_lossy()])
+        .context("run readelf, of the package binutils")?;
     let control = tree.join("DEBIAN");
     let text = format!(
         "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\n\
          Maintainer: Fairlead\nSection: net\nPriority: optional\n\
          Depends: libc6 (>= 2.{glibc}), libgcc-s1\nDescription: {summary}\n",
         name = package.name,
-        glibc = glibc(program),
+        glibc = glibc(&versions),
         summary = package.summary,
     );
     write(&control.join("control"), &text, 0o644)?;
@@ -188,16 +185,13 @@ fn describe(
     Ok(())
 }
 
-/// The newest minor version of glibc 2 whose functions a program calls: the linker has noted it by name.
-fn glibc(program: &[u8]) -> u32 {
-    const NAME: &[u8] = b"GLIBC_2.";
-    let named = program.windows(NAME.len()).enumerate();
-    let versions = named.filter(|(_, window)| *window == NAME).map(|(at, _)| {
-        let digits = program[at + NAME.len()..].iter();
-        let digits = digits.take_while(|byte| byte.is_ascii_digit()).take(3);
-        digits.fold(0, |version, digit| version * 10 + u32::from(digit - b'0'))
+/// The newest minor version of glibc 2 that the output of `readelf --version-info` names.
+fn glibc(versions: &str) -> u32 {
+    let minors = versions.split("GLIBC_2.").skip(1).filter_map(|rest| {
+        let digits = rest.split(|one: char| !one.is_ascii_digit()).next()?;
+        digits.parse().ok()
     });
-    versions.max().unwrap_or(0)
+    minors.max().unwrap_or(0)
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
@@ -214,8 +208,8 @@ mod tests {
 
     #[test]
     fn program_needs_the_newest_glibc_that_it_names() {
-        let program = b"\0GLIBC_2.2.5\0GLIBC_2.34\0GLIBC_2.9\0GLIBC_PRIVATE\0";
-        assert_eq!(glibc(program), 34);
-        assert_eq!(glibc(b"GLIBC_2."), 0);
+        let versions = "2 (GLIBC_2.2.5) Name: GLIBC_2.34  Name: GLIBC_2.9\nName: GLIBC_PRIVATE";
+        assert_eq!(glibc(versions), 34);
+        assert_eq!(glibc("GLIBC_2."), 0);
     }
 }
