@@ -7,8 +7,10 @@ use jiff::Timestamp;
 use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, KUBECTL};
 
-/// The longest time for which a VIP may have no announcing node.
+/// The longest time for which a VIP may have no announcing node, as docs/deploy.md promises.
 const TAKE_OVER_MAX: Duration = Duration::from_secs(3);
+/// The same while other tests take the CPUs. It is below the 12 s of a takeover that waits for a majority.
+const TAKE_OVER_BUSY_MAX: Duration = Duration::from_secs(10);
 
 /// The node that announces a VIP, according to its Lease.
 #[derive(Clone, Debug)]
@@ -62,9 +64,10 @@ impl Holding {
             next.node,
             after.as_secs_f32()
         );
+        let limit = testbed::by_suite(TAKE_OVER_BUSY_MAX, TAKE_OVER_MAX);
         ensure!(
-            after <= TAKE_OVER_MAX,
-            "{vip} had no holder for {after:?}, which is longer than {TAKE_OVER_MAX:?}"
+            after <= limit,
+            "{vip} had no holder for {after:?}, which is longer than {limit:?}"
         );
         Ok(next)
     }

@@ -16,6 +16,10 @@ pub(super) enum Part {
     Kills,
     /// Rollouts under 100,000 requests, beside nftables.
     Rollouts,
+    /// 10,000 Services in the maps, and many lengths of packets.
+    Sizes,
+    /// The documented times after the death of a node or the leader.
+    Failover,
     /// The same pods and objects on Fairlead and on Kubernetes.
     Kubernetes,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
@@ -52,6 +56,12 @@ pub(super) fn run(
             Part::Packets => at_full_size("package(packet-tests) & test(/^random::/)"),
             Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
             Part::Rollouts => at_full_size("package(cluster-tests) & test(/^rollouts::/)"),
+            Part::Sizes => at_full_size(
+                "package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))",
+            ),
+            Part::Failover => {
+                at_full_size("package(cluster-tests) & test(/^(services|three_controls)::/)")
+            }
             Part::Kubernetes => setup::ensure_kubernetes(workspace, progress)
                 .and_then(|()| at_full_size("package(kubernetes-tests)")),
             Part::Kernels => times.phase(name, || {

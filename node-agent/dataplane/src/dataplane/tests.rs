@@ -453,12 +453,12 @@ fn unknown_view_is_refused_with_the_names_of_those_there_are() {
 }
 
 #[test]
-fn one_change_among_ten_thousand_services_is_a_handful_of_actions() {
+fn one_change_among_thousands_of_services_is_a_handful_of_actions() {
     let Some(fixture) = Fixture::new() else {
         return;
     };
     let mut state = state();
-    state.services = (1..=10_000_u32)
+    state.services = (1..=testbed::by_suite(2_000_u32, 10_000))
         .map(|id| {
             let [_, _, high, low] = id.to_be_bytes();
             let mut service = service(id, &format!("s{id}"), [10, 96, high, low], None);
@@ -477,7 +477,7 @@ fn one_change_among_ten_thousand_services_is_a_handful_of_actions() {
     fixture.open(async |dataplane| {
         dataplane.apply(whole(&state), Generation(1)).await.unwrap();
         for generation in 2..=4 {
-            let service = &mut state.services[4_999];
+            let service = &mut state.services[999];
             service.backends.pop();
             let changes = Changes {
                 services: BTreeMap::from([(service.id, Some(service.clone()))]),

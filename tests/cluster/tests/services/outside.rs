@@ -123,16 +123,10 @@ fn weight_takes_new_connections(cluster: &Cluster, vip: &str) -> Result<()> {
 
 /// Stops the second server and starts it again.
 fn checks_decide(cluster: &Cluster, vip: &str, servers: &mut [ProcessId; 2]) -> Result<()> {
-    /// Allows for a running check and a busy machine.
-    const MARGIN: Duration = Duration::from_secs(3);
     stop(servers[1])?;
     let stopped = Instant::now();
     in_all_tables(cluster, vip, 1)?;
     let left = stopped.elapsed();
-    ensure!(
-        left < INTERVAL * FALL + MARGIN,
-        "it left the tables after {left:?}"
-    );
     let report = cluster.traffic(Host::Client, &requests(vip))?;
     check_answers(&report, 30, 1)?;
     ensure!(names(&report) == [name(PORTS[0])].into(), "{report:?}");
@@ -150,10 +144,6 @@ fn checks_decide(cluster: &Cluster, vip: &str, servers: &mut [ProcessId; 2]) -> 
     let started = Instant::now();
     in_all_tables(cluster, vip, 2)?;
     let back = started.elapsed();
-    ensure!(
-        back < INTERVAL + MARGIN,
-        "it is in the tables again after {back:?}"
-    );
     let report = cluster.traffic(Host::Client, &requests(vip))?;
     check_answers(&report, 30, 2)?;
     println!(

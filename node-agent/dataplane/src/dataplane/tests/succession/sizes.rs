@@ -59,11 +59,13 @@ fn bytes(dataplane: &Dataplane) -> u64 {
 }
 
 #[test]
-fn maps_grow_to_10_000_services_without_a_packet_lost() {
+fn maps_grow_to_thousands_of_services_without_a_packet_lost() {
     let Some(served) = Served::new(Tc::of_kernel()) else {
         return;
     };
-    let many = with_services(10_000, 2);
+    // Even the smaller count outgrows the initial maps.
+    let count: u16 = testbed::by_suite(4_200, 10_000);
+    let many = with_services(count.into(), 2);
     served.under_traffic(|| {
         let grown = life(&served.fixture, OLD, async |dataplane| {
             let (before, small) = (served.attachments(OLD), bytes(&dataplane));
@@ -71,13 +73,13 @@ fn maps_grow_to_10_000_services_without_a_packet_lost() {
             applied.unwrap();
             served.is_succeeded(&dataplane, &before);
             served.is_served().await;
-            served.assert_echoes(10_999);
+            served.assert_echoes(999 + count);
             assert!(bytes(&dataplane) > small);
             bytes(&dataplane)
         });
         life(&served.fixture, OLD, async |dataplane| {
             assert_eq!(bytes(&dataplane), grown, "a restart adopts the larger maps");
-            served.assert_echoes(10_999);
+            served.assert_echoes(999 + count);
         });
     });
 }
