@@ -485,6 +485,8 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
         whole(&state)
     };
     let slot = life(&fixture, OLD, async |dataplane| {
+        // The periodic sweep would remove the entries, which have never seen a packet.
+        dataplane.sweep.abort();
         let applied = dataplane.apply(whole(&state()), Generation(5)).await;
         applied.unwrap();
         let applied = dataplane.apply(second_only(), Generation(6)).await;
@@ -519,6 +521,7 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
 
     give_another_layout(OLD, maps::BACKENDS, maps::NODES);
     life(&fixture, NEW, async |dataplane| {
+        dataplane.sweep.abort();
         assert_eq!(is_held(&dataplane), (true, true));
         let applied = dataplane.apply(second_only(), Generation(7)).await;
         applied.unwrap();
