@@ -118,8 +118,10 @@ impl Served {
         let connected = self.fixture.peer.run(|| {
             let begun = Instant::now();
             let stream = TcpStream::connect_timeout(&(VIP, 80).into(), TIMEOUT).unwrap();
-            // TCP retransmits a lost SYN after 1 s.
-            assert!(begun.elapsed() < Duration::from_secs(1), "a SYN was lost");
+            // TCP retransmits a lost SYN after 1 s, but a busy machine can also take that long.
+            if begun.elapsed() >= Duration::from_secs(1) {
+                assert_eq!(retransmitted_syns(), 0, "a SYN was lost");
+            }
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             BufReader::new(stream)
         });
@@ -279,6 +281,16 @@ impl Served {
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect()
     }
+}
+
+/// The number of SYNs that TCP has retransmitted in the calling thread's network namespace.
+fn retransmitted_syns() -> u64 {
+    let text = fs::read_to_string("/proc/thread-self/net/netstat").unwrap();
+    let mut lines = text.lines().filter(|line| line.starts_with("TcpExt:"));
+    let (names, counts) = (lines.next().unwrap(), lines.next().unwrap());
+    let mut counters = names.split(' ').zip(counts.split(' '));
+    let (_, count) = counters.find(|(name, _)| *name == "TCPSynRetrans").unwrap();
+    count.parse().unwrap()
 }
 
 /// Sets the flag when dropped, even if the test panics.
