@@ -59,9 +59,10 @@ pub(super) fn run(
             Part::Sizes => at_full_size(
                 "package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))",
             ),
-            Part::Failover => {
-                at_full_size("package(cluster-tests) & test(/^(services|three_controls)::/)")
-            }
+            Part::Failover => at_full_size(
+                "(package(cluster-tests) & test(/^(services|three_controls)::/)) \
+                 | (package(fairlead-dataplane) & test(hosts_follow_a_vip))",
+            ),
             Part::Kubernetes => setup::ensure_kubernetes(workspace, progress)
                 .and_then(|()| at_full_size("package(kubernetes-tests)")),
             Part::Kernels => times.phase(name, || {

@@ -87,10 +87,9 @@ fn hosts_follow_a_vip_that_comes_to_this_node_at_once() {
         }
         let took = start.elapsed();
         println!("from the state to the neighbour table of a host: {took:?}");
-        assert!(
-            took < Duration::from_secs(1),
-            "not by the first announcement: {took:?}"
-        );
+        // The short suite's limit only excludes the repetition after 60 s.
+        let limit = Duration::from_secs(testbed::by_suite(30, 1));
+        assert!(took < limit, "not by the first announcements: {took:?}");
     });
 }
 
