@@ -67,10 +67,20 @@ fn hear(stream: &mut BufReader<TcpStream>) -> io::Result<String> {
 pub(crate) struct Datagrams(UdpSocket);
 
 impl Datagrams {
+    /// A flow for a caller that asks again, or expects no answer.
     pub(crate) fn to(to: SocketAddr) -> io::Result<Self> {
+        Self::with_timeout(to, Duration::from_secs(1))
+    }
+
+    /// A flow in which every datagram must be answered, even by a server that stalls.
+    pub(crate) fn lossless(to: SocketAddr) -> io::Result<Self> {
+        Self::with_timeout(to, Duration::from_secs(10))
+    }
+
+    fn with_timeout(to: SocketAddr, timeout: Duration) -> io::Result<Self> {
         let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
         let socket = UdpSocket::bind(any)?;
-        socket.set_read_timeout(Some(Duration::from_secs(1)))?;
+        socket.set_read_timeout(Some(timeout))?;
         socket.connect(to)?;
         Ok(Self(socket))
     }
@@ -124,7 +134,7 @@ fn load(tcp: &[SocketAddr], udp: &[SocketAddr], over: &AtomicBool) -> (u32, Vec<
     let open = |to: &SocketAddr| (*to, Conversation::open(*to).unwrap());
     let mut kept: Vec<(SocketAddr, Conversation)> = tcp.iter().map(open).collect();
     let begin = |to: &SocketAddr| {
-        let flow = Datagrams::to(*to).unwrap();
+        let flow = Datagrams::lossless(*to).unwrap();
         let (server, _) = flow.ask(b"hello").unwrap();
         (*to, flow, server)
     };

@@ -297,7 +297,8 @@ fn flow_that_finds_no_port_is_refused_and_counted_and_those_that_have_one_go_on(
     site.start_and_wait();
     let to: SocketAddr = (Family::V4.vip(), mode.port).into();
     ask(&site, to, b"hello");
-    let kept = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
+    let kept = site.client.run(|| Datagrams::lossless(to));
+    let kept = kept.unwrap().unwrap();
     kept.ask(b"hello").unwrap();
     // More than there are ports of the node.
     let sent = site.client.run(|| {
