@@ -66,7 +66,7 @@ fn age(seen: u64, now: u32, per_second: u32) -> Seconds {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     use super::*;
 
@@ -91,16 +91,25 @@ mod tests {
             [100, 250, 300, 1_000].contains(&jiffies.per_second),
             "{jiffies:?}"
         );
-        let (start, first) = (Instant::now(), jiffies.now().unwrap());
+        // The thread may stall anywhere, so each count lies between two readings of a clock. The
+        // coarse clock lags as the jiffies do if a tick comes late.
+        let read = || {
+            let before = sys::coarse_now().unwrap();
+            (before, jiffies.now().unwrap(), sys::coarse_now().unwrap())
+        };
+        let (before_first, first, after_first) = read();
         // Wait on the jiffies themselves, since they are under test.
         let wanted = jiffies.per_second / 5;
         while jiffies.now().unwrap().wrapping_sub(first) < wanted {
             std::hint::spin_loop();
         }
-        let took = start.elapsed();
+        let (before_last, last, after_last) = read();
+        let counted = Duration::from_secs(1) * last.wrapping_sub(first) / jiffies.per_second;
+        let (least, most) = (before_last - after_first, after_last - before_first);
+        let slack = Duration::from_millis(30);
         assert!(
-            took > Duration::from_millis(180) && took < Duration::from_secs(2),
-            "a fifth of a second's jiffies took {took:?}"
+            least <= counted + slack && counted <= most + slack,
+            "the jiffies of {counted:?} took between {least:?} and {most:?}"
         );
     }
 }
