@@ -103,6 +103,8 @@ fn slots_that_moved_come_to_rest_when_their_flows_have_ended() {
         return;
     };
     fixture.open(async |dataplane| {
+        // A late periodic sweep could end the window before the test has seen it.
+        dataplane.sweep.abort();
         let mut state = hasty_state();
         dataplane.apply(whole(&state), Generation(1)).await.unwrap();
         assert_eq!(restless(&dataplane), 0);
@@ -179,6 +181,8 @@ fn backend_that_has_drained_is_gone_for_the_programs() {
         return;
     };
     fixture.open(async |dataplane| {
+        // A late periodic sweep could end the drain before the test has seen it.
+        dataplane.sweep.abort();
         let mut state = state();
         state.services[0].drain_seconds = 1;
         dataplane.apply(whole(&state), Generation(1)).await.unwrap();
@@ -385,6 +389,8 @@ fn window_that_ends_between_two_sweeps_is_no_repair() {
         return;
     };
     fixture.open(async |dataplane| {
+        // A late periodic sweep could end the window before the test has seen it.
+        dataplane.sweep.abort();
         let mut state = hasty_state();
         dataplane.apply(whole(&state), Generation(1)).await.unwrap();
         count_packets(&mut dataplane.state(), 11, 1);
