@@ -234,8 +234,11 @@ fn stale_entries_vanish_with_the_first_state_after_a_restart() {
         assert_eq!(rows(&dataplane, "services").len(), 1);
         assert_eq!(rows(&dataplane, "backends").len(), 2);
         assert_eq!(rows(&dataplane, "nodes").len(), 1);
-        let read = dataplane.state().loaded.tables.observe().unwrap();
-        let mut held = dataplane.state().observed.clone();
+        // Under one lock, because a background task may write a neighbour's address at any time.
+        let locked = dataplane.state();
+        let read = locked.loaded.tables.observe().unwrap();
+        let mut held = locked.observed.clone();
+        drop(locked);
         // The maps store neither the inputs of a table nor its pending slot transitions.
         held.tables.clone_from(&read.tables);
         held.moving.clone_from(&read.moving);
