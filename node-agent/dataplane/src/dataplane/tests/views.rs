@@ -180,8 +180,9 @@ fn sample_of_a_dropped_packet_comes_decoded_with_its_service() {
         let mut bytes = [0; SAMPLE_BYTES];
         bytes[..frame.len()].copy_from_slice(&frame);
         let (slot, _) = dataplane.state().observed.service(ServiceId(1)).unwrap();
+        let planted = dataplane.jiffies.now().unwrap();
         let sample = DropSample {
-            seen_jiffies: dataplane.jiffies.now().unwrap().into(),
+            seen_jiffies: planted.into(),
             length: frame.len() as u32,
             captured: frame.len() as u32,
             ifindex: 1,
@@ -220,7 +221,9 @@ fn sample_of_a_dropped_packet_comes_decoded_with_its_service() {
         let shown = &shown[1];
         assert_eq!(shown["service"], "demo/hello:http");
         assert_eq!(shown["interface"], "lo");
-        assert_eq!(shown["ageSeconds"], 0);
+        let now = dataplane.jiffies.now().unwrap();
+        let passed = u64::from(dataplane.jiffies.age(planted.into(), now));
+        assert!(shown["ageSeconds"].as_u64().unwrap() <= passed, "{shown}");
         assert_eq!(
             shown["frame"]["layers"][2]["fields"]["destinationPort"],
             "80"
