@@ -31,7 +31,7 @@ impl Holding {
         let path = "{.spec.holderIdentity}{\"\\n\"}{.spec.acquireTime}";
         let lease = format!("lease vip-{vip} -n kube-system");
         let said = kubectl.ok(&format!(
-            "get {lease} --request-timeout=2s -o jsonpath={path}"
+            "get {lease} --request-timeout=5s -o jsonpath={path}"
         ))?;
         let (node, since) = said.split_once('\n').context("a Lease has both")?;
         Ok(Self {

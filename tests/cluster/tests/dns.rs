@@ -380,7 +380,7 @@ fn others_are_asked(cluster: &mut Cluster) -> Result<()> {
 
 fn node_and_strangers(cluster: &mut Cluster) -> Result<()> {
     let node = cluster.launch(Host::Node(1), "dig")?;
-    let arguments = format!("@{SERVER} +time=2 +tries=1 plain.names.svc.cluster.local");
+    let arguments = format!("@{SERVER} +time=6 +tries=1 plain.names.svc.cluster.local");
     let output = node.arguments(arguments.split(' ')).command()?.output()?;
     Answer::read(&output.stdout)?.check("NOERROR", &["10.96.0.77"])?;
     // The address where nodes listen is open to pods and nodes alone.

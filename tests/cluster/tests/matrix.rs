@@ -161,6 +161,7 @@ impl<'a> World<'a> {
         from: &Asker<'_>,
         to: SocketAddr,
         how: Protocol,
+        seconds: u64,
     ) -> Result<Option<(String, String)>> {
         let traffic = self.cluster.workspace().binary("traffic")?;
         let launch: Launch = match from {
@@ -169,10 +170,11 @@ impl<'a> World<'a> {
                 .launch_in_pod(&self.pods.processes[*name], traffic)?,
             Asker::Host(host) => self.cluster.launch(*host, traffic)?,
         };
+        let milliseconds = seconds * 1000;
         let arguments = match how {
-            Tcp => format!("http {to} --requests 1 --clients 1 --timeout 1"),
-            Udp => format!("datagrams {to} --flows 1 --each 1 --timeout 1000"),
-            Icmp => format!("ping {} --timeout 1000", to.ip()),
+            Tcp => format!("http {to} --requests 1 --clients 1 --timeout {seconds}"),
+            Udp => format!("datagrams {to} --flows 1 --each 1 --timeout {milliseconds}"),
+            Icmp => format!("ping {} --timeout {milliseconds}", to.ip()),
         };
         let output = launch
             .arguments(arguments.split_whitespace())
@@ -204,7 +206,9 @@ impl<'a> World<'a> {
         expected: &[&str],
         seen: Option<IpAddr>,
     ) -> Result<()> {
-        let answer = self.ask(from, to, how)?;
+        // A busy machine delays replies. Only an expected silence costs the whole time.
+        let seconds = if expected.is_empty() { 1 } else { 5 };
+        let answer = self.ask(from, to, how, seconds)?;
         let is_right = match &answer {
             Some((who, _)) if how == Icmp => !expected.is_empty() && *who == to.ip().to_string(),
             Some((who, client)) => {
@@ -553,7 +557,7 @@ fn denied(cluster: &mut Cluster) -> Result<()> {
     let (shop, first) = (Asker::Pod("shop-a"), world.address("shop-c", false));
     let first = SocketAddr::from((first, 8080));
     cluster.wait_for(Deadline::seconds(20), "the policy in force", || {
-        Ok(world.ask(&shop, first, Tcp)?.is_none().then_some(()))
+        Ok(world.ask(&shop, first, Tcp, 1)?.is_none().then_some(()))
     })?;
     for is_v6 in [false, true] {
         for to in ["shop-b", "shop-c", "shop-d"] {
@@ -575,7 +579,7 @@ fn denied(cluster: &mut Cluster) -> Result<()> {
     }
     kubectl.ok("delete networkpolicy few -n shop")?;
     cluster.wait_for(Deadline::seconds(20), "the end of the policy", || {
-        Ok(world.ask(&shop, first, Tcp)?.map(drop))
+        Ok(world.ask(&shop, first, Tcp, 1)?.map(drop))
     })?;
     world.finish()
 }

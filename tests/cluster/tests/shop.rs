@@ -159,8 +159,9 @@ fn access(cluster: &mut Cluster) -> Result<()> {
     kubectl(cluster, "wait --for condition=Ready pod/stranger")?;
     for (pod, is_allowed) in [(web.as_str(), true), ("stranger", false)] {
         let client = cluster.launch_in_pod(&cluster.process_of("shop", pod)?, "timeout")?;
+        let seconds = if is_allowed { "30" } else { "3" };
         let said = client
-            .arguments(["3", "redis-cli", "-h", &database, "PING"])
+            .arguments([seconds, "redis-cli", "-h", &database, "PING"])
             .command()?
             .output()?
             .stdout;

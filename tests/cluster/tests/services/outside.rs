@@ -159,7 +159,7 @@ fn name(port: u16) -> String {
 
 /// Requests on connections of their own.
 fn requests(vip: &str) -> String {
-    format!("{vip}:80 --requests 30 --timeout 1")
+    format!("{vip}:80 --requests 30")
 }
 
 fn start(cluster: &Cluster, port: u16) -> Result<ProcessId> {

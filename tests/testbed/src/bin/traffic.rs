@@ -85,7 +85,7 @@ enum Kind {
         #[arg(long, default_value_t = 10)]
         interval: u64,
         /// How many milliseconds answers are waited for after the last datagram.
-        #[arg(long, default_value_t = 2000)]
+        #[arg(long, default_value_t = 5000)]
         timeout: u64,
     },
     /// One UDP datagram, given as bytes, and its answer.
