@@ -93,6 +93,7 @@ fn pod(name: &str, port: Value) -> Value {
             "containers": [{
                 "name": "web", "image": "fairlead/hello:0.1", "ports": [port],
                 "env": [{"name": "POD_NAME", "value": name}],
+                "readinessProbe": {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1},
             }],
         },
     })
