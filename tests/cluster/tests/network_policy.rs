@@ -379,6 +379,10 @@ fn tools_tell(cluster: &mut Cluster) -> Result<()> {
     world.check(cluster, 8080, |from, to| {
         to != "x/a" || from.starts_with('x')
     })?;
+    // The policy may have arrived just after x/b connected. The rule counts this connection for certain.
+    let ((client, _), (_, server)) = (&world.pods["x/b"], &world.pods["x/a"]);
+    let report = cluster.traffic_from_pod(client, &format!("{server}:8080 --requests 1"))?;
+    ensure!(report.ok == 1, "x/b is refused: {:?}", report.errors);
     let kubectl = cluster.kubectl()?;
     check_contains(
         &kubectl.ok("get netpol -n x")?,
