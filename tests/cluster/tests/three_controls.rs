@@ -221,7 +221,9 @@ fn holder_dies_with_a_member(cluster: &mut Cluster) -> Result<()> {
 
 fn whole_control_plane_killed(cluster: &mut Cluster) -> Result<()> {
     let members: Vec<_> = cluster.spec().control_hosts().collect();
-    let vip = hello_vip(cluster)?;
+    // Nodes were cut off in the step before. Without a control plane, their pods would not return to the maps.
+    let published = cluster.wait_published("hello", "hello", &Progress::quiet())?;
+    let vip = published.vip;
     for member in &members {
         cluster.kill(*member)?;
     }
