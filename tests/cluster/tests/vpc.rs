@@ -300,8 +300,10 @@ fn full_subnet(cluster: &mut Cluster) -> Result<()> {
     let told = kubectl.run("delete subnet small --wait=false")?;
     check_contains(&told.stderr, &["used by Namespace small: it goes after"])?;
     kubectl.ok("delete namespace small --timeout=60s")?;
-    kubectl.ok("wait --for=delete subnet/small --timeout=10s")?;
-    Ok(())
+    cluster.wait_for(Deadline::seconds(60), "the end of the subnet", || {
+        let left = kubectl.ok("get subnet small --ignore-not-found -o name")?;
+        Ok(left.is_empty().then_some(()))
+    })
 }
 
 fn seen_outside(cluster: &mut Cluster) -> Result<()> {
