@@ -251,12 +251,12 @@ fn pod_asks_kube_dns(cluster: &mut Cluster) -> Result<()> {
         ),
         "{conf}"
     );
-    // The agents have been told of the names since the manifest was applied.
+    // This alias is the manifest's last object, so the node then knows the other names too.
     wait_for(
         cluster,
         &pod,
-        "plain.names.svc.cluster.local",
-        &["10.96.0.77"],
+        "inside.names.svc.cluster.local",
+        &["plain.names.svc.cluster.local.", "10.96.0.77"],
     )
 }
 

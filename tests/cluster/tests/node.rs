@@ -232,6 +232,8 @@ fn kills(cluster: &mut Cluster) -> Result<()> {
             "job-{round} has another exit code"
         );
     }
+    // A pod has no count of restarts before its first status.
+    shows(cluster, &format!("get pod web-{kills}"), "1/1")?;
     let pods = kubectl.json("get pods -o json")?;
     for pod in pods["items"].as_array().context("no pods")? {
         ensure!(

@@ -255,11 +255,11 @@ fn vip_is_taken_over(cluster: &mut Cluster) -> Result<()> {
             "a client was answered after {:.1} s",
             answered.as_secs_f32()
         );
-        let events = cluster
-            .kubectl()?
-            .ok("get events -n hello --field-selector reason=AddressMoved -o name")?;
-        ensure!(!events.is_empty(), "no event tells of the move");
-        Ok(())
+        let kubectl = cluster.kubectl()?;
+        let events = "get events -n hello --field-selector reason=AddressMoved -o name";
+        cluster.wait_for(Deadline::seconds(30), "an event of the move", || {
+            Ok((!kubectl.ok(events)?.is_empty()).then_some(()))
+        })
     })();
     switch.ip(&format!("link set {} up", first.node))?;
     router.ip(&format!("route del {vip}/32 dev eth0"))?;

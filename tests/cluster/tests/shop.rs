@@ -183,10 +183,10 @@ fn under_load(cluster: &mut Cluster) -> Result<()> {
     wait_for(cluster, "hpa/shop", ".status.desiredReplicas", |count| {
         count.parse().is_ok_and(|count: u8| count > 3)
     })?;
-    check_contains(
-        &kubectl(cluster, "describe hpa shop")?,
-        &["Service metric connections-per-second above target"],
-    )?;
+    let reason = "Service metric connections-per-second above target";
+    cluster.wait_for(Deadline::seconds(60), "the autoscaler's event", || {
+        check_contains(&kubectl(cluster, "describe hpa shop")?, &[reason]).map(Some)
+    })?;
     let requests = ".status.currentMetrics[1].object.current.averageValue";
     wait_for(cluster, "hpa/shop", requests, |rate| {
         !["", "0"].contains(&rate)
