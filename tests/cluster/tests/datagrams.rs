@@ -186,7 +186,8 @@ fn external_ips_and_node_ports_answer(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn netctl_shows_flows(cluster: &mut Cluster) -> Result<()> {
-    const FLOWS: u64 = 20;
+    // Enough for each of the three pods to get some, whatever their ports are.
+    const FLOWS: u64 = 32;
     const INTERVAL_MS: u64 = 20;
     let sent_per_second = FLOWS * 1000 / INTERVAL_MS;
     let target = SocketAddr::new(vips(cluster)?[0], 53);
