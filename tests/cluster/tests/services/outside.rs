@@ -19,9 +19,10 @@ const PORTS: [u16; 2] = [8080, 8081];
 /// The second server's address, beside the machine's own: weights are given by address.
 const SECOND: &str = "198.18.0.90";
 
-/// How often servers are checked, and after how many failures they are taken out.
+/// How often servers are checked, and after how many failures they are taken out. A check times out after
+/// one interval, so these failures must take longer than a stall of a busy machine.
 const INTERVAL: Duration = Duration::from_millis(500);
-const FALL: u32 = 2;
+const FALL: u32 = 8;
 
 pub(crate) fn machine_serves(cluster: &mut Cluster) -> Result<()> {
     let machine = cluster.netns(MACHINE)?;
