@@ -195,9 +195,11 @@ fn default_profile_filters_system_calls_of_commands_too() {
 #[test]
 fn pod_is_over_with_its_deadline() {
     on_node(|mut node| async move {
-        let spec =
-            json!({"activeDeadlineSeconds": 3, "containers": [{"name": "a", "args": ["sleep"]}]});
-        let pod = run(&mut node, "brief", spec).await;
+        let spec = json!({"containers": [{"name": "a", "args": ["sleep"]}]});
+        let mut pod = run(&mut node, "brief", spec).await;
+        // Set only now: on a busy machine, the pod's start could use up the deadline.
+        pod.spec.as_mut().unwrap().active_deadline_seconds = Some(3);
+        node.assign(&[&pod]).await;
         let status = node.wait_until_ended(&pod).await;
         assert_eq!(status.phase.as_deref(), Some("Failed"));
         assert_eq!(status.reason.as_deref(), Some("DeadlineExceeded"));
