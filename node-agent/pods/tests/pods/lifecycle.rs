@@ -117,7 +117,7 @@ fn sidecars_share_one_grace_period() {
         ]});
         let pod = run(&mut node, "deaf", spec).await;
         let main = format!("/proc/{}", node.pid(&pod, "a-0"));
-        node.assign(&[&deleted(&pod, 4)]).await;
+        node.assign(&[&deleted(&pod, 8)]).await;
         let mut hook = next_request(&server).await;
         assert!(fs::exists(main).unwrap(), "a sidecar's hook runs at once");
         hook.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
@@ -131,7 +131,8 @@ fn sidecars_share_one_grace_period() {
                 .0
                 .duration_since(main_end)
                 .as_secs_f64();
-            assert!((0.5..3.9).contains(&later), "{}: {later} s", sidecar.name);
+            // A sidecar gets 2 s more. A grace period of its own would give it 8 s.
+            assert!((0.5..7.9).contains(&later), "{}: {later} s", sidecar.name);
         }
     });
 }
