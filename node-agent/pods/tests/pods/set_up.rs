@@ -227,7 +227,10 @@ fn image_cannot_move_dev_by_a_link() {
 fn container_gets_nothing_of_the_agents() {
     on_node(|mut node| async move {
         fairlead_pods::protect_agent();
-        let pod = run(&mut node, "p", json!({"containers": [{"name": "a"}]})).await;
+        let spec = json!({"containers": [{"name": "a", "args": ["print", "up", "sleep"]}]});
+        let pod = run(&mut node, "p", spec).await;
+        // Before `main`, the program has a file of its own open: /proc/self/maps.
+        node.wait_for_log(&pod, "up\n").await;
         let (own, shim) = (nix::unistd::gettid().as_raw(), node.shim_pid(&pod));
         let pid = node.pid(&pod, "a-0");
         let read =
