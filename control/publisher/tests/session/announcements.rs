@@ -142,8 +142,8 @@ async fn nodes_are_told_which_of_them_is_silent_until_it_is_heard_for_a_while() 
     one.delta(&mut held, |delta| has(delta, true)).await;
     assert!(pulled.elapsed() >= Duration::from_secs(1));
 
-    beats = heartbeats(&two);
     let back = Instant::now();
+    beats = heartbeats(&two);
     one.delta(&mut held, |delta| has(delta, false)).await;
     assert!(back.elapsed() >= Duration::from_millis(900));
     drop(beats);
