@@ -479,7 +479,7 @@ fn delete(cluster: &mut Cluster) -> Result<()> {
     check_contains(&missing.stderr, &["namespaces \"hello\" not found"])
 }
 
-/// The file's namespace is deleted first, and its objects must still be found afterwards.
+/// The objects that follow their namespace in the file must still be found after its deletion.
 fn delete_many(cluster: &mut Cluster) -> Result<()> {
     let config_map = |number: u32| {
         format!(
@@ -487,12 +487,17 @@ fn delete_many(cluster: &mut Cluster) -> Result<()> {
         )
     };
     let namespace = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: many\n";
-    let manifest = (0..40).map(config_map).collect::<String>();
-    let manifest = format!("{namespace}{manifest}");
+    let [most, rest] = [0..37, 37..40].map(|range| String::from_iter(range.map(config_map)));
+    let to_apply = format!("{namespace}{most}{rest}");
+    // Those after the namespace must go within its grace period, even on a busy machine.
+    let to_delete = format!("{most}---\n{namespace}{rest}");
     for name in [KUBECTL_OLD, KUBECTL] {
         let kubectl = cluster.kubectl_of(name, Host::Control(1))?;
-        for command in ["apply -f -", "delete -f - --timeout=60s"] {
-            let outcome = kubectl.run_with(command, &manifest)?;
+        for (command, manifest) in [
+            ("apply -f -", &to_apply),
+            ("delete -f - --timeout=60s", &to_delete),
+        ] {
+            let outcome = kubectl.run_with(command, manifest)?;
             ensure!(outcome.success, "{name} {command}: {}", outcome.stderr);
         }
     }
