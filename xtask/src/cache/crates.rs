@@ -40,11 +40,20 @@ pub(crate) fn restore(workspace: &Workspace, progress: &Progress) -> Result<()> 
             "build: copy crates from {}",
             cache.folder.display()
         ));
-        // This replaces the crates that were compiled for xtask. They would be newer than their cached users.
-        let files = third_party(&cache.folder, &BTreeSet::new());
-        copy(&cache.folder, &files, workspace.target())?;
+        replace(&cache.folder, workspace.target())?;
     }
     fs::write(&stamp, "").with_context(|| format!("write {}", stamp.display()))
+}
+
+/// Replaces the crates in `target`, which were compiled for xtask and would be newer than their cached users.
+///
+/// Cargo must compile the users of a replaced crate again. It would not notice, because the copy is older than they are.
+fn replace(cache: &Path, target: &Path) -> Result<()> {
+    let records = PROFILES.map(|profile| target.join(profile).join(".fingerprint"));
+    for folder in records.iter().filter(|folder| folder.exists()) {
+        fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))?;
+    }
+    copy(cache, &third_party(cache, &BTreeSet::new()), target)
 }
 
 /// Replaces the cached crates by those of the target folder, if it has any that the cache lacks.
@@ -163,5 +172,18 @@ mod tests {
         for file in ours {
             assert!(!cache.join(file).exists(), "{file}");
         }
+    }
+
+    #[test]
+    fn only_cached_crates_count_as_compiled_after_a_copy() {
+        let [cache, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (cached, own) = (
+            "debug/.fingerprint/serde-1a",
+            "debug/.fingerprint/testbed-2b",
+        );
+        fs::create_dir_all(cache.path().join(cached)).unwrap();
+        fs::create_dir_all(target.path().join(own)).unwrap();
+        replace(cache.path(), target.path()).unwrap();
+        assert!(target.path().join(cached).exists() && !target.path().join(own).exists());
     }
 }
