@@ -194,6 +194,9 @@ impl PodNetwork {
         for fact in host_side::wanted(pod, self.mtu, &own) {
             self.establish(&fact).await?;
         }
+        if let Some(namespace) = pod.host.peer_namespace {
+            self.netlink.wait_until_running(namespace, POD_LINK).await?;
+        }
         Ok(())
     }
 

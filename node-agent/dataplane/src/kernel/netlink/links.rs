@@ -1,6 +1,7 @@
 //! Network interfaces: listing, creating, deleting and watching them.
 
 use std::os::fd::{AsRawFd, BorrowedFd};
+use std::time::{Duration, Instant};
 
 use fairlead_plan::Mac;
 use futures::{Stream, StreamExt, TryStreamExt};
@@ -11,6 +12,9 @@ use netlink_packet_route::link::{
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, MulticastGroup};
 
 use super::{Error, Netlink, absent_is_fine, is};
+
+/// The kernel notices a carrier within a second. After a longer wait, a lost packet is the smaller harm.
+const CARRIER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,6 +97,28 @@ impl Netlink {
         }
         let done = self.handle.link().set(change.build()).execute().await;
         done.map_err(Error::of(format!("bring up link {index}")))
+    }
+
+    /// Waits until the link `name` in the namespace with the id `namespace` can send, unless it is down or gone.
+    ///
+    /// If a link comes up before its carrier, it drops what it should send until a kernel worker has seen the carrier.
+    pub async fn wait_until_running(&self, namespace: u32, name: &str) -> Result<(), Error> {
+        let deadline = Instant::now() + CARRIER_WAIT_MAX;
+        while Instant::now() < deadline {
+            let mut request = self.handle.link().get().match_name(name);
+            let place = LinkAttribute::IfNetnsId(namespace.cast_signed());
+            request.message_mut().attributes.push(place);
+            let flags = match std::pin::pin!(request.execute()).try_next().await {
+                Ok(message) => message.map_or(LinkFlags::empty(), |link| link.header.flags),
+                Err(e) if is(&e, libc::ENODEV) || is(&e, libc::EINVAL) => break,
+                Err(e) => return Err(Error::of(format!("look up the pod's link {name}"))(e)),
+            };
+            if flags.contains(LinkFlags::Running) || !flags.contains(LinkFlags::Up) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(())
     }
 
     /// Removes a link, if it is there.
