@@ -79,7 +79,7 @@ pub fn read_table(
 impl TableRead {
     /// The pick, unless the packet needs [`prepare_query`] and [`resolve`]. Three kinds do not: a
     /// segment at a stable slot of a plain service, a datagram there whose flow is marked as
-    /// [`recent`], and in XDP a packet from the middle of a tracked flow.
+    /// [`recent`], and a packet from the middle of a tracked flow.
     #[inline(always)]
     pub fn decide<F: Frame>(
         &self,
@@ -97,8 +97,7 @@ impl TableRead {
         hint::cold_path();
         if obstacles == SERVICE_DATAGRAMS {
             recent::is_marked(self.wide_hash).then_some(Found::plain(self.element, false))
-        } else if F::IS_XDP
-            && self.is_decided_by_entry(obstacles)
+        } else if self.is_decided_by_entry(obstacles)
             && packet.is_plain()
             && !is_dr_frame(frame).ok()?
         {

@@ -7,7 +7,7 @@ use fairlead_dataplane_common::{
     NODE_LOCAL, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, ServiceEntry, TrackEntry, protocol,
 };
 
-use super::query::{Found, QUERY_ERROR, QUERY_STALE, QUERY_XDP, Query};
+use super::query::{Found, QUERY_ERROR, QUERY_POD, QUERY_STALE, QUERY_XDP, Query};
 use crate::frame::Frame;
 use crate::header::Tcp;
 use crate::maps::BACKENDS;
@@ -23,7 +23,7 @@ pub(super) enum EntryLookup {
     Nowhere,
 }
 
-/// [`follow`] for the common case in XDP, without a query: a [plain](crate::parse::Packet::is_plain)
+/// [`follow`] for the common case at an uplink, without a query: a [plain](crate::parse::Packet::is_plain)
 /// packet of `bytes` that the flow's head can decide and count. Returns `None` for any other.
 #[inline(always)]
 pub fn follow_established<F: Frame>(
@@ -44,7 +44,7 @@ pub fn follow_established<F: Frame>(
     if !is_sure || !head.takes(fingerprint, now) {
         return None;
     }
-    if is_sent_by_xdp(backend, || frame.ifindex()) {
+    if !F::IS_XDP || is_sent_by_xdp(backend, || frame.ifindex()) {
         head.count(bytes, now);
     }
     let found = Found::plain(slot, false);
@@ -120,7 +120,7 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> EntryLookup {
 /// Whether the flow's next packets may come to [`follow_established`].
 #[inline(always)]
 fn uses_head(query: &Query, service: &ServiceEntry) -> bool {
-    query.has(QUERY_XDP)
+    !query.has(QUERY_POD)
         && service.flags & (SERVICE_SOURCE_RANGES | SERVICE_EXTERNAL_LOCAL) == 0
         && !query.may_be_translated(service)
 }

@@ -152,6 +152,22 @@ fn every_packet_of_a_long_connection_is_counted() {
 }
 
 #[test]
+fn tc_counts_a_connections_packets_and_notices_its_end() {
+    let Some((mut world, slot)) = world(&service(&[OLD], SERVICE_TRACK)) else {
+        return;
+    };
+    let flow = Client::V4.flow(protocol::TCP, 1, 90);
+    for backend in [OLD, NEW] {
+        world.change(slot, &service(&[backend], SERVICE_TRACK));
+        for (packets, flags) in (1..).zip([SYN, ACK, ACK, ACK, FIN | ACK, ACK]) {
+            let outcome = world.run("tc_uplink_in", &Client::V4.tcp(1, 90, flags));
+            assert_eq!(outcome.named(), Some(100 + backend));
+            assert_eq!(world.flow(&flow).unwrap().packets, packets);
+        }
+    }
+}
+
+#[test]
 fn new_connection_on_the_same_ports_inherits_nothing() {
     let flow = Client::V4.flow(protocol::TCP, 1, 90);
     for is_swept in [false, true] {
