@@ -1,4 +1,4 @@
-//! What XDP needs of a flow entry to forward a packet from the middle of the flow.
+//! The part of a flow entry that is enough to forward a packet from the middle of the flow.
 
 use super::{HALF, WAYS, is_compact};
 use crate::maps::BACKENDS_MAX;
