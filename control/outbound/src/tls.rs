@@ -3,28 +3,23 @@
 use std::{
     io,
     sync::{Arc, LazyLock},
-    time::SystemTime,
 };
 
 use bytes::Bytes;
 use fairlead_http::tls::{AnyServer, system_roots};
-use fairlead_pki::{Leaf, Validity};
+use fairlead_pki::{Leaf, Trusted};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::{
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
-    },
-    crypto::{self, WebPkiSupportedAlgorithms},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
-    server::ParsedCertificate,
+    ClientConfig,
+    client::danger::ServerCertVerifier,
+    crypto,
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use tokio_rustls::TlsConnector;
 
 use crate::socket::Socket;
 
-static SYSTEM: LazyLock<Arc<Authorities>> =
-    LazyLock::new(|| Arc::new(Authorities::new(system_roots().to_vec())));
+static SYSTEM: LazyLock<Arc<Trusted>> =
+    LazyLock::new(|| Arc::new(Trusted::new(system_roots().to_vec())));
 
 /// How a connection is secured.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,18 +68,14 @@ impl Tls {
 
     fn config(&self, own: Option<&Leaf>) -> io::Result<ClientConfig> {
         let provider = crypto::ring::default_provider();
-        let of = |authorities| Verifier {
-            authorities,
-            algorithms: provider.signature_verification_algorithms,
-        };
         let verifier: Arc<dyn ServerCertVerifier> = match &self.trust {
-            Trust::System => Arc::new(of(Arc::clone(&SYSTEM))),
+            Trust::System => SYSTEM.clone(),
             Trust::Bundle(pem) => {
-                let authorities = Authorities::new(certificates(pem));
-                if authorities.roots.is_empty() {
+                let trusted = Trusted::new(certificates(pem));
+                if trusted.is_empty() {
                     return Err(io::Error::other("caBundle holds no PEM certificate"));
                 }
-                Arc::new(of(Arc::new(authorities)))
+                Arc::new(trusted)
             }
             Trust::Anyone => Arc::new(AnyServer),
         };
@@ -108,84 +99,8 @@ impl Tls {
     }
 }
 
-#[derive(Debug)]
-struct Authorities {
-    certificates: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-}
-
-impl Authorities {
-    fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        Self {
-            certificates,
-            roots,
-        }
-    }
-}
-
 fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem)
         .map_while(Result::ok)
         .collect()
-}
-
-/// Verifies as Go does. Unlike rustls' own verifier, it accepts a server that shows a certificate of
-/// the bundle itself, such as the self-signed authority that `openssl req -x509` makes.
-#[derive(Debug)]
-struct Verifier {
-    authorities: Arc<Authorities>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let authorities = &self.authorities;
-        let parsed = ParsedCertificate::try_from(own)?;
-        let is_current = |valid: Validity| (valid.begin..=valid.end).contains(&SystemTime::now());
-        let mut listed = authorities.certificates.iter();
-        let is_listed = listed.any(|listed| listed.as_ref() == own.as_ref());
-        if !(is_listed && Validity::of_der(own).is_some_and(is_current)) {
-            let (roots, algorithms) = (&authorities.roots, self.algorithms.all);
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                roots,
-                intermediates,
-                now,
-                algorithms,
-            )?;
-        }
-        verify_server_name(&parsed, server_name)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

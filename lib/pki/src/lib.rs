@@ -13,6 +13,7 @@ mod pin;
 mod signing_request;
 mod tls;
 mod token;
+mod trusted;
 mod validity;
 
 pub use authority::{Authority, Leaf, Subject, Usage, certificate_request, renewal_request};
@@ -22,6 +23,7 @@ pub use pin::{PinError, fetch_authority};
 pub use signing_request::{SigningRequest, check_certificates};
 pub use tls::{TlsError, client_config, install_crypto_provider, server_config};
 pub use token::{JoinToken, Role, TokenError};
+pub use trusted::Trusted;
 pub use validity::{Validity, renewal_in};
 
 /// The DNS name every control-plane certificate carries, so that a client that knows a member only

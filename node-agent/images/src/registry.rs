@@ -10,7 +10,6 @@ mod proxy;
 mod tests;
 mod tls;
 mod transport;
-mod trust;
 
 use std::sync::Mutex;
 use std::time::Duration;

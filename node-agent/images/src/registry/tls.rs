@@ -3,9 +3,10 @@
 use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use fairlead_pki::{Clients, Leaf};
+use fairlead_http::tls::system_roots;
+use fairlead_pki::{Clients, Leaf, Trusted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -14,8 +15,9 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme,
 };
 
-use super::trust::Trust;
 use crate::{Error, RegistrySettings, cannot};
+
+static SYSTEM: LazyLock<Trusted> = LazyLock::new(|| Trusted::new(system_roots().to_vec()));
 
 /// The PEM files that identify a node. They are read for each use, because the agent renews them.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,12 +39,14 @@ pub(crate) struct Nodes(Arc<Clients>);
 
 pub(super) fn for_registry(registry: &RegistrySettings) -> Result<Arc<ClientConfig>, Error> {
     fairlead_pki::install_crypto_provider();
-    let trust = match &registry.authority {
-        Some(path) => Trust::new(certificates(path)?).map_err(unusable(path))?,
-        None => Trust::new(Vec::new()).expect("only an added certificate can be malformed"),
-    };
+    let mut trusted = SYSTEM.clone();
+    if let Some(path) = &registry.authority {
+        for certificate in certificates(path)? {
+            trusted.add(certificate).map_err(unusable(path))?;
+        }
+    }
     let builder = ClientConfig::builder().dangerous();
-    let builder = builder.with_custom_certificate_verifier(Arc::new(trust));
+    let builder = builder.with_custom_certificate_verifier(Arc::new(trusted));
     let Some(path) = &registry.client_certificate else {
         return Ok(Arc::new(builder.with_no_client_auth()));
     };

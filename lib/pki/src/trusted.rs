@@ -1,9 +1,7 @@
-//! Which certificates of registries a node accepts.
+//! Which certificates a client accepts of servers outside the cluster, such as registries and webhooks.
 
-use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
-use fairlead_pki::Validity;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -11,38 +9,48 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
-static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(fairlead_http::tls::system_roots().iter().cloned());
-    roots
-});
+use crate::Validity;
 
 /// Accepts a certificate that a trusted one has signed, or that is itself trusted, as Go does.
 ///
 /// rustls alone refuses what `openssl req -x509` makes, because such a certificate calls itself an authority.
-#[derive(Debug)]
-pub(super) struct Trust {
+#[derive(Clone, Debug)]
+pub struct Trusted {
     roots: RootCertStore,
-    /// Trusted in addition to the system's.
-    own: Vec<CertificateDer<'static>>,
+    certificates: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Trust {
-    /// Trusts the system's certificates and these.
-    pub(super) fn new(own: Vec<CertificateDer<'static>>) -> Result<Self, rustls::Error> {
-        let mut roots = SYSTEM_ROOTS.clone();
-        own.iter().try_for_each(|one| roots.add(one.clone()))?;
+impl Trusted {
+    /// Trusts those of `certificates` that are well-formed.
+    pub fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
         let provider = rustls::crypto::ring::default_provider();
-        Ok(Self {
+        Self {
             roots,
-            own,
+            certificates,
             algorithms: provider.signature_verification_algorithms,
-        })
+        }
+    }
+
+    /// Trusts a further certificate.
+    ///
+    /// # Errors
+    /// It is malformed.
+    pub fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), rustls::Error> {
+        self.roots.add(certificate.clone())?;
+        self.certificates.push(certificate);
+        Ok(())
+    }
+
+    /// Whether no server would be accepted.
+    pub fn is_empty(&self) -> bool {
+        self.roots.is_empty()
     }
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for Trusted {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,
@@ -52,11 +60,7 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let parsed = ParsedCertificate::try_from(shown)?;
-        let mut trusted = self
-            .own
-            .iter()
-            .chain(fairlead_http::tls::system_roots().iter());
-        if trusted.any(|one| one[..] == shown[..]) {
+        if self.certificates.iter().any(|one| one[..] == shown[..]) {
             check_validity(shown, now)?;
         } else {
             let (roots, algorithms) = (&self.roots, self.algorithms.all);
@@ -125,7 +129,7 @@ mod tests {
     #[test]
     fn self_signed_certificate_must_be_listed_valid_and_named() {
         let [good, expired, stranger] = [3000, 2000, 3000].map(self_signed);
-        let trust = Trust::new(vec![good.clone(), expired.clone()]).unwrap();
+        let trust = Trusted::new(vec![good.clone(), expired.clone()]);
         for (shown, name, is_accepted) in [
             (&good, "registry.test", true),
             (&good, "other.test", false),
