@@ -1,6 +1,8 @@
 //! Upgrades a cluster of an earlier release under load: the members first, then the agents, one at a time. Every mix
 //! of versions that an operator passes through has to serve, and to update pods. `cargo xtask skew` runs it.
 
+mod keeper;
+
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
@@ -8,6 +10,8 @@ use cluster_tests::{Running, check_lossless, leader};
 use testbed::cluster::{Cluster, Host, KUBECTL, NO_DISK_EVICTION, Spec, TestCluster};
 use testbed::traffic::MixedReport;
 use testbed::{Deadline, Progress, Workspace};
+
+use crate::keeper::Keeper;
 
 const NAME: &str = "skew";
 
@@ -20,6 +24,7 @@ fn main() -> Result<()> {
     let earlier = TestCluster::up_in(&release, Spec::named(NAME).controls(3))?;
     let vip = earlier.apply_hello(&progress)?.vip;
     update_pods(&earlier, "earlier", &progress)?;
+    let keeper = Keeper::start(&earlier)?;
 
     // The hosts stay the same. Programs that start from here on have the current version.
     let mut cluster = Cluster::open(&workspace, NAME)?;
@@ -40,6 +45,7 @@ fn main() -> Result<()> {
         upgrade_agent(&mut cluster, node)?;
         update_pods(&cluster, &node.to_string(), &progress)?;
     }
+    keeper.check(&cluster)?;
     let report = load.finish()?;
     check_lossless(&report)?;
     progress.step(format!("none of {} requests failed", report.requests));
