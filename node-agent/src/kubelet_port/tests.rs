@@ -129,6 +129,10 @@ impl Site {
             .await
             .unwrap();
         let code = response.status().as_u16();
+        // A stranger must not keep one of the few connections.
+        let is_closed = response.headers().get("connection");
+        let is_closed = is_closed.is_some_and(|value| value == "close");
+        assert_eq!(is_closed, matches!(code, 401 | 403 | 503), "{code}");
         let body = response.into_body().collect().await.unwrap().to_bytes();
         (code, String::from_utf8_lossy(&body).into_owned())
     }

@@ -26,7 +26,7 @@ pub(super) struct ProjectedFile {
     pub(super) content: Vec<u8>,
 }
 
-/// What a directory should hold.
+/// The desired files of a directory.
 pub(super) struct Content {
     pub(super) files: BTreeMap<PathBuf, ProjectedFile>,
     /// The pod's `fsGroup`. It gets everything, and may read it.
@@ -195,6 +195,20 @@ mod tests {
         content(&[("sub/a", "1")], &[]).write(&volume).unwrap();
         let bits = |path| volume.join(path).metadata().unwrap().mode() & 0o7777;
         assert_eq!(["", "sub", "sub/a"].map(bits), [0o2755, 0o2755, 0o440]);
+    }
+
+    /// Release 0.1.0 wrote a file as if the pod had no `fsGroup`.
+    #[test]
+    fn version_with_the_old_modes_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut files = content(&[("a", "1")], &[]);
+        let group = files.group.take();
+        files.write(dir.path()).unwrap();
+        let version = || fs::read_link(dir.path().join(DATA)).unwrap();
+        let before = version();
+        files.group = group;
+        files.write(dir.path()).unwrap();
+        assert_eq!(version(), before);
     }
 
     #[test]
