@@ -58,7 +58,7 @@ type Body = UnsyncBoxBody<Bytes, io::Error>;
 /// The body for a route, or why there is none.
 type Rendering = BoxFuture<'static, Result<Content, String>>;
 
-/// What all connections share.
+/// The state that all connections share.
 struct Server {
     layout: Layout,
     access: Access,

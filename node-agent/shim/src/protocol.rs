@@ -114,7 +114,7 @@ pub struct ContainerRecord {
     /// Whether it has a terminal.
     #[serde(default)]
     pub tty: bool,
-    /// Who its first process began as. An older agent or shim does not record it.
+    /// The user and groups with which its first process started. An older agent or shim does not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<ContainerUser>,
     /// When the agent asked for the run.

@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 pub(super) const PLAIN: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
-/// What a request asks for.
+/// The page that a request names.
 #[derive(Debug)]
 pub(super) enum Route {
     Health,

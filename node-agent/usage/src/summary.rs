@@ -129,7 +129,7 @@ impl Writer<'_> {
         shown
     }
 
-    /// What nodes, pods and containers have in common.
+    /// The statistics that nodes, pods and containers all have.
     fn group(&self, started: Timestamp, counters: &Counters, nanocores: Option<u64>) -> Value {
         let mut memory = json!({
             "time": self.time, "usageBytes": counters.usage_bytes,

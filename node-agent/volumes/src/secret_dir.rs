@@ -23,7 +23,7 @@ pub struct SecretDir {
 }
 
 impl SecretDir {
-    /// That of the pod `uid`, below the node's `run_dir`.
+    /// The directory of the pod `uid`, below the node's `run_dir`.
     pub fn of_pod(run_dir: &Path, uid: &str) -> Self {
         let dir = Self::dir_of_node(run_dir).join(uid);
         Self { dir }
@@ -73,7 +73,7 @@ impl SecretDir {
         })
     }
 
-    /// Removes the tmpfs, if there is one. That also detaches its copies in the namespaces of other pods' shims.
+    /// Removes the tmpfs, if there is one, and with it the copies in the mount namespaces of other pods' shims.
     ///
     /// # Errors
     /// It cannot be unmounted.

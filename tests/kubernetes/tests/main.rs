@@ -143,7 +143,7 @@ fn any_covers(patterns: &[String], case: &Case, fact: &str) -> bool {
     patterns.iter().any(|one| covers(one, &case.name, fact))
 }
 
-/// What the last column of the table below `heading` has in backquotes.
+/// The names in backquotes in the last column of the table below `heading`.
 fn listed(heading: &str) -> Result<Vec<String>> {
     let page = fs::read_to_string(cases::path(PAGE))?;
     let (_, section) = page

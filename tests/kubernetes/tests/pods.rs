@@ -16,7 +16,7 @@ use crate::system::{System, replace};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const EVENTS: &str = "/api/v1/namespaces/default/events?fieldSelector=involvedObject.name%3D";
-/// What a step waits for by default: the pod has ended, or cannot go on.
+/// The condition that ends a step by default: the pod has ended, or cannot go on.
 const SETTLED: &str =
     "phase = (Succeeded|Failed)|waiting.reason = (Create|Err|Invalid)|PodScheduled.status = False";
 /// The node has given the deleted pod up, and only the finalizer keeps it.
