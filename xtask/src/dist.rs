@@ -77,6 +77,18 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     Ok(())
 }
 
+/// Fills `folder` from the programs as they are built.
+///
+/// # Errors
+/// The folder cannot be written.
+pub(crate) fn of_built(folder: &Path, workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let options = Options {
+        built: true,
+        output: Some(folder.to_owned()),
+    };
+    run(&options, workspace, progress)
+}
+
 fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
     progress.step("build: compile the programs, optimised as a whole: that takes many minutes");
     let programs = PROGRAMS.join(" --package ");

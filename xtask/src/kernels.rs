@@ -6,6 +6,7 @@
 //! Nothing of the kernels is installed on this machine.
 
 mod control;
+mod debian;
 mod guest;
 mod initramfs;
 mod machine;
@@ -45,6 +46,9 @@ pub(crate) struct Options {
     /// Only check pods: NFS, iSCSI, huge pages, swap, devices, and a loss of power.
     #[arg(long, conflicts_with_all = ["node", "mtu"])]
     pods: bool,
+    /// Instead, boot Debian 12 with systemd, install the packages, and follow docs/deploy.md.
+    #[arg(long, conflicts_with_all = ["node", "mtu", "pods"])]
+    debian: bool,
 }
 
 /// Builds what is needed, and checks all kernels.
@@ -60,6 +64,9 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     let programs = programs.replace(' ', " --bin ");
     cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
     hello::build(workspace, progress)?;
+    if options.debian {
+        return check_debian(workspace, progress);
+    }
     if options.pods {
         return pods::check(workspace, progress, &[(0, WIRES[0])], |_, _| Ok(()));
     }
@@ -71,6 +78,14 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         check_programs(workspace, progress)?;
     }
     check_nodes(workspace, progress, &nodes.collect::<Vec<_>>())
+}
+
+/// Checks the life of a whole [`debian`] machine. The programs must be built.
+///
+/// # Errors
+/// A step fails.
+pub(crate) fn check_debian(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    debian::check(workspace, progress)
 }
 
 fn check_nodes(workspace: &Workspace, progress: &Progress, nodes: &[(&str, u32)]) -> Result<()> {
@@ -95,6 +110,7 @@ pub(crate) fn check_programs(workspace: &Workspace, progress: &Progress) -> Resu
         let mut machine = Machine::start(Hardware {
             kernel: &image(workspace, series),
             initramfs: &memory,
+            parameters: "",
             memory_mib: MEMORY_MIB,
             processors: 1,
             devices: Vec::new(),

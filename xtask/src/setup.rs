@@ -14,6 +14,7 @@ mod kubectl;
 mod kubernetes;
 mod packages;
 mod registry;
+pub(crate) mod server;
 mod tools;
 mod trixie;
 
@@ -117,7 +118,7 @@ const CROSS_TOOLS: &[&str] = &[
     "rust-web-clippy",
 ];
 
-/// What only the build for arm64 needs.
+/// The tools that only the build for arm64 needs.
 const NEED_OF_ARM64: Need = Need {
     name: "cross tools",
     purpose: "compile and lint for arm64",
@@ -125,7 +126,23 @@ const NEED_OF_ARM64: Need = Need {
     install: |_| packages::install(CROSS_TOOLS),
 };
 
-/// What only the comparison with Kubernetes needs.
+/// The tools that only the check of a whole Debian machine needs.
+const NEEDS_OF_SERVER: [Need; 2] = [
+    Need {
+        name: "a Debian server",
+        purpose: "its disk and kernel, in target/tools/server",
+        find: server::find,
+        install: server::install,
+    },
+    Need {
+        name: "PostgreSQL",
+        purpose: "the files of an image, in target/tools/postgres",
+        find: server::find_postgres,
+        install: server::install_postgres,
+    },
+];
+
+/// The tools that only the comparison with Kubernetes needs.
 const NEEDS_OF_KUBERNETES: [Need; 2] = [
     Need {
         name: "Kubernetes",
@@ -259,6 +276,15 @@ pub(crate) fn ensure_arm64(workspace: &Workspace, progress: &Progress) -> Result
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_KUBERNETES, workspace, progress, false)
+}
+
+/// Finds or installs what the check of a whole Debian machine needs, and reports only what changed.
+///
+/// # Errors
+/// Something could not be installed; the error says what to do.
+pub(crate) fn ensure_server(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let needs = NEEDS_OF_TESTS.iter().chain(&NEEDS_OF_SERVER);
+    provide(needs, workspace, progress, false)
 }
 
 fn provide(

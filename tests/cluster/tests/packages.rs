@@ -8,9 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::Machine;
-use testbed::{Deadline, NetNs, Workspace, skip_without_root};
-
-const GUIDE: &str = include_str!("../../../docs/deploy.md");
+use testbed::{Deadline, Guide, NetNs, Workspace, skip_without_root};
 
 #[test]
 fn packages_install_on_debian_and_the_guide_works() {
@@ -24,6 +22,7 @@ fn packages_install_on_debian_and_the_guide_works() {
 
 fn follow_the_guide() -> Result<()> {
     let workspace = Workspace::locate()?;
+    let guide = Guide::read(&workspace)?;
     let folder = tempfile::tempdir().context("make a folder for the packages")?;
     let machine = Machine::boot(&workspace.tools().with_file_name("debian"))?;
     let router = connect(&machine)?;
@@ -32,24 +31,18 @@ fn follow_the_guide() -> Result<()> {
     }
     machine.put(&workspace.tools().join("kubectl"), "/usr/local/bin")?;
 
-    machine.run(&command("apt install ./"))?;
-    machine.run(&command("fairlead-control init --name a"))?;
-    machine.run(&command("systemctl enable --now fairlead-control"))?;
+    machine.run(&guide.command("apt install ./")?)?;
+    machine.run(&guide.command("fairlead-control init --name a")?)?;
+    machine.run(&guide.command("systemctl enable --now fairlead-control")?)?;
     let kubectl = |arguments: &str| {
-        let kubeconfig = command("export KUBECONFIG=");
+        let kubeconfig = guide.command("export KUBECONFIG=")?;
         machine.run(&format!("{kubeconfig}; kubectl {arguments}"))
     };
     let deadline = Deadline::seconds(60);
     deadline.wait_for("the API answers", || kubectl("get namespaces").map(Some))?;
-    let token = machine.run(&command("fairlead-control token create"))?;
-    let join = command("fairlead-agent join --node-name b")
-        .replace(
-            "--node-name b --address 192.0.2.12",
-            "--node-name a --address 192.0.2.11",
-        )
-        .replace("TOKEN", token.lines().last().unwrap_or_default());
-    machine.run(&join)?;
-    machine.run(&command("systemctl enable --now fairlead-agent"))?;
+    let token = machine.run(&guide.command("fairlead-control token create")?)?;
+    machine.run(&guide.join_a(&token)?)?;
+    machine.run(&guide.command("systemctl enable --now fairlead-agent")?)?;
     kubectl("wait --for=condition=Ready --timeout=60s node/a").or_else(|_| {
         // There is no such node before the agent's first session.
         deadline.wait_for("the node joins", || kubectl("get node a").map(Some))?;
@@ -60,7 +53,7 @@ fn follow_the_guide() -> Result<()> {
     let examples = "/usr/share/doc/fairlead-control/examples";
     kubectl(&format!("apply -f {examples}/hello.yaml"))?;
     kubectl("-n hello rollout status deployment/hello --timeout=90s")?;
-    check_answer(&router, deadline)?;
+    check_answer(&guide, &router, deadline)?;
     let status = "netctl --socket /var/lib/fairlead/agent/agent.sock service ls";
     let listed = machine.run(status)?;
     ensure!(listed.contains("hello/hello"), "{listed}");
@@ -70,10 +63,10 @@ fn follow_the_guide() -> Result<()> {
     let before = machine.run(started)?;
     machine.run("dpkg --install ./*.deb")?;
     ensure!(machine.run(started)? != before, "the old programs run on");
-    check_answer(&router, Deadline::seconds(30))?;
+    check_answer(&guide, &router, Deadline::seconds(30))?;
     machine.run("apt remove --yes fairlead-agent")?;
     ensure!(!machine.run(started)?.is_empty());
-    check_answer(&router, Deadline::seconds(30))?;
+    check_answer(&guide, &router, Deadline::seconds(30))?;
 
     machine.run(
         "bash -c 'source /usr/share/bash-completion/completions/netctl && complete -p netctl'",
@@ -81,22 +74,6 @@ fn follow_the_guide() -> Result<()> {
     let page = machine.run("zcat /usr/share/man/man1/netctl-service-ls.1.gz")?;
     ensure!(page.contains(".TH"), "{page}");
     Ok(())
-}
-
-/// A command of the guide, with its continuation lines.
-fn command(begin: &str) -> String {
-    let from = GUIDE.find(&format!("\n{begin}"));
-    let from = from.unwrap_or_else(|| panic!("docs/deploy.md has no command {begin:?}"));
-    let mut command = String::new();
-    for line in GUIDE[from + 1..].lines() {
-        // Remove a trailing comment.
-        let line = line.split(" #").next().unwrap_or_default().trim_end();
-        command.push_str(line.trim_end_matches('\\'));
-        if !line.ends_with('\\') {
-            break;
-        }
-    }
-    command
 }
 
 /// The packages of the programs as they are built.
@@ -143,8 +120,8 @@ fn connect(machine: &Machine) -> Result<NetNs> {
 
 /// Checks that an outside client is answered at the service's address, and that the pod sees the client's own
 /// address.
-fn check_answer(router: &NetNs, deadline: Deadline) -> Result<()> {
-    let curl = command("curl http://203.0.113.1/");
+fn check_answer(guide: &Guide, router: &NetNs, deadline: Deadline) -> Result<()> {
+    let curl = guide.command("curl http://203.0.113.1/")?;
     deadline.wait_for("the example answers", || {
         let mut client = router.command("sh")?;
         client.args([

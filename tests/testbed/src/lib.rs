@@ -12,6 +12,7 @@ pub mod cgroup;
 pub mod cluster;
 mod containerd;
 mod deadline;
+mod guide;
 mod kubectl;
 pub mod machine;
 pub mod mounts;
@@ -30,6 +31,7 @@ mod workspace;
 
 pub use containerd::Containerd;
 pub use deadline::Deadline;
+pub use guide::Guide;
 pub use kubectl::{Kubectl, Outcome};
 pub use netns::{NetNs, NetNsHandle};
 pub use output::Output;

@@ -73,6 +73,21 @@ impl Registry {
         Self::start_with(command, folder, json!({}))
     }
 
+    /// Starts a registry at `address`, with TLS and without a password.
+    ///
+    /// # Errors
+    /// It does not start to listen.
+    pub fn start_at(
+        address: &str,
+        command: Command,
+        folder: &Path,
+        certificate: &Path,
+        key: &Path,
+    ) -> Result<Self> {
+        let http = json!({"addr": address, "tls": {"certificate": certificate, "key": key}});
+        Self::start_with(command, folder, json!({"http": http}))
+    }
+
     /// Writes the file of users, and returns the settings that name it.
     fn password_in(folder: &Path) -> Result<Value> {
         let users = folder.join("htpasswd");
@@ -83,7 +98,9 @@ impl Registry {
     fn start_with(mut command: Command, folder: &Path, mut config: Value) -> Result<Self> {
         config["version"] = "0.1".into();
         config["storage"] = json!({"filesystem": {"rootdirectory": folder.join("storage")}});
-        config["http"]["addr"] = Self::HOST.into();
+        if config["http"]["addr"].is_null() {
+            config["http"]["addr"] = Self::HOST.into();
+        }
         let path = folder.join("registry.yaml");
         fs::write(&path, config.to_string())?;
         let log = folder.join("registry.log");

@@ -10,7 +10,7 @@ use testbed::{NetNs, Workspace};
 
 use super::control::{Control, VIPS};
 use super::initramfs::Cpio;
-use super::machine::{Hardware, Machine};
+use super::machine::{Hardware, Machine, drive};
 use super::wiring;
 use crate::cards::{End, Wire, address, modules};
 use crate::cargo;
@@ -46,13 +46,7 @@ impl Guest {
         initramfs: &Path,
         disks: &[PathBuf],
     ) -> Result<Self> {
-        let disks = disks.iter().flat_map(|disk| {
-            // What the machine has written stays when it is killed. This machine need not survive a crash.
-            [
-                "-drive".to_owned(),
-                format!("file={},format=raw,if=virtio,cache=unsafe", disk.display()),
-            ]
-        });
+        let disks = disks.iter().flat_map(|disk| drive(disk));
         let ends = [End::Node, End::Client];
         let plugs = wires
             .iter()
@@ -60,6 +54,7 @@ impl Guest {
         let machine = Machine::start(Hardware {
             kernel: &image(workspace, series),
             initramfs,
+            parameters: "",
             memory_mib: MEMORY_MIB,
             processors: 2,
             devices: plugs
@@ -69,9 +64,24 @@ impl Guest {
             netns: Some(netns.file()?),
         })?;
         wiring::plug_in(netns, wires, mtu)?;
-        let mut node = Self { machine };
-        node.answer().context("wait for the machine")?;
-        Ok(node)
+        Self::listening(machine)
+    }
+
+    /// Waits until a booting machine takes requests.
+    pub(super) fn listening(machine: Machine) -> Result<Self> {
+        let mut guest = Self { machine };
+        guest.answer().context("wait for the machine")?;
+        Ok(guest)
+    }
+
+    /// Starts a command that ends the machine, and waits for that end.
+    pub(super) fn shut_down(&mut self, command: &str) -> Result<()> {
+        self.ask(Request {
+            command: words(command),
+            log: Some("/dev/null".into()),
+            ..Request::default()
+        })?;
+        self.machine.wait_for_end()
     }
 
     /// Sets up what a hardened host has after each boot: its firewall, its addresses, and the node's cgroup.

@@ -18,7 +18,7 @@ pub(super) struct Cpio {
 }
 
 /// The paths of the libraries that a program needs, its loader among them.
-fn libraries(program: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn libraries(program: &Path) -> Result<Vec<PathBuf>> {
     let program = program.to_str().context("a path that is text")?;
     let listed = cargo::probe("ldd", &[program]).with_context(|| format!("ldd {program}"))?;
     Ok(paths(&listed))

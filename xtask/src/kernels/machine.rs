@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use testbed::Launch;
+use testbed::{Deadline, Launch};
 
 /// How long a machine may take to print what is waited for. Without hardware's help it takes a minute on a
 /// busy machine.
@@ -20,12 +20,21 @@ pub(super) struct Hardware<'a> {
     pub(super) kernel: &'a Path,
     /// What its kernel unpacks into memory.
     pub(super) initramfs: &'a Path,
+    /// Further parameters of its kernel.
+    pub(super) parameters: &'a str,
     pub(super) memory_mib: u32,
     pub(super) processors: u32,
     /// Arguments of qemu's for what is plugged in.
     pub(super) devices: Vec<String>,
     /// Where its cards' wires end; this machine's own, if none is given.
     pub(super) netns: Option<File>,
+}
+
+/// qemu's arguments for a disk. The disks become `/dev/vda`, `/dev/vdb` and so on.
+pub(super) fn drive(file: &Path) -> [String; 2] {
+    // What the machine has written stays when it is killed. This machine need not survive a crash.
+    let settings = format!("file={},format=raw,if=virtio,cache=unsafe", file.display());
+    ["-drive".to_owned(), settings]
 }
 
 /// A running machine, switched off when dropped.
@@ -48,11 +57,15 @@ impl Machine {
              -serial stdio",
             hardware.processors, hardware.memory_mib
         );
+        let parameters = format!(
+            "console=ttyS0 quiet loglevel=1 panic=-1 {}",
+            hardware.parameters
+        );
         let mut qemu = Launch::new("qemu-system-x86_64")
             .arguments(arguments.split_whitespace())
             .arguments([Path::new("-kernel"), hardware.kernel])
             .arguments([Path::new("-initrd"), hardware.initramfs])
-            .arguments(["-append", "console=ttyS0 quiet loglevel=1 panic=-1"])
+            .arguments(["-append", &parameters])
             .arguments(hardware.devices);
         if let Some(netns) = hardware.netns {
             qemu = qemu.netns(netns);
@@ -112,6 +125,16 @@ impl Machine {
                 }
             }
         }
+    }
+
+    /// Waits until the machine halts or would reboot.
+    ///
+    /// # Errors
+    /// It does not in time; the error has what it printed.
+    pub(super) fn wait_for_end(&mut self) -> Result<()> {
+        let has_ended = || matches!(self.process.try_wait(), Ok(Some(_)));
+        let ended = Deadline::after(ALLOWED).until("the machine ends", has_ended);
+        ended.with_context(|| Vec::from_iter(self.lines.try_iter()).join("\n"))
     }
 
     /// Types a line at the console.

@@ -1,7 +1,7 @@
 //! A bare Debian in a folder: what packages find on somebody's machine.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
@@ -26,13 +26,25 @@ pub(super) fn find(workspace: &Workspace) -> Option<String> {
 /// Debian's packages are out of reach.
 pub(super) fn install(workspace: &Workspace) -> Result<()> {
     let made = super::fresh_folder(workspace, "debian")?;
-    let mut debootstrap = Command::new("debootstrap");
-    debootstrap
-        .args(["--variant=minbase", "--include=systemd", RELEASE])
-        .arg(&made)
-        .stdout(Stdio::null());
-    run_to_end(&mut debootstrap, "debootstrap")?;
+    bootstrap("systemd", &made)?;
     let place = folder(workspace);
     // Only what is whole is there.
     fs::rename(&made, &place).with_context(|| format!("place {}", place.display()))
+}
+
+/// Lays out a minimal Debian with further `packages`, which commas separate.
+///
+/// # Errors
+/// Debian's packages are out of reach.
+pub(super) fn bootstrap(packages: &str, tree: &Path) -> Result<()> {
+    let mut debootstrap = Command::new("debootstrap");
+    debootstrap
+        .args([
+            "--variant=minbase",
+            &format!("--include={packages}"),
+            RELEASE,
+        ])
+        .arg(tree)
+        .stdout(Stdio::null());
+    run_to_end(&mut debootstrap, "debootstrap")
 }

@@ -24,6 +24,8 @@ pub(super) enum Part {
     Kubernetes,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
     Kernels,
+    /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
+    Debian,
     /// An upgrade from the last release, under load.
     Skew,
     /// The shipped programs are built and linted for arm64.
@@ -68,6 +70,7 @@ pub(super) fn run(
             Part::Kernels => times.phase(name, || {
                 kernels::run(&kernels::Options::default(), workspace, progress)
             }),
+            Part::Debian => times.phase(name, || kernels::check_debian(workspace, progress)),
             Part::Arm64 => times.phase(name, || super::arm64::build(workspace, progress)),
             Part::Skew => times.phase(name, || {
                 skew::run(&skew::Options::default(), workspace, progress)

@@ -1,5 +1,7 @@
 //! The first process of a virtual machine: loads modules, and then runs what it is asked to over the serial
 //! console, see [`testbed::machine`]. `cargo xtask kernels` puts it into the machine's memory.
+//!
+//! With `--service`, it leaves the machine to another first process, and only serves the console.
 
 #![forbid(unsafe_code)]
 
@@ -31,7 +33,9 @@ fn main() {
 }
 
 fn serve() -> Result<()> {
-    prepare().context("prepare the machine")?;
+    if !std::env::args().any(|argument| argument == "--service") {
+        prepare().context("prepare the machine")?;
+    }
     let console = OpenOptions::new()
         .read(true)
         .write(true)

@@ -1,0 +1,49 @@
+//! The commands of docs/deploy.md, for tests that run them word for word.
+
+use std::fs;
+
+use anyhow::{Context, Result};
+
+use crate::Workspace;
+
+const PATH: &str = "docs/deploy.md";
+
+/// The text of the guide.
+pub struct Guide(String);
+
+impl Guide {
+    /// # Errors
+    /// The guide cannot be read.
+    pub fn read(workspace: &Workspace) -> Result<Self> {
+        let text = fs::read_to_string(workspace.root().join(PATH));
+        text.map(Self).with_context(|| format!("read {PATH}"))
+    }
+
+    /// The first command that starts with `start`, with its continuation lines and without its comment.
+    ///
+    /// # Errors
+    /// No line starts so.
+    pub fn command(&self, start: &str) -> Result<String> {
+        let from = self.0.find(&format!("\n{start}"));
+        let from = from.with_context(|| format!("{PATH} has no command {start:?}"))?;
+        let mut command = String::new();
+        for line in self.0[from + 1..].lines() {
+            let line = line.split(" #").next().unwrap_or_default().trim_end();
+            command.push_str(line.trim_end_matches('\\'));
+            if !line.ends_with('\\') {
+                break;
+            }
+        }
+        Ok(command)
+    }
+
+    /// The command that makes the guide's machine `a` a node. `created` is the output of `token create`.
+    ///
+    /// # Errors
+    /// The guide has no such command.
+    pub fn join_a(&self, created: &str) -> Result<String> {
+        let of_b = self.command("fairlead-agent join --node-name b --address 192.0.2.12 ")?;
+        let of_a = of_b.replace("b --address 192.0.2.12", "a --address 192.0.2.11");
+        Ok(of_a.replace("TOKEN", created.lines().last().unwrap_or_default()))
+    }
+}

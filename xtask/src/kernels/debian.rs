@@ -1,0 +1,45 @@
+//! A real machine's life: Debian 12 with systemd and cgroup v2 alone, our packages, and the steps of docs/deploy.md.
+//!
+//! The machine is the guide's `a`. Its router is a network namespace, which also runs kubectl and a registry.
+
+mod images;
+mod install;
+mod server;
+mod upkeep;
+mod workloads;
+
+use anyhow::{Context, Result};
+use testbed::{Progress, Workspace};
+
+use self::server::Server;
+use crate::setup;
+
+type Step = fn(&mut Server) -> Result<()>;
+
+/// Each step starts from the state that the last one left.
+const STEPS: [(&str, Step); 10] = [
+    ("apt installs the packages", install::packages),
+    ("the standalone balancer's unit runs", install::standalone),
+    ("the guide leads to an answer at a VIP", install::guide),
+    ("all options work under the units", install::options),
+    ("pulled images run within their limits", workloads::start),
+    ("pods outlast restarts and reloads", upkeep::restart),
+    ("pods outlast an upgrade", upkeep::upgrade),
+    ("memory pressure ends only its cause", upkeep::press),
+    ("a reboot stops the pods first", upkeep::reboot),
+    ("running pods do not hold up a halt", upkeep::halt),
+];
+
+/// # Errors
+/// A step fails; the error has the cluster's warnings and the end of the machine's journal.
+pub(super) fn check(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    setup::ensure_server(workspace, progress)?;
+    progress.step("check: Debian 12 boots");
+    let mut server = Server::boot(workspace, progress)?;
+    let _registry = images::serve(&server)?;
+    for (what, step) in STEPS {
+        progress.step(format!("check: {what}"));
+        step(&mut server).with_context(|| format!("{}\ncheck that {what}", server.evidence()))?;
+    }
+    Ok(())
+}
