@@ -109,15 +109,26 @@ pub enum Page {
     Summary,
     /// The last day, as JSON.
     History,
+    /// The pods with a running container, as JSON.
+    RunningPods,
 }
 
 impl Page {
     /// Every page with its path.
-    pub const PATHS: [(Self, &str); 5] = [
+    pub const PATHS: [(Self, &str); 6] = [
         (Self::Agent, "metrics"),
         (Self::Resource, "metrics/resource"),
         (Self::Containers, "metrics/cadvisor"),
         (Self::Summary, "stats/summary"),
         (Self::History, "stats/history"),
+        (Self::RunningPods, "runningpods"),
     ];
+
+    /// Whether the page is JSON. The others have Prometheus' text format.
+    pub fn is_json(self) -> bool {
+        match self {
+            Self::Summary | Self::History | Self::RunningPods => true,
+            Self::Agent | Self::Resource | Self::Containers => false,
+        }
+    }
 }

@@ -55,11 +55,8 @@ impl Route {
             Self::Health => PLAIN,
             Self::Pods => JSON,
             Self::Log(request) => request.media_type(),
-            Self::Probes => fairlead_metrics::CONTENT_TYPE,
-            Self::Page(request) => match request.page {
-                Page::Summary | Page::History => JSON,
-                Page::Agent | Page::Resource | Page::Containers => fairlead_metrics::CONTENT_TYPE,
-            },
+            Self::Page(request) if request.page.is_json() => JSON,
+            Self::Page(_) | Self::Probes => fairlead_metrics::CONTENT_TYPE,
         }
     }
 }
@@ -72,7 +69,7 @@ pub(super) fn subresources(path: &str) -> &'static [&'static str] {
         Some("stats") => &["stats"],
         Some("metrics") => &["metrics"],
         Some("logs") => &["log"],
-        Some("pods") => &["pods", "proxy"],
+        Some("pods" | "runningpods") => &["pods", "proxy"],
         Some("healthz") => &["healthz", "proxy"],
         _ => &["proxy"],
     }

@@ -163,6 +163,13 @@ async fn token_needs_the_subresource_of_the_path() {
         (Method::GET, "/pods/", Some("scraper"), 403, forbidden),
         (
             Method::GET,
+            "/runningpods/",
+            Some("scraper"),
+            403,
+            forbidden,
+        ),
+        (
+            Method::GET,
             "/metrics/../pods",
             Some("scraper"),
             404,

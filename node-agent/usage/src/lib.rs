@@ -13,6 +13,7 @@ mod history;
 mod pages;
 mod place;
 mod recorder;
+mod running;
 mod sample;
 mod summary;
 

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::history::Series;
-use crate::{PodSample, Sample, pages, summary};
+use crate::{PodSample, Sample, pages, running, summary};
 
 /// The time between two samples.
 pub const PERIOD: Duration = Duration::from_secs(15);
@@ -123,6 +123,7 @@ impl Recorder {
             Page::Agent => Box::new(pages::agent),
             Page::Resource => Box::new(pages::resource),
             Page::Containers => Box::new(pages::containers),
+            Page::RunningPods => Box::new(running::pods),
             Page::Summary => {
                 let (usage, node, dir) =
                     (self.latest.clone(), node.to_owned(), data_dir.to_owned());

@@ -135,6 +135,7 @@ fn usage(cluster: &mut Cluster) -> Result<()> {
         ("metrics/resource", "container_memory_working_set_bytes{"),
         ("metrics/cadvisor", "container_network_receive_bytes_total{"),
         ("stats/summary", "workingSetBytes"),
+        ("runningpods", "PodList"),
     ] {
         let page = cluster
             .kubectl()?

@@ -92,9 +92,10 @@ pub(super) async fn answer(
                 .nodes
                 .open(&NodeName::new(node.name), PAGE, request)
                 .await?;
-            let media = match page {
-                Page::Summary | Page::History => "application/json",
-                Page::Agent | Page::Resource | Page::Containers => fairlead_metrics::CONTENT_TYPE,
+            let media = if page.is_json() {
+                "application/json"
+            } else {
+                fairlead_metrics::CONTENT_TYPE
             };
             relay(media, stream, api.stopping.clone()).await
         }
