@@ -58,3 +58,11 @@ pub fn redirect_by_route(ifindex: u32) -> Next {
     // SAFETY: the helper accepts a null next hop of length 0.
     Next::from_bits(unsafe { bpf_redirect_neigh(ifindex, ptr::null_mut(), 0, 0) } as u32)
 }
+
+/// Whether more than 250 jiffies have passed since `seen_jiffies`. That is at least 250 ms, and so
+/// longer than most round trips.
+#[inline(always)]
+pub fn is_quiet_since(seen_jiffies: u64) -> bool {
+    // Another CPU may have written a later time.
+    jiffies().wrapping_sub(seen_jiffies) as i64 > 250
+}

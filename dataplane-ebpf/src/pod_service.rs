@@ -141,7 +141,7 @@ extern "C" fn deliver_to_node(skb: *mut __sk_buff) -> Packed {
 fn try_deliver_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = reply::delivery()?;
     let packet = &parse::of(ctx, flow.vpc)?;
-    reply::record_flow(ctx, flow, backend);
+    reply::record_flow(ctx, flow, packet.tcp_flags, backend);
     let service = Peer::of_flow(flow, End::Destination);
     let node = Peer {
         address: backend.address,
@@ -219,7 +219,7 @@ fn try_deliver_hairpin(ctx: &TcContext) -> Result<Next, DropReason> {
         source: service.address,
         ..*flow
     };
-    reply::record_flow(ctx, &seen, backend);
+    reply::record_flow(ctx, &seen, packet.tcp_flags, backend);
     let pod = Peer {
         address: backend.address,
         port_be: backend.port_be,

@@ -5,9 +5,15 @@
 //! accepts the flow: it sends a segment without SYN or RST, or the datagrams exceed one request and
 //! one reply. Both maps evict the least recently used entry. A flood from spoofed sources therefore
 //! evicts only newcomers, and open connections survive any idle time.
+//!
+//! An entry also outlives its connection. It therefore records which ends have closed, so that it is
+//! not taken for a later connection from the same port of the client.
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY};
 use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::masquerade::{
+    FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, has_ended,
+};
 use fairlead_dataplane_common::{
     BackendEntry, Config, DropReason, FLOW_OUTSIDE, FlowEntry, FlowKey, mac, protocol,
 };
@@ -95,12 +101,20 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
     if !packet.family.has(&backend.address) {
         return Err(DropReason::FamilyMismatch);
     }
-    let endpoint = lookup::endpoint(backend.vpc, backend.address).ok_or(DropReason::NoEndpoint)?;
     // A later fragment has no ports and needs no entry.
-    if packet.shape != Shape::LaterFragment {
+    let has_ports = packet.shape != Shape::LaterFragment;
+    let is_doubted = must_be_known && has_ports && flow.protocol == protocol::TCP && !packet.opens;
+    let Some(endpoint) = lookup::endpoint(backend.vpc, backend.address) else {
+        // A pod ends before the tables lose its backend, and it may have been only a guess.
+        return match is_doubted {
+            true => Ok(Stage::UnknownConnection.into()),
+            false => Err(DropReason::NoEndpoint),
+        };
+    };
+    if has_ports {
         let reply = reply_key(flow, backend);
-        if !is_known(ctx, &reply, flow) {
-            if must_be_known && flow.protocol == protocol::TCP && !packet.opens {
+        if !is_known(ctx, &reply, flow, packet.tcp_flags, is_doubted) {
+            if is_doubted {
                 return Ok(Stage::UnknownConnection.into());
             }
             // A reset gets no reply.
@@ -133,24 +147,30 @@ struct ReplySource {
 /// The source for `flow`, if it is a pod's reply to a VIP's client. Counts the packet. A packet
 /// that `confirms` the flow can promote it to `replies`; a SYN-ACK or a reset does not.
 #[inline(always)]
-fn vip_of(ctx: &TcContext, flow: &FlowKey, confirms: bool) -> Option<ReplySource> {
-    if let Some(entry) = REPLIES.get_ptr_mut(flow) {
-        // SAFETY: the kernel keeps a removed element readable until the program has ended. A race
-        // between CPUs can only lose a count.
-        unsafe {
-            record_packet(entry, ctx.length());
-            return Some(reply_source(&*entry, flow.vpc));
-        }
-    }
-    let entry = NEWCOMERS.get_ptr_mut(flow)?;
-    // SAFETY: as above.
+fn vip_of(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8, confirms: bool) -> Option<ReplySource> {
+    let (entry, is_newcomer) = match REPLIES.get_ptr_mut(flow) {
+        Some(entry) => (entry, false),
+        None => (NEWCOMERS.get_ptr_mut(flow)?, true),
+    };
+    // SAFETY: the kernel keeps a removed element readable until the program has ended. A race
+    // between CPUs can only lose a count or a mark.
     let entry = unsafe {
         record_packet(entry, ctx.length());
-        &*entry
+        &mut *entry
     };
-    if confirms && (flow.protocol == protocol::TCP || entry.packets > REQUEST_AND_REPLY) {
+    if tcp_flags & Tcp::RST != 0 {
+        entry.marks |= FLOW_ENDED_BY_CLIENT | FLOW_ENDED_BY_SERVER;
+    } else if tcp_flags & Tcp::FIN != 0 {
+        entry.marks |= FLOW_ENDED_BY_SERVER;
+    } else if tcp_flags & Tcp::SYN != 0 && has_ended(entry.marks) {
+        // A SYN for the VIP would have cleared the marks, so the client has addressed the backend.
+        forget(flow);
+        return None;
+    }
+    let is_accepted = flow.protocol == protocol::TCP || entry.packets > REQUEST_AND_REPLY;
+    if is_newcomer && confirms && is_accepted {
         // The entry in `newcomers` is left for eviction.
-        let _ = REPLIES.insert(flow, entry, u64::from(BPF_ANY));
+        let _ = REPLIES.insert(flow, &*entry, u64::from(BPF_ANY));
     }
     Some(reply_source(entry, flow.vpc))
 }
@@ -204,7 +224,7 @@ pub fn translate(
 ) -> Result<bool, DropReason> {
     let key = packet.flow;
     let confirms = packet.tcp_flags & (Tcp::SYN | Tcp::RST) == 0;
-    let Some(ReplySource { vip, vpc }) = vip_of(ctx, &key, confirms) else {
+    let Some(ReplySource { vip, vpc }) = vip_of(ctx, &key, packet.tcp_flags, confirms) else {
         return Ok(false);
     };
     let pod = Peer::of_flow(&key, End::Source);
@@ -236,7 +256,7 @@ fn try_translate_fragment(ctx: &TcContext, packet: &Packet) -> Result<u32, DropR
     let Some(flow) = fragment::flow(ctx, packet)? else {
         return Ok(packet.flow.vpc);
     };
-    let Some(ReplySource { vip, vpc }) = vip_of(ctx, &flow, true) else {
+    let Some(ReplySource { vip, vpc }) = vip_of(ctx, &flow, 0, true) else {
         return Ok(packet.flow.vpc);
     };
     fragment::record_ports(ctx, packet, &flow)?;
@@ -261,7 +281,7 @@ fn try_translate_error(ctx: &TcContext, packet: &Packet) -> Result<u32, DropReas
     let Some(flow) = parse::quoted(ctx, packet)? else {
         return Ok(packet.flow.vpc);
     };
-    let Some(ReplySource { vip, vpc }) = vip_of(ctx, &flow, false) else {
+    let Some(ReplySource { vip, vpc }) = vip_of(ctx, &flow, 0, false) else {
         return Ok(packet.flow.vpc);
     };
     let pod = Peer::of_flow(&flow, End::Source);
@@ -302,39 +322,71 @@ fn reply_key(flow: &FlowKey, backend: &BackendEntry) -> FlowKey {
 
 /// Records the source from which `backend` must reply to `flow`.
 #[inline(always)]
-pub fn record_flow(ctx: &TcContext, flow: &FlowKey, backend: &BackendEntry) {
+pub fn record_flow(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8, backend: &BackendEntry) {
     let reply = reply_key(flow, backend);
-    if !is_known(ctx, &reply, flow) {
+    if !is_known(ctx, &reply, flow, tcp_flags, false) {
         insert_newcomer(ctx, &reply, flow, backend);
     }
 }
 
-/// Whether `flow` was delivered to `backend` before.
+/// Removes the entries of a `reply` flow.
+#[inline(always)]
+pub fn forget(reply: &FlowKey) {
+    // A lookup takes no lock, and most flows have no entry.
+    if REPLIES.get_ptr(reply).is_some() || NEWCOMERS.get_ptr(reply).is_some() {
+        let _ = REPLIES.remove(reply);
+        let _ = NEWCOMERS.remove(reply);
+    }
+}
+
+/// Whether `flow` was delivered to `backend` before, and its connection is not [over](is_over).
 #[inline(always)]
 pub fn knows(flow: &FlowKey, backend: &BackendEntry) -> bool {
     let reply = reply_key(flow, backend);
     let entry = REPLIES.get_ptr(reply).or_else(|| NEWCOMERS.get_ptr(reply));
     // SAFETY: as in `vip_of`.
-    entry.is_some_and(|entry| unsafe { is_for(&*entry, flow) })
+    entry.is_some_and(|entry| unsafe { is_for(&*entry, flow) && !is_over(&*entry) })
 }
 
-/// Like [`knows`], but takes the reply flow and counts the packet.
+/// Like [`knows`], but takes the reply flow and records the client's packet. A connection that is
+/// over still counts, unless the packet `is_doubted`.
 #[inline(always)]
-fn is_known(ctx: &TcContext, reply: &FlowKey, flow: &FlowKey) -> bool {
+fn is_known(
+    ctx: &TcContext,
+    reply: &FlowKey,
+    flow: &FlowKey,
+    tcp_flags: u8,
+    is_doubted: bool,
+) -> bool {
     let replies = REPLIES.get_ptr_mut(reply);
     let Some(entry) = replies.or_else(|| NEWCOMERS.get_ptr_mut(reply)) else {
         return false;
     };
     // SAFETY: as in `vip_of`.
-    let is_known = unsafe {
-        record_packet(entry, ctx.length());
-        is_for(&*entry, flow)
-    };
-    if !is_known {
+    let entry = unsafe { &mut *entry };
+    if !is_for(entry, flow) {
         // The client now uses the same port for another VIP of the same pod.
         let _ = REPLIES.remove(reply);
+        return false;
     }
-    is_known
+    if is_over(entry) && is_doubted {
+        return false;
+    }
+    if tcp_flags & Tcp::SYN != 0 {
+        entry.marks &= !(FLOW_ENDED_BY_CLIENT | FLOW_ENDED_BY_SERVER);
+    } else if tcp_flags & (Tcp::FIN | Tcp::RST) != 0 {
+        // Anybody can forge a reset, so it ends only the client's half.
+        entry.marks |= FLOW_ENDED_BY_CLIENT;
+    }
+    // SAFETY: as in `vip_of`.
+    unsafe { record_packet(entry, ctx.length()) };
+    true
+}
+
+/// Whether both ends have closed the entry's connection, and its last segments have passed.
+#[inline(always)]
+fn is_over(entry: &FlowEntry) -> bool {
+    has_ended(entry.marks) && kernel::is_quiet_since(entry.seen_jiffies)
 }
 
 #[inline(always)]

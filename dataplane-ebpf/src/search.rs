@@ -8,7 +8,8 @@
 //! 3. The balancing node updates the entry and tries the next node.
 //!
 //! Once a backend is found, later packets follow the entry. If none is found, the client gets a
-//! reset.
+//! reset. With a local policy, the packet goes to the first guess instead. That backend may still
+//! have the connection although `replies` has evicted it, and otherwise sends the reset itself.
 //!
 //! `loads` links a service's backends in a ring, grouped by node. The ring includes draining
 //! backends.
@@ -19,8 +20,8 @@ use aya_ebpf::helpers::bpf_loop;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::flow_limits::window;
 use fairlead_dataplane_common::{
-    BackendEntry, Config, Counter, DropReason, FLOW_GUESSED, FlowKey, LUT_SLOT_MASK, NODE_LOCAL,
-    TrackEntry, hash,
+    BackendEntry, Config, Counter, DropReason, FLOW_CLOSING, FLOW_GUESSED, FLOW_MOVABLE, FlowKey,
+    LUT_EMPTY, LUT_SLOT_MASK, NODE_LOCAL, hash,
 };
 
 use crate::encap::{self, Label};
@@ -78,15 +79,22 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(Stage::DeliverFinal.into());
     }
     let packet = &parse::of(ctx, flow.vpc)?;
-    if !is_sent_back && (packet.tcp_flags & Tcp::RST != 0 || !is_admitted()?) {
+    if !is_sent_back && packet.tcp_flags & Tcp::RST != 0 {
         return Ok(Stage::DeliverFinal.into());
     }
     let config = lookup::config()?;
     if *balancer != 0 && !is_sent_back {
-        return match successor(refused.node) {
-            Successor::Here | Successor::None => Ok(Stage::DeliverFinal.into()),
-            Successor::Elsewhere(_) => send_back(ctx, config, packet, *balancer, refused),
+        // The balancing node names any backend of this node, for as long as the connection lasts. So
+        // the limit must not apply to a packet that another local backend knows.
+        return match successor(refused.node, LUT_EMPTY) {
+            Successor::Elsewhere(_) if is_admitted()? => {
+                send_back(ctx, config, packet, *balancer, refused)
+            }
+            _ => Ok(Stage::DeliverFinal.into()),
         };
+    }
+    if !is_sent_back && !is_admitted()? {
+        return Ok(Stage::DeliverFinal.into());
     }
     let key = hash::wide(&config.seed, flow);
     let entry = flow_table::get(&key).and_then(|entry| {
@@ -97,52 +105,46 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
     let Some(entry) = entry else {
         return give_up(config, flow, is_sent_back);
     };
-    if entry.flags & FLOW_GUESSED == 0 || entry.backend != refused.id {
-        // The backend is certain, or another packet has already advanced the search.
-        let is_sure = entry.flags & FLOW_GUESSED == 0;
-        // A CPU that raced with that packet may have left the old backend in the head.
+    let mut is_sure = entry.flags & (FLOW_GUESSED | FLOW_MOVABLE) == 0;
+    if is_sure || entry.backend != refused.id {
+        // The backend is certain, or another packet has already advanced the search. A CPU that
+        // raced with that packet may have left the old backend in the head.
         flow_table::renew_head(key);
         return send(ctx, config, packet, entry.backend_slot, is_sure);
     }
-    // A round begins at another node, because the walk never stops at this one.
-    let is_first = entry.search & LUT_SLOT_MASK == 0;
-    if is_first && refused.node != NODE_LOCAL {
-        entry.search |= delivery.backend_slot;
+    if entry.search == 0 {
+        entry.search = delivery.backend_slot;
     }
-    let has_come_round = !is_first && is_same_node(entry.search & LUT_SLOT_MASK, refused);
-    let steps = entry.search >> LUT_SLOT_MASK.count_ones();
-    if has_come_round || steps == u32::from(u8::MAX) {
-        flow_table::remove(key);
-        return give_up(config, flow, is_sent_back);
-    }
-    entry.search += LUT_SLOT_MASK + 1;
-    match successor(refused.node) {
+    let first = entry.search & LUT_SLOT_MASK;
+    let has_steps_left = entry.search >> LUT_SLOT_MASK.count_ones() < u32::from(u8::MAX);
+    let slot = match successor(refused.node, first) {
         Successor::Here => {
-            let (Delivery { backend_slot, .. }, found) = reply::delivery()?;
-            set_backend(key, entry, *backend_slot, found);
-            Ok(Stage::DeliverFinal.into())
+            entry.search = 0;
+            reply::delivery()?.0.backend_slot
         }
-        Successor::Elsewhere(slot) => {
-            let found = BACKENDS.get(slot).ok_or(DropReason::NoBackend)?;
-            set_backend(key, entry, slot, found);
-            send(ctx, config, packet, slot, false)
+        Successor::Elsewhere(slot) if has_steps_left => {
+            entry.search += LUT_SLOT_MASK + 1;
+            slot
         }
-        Successor::None => give_up(config, flow, is_sent_back),
-    }
-}
-
-#[inline(always)]
-fn set_backend(key: u64, entry: &mut TrackEntry, slot: u32, backend: &BackendEntry) {
+        Successor::First if entry.flags & FLOW_MOVABLE != 0 => {
+            (entry.search, is_sure) = (0, true);
+            if entry.flags & FLOW_GUESSED != 0 {
+                // The connection most likely does not exist, so its entry should expire soon.
+                entry.state = FLOW_CLOSING;
+            }
+            first
+        }
+        Successor::Elsewhere(_) | Successor::First | Successor::None => {
+            if is_sent_back {
+                flow_table::remove(key);
+            }
+            return give_up(config, flow, is_sent_back);
+        }
+    };
+    entry.backend = BACKENDS.get(slot).ok_or(DropReason::NoBackend)?.id;
     entry.backend_slot = slot;
-    entry.backend = backend.id;
     flow_table::renew_head(key);
-}
-
-#[inline(always)]
-fn is_same_node(slot: u32, other: &BackendEntry) -> bool {
-    BACKENDS
-        .get(slot)
-        .is_none_or(|backend| backend.node == other.node)
+    send(ctx, config, packet, slot, is_sure)
 }
 
 /// Ends a failed search. A returned packet gets a reset. Any other goes to its local backend, which
@@ -229,34 +231,41 @@ enum Successor {
     Here,
     /// The backend in this slot is the first of the next node.
     Elsewhere(u32),
+    /// All nodes have been asked, and the search is back at its first backend.
+    First,
     /// There is no other node.
     None,
 }
 
-/// Walks the ring from the pending delivery's backend, skipping the other backends of `node`.
-/// Checks local backends as it meets them.
+/// Walks the ring from the pending delivery's backend, skipping the other backends of `node`. Any
+/// local backend that knows the connection takes precedence. `first` is the slot at which the search
+/// began, or [`LUT_EMPTY`].
 #[inline(always)]
-fn successor(node: u32) -> Successor {
-    match walk(node) {
-        0 => Successor::None,
-        found if found & IS_HERE != 0 => Successor::Here,
+fn successor(node: u32, first: u32) -> Successor {
+    match walk(node, first) {
+        LUT_EMPTY => Successor::None,
+        IS_HERE => Successor::Here,
+        IS_FIRST => Successor::First,
         slot => Successor::Elsewhere(slot),
     }
 }
 
-/// Result of [`walk`]: a local backend knows the connection.
-const IS_HERE: u32 = 1 << 31;
+/// The results of [`walk`] for [`Successor::Here`] and [`Successor::First`].
+const IS_HERE: u32 = LUT_SLOT_MASK + 1;
+const IS_FIRST: u32 = LUT_SLOT_MASK + 2;
 
 #[inline(never)]
-fn walk(node: u32) -> u32 {
+#[unsafe(export_name = "search_walk")]
+extern "C" fn walk(node: u32, first: u32) -> u32 {
     let Ok((Delivery { backend_slot, .. }, _)) = reply::delivery() else {
-        return 0;
+        return LUT_EMPTY;
     };
     let mut ring = Ring {
         start: *backend_slot,
         slot: *backend_slot,
         node,
-        found: 0,
+        first,
+        found: LUT_EMPTY,
     };
     // SAFETY: the callback expects a `Ring`, which outlives the call.
     unsafe {
@@ -276,6 +285,7 @@ struct Ring {
     start: u32,
     slot: u32,
     node: u32,
+    first: u32,
     found: u32,
 }
 
@@ -287,7 +297,13 @@ unsafe extern "C" fn visit(_: u32, ring: *mut Ring) -> i64 {
         return 1;
     };
     let slot = load.next;
-    if slot == 0 || slot == ring.start {
+    if slot == LUT_EMPTY {
+        return 1;
+    }
+    if slot == ring.first && ring.found == LUT_EMPTY {
+        ring.found = IS_FIRST;
+    }
+    if slot == ring.start {
         return 1;
     }
     let (Some(backend), Ok((Delivery { flow, .. }, _))) = (BACKENDS.get(slot), reply::delivery())
@@ -303,9 +319,8 @@ unsafe extern "C" fn visit(_: u32, ring: *mut Ring) -> i64 {
         let _ = reply::prepare_delivery(&{ *flow }, slot, Stage::DeliverFinal);
         return 1;
     }
-    if backend.node == ring.node {
-        return 0;
+    if backend.node != ring.node && ring.found == LUT_EMPTY {
+        ring.found = slot;
     }
-    ring.found = slot;
-    1
+    0
 }

@@ -195,6 +195,10 @@ fn find_next() -> Option<u32> {
             _ => {}
         }
     }
+    // With a local policy, each node has candidates of its own. A search asks the other nodes.
+    if is_local {
+        return None;
+    }
     let chances = if delivery.chances_left < others {
         delivery.chances_left
     } else {

@@ -3,8 +3,9 @@
 use fairlead_dataplane_common::flow_table::FlowHead;
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, BACKEND_EMPTY, BACKEND_SILENT, BackendEntry, ClientPath, FLOW_CLOSING,
-    FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FlowKey, LUT_SLOT_MASK,
-    NODE_LOCAL, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, ServiceEntry, TrackEntry, protocol,
+    FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_MOVABLE, FLOW_OPENING, FlowKey,
+    LUT_SLOT_MASK, NODE_LOCAL, SERVICE_EXTERNAL_LOCAL, SERVICE_SOURCE_RANGES, ServiceEntry,
+    TrackEntry, protocol,
 };
 
 use super::query::{Found, QUERY_ERROR, QUERY_POD, QUERY_STALE, QUERY_XDP, Query};
@@ -86,19 +87,29 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> EntryLookup {
     if entry.service != service.id {
         return forget(query);
     }
+    let is_movable = query.may_be_remote(service) && !query.has(QUERY_ERROR);
     let backend = match BACKENDS.get(entry.backend_slot) {
         Some(backend) if backend.state != BACKEND_EMPTY && backend.id == entry.backend => backend,
-        // A guess names the connection's node, but perhaps not its backend. Search again.
-        _ if entry.flags & FLOW_GUESSED != 0 && query.may_be_remote(service) => {
+        // The entry may name another backend of the connection's node, or be that of an earlier
+        // connection. Search again.
+        _ if is_movable => {
             flow_table::remove(query.key);
             return EntryLookup::Nowhere;
         }
         _ => return gone(query),
     };
     // A retransmitted SYN follows the entry. A SYN that reuses an old connection's ports gets a new
-    // pick.
-    if query.opens() && (entry.state == FLOW_CLOSING || backend.state != BACKEND_ACTIVE) {
+    // pick. If the VIP was elsewhere meanwhile, this node has missed the old connection's end.
+    let is_old = entry.state == FLOW_CLOSING || is_movable && entry.state != FLOW_OPENING;
+    if query.opens() && (is_old || backend.state != BACKEND_ACTIVE) {
         return forget(query);
+    }
+    if is_movable {
+        entry.flags |= FLOW_MOVABLE;
+        if kernel::is_quiet_since(entry.seen_jiffies) {
+            // An earlier connection's search may have left its position.
+            entry.search = 0;
+        }
     }
     if is_doubted(entry, backend) {
         query.mark_stale();
@@ -183,12 +194,16 @@ pub(super) fn insert(
         FLOW_ESTABLISHED
     };
     let is_counted = !is_left_to_tc(query, backend);
+    let mut flags = if query.is_midway() { FLOW_GUESSED } else { 0 };
+    if query.may_be_remote(service) {
+        flags |= FLOW_MOVABLE;
+    }
     query.entry = TrackEntry {
         backend: backend.id,
         backend_slot,
         service: service.id,
         state,
-        flags: if query.is_midway() { FLOW_GUESSED } else { 0 },
+        flags,
         nat_port_be: 0,
         seen_jiffies: kernel::jiffies(),
         packets: is_counted.into(),

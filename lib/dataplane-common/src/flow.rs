@@ -54,8 +54,9 @@ pub struct FlowEntry {
     pub address: Address,
     /// The new port, network order.
     pub port_be: u16,
-    /// In `replies` and `newcomers`: [`FLOW_OUTSIDE`] or 0. In `snat_in`: the connection's state,
-    /// see [`masquerade`](crate::masquerade); entries from older versions have 0.
+    /// In `replies` and `newcomers`: [`FLOW_OUTSIDE`], and which ends have closed the connection. In
+    /// `snat_in`: the connection's state. See [`masquerade`](crate::masquerade); entries from older
+    /// versions have no state.
     pub marks: u16,
     /// In `replies` and `newcomers`: the flow's `BackendId`. In `snat_in`: the pod's VPC. Otherwise
     /// 0.

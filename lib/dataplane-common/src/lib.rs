@@ -123,7 +123,7 @@ pub use stats::{
 pub use tail::Tail;
 pub use track::{
     AffinityEntry, AffinityKey, ClientPath, ConflictEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
-    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FlowCount, FragmentKey, FragmentPorts, LoadEntry,
-    NatEntry, SourceRangeKey, TrackEntry, UplinkEntry,
+    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_MOVABLE, FLOW_OPENING, FlowCount, FragmentKey,
+    FragmentPorts, LoadEntry, NatEntry, SourceRangeKey, TrackEntry, UplinkEntry,
 };
 pub use vpc::VPC_MASQUERADE;

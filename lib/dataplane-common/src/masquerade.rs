@@ -12,9 +12,9 @@ use crate::protocol;
 
 /// In `snat_in`: no reply has arrived yet.
 pub const FLOW_UNREPLIED: u16 = 1 << 1;
-/// In `snat_in` and `nat`: the client has sent a FIN, or the connection was reset.
+/// The client has sent a FIN, or the connection was reset.
 pub const FLOW_ENDED_BY_CLIENT: u16 = 1 << 2;
-/// In `snat_in` and `nat`: the server has sent a FIN, or the connection was reset.
+/// The server has sent a FIN, or the connection was reset.
 pub const FLOW_ENDED_BY_SERVER: u16 = 1 << 3;
 /// The server closed first, so it keeps the connection in `TIME-WAIT` (RFC 9293 §3.3.2).
 pub const FLOW_SERVER_WAITS: u16 = 1 << 4;

@@ -12,6 +12,9 @@ pub const FLOW_DATAGRAMS: u8 = 4;
 /// The node first saw the connection after its start and guessed the backend from the table. The
 /// guess may be wrong.
 pub const FLOW_GUESSED: u8 = 1;
+/// The connection is to a VIP with a local traffic policy. While another node had the VIP, the
+/// client may have reused its port, so the entry may be that of an earlier connection.
+pub const FLOW_MOVABLE: u8 = 1 << 1;
 
 /// A flow entry: the backend of a flow from a client to a VIP.
 ///
@@ -28,7 +31,7 @@ pub struct TrackEntry {
     /// [`FLOW_OPENING`], [`FLOW_ESTABLISHED`], [`FLOW_CLOSING`] or [`FLOW_DATAGRAMS`]. The state
     /// selects the entry's idle timeout.
     pub state: u8,
-    /// [`FLOW_GUESSED`].
+    /// [`FLOW_GUESSED`], [`FLOW_MOVABLE`].
     pub flags: u8,
     /// Port of the node that the flow is translated to, network order; 0 unless the service is
     /// [`SERVICE_NAT`](crate::SERVICE_NAT).

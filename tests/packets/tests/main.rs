@@ -42,5 +42,6 @@ mod tracking;
 mod traffic_class;
 mod uplink;
 mod veth;
+mod vip_moves;
 mod vlan;
 mod without_xdp;
