@@ -7,7 +7,7 @@
 //! | packet bytes | `wire`, `header`, `frame`, `parse` |
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
-//! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `rewrite` |
+//! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `host`, `rewrite` |
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat` |
 //!
 //! Code that every packet runs is inlined, because a call costs as much as a map lookup. Rarer code
@@ -43,6 +43,7 @@ mod frame;
 mod frontend;
 mod header;
 mod hop;
+pub mod host;
 pub mod ingress;
 mod inter_node;
 mod kernel;
@@ -57,7 +58,7 @@ mod options;
 mod parse;
 mod pick;
 mod pod;
-pub mod pod_service;
+mod pod_service;
 pub mod policy;
 mod prefix;
 mod probe;

@@ -10,7 +10,7 @@
 //! to it.
 //!
 //! A backend may be a node, as for the cluster's DNS. The pod's own node receives the packet
-//! through its stack, and replies are translated as they enter the pod. Other nodes are reached by
+//! through its stack, and replies are translated by [`host`](crate::host). Other nodes are reached by
 //! nat, like external servers.
 
 use aya_ebpf::bindings::__sk_buff;
@@ -19,8 +19,7 @@ use fairlead_dataplane_common::{
     DropReason, FlowKey, FrontendKey, NODE_LOCAL, PodEntry, ROUTE_NODE_HOST,
 };
 
-use crate::frame::{Frame, pull};
-use crate::parse::{self, Family, HEADERS, Packet, Shape};
+use crate::parse::{self, Packet, Shape};
 use crate::reply::{self, Delivery};
 use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
@@ -148,36 +147,6 @@ fn try_deliver_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
         port_be: backend.port_be,
     };
     rewrite::replace(ctx, packet, End::Destination, service, node)?;
-    Ok(Next::PASS)
-}
-
-/// If the host's stack replies to a pod that addressed a ClusterIP, restores that address as the
-/// source.
-#[inline(always)]
-pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
-    pull(ctx, HEADERS)?;
-    if Family::of(ctx.ethertype()?).is_none() {
-        return Ok(Next::PASS);
-    }
-    translate_reply(ctx.skb.skb).unpack_skb()
-}
-
-#[inline(never)]
-#[unsafe(export_name = "pod_service_translate_reply")]
-extern "C" fn translate_reply(skb: *mut __sk_buff) -> Packed {
-    let ctx = &TcContext::new(skb);
-    // Nodes are in the default network.
-    parse::of(ctx, 0)
-        .and_then(|packet| try_translate_reply(ctx, packet))
-        .pack()
-}
-
-#[inline(always)]
-fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropReason> {
-    let config = lookup::config()?;
-    if config.is_own(&packet.flow.source) && packet.shape == Shape::Ports {
-        reply::translate(ctx, config, &mut packet)?;
-    }
     Ok(Next::PASS)
 }
 

@@ -235,7 +235,7 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
         return Ok(ALLOWED);
     }
     let saved = track::current_flow()?;
-    *saved = if sends { flow } else { reversed(&flow) };
+    *saved = if sends { flow } else { flow.reversed() };
     if packet.opens {
         return Ok(request);
     }
@@ -476,16 +476,5 @@ fn has_ports(protocol: u8) -> bool {
 /// apply to such flows.
 #[inline(always)]
 fn is_translated(flow: &FlowKey) -> bool {
-    nat::is_port(flow.source_port_be) || snat::is_reply(&reversed(flow))
-}
-
-#[inline(always)]
-fn reversed(flow: &FlowKey) -> FlowKey {
-    FlowKey {
-        source: flow.destination,
-        destination: flow.source,
-        source_port_be: flow.destination_port_be,
-        destination_port_be: flow.source_port_be,
-        ..*flow
-    }
+    nat::is_port(flow.source_port_be) || snat::is_reply(&flow.reversed())
 }

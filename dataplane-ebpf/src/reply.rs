@@ -15,7 +15,8 @@ use fairlead_dataplane_common::masquerade::{
     FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, has_ended,
 };
 use fairlead_dataplane_common::{
-    BackendEntry, Config, DropReason, FLOW_OUTSIDE, FlowEntry, FlowKey, mac, protocol,
+    BackendEntry, Config, DropReason, EndpointEntry, FLOW_OUTSIDE, FlowEntry, FlowKey, mac,
+    protocol,
 };
 
 use crate::frame::Frame;
@@ -25,7 +26,7 @@ use crate::parse::{self, Packet, Shape};
 use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, kernel, lookup, mss, receiver, track};
+use crate::{fragment, host, kernel, lookup, mss, receiver, track};
 
 /// A pending delivery of a client's packet to a local backend.
 ///
@@ -104,13 +105,14 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
     // A later fragment has no ports and needs no entry.
     let has_ports = packet.shape != Shape::LaterFragment;
     let is_doubted = must_be_known && has_ports && flow.protocol == protocol::TCP && !packet.opens;
-    let Some(endpoint) = lookup::endpoint(backend.vpc, backend.address) else {
+    let endpoint = lookup::endpoint(backend.vpc, backend.address);
+    if endpoint.is_none() && !host::is_backend(flow, backend) {
         // A pod ends before the tables lose its backend, and it may have been only a guess.
         return match is_doubted {
             true => Ok(Stage::UnknownConnection.into()),
             false => Err(DropReason::NoEndpoint),
         };
-    };
+    }
     if has_ports {
         let reply = reply_key(flow, backend);
         if !is_known(ctx, &reply, flow, packet.tcp_flags, is_doubted) {
@@ -129,7 +131,16 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
     };
     let vip = Peer::of_flow(flow, End::Destination);
     rewrite::replace(ctx, packet, End::Destination, vip, pod)?;
-    receiver::deliver_to_pod(ctx, endpoint)
+    deliver_to(ctx, endpoint)
+}
+
+/// Delivers a translated packet to a pod, or to the host's stack if the backend has no `endpoint`.
+#[inline(always)]
+fn deliver_to(ctx: &TcContext, endpoint: Option<&EndpointEntry>) -> Result<Next, DropReason> {
+    match endpoint {
+        Some(endpoint) => receiver::deliver_to_pod(ctx, endpoint),
+        None => Ok(Next::PASS),
+    }
 }
 
 /// The packets of one request and its reply. A datagram's source may be spoofed, so only a further
@@ -204,14 +215,17 @@ fn try_deliver_error(ctx: &TcContext) -> Result<Next, DropReason> {
     if packet.flow.destination != flow.destination {
         return Err(DropReason::ForeignError);
     }
-    let endpoint = lookup::endpoint(backend.vpc, backend.address).ok_or(DropReason::NoEndpoint)?;
+    let endpoint = lookup::endpoint(backend.vpc, backend.address);
+    if endpoint.is_none() && !host::is_backend(flow, backend) {
+        return Err(DropReason::NoEndpoint);
+    }
     let vip = Peer::of_flow(flow, End::Destination);
     let pod = Peer {
         address: backend.address,
         port_be: backend.port_be,
     };
     rewrite::replace_error(ctx, packet, End::Destination, vip, pod)?;
-    receiver::deliver_to_pod(ctx, endpoint)
+    deliver_to(ctx, endpoint)
 }
 
 /// If the packet is a reply to a VIP's client, makes the VIP its source, moves it to the client's

@@ -81,7 +81,7 @@ fn route(skb: *mut __sk_buff, is_pod_frame: bool) -> Result<Next, Refusal> {
     } else if next.is(Stage::PodToNode) {
         next = classify::find_flow(skb).unpack_skb()?;
         if next.is(Stage::Balance) {
-            next = classify::pod_to_node().unpack_skb()?;
+            next = classify::pod_to_node(skb).unpack_skb()?;
         }
     }
     if next.is(Stage::StripOptions) {

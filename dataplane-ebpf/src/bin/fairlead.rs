@@ -6,7 +6,7 @@
 use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
-    Family, alias, ingress, pod_service, policy, receiver, socket, tail, uplink, verdict,
+    Family, alias, host, ingress, policy, receiver, socket, tail, uplink, verdict,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -64,7 +64,7 @@ pub fn tc_refuse(ctx: TcContext) -> i32 {
 pub fn tc_to_pod(ctx: TcContext) -> i32 {
     receiver::set_to_attached_pod(&ctx);
     let next = alias::receive(&ctx)
-        .and_then(|_| pod_service::receive(&ctx))
+        .and_then(|_| host::send(&ctx))
         .and_then(|next| policy::from_host(&ctx, next));
     verdict::of_skb(&ctx, next.map_err(Into::into))
 }

@@ -12,7 +12,7 @@ use crate::header::Ethernet;
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, lookup, nat, node_port, receiver, snat, track};
+use crate::{fragment, host, lookup, nat, node_port, receiver, snat, track};
 
 /// Finds and saves the packet's flow, even if the packet has no ports.
 #[inline(never)]
@@ -104,6 +104,7 @@ fn try_without_service(ctx: &TcContext) -> Result<Next, DropReason> {
         nat::prepare_reply(flow)?;
         return Ok(Stage::NatReply.into());
     }
+    host::receive_directly(ctx, flow)?;
     match Family::of(ctx.ethertype()?) {
         Some(Family::V4) => Ok(Stage::SnatReply.into()),
         Some(Family::V6) if config.has(CONFIG_VPCS) => Ok(Stage::SnatReply.into()),
@@ -114,12 +115,12 @@ fn try_without_service(ctx: &TcContext) -> Result<Next, DropReason> {
 /// Classifies a remote pod's packet for this node's address, by the saved flow.
 #[inline(never)]
 #[unsafe(export_name = "uplink_pod_to_node")]
-pub extern "C" fn pod_to_node() -> Packed {
-    try_pod_to_node().pack()
+pub extern "C" fn pod_to_node(skb: *mut __sk_buff) -> Packed {
+    try_pod_to_node(&TcContext::new(skb)).pack()
 }
 
 #[inline(always)]
-fn try_pod_to_node() -> Result<Next, DropReason> {
+fn try_pod_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
     let flow = track::current_flow()?;
     if node_port::is_local_service(lookup::config()?, flow) {
         return Ok(Stage::PodService.into());
@@ -128,6 +129,7 @@ fn try_pod_to_node() -> Result<Next, DropReason> {
         nat::prepare_reply(flow)?;
         return Ok(Stage::NatReply.into());
     }
+    host::receive_directly(ctx, flow)?;
     // This may be a reply to a request for a VIP, from the host or from a masqueraded pod.
     Ok(if snat::in_range(flow.destination_port_be) {
         Stage::SnatReply.into()

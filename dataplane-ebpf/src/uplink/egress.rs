@@ -1,4 +1,5 @@
-//! TC at an uplink's egress: routes packets to remote pods and masquerades packets of local pods.
+//! TC at an uplink's egress: translates the host's replies to services' clients, routes packets to
+//! remote pods, and masquerades packets of local pods.
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
@@ -12,7 +13,7 @@ use crate::maps::UPLINKS;
 use crate::parse::{self, Family, HEADERS, Packet};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{border, inter_node, lookup, policy, receiver, snat, track};
+use crate::{border, host, inter_node, lookup, policy, receiver, snat, track};
 
 /// Handles a packet that leaves through the uplink.
 #[inline(always)]
@@ -27,6 +28,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(Next::PASS);
     }
     policy::check_node_egress(ctx.skb.skb)?;
+    host::send(ctx)?;
     match route_egress(ctx.skb.skb).unpack_skb()? {
         next if next.is(Stage::ToUplink) => {
             snat::masquerade(ctx.skb.skb, 0, snat::BY_NODE).unpack()?;

@@ -23,6 +23,19 @@ pub struct FlowKey {
 map_struct!(FlowKey, 44);
 
 impl FlowKey {
+    /// The flow's other direction.
+    #[inline(always)]
+    #[must_use]
+    pub const fn reversed(&self) -> Self {
+        Self {
+            source: self.destination,
+            destination: self.source,
+            source_port_be: self.destination_port_be,
+            destination_port_be: self.source_port_be,
+            ..*self
+        }
+    }
+
     /// Compares without a branch. Returns zero if the flows are equal, else an arbitrary non-zero
     /// value.
     #[inline(always)]

@@ -9,6 +9,7 @@ mod flow_table;
 mod fragments;
 mod hooks;
 mod hops;
+mod host_network;
 mod icmp_errors;
 mod ingress;
 mod ipv6;

@@ -190,6 +190,9 @@ impl Explanation<'_> {
             Verdict::Pass if self.trace.hook == Hook::Pod => {
                 "left to the node's own stack: for the node itself, or for the outside".to_owned()
             }
+            Verdict::Pass if self.trace.outcome.reply.is_some() => {
+                "left to the node's own stack: the backend is in the node's network".to_owned()
+            }
             Verdict::Pass => "left to the node's own stack: it is not balanced here".to_owned(),
             Verdict::Unknown(code) => {
                 format!("the program returned {code}, which none of ours does")

@@ -1,0 +1,88 @@
+//! Backends in the node's own network: pods with `hostNetwork`, and the cluster's DNS.
+//!
+//! [`reply`] records and translates a request as for any pod, and then passes it to the host's
+//! stack. Such a backend has no veth, so its replies are translated where they leave the stack: at
+//! an uplink, or at the veth of a local client.
+
+use aya_ebpf::bindings::__sk_buff;
+use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::{BackendEntry, DropReason, FlowKey, protocol};
+
+use crate::frame::{Frame, pull, read};
+use crate::header::Tcp;
+use crate::parse::{self, Family, HEADERS, Packet, Shape};
+use crate::stage::{Next, Stage};
+use crate::verdict::{Pack, Packed, Unpack};
+use crate::{lookup, reply};
+
+/// Whether the host's stack is the `backend` of `flow`. Tenants' addresses must not reach it.
+#[inline(always)]
+pub fn is_backend(flow: &FlowKey, backend: &BackendEntry) -> bool {
+    flow.vpc | backend.vpc == 0
+        && lookup::config().is_ok_and(|config| config.is_own(&backend.address))
+}
+
+/// Handles a packet whose `flow` addresses the host itself and no service. If it may begin a flow,
+/// removes the entry that an earlier flow from the same port has left by way of a service.
+#[inline(always)]
+pub fn receive_directly(ctx: &TcContext, flow: &FlowKey) -> Result<(), DropReason> {
+    if flow.protocol == protocol::UDP || flow.protocol == protocol::TCP && has_syn(ctx)? {
+        reply::forget(&flow.reversed());
+    }
+    Ok(())
+}
+
+/// Whether a TCP packet has the flag SYN. The result is arbitrary if the packet shows no ports.
+#[inline(always)]
+fn has_syn(ctx: &TcContext) -> Result<bool, DropReason> {
+    let Some(family) = Family::of(ctx.ethertype()?) else {
+        return Ok(false);
+    };
+    let tcp: Tcp = read!(ctx, family.transport(), else return Ok(false));
+    Ok(tcp.flags & Tcp::SYN != 0)
+}
+
+/// If the host's stack replies to a service's client, restores the service's address as the source.
+#[inline(always)]
+pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
+    let skb = ctx.skb.skb;
+    // SAFETY: the context is the program's own.
+    let is_forwarded = unsafe { (*skb).ingress_ifindex } != 0;
+    pull(ctx, HEADERS)?;
+    if is_forwarded || Family::of(ctx.ethertype()?).is_none() {
+        return Ok(Next::PASS);
+    }
+    // A fragment or an error that cannot be read is no reply, and leaves unchanged.
+    let next = translate_reply(skb).unpack_skb()?;
+    if next.is(Stage::ReplyFragment) {
+        reply::translate_fragment(skb, 0);
+    } else if next.is(Stage::ReplyError) {
+        reply::translate_error(skb, 0);
+    }
+    Ok(Next::PASS)
+}
+
+/// Translates a reply with ports. Leaves fragments and ICMP errors to their own stages.
+#[inline(never)]
+#[unsafe(export_name = "host_translate_reply")]
+extern "C" fn translate_reply(skb: *mut __sk_buff) -> Packed {
+    let ctx = &TcContext::new(skb);
+    // Nodes are in the default network.
+    parse::of(ctx, 0)
+        .and_then(|packet| try_translate_reply(ctx, packet))
+        .pack()
+}
+
+#[inline(always)]
+fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropReason> {
+    let config = lookup::config()?;
+    if !config.is_own(&packet.flow.source) {
+        return Ok(Next::PASS);
+    }
+    match packet.shape {
+        Shape::Ports => reply::translate(ctx, config, &mut packet).map(|_| Next::PASS),
+        Shape::FirstFragment | Shape::LaterFragment => Ok(Stage::ReplyFragment.into()),
+        Shape::Error => Ok(Stage::ReplyError.into()),
+        _ => Ok(Next::PASS),
+    }
+}
