@@ -21,23 +21,29 @@ const GATE: &str = "net.fairlead.io/in-load-balancer";
 
 #[test]
 fn rollouts_and_drains_lose_no_request() {
-    Scenario::new(Spec::named("rollouts"), STEPS).run();
+    let steps: &[Step] = by_suite(
+        &[LOSSLESS, ABSENT_AGENT, UPGRADE],
+        &[LOSSLESS, LOCAL_POLICY, ABSENT_AGENT, UPGRADE],
+    );
+    Scenario::new(Spec::named("rollouts"), steps).run();
 }
 
-const STEPS: &[Step] = &[
-    Step {
-        name: "update_drain_and_scaling_fail_no_request",
-        check: lossless,
-    },
-    Step {
-        name: "pods_wait_for_a_node_whose_agent_is_away",
-        check: wait_for_absent_agent,
-    },
-    Step {
-        name: "node_upgrade_respects_budgets_and_stops_at_a_lost_node",
-        check: upgrade,
-    },
-];
+const LOSSLESS: Step = Step {
+    name: "update_drain_and_scaling_fail_no_request",
+    check: lossless,
+};
+const LOCAL_POLICY: Step = Step {
+    name: "drain_and_update_fail_no_request_with_a_local_policy",
+    check: lossless_with_local_policy,
+};
+const ABSENT_AGENT: Step = Step {
+    name: "pods_wait_for_a_node_whose_agent_is_away",
+    check: wait_for_absent_agent,
+};
+const UPGRADE: Step = Step {
+    name: "node_upgrade_respects_budgets_and_stops_at_a_lost_node",
+    check: upgrade,
+};
 
 fn settle(cluster: &Cluster) -> Result<()> {
     cluster
@@ -51,19 +57,29 @@ fn scale(cluster: &Cluster, replicas: u16) -> Result<String> {
     ))
 }
 
+fn roll(cluster: &Cluster, round: u8) -> Result<()> {
+    let kubectl = cluster.kubectl()?;
+    kubectl.ok(&format!(
+        "-n hello set env deployment/hello DRAIN={DRAIN_S} ROUND={round}"
+    ))?;
+    kubectl.ok("-n hello rollout status deployment/hello --timeout=120s")?;
+    settle(cluster)
+}
+
+/// Waits until the last old pod has ended.
+fn wait_for_old_pods(cluster: &Cluster) -> Result<()> {
+    cluster.wait_for(Deadline::seconds(60), "the old pods' end", || {
+        let pods = cluster.kubectl()?.ok("-n hello get pods -o name")?;
+        Ok((pods.lines().count() == usize::from(PODS)).then_some(()))
+    })
+}
+
 fn lossless(cluster: &mut Cluster) -> Result<()> {
     let (kubectl, vip) = (
         cluster.kubectl()?,
         cluster.apply_hello(&Progress::start())?.vip,
     );
-    let roll = |round: u8| {
-        kubectl.ok(&format!(
-            "-n hello set env deployment/hello DRAIN={DRAIN_S} ROUND={round}"
-        ))?;
-        kubectl.ok("-n hello rollout status deployment/hello --timeout=120s")?;
-        settle(cluster)
-    };
-    roll(1)?;
+    roll(cluster, 1)?;
     scale(cluster, PODS)?;
     kubectl
         .ok("-n hello create poddisruptionbudget hello --selector app=hello --max-unavailable 2")?;
@@ -74,20 +90,14 @@ fn lossless(cluster: &mut Cluster) -> Result<()> {
         cluster,
         &format!("mixed {vip}:80 --requests {requests} {LOAD}"),
     )?;
-    roll(2)?;
+    roll(cluster, 2)?;
     kubectl.ok("drain node-2 --timeout=120s")?;
     kubectl.ok("uncordon node-2")?;
     for replicas in [PODS / 2, PODS] {
         scale(cluster, replicas)?;
         settle(cluster)?;
     }
-    // The load goes on until the last old pod has ended.
-    cluster.wait_for(Deadline::seconds(60), "the old pods' end", || {
-        Ok(
-            (kubectl.ok("-n hello get pods -o name")?.lines().count() == usize::from(PODS))
-                .then_some(()),
-        )
-    })?;
+    wait_for_old_pods(cluster)?;
     let ours = load.finish()?;
     print_losses("Fairlead", &ours);
     if by_suite(false, true) {
@@ -99,6 +109,44 @@ fn lossless(cluster: &mut Cluster) -> Result<()> {
         ours.requests
     );
     check_lossless(&ours)
+}
+
+/// The router sends to the node that announces the VIP. That node loses all its pods, so the VIP moves.
+fn lossless_with_local_policy(cluster: &mut Cluster) -> Result<()> {
+    let (kubectl, vip) = (cluster.kubectl()?, hello_vip(cluster)?);
+    let set_policy = |policy: &str| {
+        let patch = json!({"spec": {"externalTrafficPolicy": policy}});
+        kubectl.ok(&format!("-n hello patch service hello -p {patch}"))?;
+        settle(cluster)
+    };
+    let holder = || {
+        kubectl.ok(&format!(
+            "-n kube-system get lease vip-{vip} -o jsonpath={{.spec.holderIdentity}}"
+        ))
+    };
+    let router = cluster.netns(Host::Router)?;
+    set_policy("Local")?;
+    router.ip(&format!("route add {vip}/32 dev eth0"))?;
+    let outcome = (|| {
+        cluster.wait_for(Deadline::seconds(30), "answers through the holder", || {
+            let arguments = format!("{vip}:80 --requests 10 --timeout 1");
+            Ok((cluster.traffic(Host::Client, &arguments)?.ok == 10).then_some(()))
+        })?;
+        let load = Running::<MixedReport>::start(cluster, &format!("mixed {vip}:80 {LOAD}"))?;
+        let first = holder()?;
+        kubectl.ok(&format!("drain {first} --timeout=120s"))?;
+        let second = holder()?;
+        kubectl.ok(&format!("uncordon {first}"))?;
+        ensure!(second != first, "{first} has kept the VIP");
+        roll(cluster, 3)?;
+        wait_for_old_pods(cluster)?;
+        let report = load.finish()?;
+        print_losses("Fairlead, local policy", &report);
+        check_lossless(&report)
+    })();
+    router.ip(&format!("route del {vip}/32 dev eth0"))?;
+    set_policy("Cluster")?;
+    outcome
 }
 
 fn print_losses(name: &str, report: &MixedReport) {
