@@ -6,7 +6,7 @@ use fairlead_objects::{Cache, Change, Informer, ObjectName, Recorder, WriteError
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 use tokio::task::JoinSet;
-use tracing::{Instrument, debug, info_span, warn};
+use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::{Config, queue::WorkQueue};
 
@@ -130,6 +130,11 @@ async fn work<C: Controller>(
                 Err(cause @ (WriteError::Missing(_) | WriteError::NamespaceGone(_))) => {
                     debug!(%cause, "gone while it was worked on");
                     queue.forget(&name);
+                }
+                // Another object, a quota or a webhook is in the way. That concerns its owner, not the operator.
+                Err(cause @ (WriteError::Exists(_) | WriteError::Refused(_))) => {
+                    info!(%cause, "refused; trying again");
+                    queue.add_failed(name.clone());
                 }
                 Err(cause) => {
                     warn!(

@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-pub use self::collect::{COLLECT_INTERVAL, is_fuller_than};
+pub use self::collect::{COLLECT_INTERVAL, FullDisk, is_fuller_than};
 pub(crate) use self::import::archives_in;
 pub(crate) use self::index::Index;
 use crate::blobs::Blobs;
@@ -54,6 +54,7 @@ pub struct Images {
     /// Keeps pulls from unpacking the same layer twice.
     unpacking: pull::Turns,
     changed: watch::Sender<u64>,
+    full_disk: FullDisk,
 }
 
 struct State {
@@ -127,6 +128,7 @@ impl Images {
             access,
             in_use,
             state: Mutex::new(state),
+            full_disk: FullDisk::default(),
             importing: tokio::sync::Mutex::default(),
             sweeping: tokio::sync::Mutex::default(),
             unpacking: pull::Turns::default(),

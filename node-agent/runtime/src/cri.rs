@@ -61,6 +61,7 @@ pub(crate) struct CriRuntime {
     /// By uid.
     pods: Mutex<BTreeMap<String, Arc<Tracked>>>,
     last_uses: Mutex<LastUses>,
+    full_disk: fairlead_images::FullDisk,
     /// `containerd` or `cri-o`.
     scheme: tokio::sync::OnceCell<String>,
 }
@@ -80,6 +81,7 @@ impl CriRuntime {
             channel: endpoint.connect_lazy(),
             pods: Mutex::default(),
             last_uses: Mutex::default(),
+            full_disk: fairlead_images::FullDisk::default(),
             scheme: tokio::sync::OnceCell::new(),
             config,
             images,

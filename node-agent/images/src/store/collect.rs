@@ -5,6 +5,7 @@ use std::fs::{self, DirEntry};
 use std::io;
 use std::path::Path;
 use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fairlead_files::remove_tree_if_any;
@@ -23,6 +24,32 @@ const RECENT: Duration = Duration::from_secs(24 * 3600);
 pub(super) enum Spare {
     Nothing,
     RecentExcept(Vec<String>),
+}
+
+/// The warning about a disk that collection cannot free. It is logged once, until the disk has had room again.
+#[derive(Debug, Default)]
+pub struct FullDisk(AtomicBool);
+
+impl FullDisk {
+    /// Call this when no image is left to collect.
+    ///
+    /// # Errors
+    /// The directory is missing.
+    pub fn report(&self, dir: &Path, high_percent: u8) -> Result<(), Error> {
+        if is_fuller_than(dir, high_percent)? && !self.0.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "the disk of {} is more than {high_percent} % full, and no image can be collected: \
+                 free some space, or raise images.gc_high_percent in agent.toml",
+                dir.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Call this when the disk has room.
+    pub fn clear(&self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
 impl Images {
@@ -45,6 +72,7 @@ impl Images {
         self.state().index.touch(&in_use, Timestamp::now());
         self.sweep(Spare::RecentExcept(Vec::new())).await?;
         if !is_fuller_than(&self.dir, settings.gc_high_percent)? {
+            self.full_disk.clear();
             return Ok(());
         }
         self.sweep(Spare::Nothing).await?;
@@ -55,7 +83,7 @@ impl Images {
                 index.remove_pulled(&name).map(|_| name)
             });
             let Some(image) = victim else {
-                tracing::warn!("the disk of images is too full, and no image can be collected");
+                self.full_disk.report(&self.dir, settings.gc_high_percent)?;
                 break;
             };
             tracing::info!(image, "collected an image");

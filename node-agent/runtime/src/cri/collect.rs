@@ -84,10 +84,8 @@ impl CriRuntime {
             .into_iter()
             .find_map(|disk| disk.fs_id)
             .unwrap_or_default();
-        let is_above = |percent| {
-            is_fuller_than(Path::new(&disk.mountpoint), percent)
-                .map_err(|error| RuntimeError::new(&self.name, error))
-        };
+        let dir = Path::new(&disk.mountpoint);
+        let failed = |error| RuntimeError::new(&self.name, error);
         let images = client.list_images(cri::ListImagesRequest::default());
         let mut images = self.call("list images", images).await?.images;
         let mut threshold = settings.gc_high_percent;
@@ -98,15 +96,13 @@ impl CriRuntime {
             let victims = self
                 .last_uses()
                 .victims(&images, &in_use, unused_min, Instant::now());
-            if !is_above(threshold)? {
+            if !is_fuller_than(dir, threshold).map_err(failed)? {
+                self.full_disk.clear();
                 return Ok(());
             }
             let Some(id) = victims.first() else {
-                tracing::warn!(
-                    runtime = self.name,
-                    "the disk of images is too full, and no image can be collected"
-                );
-                return Ok(());
+                let reported = self.full_disk.report(dir, settings.gc_high_percent);
+                return reported.map_err(failed);
             };
             let request = cri::RemoveImageRequest {
                 image: Some(spec(id)),
