@@ -113,6 +113,8 @@ sandbox_image = "{REGISTRY}/busybox:1"
 registry.configs."{REGISTRY}".tls.ca_file = "{AUTHORITY}"
 containerd.runtimes.runc = {{ runtime_type = "io.containerd.runc.v2", options = {{ SystemdCgroup = true }} }}"#
     );
+    // containerd needs this file, which Debian's installer writes and debootstrap does not.
+    server.append("/etc/hosts", "127.0.0.1 localhost")?;
     server.run("rm /etc/containerd/config.toml")?;
     server.append("/etc/containerd/config.toml", &containerd)?;
     let delay = "[Login]\nInhibitDelayMaxSec=47";
