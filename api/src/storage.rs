@@ -32,6 +32,28 @@ pub fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
         .flat_map(|spec| spec.volumes.iter().flatten())
 }
 
+/// Whether a container mounts the volume, has it as a device, or reads variables from it.
+pub fn is_used(pod: &Pod, volume: &Volume) -> bool {
+    let Some(spec) = &pod.spec else { return false };
+    let containers = spec
+        .init_containers
+        .iter()
+        .flatten()
+        .chain(&spec.containers);
+    let lists = containers.map(|it| (&it.volume_mounts, &it.volume_devices, &it.env));
+    let ephemeral = spec.ephemeral_containers.iter().flatten();
+    let mut lists =
+        lists.chain(ephemeral.map(|it| (&it.volume_mounts, &it.volume_devices, &it.env)));
+    lists.any(|(mounts, devices, variables)| {
+        let sources = variables.iter().flatten().flat_map(|it| &it.value_from);
+        let files = sources.flat_map(|it| &it.file_key_ref);
+        let mounts = mounts.iter().flatten().map(|it| &it.name);
+        let devices = devices.iter().flatten().map(|it| &it.name);
+        let mut names = mounts.chain(devices).chain(files.map(|it| &it.volume_name));
+        names.any(|name| *name == volume.name)
+    })
+}
+
 /// The claim behind a volume of a pod: the one that it names, or the one that is made from its template.
 pub fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
     if let Some(source) = &volume.persistent_volume_claim {

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
+use fairlead_api::storage::{is_used, volumes};
 use fairlead_files::Tmpfs;
 use fairlead_podspec::{
     BindMount, Device, Environment, Objects, PodContext, ReferenceError, roles,
@@ -141,11 +142,14 @@ impl Volumes<'_> {
     /// Makes what is missing and renews what has changed. Memory volumes are the shim's.
     ///
     /// # Errors
-    /// The first volume that fails. The others are prepared all the same, or a deleted ConfigMap would let
-    /// the pod's token expire.
+    /// The first volume that fails and that a container uses. The others are prepared all the same, or a deleted
+    /// ConfigMap would let the pod's token expire.
     pub fn prepare(&self) -> Result<(), VolumeError> {
-        let outcomes: Vec<_> = self.volumes().map(|one| self.prepare_one(one)).collect();
-        outcomes.into_iter().collect()
+        let outcomes = Vec::from_iter(self.volumes().map(|one| (one, self.prepare_one(one))));
+        let mut needed = outcomes
+            .into_iter()
+            .filter(|(one, _)| is_used(self.pod, one));
+        needed.try_for_each(|(_, outcome)| outcome)
     }
 
     fn prepare_one(&self, volume: &Volume) -> Result<(), VolumeError> {
@@ -194,7 +198,7 @@ impl Volumes<'_> {
 
     /// Checks the `hostPath` volumes that have a type, and creates those that ask for it.
     pub async fn check_host_paths(&self, lookups: &KeyedLocks<PathBuf>) -> Result<(), VolumeError> {
-        for volume in self.volumes() {
+        for volume in self.volumes().filter(|volume| is_used(self.pod, volume)) {
             if let Some(host) = volume.host_path.as_ref().filter(|host| has_type(host)) {
                 look_up_host_path(lookups, &volume.name, host.clone()).await?;
             }
@@ -347,10 +351,7 @@ impl Volumes<'_> {
     }
 
     fn volumes(&self) -> impl Iterator<Item = &Volume> {
-        self.pod
-            .spec
-            .iter()
-            .flat_map(|spec| spec.volumes.iter().flatten())
+        volumes(self.pod)
     }
 
     fn record(&self, volume: &str) -> Result<&Record, VolumeError> {

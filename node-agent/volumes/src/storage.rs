@@ -93,10 +93,14 @@ impl Storage {
                     volume.name
                 )
             };
-            let wanted = resolve::volume(pod, volume, objects, &self.node).map_err(fail)?;
-            self.mount_one(pod, &volume.name, wanted)
-                .await
-                .map_err(fail)?;
+            let mounted = match resolve::volume(pod, volume, objects, &self.node) {
+                Ok(wanted) => self.mount_one(pod, &volume.name, wanted).await,
+                Err(why) => Err(why),
+            };
+            // An unused volume is mounted only in case an ephemeral container wants it.
+            if storage::is_used(pod, volume) {
+                mounted.map_err(fail)?;
+            }
         }
         Ok(())
     }

@@ -47,6 +47,7 @@ short:
   - file-key
   - missing-key
   - missing-volume
+  - missing-unused-volumes
   - claim
   - group-volumes
   - privileged-shared-mounts

@@ -60,6 +60,14 @@ missing-volume:
   spec: {volumes: [{name: v, secret: {secretName: missing}}]}
   c: &mounted {args: [files /v], volumeMounts: [{name: v, mountPath: /v}]}
   steps: &unmounted [{until: [waiting], event: Failed}]
+missing-unused-volumes:
+  spec:
+    volumes:
+      - {name: a, secret: {secretName: missing}}
+      - {name: b, configMap: {name: missing}}
+      - {name: c, hostPath: {path: $NODE/missing, type: Directory}}
+      - {name: d, csi: {driver: missing.example}}
+  c: {args: [print ran]}
 missing-item: {spec: {volumes: [{name: v, configMap: {name: map, items: [{key: missing, path: a}]}}]}, c: *mounted, steps: *unmounted}
 wrong-host-path: {spec: {volumes: [{name: v, hostPath: {path: $NODE/file, type: Directory}}]}, c: *mounted, steps: *unmounted}
 missing-sub-path-variable: {spec: {volumes: [{name: v, emptyDir: {}}]}, c: {volumeMounts: [{name: v, mountPath: /v, subPathExpr: $(NONE)}]}}
