@@ -32,7 +32,9 @@ pub use overlay::mount_layers;
 pub use push::push;
 pub use registry::{NodeCertificate, Proxies};
 pub use settings::{CredentialProvider, RegistrySettings, Settings};
-pub use store::{COLLECT_INTERVAL, FullDisk, Images, LayersInUse, Listed, Policy, Request, is_fuller_than};
+pub use store::{
+    COLLECT_INTERVAL, FullDisk, Images, LayersInUse, Listed, Policy, Request, is_fuller_than,
+};
 pub use unpack::{STEPS, step_main};
 
 /// An image whose layers are unpacked. The store's index holds it in this form.

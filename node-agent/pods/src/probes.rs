@@ -356,7 +356,10 @@ async fn address(
     let port = number
         .and_then(|number| u16::try_from(number).ok())
         .filter(|port| *port > 0)
-        .ok_or_else(|| format!("probe port {port:?} is neither a number nor a port's name"))?;
+        .ok_or_else(|| match port {
+            IntOrString::Int(number) => format!("{number} is not a port"),
+            IntOrString::String(name) => format!("the container has no port named {name:?}"),
+        })?;
     let Some(host) = host.filter(|host| !host.is_empty()) else {
         return Ok(SocketAddr::new(target.address, port));
     };

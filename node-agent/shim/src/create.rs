@@ -132,7 +132,13 @@ fn join_cgroups(sandbox: &Sandbox, id: &str, linux: &Linux, pid: i32) -> Result<
     let pid = Container::default().set_pid(pid).pid();
     manager
         .add_task(pid.expect("it has just been set"))
-        .cannot(format_args!("join the cgroup {}", path.display()))?;
+        .cannot(format_args!("join the cgroup {}", path.display()))
+        .map_err(|why| match why.contains("Cannot allocate memory") {
+            true => {
+                format!("is the pod's memory limit too low, or without a unit such as Mi? {why}")
+            }
+            false => why,
+        })?;
     let Some(resources) = linux.resources() else {
         return Ok(());
     };

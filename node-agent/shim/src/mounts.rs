@@ -132,7 +132,8 @@ fn bind(root: &Root, one: &Mount, source: &Path, direct: &mut Trees) -> io::Resu
     })?;
     match (is_dir, target.metadata()?.is_dir()) {
         (true, false) => Err(io::Error::other(
-            "the source is a directory, and the container has a file there",
+            "the source is a directory, and the container has a file there; to mount one file of a volume, \
+             set subPath to its exact name",
         )),
         (false, true) => Err(io::Error::other(
             "the source is a file, and the container has a directory there",

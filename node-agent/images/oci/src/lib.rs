@@ -26,7 +26,9 @@ pub use reference::Reference;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The text is not an image's name.
-    #[error("{0:?} is not an image name: write [REGISTRY/]repository[:TAG][@sha256:HEX]")]
+    #[error(
+        "{0:?} is not an image name: write [REGISTRY/]repository[:TAG][@sha256:HEX], with the repository in lower case"
+    )]
     Name(String),
     /// A file operation failed: its description, and the cause.
     #[error("cannot {0}: {1}")]

@@ -92,7 +92,9 @@ impl SandboxSetup {
     }
 
     async fn back_off(&mut self, cx: &Context, Failure { reason, message }: Failure) {
-        tracing::warn!(pod = cx.name, reason, message, "cannot start the pod");
+        // The event tells the pod's owner.
+        let (pod, namespace) = (&cx.name, &cx.namespace);
+        tracing::info!(pod, namespace, reason, message, "cannot start the pod");
         cx.events.warning(reason, message).await;
         let delay_s = (1i64 << self.failures.min(5)).min(RETRY_S_MAX);
         self.failures = self.failures.saturating_add(1);

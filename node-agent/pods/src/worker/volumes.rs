@@ -9,7 +9,7 @@ use fairlead_api::storage::volumes;
 use fairlead_files::Tmpfs;
 use fairlead_podspec::PodContext;
 use fairlead_runtime::Limits;
-use fairlead_volumes::{Renewal, SecretDir, SubPaths, Volumes, is_managed};
+use fairlead_volumes::{Renewal, SecretDir, SubPaths, VolumeError, Volumes, is_managed};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -109,8 +109,14 @@ impl PodVolumes {
     /// Updates the volumes of a running pod. A volume that cannot be updated keeps its content.
     pub(super) fn renew(&self, cx: &Context, desired: &Desired, pod_context: &PodContext) {
         let volumes = self.of(cx, desired, pod_context);
-        if let Err(error) = volumes.prepare() {
-            tracing::warn!(pod = cx.name, %error, "cannot renew the pod's volumes");
+        let text = "cannot renew the pod's volumes";
+        match volumes.prepare() {
+            Ok(()) => {}
+            Err(error @ (VolumeError::Io { .. } | VolumeError::Token { .. })) => {
+                tracing::warn!(pod = cx.name, namespace = cx.namespace, %error, "{text}");
+            }
+            // The pod's owner has removed an object or a key.
+            Err(error) => tracing::info!(pod = cx.name, namespace = cx.namespace, %error, "{text}"),
         }
         record_tokens(cx, &volumes);
     }
