@@ -49,12 +49,13 @@ const NETWORK: [Metric<Interface>; 6] = [
 ];
 
 #[rustfmt::skip]
-const VOLUMES: [Metric<Filesystem>; 5] = [
+const VOLUMES: [Metric<Filesystem>; 6] = [
     ("kubelet_volume_stats_capacity_bytes", Gauge, "The volume's size.", |it| it.capacity_bytes as f64),
     ("kubelet_volume_stats_available_bytes", Gauge, "Free bytes.", |it| it.available_bytes as f64),
     ("kubelet_volume_stats_used_bytes", Gauge, "Used bytes.", |it| it.used_bytes as f64),
     ("kubelet_volume_stats_inodes", Gauge, "All inodes.", |it| it.inodes as f64),
     ("kubelet_volume_stats_inodes_free", Gauge, "Free inodes.", |it| it.inodes_free as f64),
+    ("kubelet_volume_stats_inodes_used", Gauge, "Used inodes.", |it| it.inodes.saturating_sub(it.inodes_free) as f64),
 ];
 
 /// `/metrics`.
