@@ -46,10 +46,17 @@ fn programs(workspace: &Workspace, progress: &Progress, chosen: &str) -> Result<
 /// # Errors
 /// One does not build.
 pub(crate) fn ebpf(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    objects(&fairlead_ebpf_build::ALL, workspace, progress)
+}
+
+/// Like [`ebpf`], for some of the objects.
+///
+/// # Errors
+/// One does not build.
+pub(crate) fn objects(objects: &[&str], workspace: &Workspace, progress: &Progress) -> Result<()> {
     crates::restore(workspace, progress)?;
     progress.step("build: compile the eBPF objects");
-    let objects = fairlead_ebpf_build::ALL;
-    let built = fairlead_ebpf_build::build(workspace.root(), workspace.target(), &objects)?;
+    let built = fairlead_ebpf_build::build(workspace.root(), workspace.target(), objects)?;
     let folder = workspace.target().join("bpf");
     fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
     for object in objects {

@@ -10,6 +10,7 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
+use fairlead_ebpf_build::{NODE, TRAFFIC};
 use testbed::{Progress, Workspace};
 
 use self::long::Part;
@@ -50,10 +51,12 @@ fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Resul
     times.phase("other kernels' verifiers", || {
         kernels::check_programs(workspace, progress)
     })?;
+    times.phase("packet tests", || packet_tests(workspace))?;
     // Cluster tests wait much of the time, and clippy uses what they leave.
+    let others = ["--filterset", "not binary_id(packet-tests::packets)"];
     let (tests, lints) = thread::scope(|scope| {
         let lints = scope.spawn(|| lints::clippy(workspace));
-        let tests = nextest(workspace, times, "tests", &[], &[]);
+        let tests = nextest(workspace, times, "tests", &others, &[]);
         let lints = times.phase("rest of clippy", || lints.join().expect("no panic"));
         (tests, lints)
     });
@@ -73,7 +76,7 @@ fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
         });
         crates::restore(workspace, progress)?;
         cargo::run(workspace, "build --workspace --all-targets")?;
-        build::ebpf(workspace, progress)?;
+        build::objects(&[NODE, TRAFFIC], workspace, progress)?;
         crates::save(workspace, progress)?;
         image::build(workspace, progress)?;
         tools.join().expect("no panic")
@@ -84,11 +87,23 @@ fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
     cargo::run_to_end(cargo::command(workspace, list).stdout(file), list)
 }
 
+/// Runs them in one process, where they share loaded programs. With a process for each, they take four times as long.
+fn packet_tests(workspace: &Workspace) -> Result<()> {
+    let mut tests = cargo::command(workspace, "test --workspace --test packets --");
+    tests.arg(threads()).env("CI", "true");
+    cargo::run_to_end(&mut tests, "the packet tests")
+}
+
 /// The file in the target folder that lists the built test programs.
 const TEST_PROGRAMS: &str = "test-programs.json";
 
 /// The size of the group `clusters` in `.config/nextest.toml`. These tests mostly wait, so they get threads of their own.
 const CLUSTERS_AT_ONCE: usize = 2;
+
+fn threads() -> String {
+    let cpus = thread::available_parallelism().map_or(1, usize::from);
+    format!("--test-threads={}", cpus + CLUSTERS_AT_ONCE)
+}
 
 /// Runs built tests as one phase.
 fn nextest(
@@ -102,8 +117,7 @@ fn nextest(
     let _ = fs::remove_file(&report);
     let mut nextest = cargo::command(workspace, "nextest run --profile ci --binaries-metadata");
     nextest.arg(workspace.target().join(TEST_PROGRAMS));
-    let cpus = thread::available_parallelism().map_or(1, usize::from);
-    nextest.arg(format!("--test-threads={}", cpus + CLUSTERS_AT_ONCE));
+    nextest.arg(threads());
     nextest.args(arguments).envs(variables.iter().copied());
     // A test that would skip itself fails instead.
     nextest.env("CI", "true");

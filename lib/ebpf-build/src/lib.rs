@@ -26,8 +26,10 @@ const TARGET: &str = "bpfel-unknown-none";
 
 /// The node's programs, which the agent embeds.
 pub const NODE: &str = "fairlead";
+/// The benchmarks' generator of packets.
+pub const TRAFFIC: &str = "traffic";
 /// The node's programs first, then those of the benchmarks.
-pub const ALL: [&str; 3] = [NODE, "measured", "traffic"];
+pub const ALL: [&str; 3] = [NODE, "measured", TRAFFIC];
 
 /// The version of bpf-linker that is known to work; it must match the compiler's LLVM.
 pub const LINKER_VERSION: &str = "0.10.3";

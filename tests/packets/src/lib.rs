@@ -11,6 +11,7 @@ pub mod frame_v6;
 pub mod node;
 mod segment;
 mod service;
+mod spare;
 mod transport;
 mod world;
 

@@ -1,8 +1,9 @@
-//! Turns the test process into a node, to test programs at their hooks. One process can be only one node.
+//! Turns the test process into a node, to test programs at their hooks. Tests of one process take turns.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_dataplane::Tc;
 use fairlead_dataplane::loader::{Loaded, Place};
@@ -11,10 +12,11 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::{CAPACITIES, is_root_missing};
 
-/// A node's place in the kernel, removed when dropped. The process is in its cgroup and namespace.
+/// A node's place in the kernel, removed when dropped. The process is in its cgroup, and the thread in its namespace.
 pub struct Node {
     /// What is its own.
     pub place: Place,
+    _turn: MutexGuard<'static, ()>,
 }
 
 impl Node {
@@ -23,6 +25,9 @@ impl Node {
         if is_root_missing() {
             return None;
         }
+        // All threads are in one cgroup.
+        static TURN: Mutex<()> = Mutex::new(());
+        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace of our own");
         ip("link set lo up");
         ip("link add uplink type veth peer name other");
@@ -41,7 +46,7 @@ impl Node {
             capacities: CAPACITIES,
             version: maps::SCHEMA_VERSION,
         };
-        Some(Self { place })
+        Some(Self { place, _turn: turn })
     }
 }
 

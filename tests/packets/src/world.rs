@@ -1,6 +1,8 @@
+use std::mem::ManuallyDrop;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
+use aya::Ebpf;
 use aya::maps::lpm_trie::Key;
 use aya::programs::{Program, TestRun, TestRunOptions};
 use fairlead_dataplane::loader::{Programs, open_object};
@@ -16,6 +18,8 @@ use fairlead_dataplane_common::{
 use fairlead_plan::capacity::Capacities;
 use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
+
+use crate::spare::{self, Contents, Spare};
 
 /// The node whose programs run.
 pub const NODE_1: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 101);
@@ -88,11 +92,40 @@ pub struct Outcome {
 /// UDP 53 on node 2 and UDP 54 on node 1. The same at [`VIP_V6`], where the backends' ids are 10
 /// higher.
 pub struct World {
-    programs: Programs,
+    programs: ManuallyDrop<Programs>,
     /// The maps.
-    pub tables: Tables,
+    pub tables: ManuallyDrop<Tables>,
+    /// Set if the next test may have the programs.
+    contents: Option<Contents>,
     pub(crate) lut_used: u32,
     pub(crate) services_used: u32,
+}
+
+impl Drop for World {
+    #[allow(unsafe_code, reason = "the fields outlive their owner")]
+    fn drop(&mut self) {
+        // SAFETY: neither field is used again.
+        let programs = unsafe { ManuallyDrop::take(&mut self.programs) };
+        // SAFETY: as above.
+        let tables = unsafe { ManuallyDrop::take(&mut self.tables) };
+        if let Some(contents) = self.contents.take() {
+            let spare = Spare {
+                programs,
+                tables,
+                contents,
+            };
+            spare.leave();
+        }
+    }
+}
+
+fn open_embedded(flows: u32) -> Ebpf {
+    let object = object::embedded().expect("the object is built before the packet tests run");
+    let capacities = Capacities {
+        flows,
+        ..CAPACITIES
+    };
+    open_object(object, None, capacities).expect("the maps can be made")
 }
 
 /// Returns true, and prints the reason, if the test lacks root. In CI it panics instead, because a skipped test
@@ -126,21 +159,21 @@ pub fn stay_on_one_cpu() {
 impl World {
     /// Loads the embedded programs. If the test must be skipped, prints the reason and returns `None`.
     pub fn open() -> Option<Self> {
-        Self::with_flow_capacity(CAPACITIES.flows)
+        if is_root_missing() || !spare::is_in_common_namespace() {
+            return Self::with_flow_capacity(CAPACITIES.flows);
+        }
+        let spare = Spare::take(|| open_embedded(CAPACITIES.flows));
+        let mut world = Self::of(spare.programs, spare.tables);
+        world.contents = Some(spare.contents);
+        Some(world)
     }
 
-    /// Like [`Self::open`], with a flow table of `capacity` cells.
+    /// Like [`Self::open`], with new maps and a flow table of `capacity` cells.
     pub fn with_flow_capacity(capacity: u32) -> Option<Self> {
         if is_root_missing() {
             return None;
         }
-        let object = object::embedded().expect("the object is built before the packet tests run");
-        let capacities = Capacities {
-            flows: capacity,
-            ..CAPACITIES
-        };
-        let opened = open_object(object, None, capacities).and_then(Programs::of);
-        let (programs, tables) = opened.expect("the maps can be made");
+        let (programs, tables) = Programs::of(open_embedded(capacity)).expect("take the maps");
         Some(Self::of(programs, tables))
     }
 
@@ -154,8 +187,9 @@ impl World {
     /// Fills the maps of loaded programs.
     pub fn of(programs: Programs, tables: Tables) -> Self {
         let mut world = Self {
-            programs,
-            tables,
+            programs: ManuallyDrop::new(programs),
+            tables: ManuallyDrop::new(tables),
+            contents: None,
             lut_used: 0,
             services_used: 0,
         };

@@ -209,8 +209,9 @@ fn trace_changes_no_map_and_moves_no_counter() {
         }
     }
     let before = contents(&world.tables);
-    for params in packets() {
-        trace(&world, &pins, &params);
+    // Each trace loads the programs again.
+    for params in packets().iter().step_by(testbed::by_suite(4, 1)) {
+        trace(&world, &pins, params);
     }
     for (before, after) in before.iter().zip(contents(&world.tables)) {
         assert_eq!(*before, after);

@@ -95,7 +95,8 @@ fn assert_delivered(outcome: &Outcome, port: u16) {
 
 /// Makes all entries 1,000 jiffies older.
 fn pass_time(world: &mut World) {
-    for map in [&mut world.tables.replies, &mut world.tables.newcomers] {
+    let tables = &mut *world.tables;
+    for map in [&mut tables.replies, &mut tables.newcomers] {
         for (key, mut entry) in Vec::from_iter(map.iter().map(Result::unwrap)) {
             entry.seen_jiffies -= 1_000;
             map.insert(key, entry, 0).unwrap();
