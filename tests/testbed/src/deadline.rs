@@ -55,7 +55,7 @@ impl Deadline {
                 return Err(self.missed(what, last));
             }
             // Many looks start a kubectl. Without a longer pause, they would take a whole CPU from the cluster.
-            thread::sleep((started.elapsed() * 3).clamp(PAUSE_MIN, PAUSE_MAX));
+            thread::sleep((started.elapsed() * 4).clamp(PAUSE_MIN, PAUSE_MAX));
         }
     }
 

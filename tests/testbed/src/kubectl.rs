@@ -49,6 +49,8 @@ impl Kubectl {
         command
             .env("KUBECONFIG", &self.kubeconfig)
             .env_remove("HTTPS_PROXY")
+            // Collecting garbage takes a third of a short run.
+            .env("GOGC", "1000")
             .arg("--cache-dir")
             .arg(&self.cache)
             .args(arguments)

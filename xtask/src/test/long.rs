@@ -16,7 +16,7 @@ pub(super) enum Part {
     Kills,
     /// Rollouts under 100,000 requests, beside nftables.
     Rollouts,
-    /// 10,000 Services in the maps, and many lengths of packets.
+    /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
     Sizes,
     /// The documented times after the death of a node or the leader.
     Failover,
@@ -55,11 +55,12 @@ pub(super) fn run(
             super::nextest(workspace, times, name, &arguments, &[(LONG_SUITE, "1")])
         };
         let outcome = match part {
-            Part::Packets => at_full_size("package(packet-tests) & test(/^random::/)"),
+            Part::Packets => at_full_size("package(packet-tests) & test(/^(random|trace)::/)"),
             Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
             Part::Rollouts => at_full_size("package(cluster-tests) & test(/^rollouts::/)"),
             Part::Sizes => at_full_size(
-                "package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))",
+                "(package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))) \
+                 | (package(fairlead-plan) & test(/::(histories|model)::/))",
             ),
             Part::Failover => at_full_size(
                 "(package(cluster-tests) & test(/^(services|three_controls)::/)) \

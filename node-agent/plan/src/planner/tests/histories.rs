@@ -188,7 +188,7 @@ fn tenant_route(next: &mut impl FnMut(u32) -> u32) -> (String, Option<proto::Rou
 
 #[test]
 fn random_changes_leave_the_maps_as_a_plan_from_nothing_makes_them() {
-    for seed in 1..=6_u64 {
+    for seed in 1..=testbed::by_suite(2_u64, 12) {
         let mut random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut next = move |below: u32| {
             random ^= random << 13;

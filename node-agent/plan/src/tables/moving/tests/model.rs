@@ -357,7 +357,8 @@ fn datagram_flow_keeps_its_backend_through_any_history() {
 fn connection_keeps_its_backend_through_any_history() {
     let mut states = [0_usize; 3];
     let mut in_between = 0;
-    for seed in seeds(40) {
+    let end = testbed::by_suite(15, 80);
+    for seed in seeds(end as u64) {
         let mut model = Model::new(seed);
         for step in 0..150 {
             let at = format!("seed {seed}, step {step} (SEED={seed} replays it)");
@@ -373,8 +374,8 @@ fn connection_keeps_its_backend_through_any_history() {
             }
         }
     }
-    assert!(states.iter().all(|count| *count > 10_000), "{states:?}");
-    assert!(in_between > 1_000, "{in_between}");
+    assert!(states.iter().all(|count| *count > 250 * end), "{states:?}");
+    assert!(in_between > 25 * end, "{in_between}");
 }
 
 #[test]
