@@ -66,7 +66,6 @@ missing-unused-volumes:
       - {name: a, secret: {secretName: missing}}
       - {name: b, configMap: {name: missing}}
       - {name: c, hostPath: {path: $NODE/missing, type: Directory}}
-      - {name: d, csi: {driver: missing.example}}
   c: {args: [print ran]}
 missing-item: {spec: {volumes: [{name: v, configMap: {name: map, items: [{key: missing, path: a}]}}]}, c: *mounted, steps: *unmounted}
 wrong-host-path: {spec: {volumes: [{name: v, hostPath: {path: $NODE/file, type: Directory}}]}, c: *mounted, steps: *unmounted}

@@ -103,7 +103,9 @@ clusterDomain: cluster.local
 resolvConf: $host/../resolv.conf
 evictionHard: {memory.available: 100Mi}
 imageGCHighThresholdPercent: 100
-eventRecordQPS: 0
+# With 0, the client falls back to 5 a second, and events arrive after their pods have gone.
+eventRecordQPS: 1000
+eventBurst: 1000
 registryPullQPS: 0
 serializeImagePulls: false
 END

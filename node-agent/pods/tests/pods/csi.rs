@@ -247,6 +247,17 @@ fn volume(handle: &str, patch: &Value) -> [Value; 2] {
 }
 
 #[test]
+fn volume_that_no_container_mounts_needs_no_driver() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let mut pod = plain("unused", "true", &json!({"csi": {"driver": NAME}}));
+        pod.spec.as_mut().unwrap().containers[0].volume_mounts = None;
+        run(&mut node, &pod, &[driver_object(&json!({}))]).await;
+        node.assert_nothing_left();
+    });
+}
+
+#[test]
 fn volume_is_staged_after_its_attachment_until_its_last_pod() {
     on_node(|mut node| async move {
         node.add_image();

@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 const STATUS: &str =
-    "Umask Uid Gid Groups CapInh CapPrm CapEff CapBnd CapAmb NoNewPrivs Seccomp SigBlk SigIgn";
+    "Umask Uid Gid Groups CapInh CapPrm CapEff CapBnd CapAmb NoNewPrivs Seccomp SigBlk";
 const OF_PROCESS: &str = "oom_score_adj personality uid_map gid_map setgroups";
 const SYSCTLS: &str = "kernel/hostname kernel/domainname kernel/shm_rmid_forced kernel/msgmax fs/mqueue/msg_max \
     net/ipv4/ip_unprivileged_port_start net/ipv4/ping_group_range net/ipv4/ip_local_port_range \
@@ -58,7 +58,10 @@ fn process() {
     }
     let status = text("/proc/self/status");
     for (name, value) in status.lines().filter_map(|line| line.split_once(':')) {
-        if STATUS.split(' ').any(|wanted| wanted == name) {
+        if let ("SigIgn", Ok(ignored)) = (name, u64::from_str_radix(value.trim(), 16)) {
+            // Signals 32 and 33 are glibc's own. Its posix_spawn ignores them for whatever the test starts.
+            println!("{name} = {:016x}", ignored & !(0b11 << 31));
+        } else if STATUS.split(' ').any(|wanted| wanted == name) {
             println!("{name} = {}", value.trim().replace('\t', " "));
         }
     }
