@@ -233,8 +233,9 @@ async fn keep(
         };
         tokens.send_if_modified(|tokens| {
             let is_first = tokens.failure.is_none() && failure.is_some();
-            if is_first {
-                tracing::warn!(pod = wanted[0].name, failure, "cannot fetch a token");
+            // If the pod has no token yet, its event `FailedMount` reports the failure.
+            if is_first && !tokens.held.is_empty() {
+                tracing::warn!(pod = wanted[0].name, failure, "cannot renew a token");
             }
             tokens.failure = failure;
             is_first
