@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -19,6 +20,8 @@ use crate::{cargo, dist};
 pub(super) const ROUTER: &str = "192.0.2.1";
 /// How long anything may take. The programs are debug builds, and their processor is emulated.
 pub(super) const PATIENCE_S: u64 = 280;
+/// The time between two looks at a condition. A look such as `kubectl exec` takes seconds of the machine's processors.
+const PAUSE: Duration = Duration::from_secs(5);
 
 const MEMORY_MIB: u32 = 2048;
 
@@ -129,7 +132,8 @@ impl Server {
         what: &str,
         mut check: impl FnMut(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        Deadline::seconds(PATIENCE_S).wait_for(what, || check(self).map(Some))
+        let look = || check(self).map(Some).inspect_err(|_| thread::sleep(PAUSE));
+        Deadline::seconds(PATIENCE_S).wait_for(what, look)
     }
 
     /// The pods, their warnings, and the end of the journal.
