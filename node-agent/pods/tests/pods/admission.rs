@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Pod;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::{Value, json};
 
 use crate::node::{Node, on_node, pod};
@@ -64,6 +65,31 @@ fn rejected_pod_fails_and_leaves_nothing() {
             assert_eq!(status.reason.as_deref(), Some(reason));
             node.wait_until_gone(&pod).await;
         }
+    });
+}
+
+#[test]
+fn pod_fits_once_the_disk_has_grown() {
+    on_node(|mut node| async move {
+        let disk = node.config.data_dir.clone();
+        let resize = |flags, size| mount(Some("disk"), &disk, Some("tmpfs"), flags, Some(size));
+        resize(MsFlags::empty(), "size=256m").unwrap();
+        node.restart_agent().await;
+        node.add_image();
+        let large = |name| {
+            let resources = json!({"requests": {"ephemeral-storage": "1Gi"}});
+            let containers = json!([{"name": "a", "args": ["sleep"], "resources": resources}]);
+            pod(name, json!({"containers": containers}))
+        };
+        let (mut early, late) = (large("early"), large("late"));
+        node.assign(&[&early]).await;
+        expect_rejection(&mut node, &mut early, "OutOfephemeral-storage").await;
+
+        resize(MsFlags::MS_REMOUNT, "size=2g").unwrap();
+        node.assign(&[&late]).await;
+        node.wait_until_ready(&late).await;
+        node.clean_up().await;
+        umount2(&disk, MntFlags::MNT_DETACH).unwrap();
     });
 }
 

@@ -251,7 +251,8 @@ fn volume_that_no_container_mounts_needs_no_driver() {
     on_node(|mut node| async move {
         node.add_image();
         let mut pod = plain("unused", "true", &json!({"csi": {"driver": NAME}}));
-        pod.spec.as_mut().unwrap().containers[0].volume_mounts = None;
+        let mounts = &mut pod.spec.as_mut().unwrap().containers[0].volume_mounts;
+        mounts.as_mut().unwrap().retain(|mount| mount.name != "v");
         run(&mut node, &pod, &[driver_object(&json!({}))]).await;
         node.assert_nothing_left();
     });

@@ -96,6 +96,8 @@ fn command_is_as_confined_as_its_container() {
             assert!(error.contains("/missing"), "{error}");
         }
         assert_eq!(status_line(pid, "SigBlk"), "0000000000000000");
+        // The program ignores SIGPIPE itself.
+        assert_eq!(status_line(pid, "SigIgn"), "0000000000001000");
     });
 }
 
