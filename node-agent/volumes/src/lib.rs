@@ -444,9 +444,10 @@ mod tests {
     use super::*;
 
     fn pod(volume: serde_json::Value) -> Pod {
+        let mount = serde_json::json!({"name": volume["name"], "mountPath": "/v"});
         serde_json::from_value(serde_json::json!({
             "metadata": {"name": "p", "namespace": "n", "labels": {"app": "a"}},
-            "spec": {"containers": [], "volumes": [volume]},
+            "spec": {"containers": [{"name": "c", "volumeMounts": [mount]}], "volumes": [volume]},
         }))
         .unwrap()
     }
