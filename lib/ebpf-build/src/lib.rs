@@ -80,6 +80,8 @@ pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
         .env_remove("RUSTC_WRAPPER")
         .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .env_remove("RUSTUP_TOOLCHAIN")
+        // Only a build script has this. aya's crates watch it, and would compile again for each kind of caller.
+        .env_remove("HOST")
         // Other settings of the optimiser change how much stack the programs take.
         .env_remove("CARGO_INCREMENTAL");
     for (name, _) in env::vars_os() {
