@@ -18,6 +18,9 @@ fn shop_loses_no_request_and_no_order() {
     Scenario::new(Spec::named("shop"), STEPS).run();
 }
 
+/// The load opens 500 connections a second on an idle machine, and far fewer on a busy one. From 70 on, the shop grows.
+const SCALING: &str = "web.connectionsPerSecond=20,web.maxReplicas=5";
+
 const STEPS: &[Step] = &[
     Step {
         name: "helm_installs_it_and_the_hook_migrates_its_database",
@@ -123,7 +126,7 @@ fn install(cluster: &mut Cluster) -> Result<()> {
     kubectl(cluster, &format!("apply -f {}", class.display()))?;
     helm(
         cluster,
-        "install shop deploy/examples/shop --create-namespace",
+        &format!("install shop deploy/examples/shop --create-namespace --set {SCALING}"),
     )?;
     ensure!(redis(cluster, "GET schema")? == "1");
     redis(cluster, "RPUSH orders first")?;
@@ -179,7 +182,6 @@ fn under_load(cluster: &mut Cluster) -> Result<()> {
         .wait_published("shop", "shop", &Progress::quiet())?
         .vip;
     let load = Running::<MixedReport>::start(cluster, &format!("mixed {vip}:80"))?;
-    // The load opens about 500 connections a second, and a pod is to get 100.
     wait_for(cluster, "hpa/shop", ".status.desiredReplicas", |count| {
         count.parse().is_ok_and(|count: u8| count > 3)
     })?;

@@ -14,7 +14,7 @@ pub(super) enum Part {
     Packets,
     /// Many kills of an agent while pods start and end.
     Kills,
-    /// Rollouts under 100,000 requests, beside nftables.
+    /// Rollouts under 100,000 requests, beside nftables, and datagrams at a higher rate.
     Rollouts,
     /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
     Sizes,
@@ -57,7 +57,9 @@ pub(super) fn run(
         let outcome = match part {
             Part::Packets => at_full_size("package(packet-tests) & test(/^(random|trace)::/)"),
             Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
-            Part::Rollouts => at_full_size("package(cluster-tests) & test(/^rollouts::/)"),
+            Part::Rollouts => {
+                at_full_size("package(cluster-tests) & test(/^(rollouts|datagrams)::/)")
+            }
             Part::Sizes => at_full_size(
                 "(package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))) \
                  | (package(fairlead-plan) & test(/::(histories|model)::/))",
