@@ -20,6 +20,8 @@ const MAP_DELETE_ELEM: libc::c_long = 3;
 const MAP_GET_NEXT_KEY: libc::c_long = 4;
 const MAP_LOOKUP_BATCH: libc::c_long = 24;
 const MAP_UPDATE_BATCH: libc::c_long = 26;
+/// The flag of linux/bpf.h for an array that can be mapped into memory.
+const F_MMAPABLE: u32 = 1 << 10;
 
 static SPARES: Mutex<Vec<Spare>> = Mutex::new(Vec::new());
 
@@ -70,6 +72,7 @@ impl Contents {
         for map in &mut self.0 {
             match map.keys.is_empty() {
                 true => map.remove_all(),
+                false if map.is_mappable => map.copy_back(),
                 false => map.batch(MAP_UPDATE_BATCH),
             }
         }
@@ -82,6 +85,8 @@ struct Content {
     /// All indexes of an array. Other maps begin empty.
     keys: Vec<u32>,
     values: Vec<u8>,
+    /// Whether `mmap` shows the array as `values` holds it. The kernel pads each element to 8 bytes.
+    is_mappable: bool,
 }
 
 impl Content {
@@ -111,6 +116,7 @@ impl Content {
             key_bytes: info.key_size() as usize,
             keys: (0..elements).collect(),
             values: vec![0; elements as usize * element_bytes],
+            is_mappable: info.map_flags() & F_MMAPABLE != 0 && element_bytes.is_multiple_of(8),
         })
     }
 
@@ -125,6 +131,19 @@ impl Content {
         let pointers = [0, (&raw mut cursor) as u64, keys as u64, values as u64];
         // SAFETY: the layout is `bpf_attr.batch`, and both buffers have room for all elements.
         unsafe { bpf(command, &mut Attributes(pointers, count)) }.expect("copy an array");
+    }
+
+    /// Writes a whole array through `mmap`. For the LUT's half a million elements, a batch takes 0.1 s.
+    fn copy_back(&self) {
+        let (bytes, map) = (self.values.len(), self.map.as_raw_fd());
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        // SAFETY: the kernel chooses the address, and only this function knows the mapping of `bytes` bytes.
+        unsafe {
+            let array = libc::mmap(ptr::null_mut(), bytes, access, libc::MAP_SHARED, map, 0);
+            assert_ne!(array, libc::MAP_FAILED, "{}", io::Error::last_os_error());
+            ptr::copy_nonoverlapping(self.values.as_ptr(), array.cast(), bytes);
+            libc::munmap(array, bytes);
+        }
     }
 
     fn remove_all(&self) {
