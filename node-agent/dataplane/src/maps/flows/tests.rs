@@ -8,7 +8,7 @@ fn table() -> Option<Flows> {
     if testbed::skip_without_programs(object.is_ok()) {
         return None;
     }
-    Some(Programs::load(object.unwrap(), None).unwrap().1.flows)
+    Some(Programs::open(object.unwrap(), None).unwrap().1.flows)
 }
 
 fn marked_buckets(flows: &Flows) -> usize {

@@ -33,7 +33,7 @@ impl Fixture {
             return None;
         }
         let object = object.unwrap();
-        let (_, tables) = Programs::load(object, None).unwrap();
+        let (_, tables) = Programs::open(object, None).unwrap();
         let whole = Changes::whole(state);
         let rules = Rules {
             desired: Desired::default().advance(&whole, &own()).unwrap().0,
