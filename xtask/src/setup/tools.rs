@@ -38,7 +38,9 @@ pub(super) fn find_bpf_linker() -> Option<String> {
 /// It does not build.
 pub(super) fn install_bpf_linker(workspace: &Workspace) -> Result<()> {
     let version = fairlead_ebpf_build::LINKER_VERSION;
-    install(workspace, &format!("bpf-linker --version {version}"))
+    // LLVM does the linker's work, and is a library that is already optimised.
+    let what = format!("bpf-linker --version {version} --debug");
+    install(workspace, &what)
 }
 
 /// # Errors
