@@ -48,12 +48,16 @@ fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Resul
     times.phase("formatting", || lints::format(workspace))?;
     times.phase("build", || build(workspace, progress))?;
     times.phase("licences", || lints::dependencies(workspace))?;
-    times.phase("other kernels' verifiers", || {
-        kernels::check_programs(workspace, progress)
+    times.phase("packet tests, other kernels' verifiers", || {
+        // Many packet tests take turns, and would leave a CPU idle.
+        thread::scope(|scope| {
+            let verifiers = scope.spawn(|| kernels::check_programs(workspace, progress));
+            packet_tests(workspace).and(verifiers.join().expect("no panic"))
+        })
     })?;
-    times.phase("packet tests", || packet_tests(workspace))?;
     // Cluster tests wait much of the time, and clippy uses what they leave.
-    let others = ["--filterset", "not binary_id(packet-tests::packets)"];
+    let elsewhere = format!("binary_id(packet-tests::packets) | {}", long::own_tests());
+    let others = ["--filterset", &format!("not ({elsewhere})")];
     let (tests, lints) = thread::scope(|scope| {
         let lints = scope.spawn(|| lints::clippy(workspace));
         let tests = nextest(workspace, times, "tests", &others, &[]);

@@ -7,6 +7,19 @@ use testbed::{LONG_SUITE, Progress, Workspace};
 use super::times::Times;
 use crate::{kernels, setup, skew};
 
+/// Nextest's filter for the rarer ways in which an agent takes over or enlarges maps. Each test loads the programs up
+/// to ten times. The short suite keeps an upgrade and its reversal, an interrupted one, and a growth under traffic.
+const TAKEOVERS: &str = "package(fairlead-dataplane) & test(/::succession::/) \
+    & test(/told_nothing|their_tails|the_tails|growth|uplink_was_removed/)";
+
+/// Nextest's filter for the clusters that combine features which the short suite tests one by one.
+const COMBINATIONS: &str = "package(cluster-tests) & test(/^(matrix|survival|shop)::/)";
+
+/// Nextest's filter for the tests that only the long suite runs.
+pub(super) fn own_tests() -> String {
+    format!("({TAKEOVERS}) | ({COMBINATIONS})")
+}
+
 /// A part of the long suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Part {
@@ -14,8 +27,12 @@ pub(super) enum Part {
     Packets,
     /// Many kills of an agent while pods start and end.
     Kills,
-    /// Rollouts under 100,000 requests, beside nftables, and datagrams at a higher rate.
+    /// Rollouts under 100,000 requests, beside nftables, and datagrams while pods and agents change.
     Rollouts,
+    /// Every path between pods of four VPCs, kept connections through failures, and the example shop.
+    Combinations,
+    /// Interrupted and reversed takeovers and growths of the maps.
+    Takeovers,
     /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
     Sizes,
     /// The documented times after the death of a node or the leader.
@@ -60,6 +77,8 @@ pub(super) fn run(
             Part::Rollouts => {
                 at_full_size("package(cluster-tests) & test(/^(rollouts|datagrams)::/)")
             }
+            Part::Combinations => at_full_size(COMBINATIONS),
+            Part::Takeovers => at_full_size(TAKEOVERS),
             Part::Sizes => at_full_size(
                 "(package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))) \
                  | (package(fairlead-plan) & test(/::(histories|model)::/))",
