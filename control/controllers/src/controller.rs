@@ -2,9 +2,13 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use fairlead_admission::Chain;
 use fairlead_api::Revision;
-use fairlead_objects::{Cache, Change, Informer, ObjectName, Recorder, WriteError, Writer};
+use fairlead_objects::{
+    Cache, Change, Informer, ObjectName, Recorder, WriteError, Writer,
+    panic::{contain, contain_async},
+};
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
+use fairlead_store::Store;
 use tokio::task::JoinSet;
 use tracing::{Instrument, debug, info, info_span, warn};
 
@@ -45,6 +49,25 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    pub(crate) fn new(
+        store: Store,
+        registry: Registry,
+        informer: Informer,
+        outbound: Outbound,
+        config: Config,
+    ) -> Self {
+        let writer = Writer::new(store.clone());
+        Self {
+            config: Arc::new(config),
+            admission: Chain::new(store, registry.clone(), outbound.clone()),
+            informer,
+            outbound,
+            registry,
+            recorder: Recorder::new(writer.clone(), "fairlead-control"),
+            writer,
+        }
+    }
+
     /// The cluster as it is known now.
     pub(crate) fn cache(&self) -> Cache {
         self.informer.cache()
@@ -100,7 +123,8 @@ pub(crate) fn start<C: Controller>(
         tasks.spawn(work(controller.clone(), context.clone(), queue.clone()));
     }
     Box::new(move |change, cache| {
-        for name in controller.affected(change, cache) {
+        let affected = contain(C::NAME, &change.name, || controller.affected(change, cache));
+        for name in affected.into_iter().flatten() {
             queue.add(name);
         }
     })
@@ -116,7 +140,14 @@ async fn work<C: Controller>(
         context.informer.listed().await;
         let span = info_span!("reconcile", controller = C::NAME, object = %name);
         async {
-            match controller.reconcile(&context, &name).await {
+            let pass = async { controller.reconcile(&context, &name).await };
+            let Some(result) = contain_async(C::NAME, &name, pass).await else {
+                // The next attempt must see what this one has written.
+                let revision = context.writer.store().snapshot().revision();
+                context.informer.reached(revision).await;
+                return queue.add_failed(name.clone());
+            };
+            match result {
                 Ok(outcome) => {
                     queue.forget(&name);
                     if let Some(revision) = outcome.written {
@@ -150,3 +181,6 @@ async fn work<C: Controller>(
         queue.done(&name);
     }
 }
+
+#[cfg(test)]
+mod tests;

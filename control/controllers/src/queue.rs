@@ -9,6 +9,8 @@ use tokio::{sync::Notify, time::Instant};
 
 const BACK_OFF_MIN: Duration = Duration::from_millis(10);
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+/// Timers ignore changes of the wall clock, so a long wait is split into steps.
+const WAIT_MAX: Duration = Duration::from_secs(3600);
 
 /// The keys that a controller must reconcile.
 ///
@@ -57,7 +59,9 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
 
     /// Asks for work on a key, after a while or earlier.
     pub(crate) fn add_after(&self, key: K, delay: Duration) {
-        let is_earliest = self.state().delay(key, Instant::now() + delay);
+        let is_earliest = self
+            .state()
+            .delay(key, Instant::now() + delay.min(WAIT_MAX));
         if is_earliest {
             self.wake.notify_one();
         }

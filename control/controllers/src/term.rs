@@ -1,10 +1,9 @@
 //! One term of leadership: everything that runs between gaining the lead and losing it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use fairlead_access::{Authorizer, token::Tokens};
-use fairlead_admission::Chain;
-use fairlead_objects::{Cache, Change, Informer, Observer, Recorder, Writer};
+use fairlead_objects::{Cache, Change, Informer, Observer, panic::contain_async};
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 use fairlead_store::Store;
@@ -48,6 +47,9 @@ use crate::{
     tokens::{self, TokenSecrets},
 };
 
+/// How long a loop that has panicked stays down.
+const RESTART_WAIT: Duration = Duration::from_secs(5);
+
 /// Runs until it is dropped; its tasks end with it.
 pub(crate) async fn run(
     store: Store,
@@ -56,16 +58,7 @@ pub(crate) async fn run(
     outbound: Outbound,
     config: Config,
 ) {
-    let writer = Writer::new(store.clone());
-    let context = Context {
-        config: Arc::new(config),
-        admission: Chain::new(store.clone(), registry.clone(), outbound.clone()),
-        informer,
-        outbound,
-        registry,
-        recorder: Recorder::new(writer.clone(), "fairlead-control"),
-        writer,
-    };
+    let context = Context::new(store.clone(), registry, informer, outbound, config);
     let mut tasks = JoinSet::new();
     let token_secrets = TokenSecrets(Tokens::new(context.writer.store().clone()));
     let routes: Vec<Route> = vec![
@@ -116,11 +109,25 @@ pub(crate) async fn run(
         }
     });
     context.informer.observe(&observer).await;
-    tasks.spawn(bootstrap::run(context.clone()));
-    tasks.spawn(aggregation::run(context.clone()));
-    tasks.spawn(tokens::rotate_keys(context.clone()));
-    tasks.spawn(event_expiry::run(context.clone()));
+    tasks.spawn(keep_running("bootstrap", bootstrap::run, context.clone()));
+    tasks.spawn(keep_running(
+        "aggregation",
+        aggregation::run,
+        context.clone(),
+    ));
+    tasks.spawn(keep_running("keys", tokens::rotate_keys, context.clone()));
+    tasks.spawn(keep_running("events", event_expiry::run, context.clone()));
 
     let ended = tasks.join_next().await;
     error!(?ended, "a controller ended; all start again");
+}
+
+/// Runs a loop that has no queue. After a panic, only this loop starts again.
+async fn keep_running<F: Future<Output = ()>>(name: &str, run: fn(Context) -> F, context: Context) {
+    while contain_async(name, &"unknown", run(context.clone()))
+        .await
+        .is_none()
+    {
+        tokio::time::sleep(RESTART_WAIT).await;
+    }
 }

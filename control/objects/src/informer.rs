@@ -15,7 +15,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use crate::{Cache, Change};
+use crate::{Cache, Change, panic::contain};
 
 /// All keys, so that the informer reaches every revision.
 const PREFIX: &str = "/";
@@ -104,7 +104,7 @@ impl Informer {
         self.shared.is_listing.send_replace(true);
         let cache = self.cache();
         for change in cache.creations(&self.shared.registry.catalog()) {
-            observer(&change, &cache);
+            contain("observer", &change.name, || observer(&change, &cache));
             consume_budget().await;
         }
         observers.push(Arc::downgrade(observer));
@@ -251,7 +251,7 @@ impl Informer {
             .read()
             .unwrap_or_else(PoisonError::into_inner);
         for observer in observers.iter().filter_map(Weak::upgrade) {
-            observer(change, &cache);
+            contain("observer", &change.name, || observer(change, &cache));
         }
     }
 

@@ -14,6 +14,7 @@ mod metadata;
 mod name;
 mod network;
 mod others;
+pub mod panic;
 pub mod pod_state;
 pub mod volume_matching;
 mod write;

@@ -1,6 +1,9 @@
 //! The scheduler's picture of the cluster, and where a pod fits in it.
 
-use std::collections::{BTreeMap, HashMap, btree_map::Entry};
+use std::{
+    collections::{BTreeMap, HashMap, btree_map::Entry},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+};
 
 use fairlead_objects::{Object, Table};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
@@ -218,11 +221,12 @@ impl Cluster {
         for (node, nominee) in &ahead {
             self.set(&nominee.standing.uid, node, nominee.clone());
         }
-        let decided = decide(self);
+        // The nominees leave again even after a panic, or they would count as placed for ever.
+        let decided = catch_unwind(AssertUnwindSafe(|| decide(self)));
         for (_, nominee) in &ahead {
             self.remove(&nominee.standing.uid);
         }
-        decided
+        decided.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
     /// How many pods of a subnet the nodes have that have any.

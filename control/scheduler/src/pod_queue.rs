@@ -52,6 +52,7 @@ pub(crate) struct PodQueue {
 }
 
 /// A pod that has left the queue for an attempt.
+#[derive(Clone)]
 pub(crate) struct Turn {
     pub(crate) name: ObjectName,
     pub(crate) priority: i32,

@@ -9,7 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_objects::{Cache, Change, Object, ObjectName, Observer};
+use fairlead_objects::{
+    Cache, Change, Object, ObjectName, Observer,
+    panic::{contain, contain_async},
+};
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{
     sync::{Semaphore, mpsc, oneshot, watch},
@@ -36,6 +40,9 @@ const WRITES_MAX: usize = 256;
 /// How often pods that found no node are tried again even if nothing that matters seems to have
 /// changed.
 const RETRY_ALL: Duration = Duration::from_secs(30);
+
+/// For logs.
+const PART: &str = "scheduler";
 
 /// The scheduler.
 pub(crate) struct Scheduler {
@@ -109,22 +116,46 @@ impl Scheduler {
             {
                 let _decided = urgent.remove().await;
             }
-            let scheduler = Arc::clone(&self);
-            let Some((pod, cache, needs)) = self.look_up(&turn.name) else {
-                continue;
-            };
-            if needs.waits() {
-                // Without a permit: slow storage must not hold up other pods.
-                let (deciding, decided) = oneshot::channel();
-                undecided.insert(turn.priority, decided);
-                writes.spawn(async move { scheduler.schedule_with_volumes(turn, deciding).await });
-            } else if let Some(decision) = self.decide(pod, &cache, needs) {
+            let (scheduler, attempt) = (Arc::clone(&self), turn.clone());
+            let begin = || {
+                let Some((pod, cache, needs)) = self.look_up(&turn.name) else {
+                    return;
+                };
+                let rest: BoxFuture<'static, ()> = if needs.waits() {
+                    // Without a permit: slow storage must not hold up other pods.
+                    let (deciding, decided) = oneshot::channel();
+                    undecided.insert(turn.priority, decided);
+                    Box::pin(
+                        async move { scheduler.schedule_with_volumes(attempt, deciding).await },
+                    )
+                } else if let Some(decision) = self.decide(pod, &cache, needs) {
+                    Box::pin(async move {
+                        scheduler.carry_out(decision, attempt).await;
+                        drop(permit);
+                    })
+                } else {
+                    return;
+                };
+                let (scheduler, turn) = (Arc::clone(&self), turn.clone());
                 writes.spawn(async move {
-                    scheduler.carry_out(decision, turn).await;
-                    drop(permit);
+                    if contain_async(PART, &turn.name, rest).await.is_none() {
+                        scheduler.retry_later(turn);
+                    }
                 });
+            };
+            if contain(PART, &turn.name, begin).is_none() {
+                self.retry_later(turn);
             }
             while writes.try_join_next().is_some() {}
+        }
+    }
+
+    /// Frees the room that a pod took in an attempt that has panicked. The pod backs off, as after a refusal.
+    fn retry_later(&self, turn: Turn) {
+        let cache = self.context.cache();
+        if let Some(pod) = cache.pods.get(&turn.name).filter(|pod| wants_node(pod)) {
+            self.state.remove_pod(pod.uid());
+            self.queue.park(turn, Causes::ALL);
         }
     }
 

@@ -13,9 +13,6 @@ use crate::{
     replica_set::claim::{self, Claims},
 };
 
-/// Timers ignore changes of the wall clock, so a long wait is split into steps.
-const WAIT_MAX: Duration = Duration::from_secs(3600);
-
 /// A creation or deletion that an event reports.
 pub(crate) struct Operation<'a> {
     /// `Create` or `Delete`.
@@ -207,8 +204,7 @@ impl<'a> Pass<'a> {
         }
         if let Some(time) = alarm.0 {
             let wait = Duration::try_from(time.duration_since(Timestamp::now()));
-            self.outcome
-                .again_after(wait.unwrap_or_default().min(WAIT_MAX));
+            self.outcome.again_after(wait.unwrap_or_default());
         }
         result.map(|()| self.outcome)
     }

@@ -3,6 +3,8 @@
 //! It holds the lock that the informer needs. The filters about other nodes build tables of the whole cluster, so
 //! they run only where the node's own filters pass, and for most pods only twice there.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use super::{Budget, Preemption, lower};
 use crate::{
     cluster::{Cluster, PendingPod},
@@ -32,29 +34,26 @@ impl Search<'_> {
         }
         let mut removed: Vec<PodInfo> = lower(info, self.pending_pod).cloned().collect();
         removed.sort_by(|one, other| one.standing.rank().cmp(&other.standing.rank()));
-        let victims = self.victims(
-            cluster,
-            &node,
-            &in_order_of_reprieve(&removed, self.budgets),
-        );
-        let found = victims.map(|victims| {
-            let violations = victims
-                .iter()
-                .filter(|(_, is_protected)| *is_protected)
-                .count();
-            let mut victims =
-                Vec::from_iter(victims.iter().map(|(victim, _)| victim.standing.clone()));
-            victims.sort_by(|one, other| one.rank().cmp(&other.rank()));
-            Preemption {
-                node: node.clone(),
-                victims,
-                violations,
-            }
-        });
-        for pod_info in removed {
-            cluster.set(&pod_info.standing.uid.clone(), &node, pod_info);
+        let candidates = in_order_of_reprieve(&removed, self.budgets);
+        let victims = catch_unwind(AssertUnwindSafe(|| {
+            self.victims(cluster, &node, &candidates)
+        }));
+        // The pods come back even after a panic, or the node would seem to have room.
+        for pod_info in &removed {
+            cluster.set(&pod_info.standing.uid, &node, pod_info.clone());
         }
-        found
+        let victims = victims.unwrap_or_else(|panic| resume_unwind(panic))?;
+        let violations = victims
+            .iter()
+            .filter(|(_, is_protected)| *is_protected)
+            .count();
+        let mut victims = Vec::from_iter(victims.iter().map(|(victim, _)| victim.standing.clone()));
+        victims.sort_by(|one, other| one.rank().cmp(&other.rank()));
+        Some(Preemption {
+            node,
+            victims,
+            violations,
+        })
     }
 
     /// Whether the filters pass that look only at the node and its pods.
@@ -191,5 +190,31 @@ mod tests {
             );
             assert_eq!(cluster.nodes.get("n1").unwrap().count(), 20);
         }
+    }
+
+    #[test]
+    fn panic_in_a_search_leaves_the_cluster_as_it_was() {
+        let of_priority =
+            |name, priority: i32| pod(name, &[json!({"spec": {"priority": priority}})]);
+        let mut cluster = Cluster::default();
+        let node = json!({"metadata": {"name": "n1"}, "status": {"allocatable": {"pods": "2"}}});
+        cluster.nodes.set("n1", Some(Arc::new(patched(node, &[]))));
+        cluster.set("low", "n1", PodInfo::new(&of_priority("low", 1)));
+        cluster.nominate(&of_priority("nominee", 9), Some("n1"));
+        let (urgent, namespaces) = (of_priority("urgent", 5), Table::default());
+        let (needs, profile) = Default::default();
+        let pending_pod = PendingPod::new(&urgent, None, &namespaces, &needs, &profile);
+        let search = Search {
+            pending_pod: &pending_pod,
+            budgets: &[],
+            passes_all: &|_, _| panic!("a broken filter"),
+        };
+        let searched = catch_unwind(AssertUnwindSafe(|| {
+            cluster.with_nominees(&pending_pod, |cluster| {
+                search.on_node(cluster, "n1".to_owned())
+            })
+        }));
+        assert!(searched.is_err());
+        assert!(cluster.is_placed("low") && !cluster.is_placed("nominee"));
     }
 }

@@ -1,0 +1,85 @@
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use fairlead_objects::Observer;
+use k8s_openapi::api::core::v1::Namespace;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::*;
+
+/// Reports each object that it has reconciled. It stumbles over some names.
+struct Clumsy {
+    attempts: AtomicU32,
+    done: mpsc::UnboundedSender<String>,
+}
+
+impl Controller for Clumsy {
+    const NAME: &'static str = "clumsy";
+    const WORKERS: usize = 1;
+
+    fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
+        assert_ne!(change.name.name, "unroutable");
+        vec![change.name.clone()]
+    }
+
+    async fn reconcile(&self, _: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
+        assert_ne!(name.name, "hopeless");
+        assert!(name.name != "third-time" || self.attempts.fetch_add(1, Ordering::Relaxed) >= 2);
+        self.done.send(name.name.clone()).unwrap();
+        Ok(Outcome {
+            written: None,
+            again: Some(Duration::MAX),
+        })
+    }
+}
+
+async fn context(directory: &std::path::Path) -> Context {
+    let config = fairlead_store::Config {
+        data_dir: directory.to_owned(),
+        member: fairlead_store::MemberId(1),
+        cluster_id: "test".to_owned(),
+        endpoint: "https://127.0.0.1:6445".to_owned(),
+        tls: None,
+        timing: fairlead_store::Timing::default(),
+        limits: fairlead_store::Limits::default(),
+    };
+    let store = Store::open(config).await.unwrap();
+    store.initialize().await.unwrap();
+    let registry = Registry::default();
+    let [pods, services] = ["10.244.0.0/16", "10.96.0.0/16"].map(|range| range.parse().unwrap());
+    Context::new(
+        store.clone(),
+        registry.clone(),
+        Informer::new(store.clone(), registry),
+        Outbound::new(store, fairlead_outbound::Config::default()),
+        Config::new(pods, services, Vec::new(), String::new()),
+    )
+}
+
+#[tokio::test]
+async fn panic_costs_one_object_a_retry() {
+    let directory = tempfile::tempdir().unwrap();
+    let context = context(directory.path()).await;
+    let (mut tasks, informer) = (JoinSet::new(), context.informer.clone());
+    tasks.spawn(async move { informer.run().await });
+    let (done, mut reconciled) = mpsc::unbounded_channel();
+    let attempts = AtomicU32::new(0);
+    let route: Arc<Observer> = start(Clumsy { attempts, done }, &context, &mut tasks).into();
+    let broken: Arc<Observer> = Arc::new(|_: &Change, _: &Cache| panic!("a broken observer"));
+    context.informer.observe(&broken).await;
+    context.informer.observe(&route).await;
+
+    for name in ["hopeless", "unroutable", "third-time", "plain"] {
+        let namespace: Namespace =
+            control_fixtures::patched(json!({"metadata": {"name": name}}), &[]);
+        context.writer.create(namespace).await.unwrap();
+    }
+    let mut names = Vec::new();
+    for _ in 0..2 {
+        let next = tokio::time::timeout(Duration::from_secs(30), reconciled.recv());
+        names.extend(next.await.unwrap());
+    }
+    names.sort();
+    assert_eq!(names, ["plain", "third-time"]);
+    assert!(tasks.try_join_next().is_none(), "a task has ended");
+}
