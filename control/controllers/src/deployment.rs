@@ -165,7 +165,8 @@ async fn apply(
                 let written = writer
                     .update::<Deployment>(&name, Some(uid), |deployment| {
                         let status = deployment.status.get_or_insert_default();
-                        status.collision_count = Some(status.collision_count.unwrap_or(0) + 1);
+                        status.collision_count =
+                            Some(status.collision_count.unwrap_or(0).wrapping_add(1));
                     })
                     .await?;
                 outcome.wrote(written);

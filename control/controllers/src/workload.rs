@@ -48,7 +48,7 @@ impl Alarm {
         now: Timestamp,
     ) -> bool {
         let wait = pod_state::available_in(pod, min_ready_seconds.unwrap_or(0), now);
-        wait.is_some_and(|wait| self.is_due(now + wait, now))
+        wait.is_some_and(|wait| self.is_due(now.checked_add(wait).unwrap_or(Timestamp::MAX), now))
     }
 }
 

@@ -89,9 +89,9 @@ pub fn available_in(pod: &Pod, min_ready_seconds: i32, now: Timestamp) -> Option
     if min_ready_seconds <= 0 {
         return Some(SignedDuration::ZERO);
     }
-    let since = ready_since(pod)?;
-    let due = since + SignedDuration::from_secs(i64::from(min_ready_seconds));
-    Some(due.duration_since(now).max(SignedDuration::ZERO))
+    let ready_for = now.duration_since(ready_since(pod)?);
+    let wait = SignedDuration::from_secs(min_ready_seconds.into()) - ready_for;
+    Some(wait.max(SignedDuration::ZERO))
 }
 
 /// Sets a condition. Its transition time changes only with its status. Returns whether anything changed.

@@ -106,8 +106,17 @@ impl NodeInfo {
 
     pub(crate) fn remove(&mut self, uid: &str) -> Option<PodInfo> {
         let pod_info = self.pod_infos.remove(uid)?;
-        self.requested.subtract(&pod_info.requests);
-        self.scored.subtract(&pod_info.scored);
+        if self.requested.is_saturated() || self.scored.is_saturated() {
+            // A pod that names its node can ask for any amount.
+            (self.requested, self.scored) = Default::default();
+            for other in self.pod_infos.values() {
+                self.requested.add(&other.requests);
+                self.scored.add(&other.scored);
+            }
+        } else {
+            self.requested.subtract(&pod_info.requests);
+            self.scored.subtract(&pod_info.scored);
+        }
         if let Some(namespace) = &pod_info.addressed_in
             && let Some(count) = self.addressed_pods.get_mut(namespace)
         {

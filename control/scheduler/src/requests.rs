@@ -39,6 +39,11 @@ impl Amounts {
         all.filter(|(_, amount)| *amount != 0)
     }
 
+    /// Whether a sum has reached the end of its type, and so has forgotten its terms.
+    pub(crate) fn is_saturated(&self) -> bool {
+        self.iter().any(|(_, amount)| amount == i64::MAX)
+    }
+
     pub(crate) fn add(&mut self, more: &Self) {
         more.iter()
             .for_each(|(name, amount)| self.change(name, amount));

@@ -172,10 +172,11 @@ fn rules(spec: &Spec) -> (Option<&HPAScalingRules>, Option<&HPAScalingRules>) {
 
 /// The replicas that a policy allows, from `base` at the start of its period.
 fn limit(policy: &HPAScalingPolicy, base: i32, sign: i32) -> i32 {
+    let step = policy.value.saturating_mul(sign);
     if policy.type_ == "Pods" {
-        return base.saturating_add(policy.value * sign);
+        return base.saturating_add(step);
     }
-    let scaled = f64::from(base) * (100.0 + f64::from(policy.value * sign)) / 100.0;
+    let scaled = f64::from(base) * (100.0 + f64::from(step)) / 100.0;
     sign.saturating_mul(rounded_up(f64::from(sign) * scaled))
 }
 

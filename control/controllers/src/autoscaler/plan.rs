@@ -187,7 +187,7 @@ impl Plan {
         self.events
             .push(planned_event(EventType::Normal, "SuccessfulRescale", told));
         history.record_change(
-            replicas - self.status.current_replicas.unwrap_or(0),
+            replicas.saturating_sub(self.status.current_replicas.unwrap_or(0)),
             self.now,
         );
         self.status.desired_replicas = replicas;
@@ -452,5 +452,65 @@ mod tests {
             (replicas, reasons.split(' ').next()),
             (3, Some("NotScaledToZero"))
         );
+    }
+
+    #[test]
+    fn extreme_values_keep_the_replicas_within_their_bounds() {
+        let target = json!({"type": "Utilization", "averageUtilization": 50});
+        let rules = json!({"policies": [
+            {"type": "Percent", "value": 100, "periodSeconds": 15}, {"type": "Pods", "value": 4, "periodSeconds": 15},
+        ]});
+        let spec = json!({
+            "minReplicas": 2, "maxReplicas": 9, "behavior": {"scaleUp": rules, "scaleDown": rules},
+            "metrics": [
+                {"type": "Resource", "resource": {"name": "cpu", "target": target}},
+                {"type": "External", "external": {"metric": {"name": "queue"}, "target": {"averageValue": "1"}}},
+            ],
+        });
+        let autoscaler: Autoscaler = patched(json!({"spec": spec}), &[]);
+        let container = json!({"name": "c", "resources": {"requests": {"cpu": "1"}}});
+        let running = json!({"spec": {"containers": [container]}, "status": {"startTime": control_fixtures::ago(900)}});
+        let pod = control_fixtures::pod("a", &[running]);
+        let autoscalers = control_fixtures::extremes(&autoscaler)
+            .into_iter()
+            .map(|one| (one, pod.clone()));
+        let pods = control_fixtures::extremes(&pod)
+            .into_iter()
+            .map(|pod| (autoscaler.clone(), pod));
+        for (autoscaler, pod) in autoscalers.chain(pods) {
+            let mut history = History::default();
+            for (current, millis) in [
+                (3, i64::MAX),
+                (3, i64::MIN),
+                (3, 0),
+                (i32::MAX, 1),
+                (i32::MIN, 1),
+            ] {
+                let sample = super::super::proposal::Sample {
+                    millis,
+                    since: now(),
+                };
+                let observed = Observed {
+                    scale: &Scale {
+                        wanted: current,
+                        present: current,
+                        ..Scale::default()
+                    },
+                    pods: Ok(vec![&pod]),
+                    rivals: Vec::new(),
+                    readings: vec![
+                        Ok(Reading::Pods([("a".to_owned(), sample)].into())),
+                        Ok(Reading::Total(millis)),
+                    ],
+                };
+                let mut plan = Plan::new(&autoscaler, &observed, &mut history, now());
+                let most = autoscaler
+                    .spec
+                    .max_replicas
+                    .max(autoscaler.spec.min_replicas.unwrap());
+                assert!(plan.resize_to().is_none_or(|replicas| replicas <= most));
+                plan.conclude(Ok(()), &mut history);
+            }
+        }
     }
 }

@@ -311,4 +311,17 @@ mod tests {
             "Saw completed job: a, condition: Complete"
         );
     }
+
+    #[test]
+    fn extreme_values_never_set_the_alarm_in_the_past() {
+        let jobs = [job("a", 10, "Complete"), job("b", 20, "Running")];
+        for schedule in ["@hourly", "@every 1s", "@every 2562047788015215h"] {
+            let cron_job: CronJob =
+                workload(&[json!({"spec": {"schedule": schedule, "jobTemplate": {}}})]);
+            for cron_job in control_fixtures::extremes(&cron_job) {
+                let plan = plan(&cron_job, &Vec::from_iter(&jobs), now());
+                assert!(plan.alarm.0.is_none_or(|time| time > now()), "{schedule}");
+            }
+        }
+    }
 }

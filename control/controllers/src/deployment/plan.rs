@@ -163,7 +163,7 @@ fn revise(
         .old()
         .into_iter()
         .map(|index| history::revision(&sets.all[index].object));
-    let newest = old.max().unwrap_or(0) + 1;
+    let newest = old.max().unwrap_or(0).saturating_add(1);
     let status = updated.status.get_or_insert_default();
     match sets.new {
         Some(index) => {
@@ -228,7 +228,7 @@ fn new_size(deployment: &Deployment, sets: &Sets, index: usize) -> i32 {
     if is_recreate(deployment) || size > desired {
         return desired;
     }
-    let room = desired + sets.surge - sets.total();
+    let room = sets.total_max() - sets.total();
     if room <= 0 {
         size
     } else {
@@ -247,7 +247,7 @@ fn roll(deployment: &Deployment, updated: &mut Deployment, sets: &mut Sets, now:
     let unavailable = unavailable_max(deployment);
     let floor = sets.desired - unavailable;
     let not_yet = sets.all[new].size - sets.all[new].available();
-    let spare = sets.total() - floor - not_yet;
+    let spare = (sets.total() - floor).saturating_sub(not_yet);
     let old = sets.old();
     if spare <= 0 || old.iter().all(|index| sets.all[*index].size == 0) {
         return;

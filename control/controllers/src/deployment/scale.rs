@@ -4,9 +4,10 @@ use k8s_openapi::api::apps::v1::Deployment;
 
 use super::{
     history,
-    sets::Sets,
-    strategy::{is_recreate, replicas, surge_max},
+    sets::{Set, Sets},
+    strategy::{is_recreate, replicas},
 };
+use crate::workload::count;
 
 /// Scales a Deployment that is paused or whose `replicas` changed. The rollout does not advance, and each set keeps
 /// its share.
@@ -42,14 +43,9 @@ pub(super) fn spread(deployment: &Deployment, sets: &mut Sets) {
 /// The remainder from rounding goes to the largest set. Among equal sets, growth prefers the newer and shrinking the
 /// older.
 fn proportionally(deployment: &Deployment, sets: &mut Sets, mut active: Vec<usize>) {
-    let desired = replicas(deployment);
-    let allowed = if desired > 0 {
-        desired + surge_max(deployment)
-    } else {
-        0
-    };
-    let present: i32 = active.iter().map(|index| sets.all[*index].replicas()).sum();
-    let to_add = allowed - present;
+    // However large the surge, no set needs more than the Deployment's replicas.
+    let useful = sets.desired.saturating_mul(count(active.len()));
+    let to_add = i64::from(sets.total_max().min(useful)) - i64::from(sets.total());
     active.sort_by(|a, b| {
         let (a, b) = (&sets.all[*a], &sets.all[*b]);
         let by_age = a.created().cmp(&b.created());
@@ -59,26 +55,25 @@ fn proportionally(deployment: &Deployment, sets: &mut Sets, mut active: Vec<usiz
     let mut added = 0;
     let mut sizes = Vec::with_capacity(active.len());
     for index in &active {
-        let share = share(deployment, &sets.all[*index], to_add, added);
+        let share = share(deployment, sets, &sets.all[*index], to_add, added);
         added += share;
-        sizes.push(sets.all[*index].replicas() + share);
+        sizes.push(i64::from(sets.all[*index].replicas()) + share);
     }
     if let Some(first) = sizes.first_mut() {
-        *first = (*first + to_add - added).max(0);
+        *first += to_add - added;
     }
     for (index, size) in active.into_iter().zip(sizes) {
-        sets.scale(index, size);
+        sets.scale(index, size.max(0).try_into().unwrap_or(i32::MAX));
     }
 }
 
-fn share(deployment: &Deployment, set: &super::sets::Set, to_add: i32, added: i32) -> i32 {
+fn share(deployment: &Deployment, sets: &Sets, set: &Set, to_add: i64, added: i64) -> i64 {
     let size = set.replicas();
     let left = to_add - added;
     if size == 0 || to_add == 0 || left == 0 {
         return 0;
     }
-    let desired = replicas(deployment);
-    let fraction = if desired == 0 {
+    let fraction = if sets.desired == 0 {
         -size
     } else {
         let before = history::number(&set.object, history::MAX_REPLICAS)
@@ -91,16 +86,14 @@ fn share(deployment: &Deployment, set: &super::sets::Set, to_add: i32, added: i3
             })
             .filter(|count| *count > 0)
             .unwrap_or(size);
-        let now = desired + surge_max(deployment);
-        let exact = f64::from(size) * f64::from(now) / f64::from(before);
-        // Both are replica counts, far below 2^31.
-        #[expect(clippy::cast_possible_truncation, reason = "bounded by replica counts")]
+        let exact = f64::from(size) * f64::from(sets.total_max()) / f64::from(before);
+        #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
         let rounded = exact.round() as i32;
         rounded - size
     };
     if to_add > 0 {
-        fraction.min(left)
+        i64::from(fraction).min(left)
     } else {
-        fraction.max(left)
+        i64::from(fraction).max(left)
     }
 }

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::{
-    apps::v1::{Deployment, ReplicaSet},
+    apps::v1::{Deployment, ReplicaSet, ReplicaSetStatus},
     core::v1::PodTemplateSpec,
 };
 
@@ -25,7 +25,7 @@ pub(super) struct Set {
 impl Set {
     pub(super) fn new(object: ReplicaSet, is_created: bool) -> Self {
         Self {
-            size: object.spec.replicas.unwrap_or(1),
+            size: object.spec.replicas.unwrap_or(1).max(0),
             annotations: BTreeMap::new(),
             min_ready_seconds: object.spec.min_ready_seconds,
             is_created,
@@ -40,34 +40,24 @@ impl Set {
 
     /// How many pods it has.
     pub(super) fn actual(&self) -> i32 {
-        self.object
-            .status
-            .as_ref()
-            .map_or(0, |status| status.replicas)
+        self.count(|status| Some(status.replicas))
     }
 
     pub(super) fn ready(&self) -> i32 {
-        self.object
-            .status
-            .as_ref()
-            .and_then(|status| status.ready_replicas)
-            .unwrap_or(0)
+        self.count(|status| status.ready_replicas)
     }
 
     pub(super) fn available(&self) -> i32 {
-        self.object
-            .status
-            .as_ref()
-            .and_then(|status| status.available_replicas)
-            .unwrap_or(0)
+        self.count(|status| status.available_replicas)
     }
 
     pub(super) fn terminating(&self) -> i32 {
-        self.object
-            .status
-            .as_ref()
-            .and_then(|status| status.terminating_replicas)
-            .unwrap_or(0)
+        self.count(|status| status.terminating_replicas)
+    }
+
+    /// Never negative, so the difference of two counts cannot overflow.
+    fn count(&self, of: fn(&ReplicaSetStatus) -> Option<i32>) -> i32 {
+        self.object.status.as_ref().and_then(of).unwrap_or(0).max(0)
     }
 
     pub(super) fn name(&self) -> &str {
@@ -128,7 +118,7 @@ impl Sets {
 
     /// Resizes a set, and records the Deployment's size on it.
     pub(super) fn scale(&mut self, index: usize, size: i32) {
-        let (desired, surge) = (self.desired, self.surge);
+        let (desired, most) = (self.desired, self.total_max());
         let set = &mut self.all[index];
         if set.size != size {
             let direction = if size > set.size { "up" } else { "down" };
@@ -146,15 +136,25 @@ impl Sets {
         set.annotations
             .insert(DESIRED_REPLICAS.to_owned(), desired.to_string());
         set.annotations
-            .insert(MAX_REPLICAS.to_owned(), (desired + surge).to_string());
+            .insert(MAX_REPLICAS.to_owned(), most.to_string());
+    }
+
+    /// Adds up a count of all sets. The sum ends at the largest number that a status can hold.
+    pub(super) fn sum(&self, of: fn(&Set) -> i32) -> i32 {
+        self.all.iter().map(of).fold(0, i32::saturating_add)
+    }
+
+    /// How many pods the sets may have together.
+    pub(super) fn total_max(&self) -> i32 {
+        self.desired.saturating_add(self.surge)
     }
 
     pub(super) fn total(&self) -> i32 {
-        self.all.iter().map(Set::replicas).sum()
+        self.sum(Set::replicas)
     }
 
     pub(super) fn available(&self) -> i32 {
-        self.all.iter().map(Set::available).sum()
+        self.sum(Set::available)
     }
 
     pub(super) fn old(&self) -> Vec<usize> {

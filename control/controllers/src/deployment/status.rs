@@ -9,9 +9,10 @@ use k8s_openapi::{
 };
 
 use super::{
-    sets::Sets,
+    sets::{Set, Sets},
     strategy::{replicas, unavailable_max},
 };
+use crate::workload::after;
 
 pub(super) const PROGRESSING: &str = "Progressing";
 pub(super) const CREATE_ERROR: &str = "ReplicaSetCreateError";
@@ -24,19 +25,17 @@ const NO_DEADLINE: i32 = i32::MAX;
 
 /// Counts and the Available condition. Progress is judged by [`progress`].
 pub(super) fn count(deployment: &Deployment, sets: &Sets, now: Timestamp) -> DeploymentStatus {
-    let sum = |of: fn(&super::sets::Set) -> i32| sets.all.iter().map(of).sum::<i32>();
-    let available = sum(|set| set.available());
-    let wanted: i32 = sum(|set| set.replicas());
+    let (available, wanted) = (sets.available(), sets.total());
     let old = deployment.status.clone().unwrap_or_default();
     let nonzero = |count: i32| Some(count).filter(|count| *count != 0);
     let mut status = DeploymentStatus {
         observed_generation: deployment.metadata.generation,
-        replicas: nonzero(sum(|set| set.actual())),
+        replicas: nonzero(sets.sum(Set::actual)),
         updated_replicas: nonzero(sets.new.map_or(0, |new| sets.all[new].actual())),
-        ready_replicas: nonzero(sum(|set| set.ready())),
+        ready_replicas: nonzero(sets.sum(Set::ready)),
         available_replicas: nonzero(available),
         unavailable_replicas: nonzero((wanted - available).max(0)),
-        terminating_replicas: Some(sum(|set| set.terminating())),
+        terminating_replicas: Some(sets.sum(Set::terminating)),
         collision_count: old.collision_count,
         conditions: old.conditions,
     };
@@ -216,7 +215,7 @@ pub(super) fn is_paused(deployment: &Deployment) -> bool {
 
 fn has_progressed(deployment: &Deployment, status: &DeploymentStatus) -> bool {
     let old = deployment.status.clone().unwrap_or_default();
-    let count = |number: Option<i32>| number.unwrap_or(0);
+    let count = |number: Option<i32>| i64::from(number.unwrap_or(0));
     let outdated =
         |status: &DeploymentStatus| count(status.replicas) - count(status.updated_replicas);
     count(status.updated_replicas) > count(old.updated_replicas)
@@ -244,7 +243,7 @@ fn is_timed_out(
         _ => current
             .last_update_time
             .as_ref()
-            .is_some_and(|at| at.0 + deadline < now),
+            .is_some_and(|at| after(at.0, deadline.as_secs()) < now),
     }
 }
 
@@ -261,7 +260,7 @@ fn check_again(
     {
         return None;
     }
-    let due = current.last_update_time.as_ref()?.0 + deadline?;
+    let due = after(current.last_update_time.as_ref()?.0, deadline?.as_secs());
     // A second later, so that the deadline has surely passed then.
     let wait = due.duration_since(now).max(SignedDuration::ZERO) + SignedDuration::from_secs(1);
     Duration::try_from(wait).ok()

@@ -6,7 +6,7 @@ use crate::workload::amount::{Round, scaled};
 
 /// `spec.replicas`, 1 when unset.
 pub(super) fn replicas(deployment: &Deployment) -> i32 {
-    deployment.spec.replicas.unwrap_or(1)
+    deployment.spec.replicas.unwrap_or(1).max(0)
 }
 
 /// Whether old pods go before new ones come.

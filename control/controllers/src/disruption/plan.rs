@@ -80,13 +80,13 @@ pub(super) fn plan(
             replicas(&pods, scale_of, now, &mut plan).map(|all| (all, scaled(min, all, Round::Up)))
         }
         (Some(max), _) => replicas(&pods, scale_of, now, &mut plan)
-            .map(|all| (all, (all - scaled(max, all, Round::Up)).max(0))),
+            .map(|all| (all, all.saturating_sub(scaled(max, all, Round::Up)).max(0))),
     };
     let finding = match counts {
         Ok((expected, desired)) => {
             let healthy = count_healthy(&pods, now, &mut plan);
             let allowed = if expected > 0 {
-                (healthy - desired).max(0)
+                healthy.saturating_sub(desired).max(0)
             } else {
                 0
             };
@@ -244,5 +244,24 @@ mod tests {
             ),
             (Some(0), "SyncFailed")
         );
+    }
+
+    #[test]
+    fn extreme_values_allow_no_negative_disruptions() {
+        let status = json!({"disruptedPods": {"a": ago(1)}});
+        let budget: PodDisruptionBudget =
+            workload(&[json!({"spec": {"minAvailable": "50%"}, "status": status})]);
+        let pod = pod("a", &[]);
+        for budget in control_fixtures::extremes(&budget) {
+            for scale in [i32::MIN, 5, i32::MAX] {
+                let plan = plan(
+                    &budget,
+                    &[&pod],
+                    |owner| Some((owner.uid.clone(), scale)),
+                    now(),
+                );
+                assert!(plan.status.disruptions_allowed >= Some(0));
+            }
+        }
     }
 }

@@ -80,7 +80,7 @@ impl<'a> Ledger<'a> {
         let read = |text: &Option<String>| {
             let mut set =
                 Indexes::parse(text.as_deref().unwrap_or_default(), i32::MAX).unwrap_or_default();
-            set.truncate(indexes.unwrap_or(0));
+            set.truncate(indexes.unwrap_or(0).max(0));
             set
         };
         let mut ledger = Self {

@@ -203,7 +203,7 @@ impl Planner<'_> {
                 "MaxFailedIndexesExceeded",
                 "Job has exceeded the specified maximal number of failed indexes",
             )
-        } else if lost > 0 && Some(lost + successes) >= spec.completions {
+        } else if lost > 0 && Some(lost.saturating_add(successes)) >= spec.completions {
             fail("FailedIndexes", "Job has failed indexes")
         } else if let Some(position) = policy::met_success_rule(spec, &ledger.completed_indexes) {
             Some(self.new_condition(
@@ -314,7 +314,9 @@ impl Planner<'_> {
         let parallelism = self.spec.parallelism.unwrap_or(1);
         let wanted = match (self.spec.completions, self.ledger.successes()) {
             _ if self.is_suspended() => 0,
-            (Some(completions), successes) => (completions - successes).min(parallelism),
+            (Some(completions), successes) => {
+                completions.saturating_sub(successes).min(parallelism)
+            }
             (None, 0) => parallelism,
             // The first success tells that the work queue is empty. The other pods finish by themselves.
             (None, _) => count(self.active.len()),

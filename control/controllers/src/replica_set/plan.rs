@@ -288,4 +288,25 @@ mod tests {
         );
         assert_eq!((plan.create, plan.delete.len()), (0, 0));
     }
+
+    #[test]
+    fn extreme_values_keep_a_pass_within_its_bounds() {
+        let (set, pod) = (set(1, 10), pod("a", json!({})));
+        let sets = control_fixtures::extremes(&set)
+            .into_iter()
+            .map(|set| (set, pod.clone()));
+        let pods = control_fixtures::extremes(&pod)
+            .into_iter()
+            .map(|pod| (set.clone(), pod));
+        for (set, changed) in sets.chain(pods) {
+            let plan = check(&set, &[changed, pod.clone()]);
+            assert!(
+                plan.create <= BURST
+                    && plan
+                        .status
+                        .available_replicas
+                        .is_none_or(|count| count <= 2)
+            );
+        }
+    }
 }

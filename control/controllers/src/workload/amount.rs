@@ -16,9 +16,9 @@ pub(crate) fn scaled(value: &IntOrString, of: i32, round: Round) -> i32 {
             .strip_suffix('%')
             .and_then(|text| text.parse::<i64>().ok()),
     };
-    let product = percent.unwrap_or(0).max(0) * i64::from(of);
+    let product = percent.unwrap_or(0).max(0).saturating_mul(of.into());
     let scaled = match round {
-        Round::Up => (product + 99) / 100,
+        Round::Up => product.saturating_add(99) / 100,
         Round::Down => product / 100,
     };
     i32::try_from(scaled).unwrap_or(i32::MAX)

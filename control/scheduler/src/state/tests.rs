@@ -319,3 +319,44 @@ fn number_of_a_removed_node_carries_nothing_over() {
             .starts_with("0/3 nodes")
     );
 }
+
+#[test]
+fn extreme_pod_or_node_leaves_no_trace_in_the_accounts() {
+    let peers = json!({"topologyKey": "zone", "labelSelector": {}});
+    let rules = json!({
+        "affinity": {
+            "podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": peers}]},
+            "nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": {}}]},
+        },
+        "topologySpreadConstraints": [
+            {"topologyKey": "zone", "labelSelector": {}, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"},
+            {"topologyKey": "zone", "labelSelector": {}, "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway"},
+        ],
+        "overhead": {"cpu": "1m"},
+    });
+    let (odd, state) = (pod("odd", "100m", rules), three());
+    for name in ["n1", "n2", "n3"] {
+        state.set_pod(&pod(name, "1", json!({"nodeName": name})));
+    }
+    for mut odd in control_fixtures::extremes(&odd) {
+        let _placed_or_not = state.try_place(&odd);
+        odd.spec.as_mut().unwrap().node_name = Some("n1".to_owned());
+        state.set_pod(&odd);
+        state.remove_pod("odd");
+    }
+    let usual = node("n2", json!({}));
+    for node in control_fixtures::extremes(&usual)
+        .into_iter()
+        .chain([usual])
+    {
+        state.set_node("n2", Some(Arc::new(node)));
+        assert!(state.try_place(&odd).is_ok());
+        state.remove_pod("odd");
+    }
+    assert_eq!(
+        state
+            .try_place(&pod("large", "1001m", json!({})))
+            .unwrap_err(),
+        "0/3 nodes are available: 3 Insufficient cpu."
+    );
+}

@@ -213,3 +213,26 @@ fn second_failed_pod_of_a_node_waits() {
         (0, 0, Alarm(Some(ago(-1))))
     );
 }
+
+#[test]
+fn extreme_values_give_a_node_at_most_one_new_pod() {
+    let rolling = json!({"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}});
+    let set: DaemonSet =
+        workload(&[json!({"spec": {"minReadySeconds": 10, "updateStrategy": rolling}})]);
+    let old = pod("old-n1", &[]);
+    let sets = control_fixtures::extremes(&set)
+        .into_iter()
+        .map(|set| (set, old.clone()));
+    let pods = control_fixtures::extremes(&old)
+        .into_iter()
+        .map(|pod| (set.clone(), pod));
+    for (set, pod) in sets.chain(pods) {
+        let cache = Cache::with(["n1", "n2"].map(|name| node(name, json!({}))), [pod]);
+        assert!(
+            plan(&set, &cache, &mut BackOff::default(), now())
+                .create
+                .len()
+                <= 2
+        );
+    }
+}

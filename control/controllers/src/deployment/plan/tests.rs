@@ -364,3 +364,44 @@ fn template_in_another_spelling_keeps_the_set_in_use() {
     assert_eq!(sizes, BTreeMap::new());
     assert_eq!(status(&plan).updated_replicas, Some(3));
 }
+
+#[test]
+fn huge_surge_adds_no_more_pods_than_are_of_use() {
+    for surge in [json!(i32::MAX), json!(format!("{}%", i64::MAX))] {
+        let more = json!({"strategy": {"rollingUpdate": {"maxSurge": surge}}});
+        let rolling = observed([set("v1", 1, 3, 3, 3, 1)]);
+        let begun = plan(&deployment(3, "v2", more.clone()), &rolling, now());
+        assert_eq!(sizes(&begun)["v2"], 3);
+        let half_way = observed([set("v1", 1, 3, 3, 3, 1), set("v2", 2, 1, 0, 3, 1)]);
+        let scaled = plan(&deployment(4, "v2", more), &half_way, now());
+        assert_eq!(sizes(&scaled).values().sum::<i32>(), 8);
+    }
+}
+
+#[test]
+fn extreme_values_give_no_set_a_negative_size() {
+    let check = |deployment: &Deployment, sets: [&ReplicaSet; 2]| {
+        let plan = plan(deployment, &observed(sets.map(Clone::clone)), now());
+        assert!(sizes(&plan).values().all(|size| *size >= 0), "{plan:?}");
+    };
+    let (mut old, new) = (set("v1", 1, 3, 2, 4, 1), set("v2", 2, 2, 1, 4, 1));
+    fairlead_objects::annotate(&mut old, REVISION, &i64::MAX.to_string());
+    let changed_sets = control_fixtures::extremes(&old);
+    // A rollout, and two changes of `replicas` during it.
+    for replicas in [4, 5, i32::MAX] {
+        let mut deployment = deployment(replicas, "v2", json!({}));
+        let both = observed([old.clone(), new.clone()]);
+        deployment.status = Some(status(&plan(&deployment, &both, now())));
+        let progress = json!([{"type": "Progressing", "status": "True", "lastUpdateTime": now()}]);
+        deployment.status.as_mut().unwrap().conditions = serde_json::from_value(progress).unwrap();
+        for changed in control_fixtures::extremes(&deployment) {
+            check(&changed, [&old, &new]);
+        }
+        for changed in &changed_sets {
+            let mut newer = new.clone();
+            (newer.spec.replicas, newer.status) = (changed.spec.replicas, changed.status.clone());
+            check(&deployment, [changed, &new]);
+            check(&deployment, [&old, &newer]);
+        }
+    }
+}

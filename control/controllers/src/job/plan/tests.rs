@@ -432,3 +432,35 @@ fn finished_job_expires_after_its_ttl() {
         assert_eq!((plan.has_expired, plan.alarm.0), expected);
     }
 }
+
+#[test]
+fn extreme_values_keep_a_pass_within_its_bounds() {
+    let spec = json!({"parallelism": 3, "completions": 9, "activeDeadlineSeconds": 900, "ttlSecondsAfterFinished": 9});
+    let status = json!({"startTime": ago(300), "succeeded": 1, "failed": 1});
+    let plain = json!({"spec": spec, "status": status});
+    let pods = [
+        pod("failed", &[at(0, 1), exited(1, 100)]),
+        pod("done", &[at(1, 0), exited(0, 200)]),
+        pod("going", &[at(2, i32::MAX), terminating()]),
+    ];
+    let check = |job: &Job, pods: &[&Pod]| {
+        let plan = plan(job, pods, &mut Streak::default(), now());
+        assert!(plan.create.len() <= BURST);
+    };
+    let changed_pods = [&pods[0], &pods[2]]
+        .map(control_fixtures::extremes)
+        .concat();
+    for patch in [
+        json!({}),
+        json!({"spec": indexed(json!({"backoffLimitPerIndex": 2})), "status": {"failedIndexes": "5"}}),
+        json!({"status": {"conditions": [{"type": "Complete", "status": "True", "lastTransitionTime": ago(1)}]}}),
+    ] {
+        let job: Job = workload(&[plain.clone(), patch]);
+        for job in control_fixtures::extremes(&job) {
+            check(&job, &Vec::from_iter(&pods));
+        }
+        for pod in &changed_pods {
+            check(&job, &[pod]);
+        }
+    }
+}

@@ -201,3 +201,20 @@ fn retention_policy_chooses_the_owner_of_a_claim() {
         );
     }
 }
+
+#[test]
+fn extreme_values_keep_a_pass_within_its_bounds() {
+    let rolling = json!({"rollingUpdate": {"partition": 1, "maxUnavailable": "50%"}});
+    let set = set(
+        json!({"minReadySeconds": 10, "podManagementPolicy": "Parallel", "updateStrategy": rolling}),
+    );
+    let pods = ["web-0", "web-1", "web-2"].map(|name| control_fixtures::pod(name, &[]));
+    let mut cache = cache(pods.to_vec());
+    for set in control_fixtures::extremes(&set) {
+        assert!(plan(&set, &cache, now()).create.len() <= BURST);
+    }
+    for pod in control_fixtures::extremes(&pods[2]) {
+        cache.pods.set(pod.object_name(), Some(Arc::new(pod)));
+        assert_eq!(plan(&set, &cache, now()).status.replicas, 3);
+    }
+}
