@@ -1,6 +1,7 @@
 //! Identifies the sender of a request, and checks the sender's permissions.
 
 mod action;
+mod external_ips;
 mod impersonation;
 mod oidc;
 mod signing_request;
@@ -11,7 +12,11 @@ use fairlead_access::{
     Action, Authorizer, Objects, User, check_grant, node,
     token::{ISSUER, Rejection},
 };
-use fairlead_api::{kinds::CERTIFICATE_SIGNING_REQUEST, resource::Resource, status::Status};
+use fairlead_api::{
+    kinds::{CERTIFICATE_SIGNING_REQUEST, SERVICE},
+    resource::Resource,
+    status::Status,
+};
 use fairlead_registry::{Context, Decision, Effect, Subject};
 use fairlead_store::Snapshot;
 use http::{HeaderMap, Method, header::AUTHORIZATION, request::Parts};
@@ -148,6 +153,9 @@ pub(crate) fn check_write(
     context: &Context<'_>,
     decision: &mut Decision,
 ) -> Result<(), Status> {
+    if *context.subject.resource == *SERVICE && decision.effect == Effect::Put {
+        external_ips::check_write(api, user, context, &decision.object)?;
+    }
     let is_signing_request = *context.subject.resource == *CERTIFICATE_SIGNING_REQUEST;
     if (user.is_administrator() && !is_signing_request) || decision.effect != Effect::Put {
         return Ok(());

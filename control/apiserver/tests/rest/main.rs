@@ -11,6 +11,7 @@ mod custom_resources;
 mod discovery;
 mod encodings;
 mod evictions;
+mod external_ips;
 mod fairness;
 mod fixture;
 mod front_proxy;

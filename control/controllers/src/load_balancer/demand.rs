@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::balancing::LOAD_BALANCER_CLASS;
+use fairlead_api::{balancing::LOAD_BALANCER_CLASS, network};
 use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::Condition};
 
 /// The condition that says whether a Service has its address.
@@ -75,7 +75,16 @@ pub(super) fn is_load_balancer(service: &Service) -> bool {
 
 /// Whether addresses depend on a Service.
 pub(super) fn is_concerned(service: &Service) -> bool {
-    is_load_balancer(service) || !ingress(service).is_empty()
+    is_load_balancer(service)
+        || !ingress(service).is_empty()
+        || external_ips(service).next().is_some()
+}
+
+/// The addresses in `spec.externalIPs`.
+pub(super) fn external_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+    let spec = service.spec.as_ref();
+    let texts = spec.and_then(|spec| spec.external_ips.as_deref());
+    network::addresses(texts.unwrap_or_default())
 }
 
 /// The addresses that its status says it has.

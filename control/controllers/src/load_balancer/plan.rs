@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     demand::{
-        Family, Shortfall, families, ingress, is_balanced, is_lacking, is_load_balancer, is_told,
-        prefers, requested,
+        Family, Shortfall, external_ips, families, ingress, is_balanced, is_lacking,
+        is_load_balancer, is_told, prefers, requested,
     },
     sharing::Terms,
 };
@@ -118,6 +118,8 @@ struct Taken<'a> {
     /// Addresses of other owners, which cannot be shared.
     reserved: &'a BTreeSet<IpAddr>,
     holders: BTreeMap<IpAddr, Vec<&'a Service>>,
+    /// The Services that name an address in `externalIPs`.
+    external: BTreeMap<IpAddr, Vec<&'a Service>>,
 }
 
 impl<'a> Taken<'a> {
@@ -135,8 +137,17 @@ impl<'a> Taken<'a> {
         })
     }
 
+    /// A Service of another namespace that named the address in `externalIPs` while no Service held it.
+    fn earlier_owner(&self, address: IpAddr, service: &Service) -> Option<ObjectName> {
+        let mut owners = self.external.get(&address)?.iter();
+        let owner = owners.find(|owner| owner.metadata.namespace != service.metadata.namespace)?;
+        (!self.holders.contains_key(&address)).then(|| owner.object_name())
+    }
+
     fn is_free(&self, address: IpAddr) -> bool {
-        !self.reserved.contains(&address) && !self.holders.contains_key(&address)
+        !self.reserved.contains(&address)
+            && !self.holders.contains_key(&address)
+            && !self.external.contains_key(&address)
     }
 
     /// An allocated address that the Service may share.
@@ -173,7 +184,13 @@ pub(super) fn plan(
     let mut taken = Taken {
         reserved,
         holders: BTreeMap::new(),
+        external: BTreeMap::new(),
     };
+    for &service in services {
+        for address in external_ips(service) {
+            taken.external.entry(address).or_default().push(service);
+        }
+    }
     let mut has: BTreeMap<ObjectName, Vec<IpAddr>> = BTreeMap::new();
     for (&address, allocation) in held {
         let mut holders: Vec<(&Holder, &Service)> = allocation
@@ -314,6 +331,10 @@ fn choose(
                 return Err(shortfall("AddressNotInPool", message));
             }
             if let Some(message) = taken.obstacle(address, service) {
+                return Err(shortfall("AddressInUse", message));
+            }
+            if let Some(owner) = taken.earlier_owner(address, service) {
+                let message = format!("{address} is an external IP of service {owner}");
                 return Err(shortfall("AddressInUse", message));
             }
             return Ok(address);

@@ -63,6 +63,33 @@ fn requested_address_is_honoured_and_others_take_the_first_free() {
 }
 
 #[test]
+fn external_ip_in_a_pool_stays_with_its_namespace() {
+    let (address, pool) = ("198.18.100.1", "198.18.100.0/24");
+    let own = service(
+        "own",
+        json!({"type": "ClusterIP", "externalIPs": [address]}),
+    );
+    let mut foreign = own.clone();
+    foreign.metadata.namespace = Some("bank".to_owned());
+    let any = service("a", json!({}));
+    let asking = service("a", json!({"loadBalancerIP": address}));
+
+    let actions = check(&[foreign.clone(), any.clone()], &[], pool);
+    assert_eq!(actions, [assign("a", "198.18.100.2")]);
+    let actions = check(&[own, asking.clone()], &[], pool);
+    assert_eq!(actions, [assign("a", address)]);
+    let actions = check(&[foreign.clone(), asking], &[], pool);
+    let [Action::Refuse { shortfall, .. }] = &actions[..] else {
+        panic!("{actions:?}")
+    };
+    let expected = "198.18.100.1 is an external IP of service bank/own";
+    assert_eq!(shortfall.message, expected);
+    // The holder of a VIP was there first.
+    let services = [foreign, with_ingress(any, address)];
+    assert_eq!(check(&services, &[holds(address, "a")], pool), []);
+}
+
+#[test]
 fn exhausted_pool_refuses_once_and_serves_the_waiting_when_one_frees() {
     let pool = "198.18.100.1/32";
     let a = with_ingress(service("a", json!({})), "198.18.100.1");
