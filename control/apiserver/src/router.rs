@@ -128,12 +128,13 @@ async fn try_answer(
     }
     let is_stream = watch || matches!(target, Target::Object(object) if object.is_long_running());
     let timeout = if is_stream { None } else { query.timeout()? };
+    let begun = Instant::now();
     let request = Request {
         user,
         method: parts.method,
         query,
         headers: parts.headers,
-        body: body::read(incoming).await?,
+        body: body::read(incoming, timeout).await?,
         upgrade: parts.extensions.get().cloned(),
         notes: Notes::default(),
     };
@@ -149,7 +150,7 @@ async fn try_answer(
     let seated = pin!(fairness::seated(api, &flow, &request, target, work));
     let answered = match timeout {
         None => seated.await,
-        Some(limit) => tokio::time::timeout(limit, seated)
+        Some(limit) => tokio::time::timeout(limit.saturating_sub(begun.elapsed()), seated)
             .await
             .unwrap_or_else(|_| {
                 Err(Status::timeout(

@@ -564,3 +564,20 @@ async fn collection_is_deleted_by_selector() {
     let left = client.get(CONFIG_MAPS).await.expect(200);
     assert_eq!(left["items"].as_array().unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn stalled_body_gets_504_and_loses_its_connection() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let server = Server::start().await;
+    let mut stream = server.admin().connect().await;
+    let head =
+        "POST /api/v1/namespaces?timeout=50ms HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n{";
+    stream.write_all(head.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    let closed = stream.read_to_string(&mut answer);
+    let closed = tokio::time::timeout(std::time::Duration::from_secs(30), closed).await;
+    closed.unwrap().unwrap();
+    assert!(answer.starts_with("HTTP/1.1 504"), "{answer}");
+    assert!(answer.contains("body did not arrive"), "{answer}");
+}
