@@ -1,120 +1,29 @@
 //! Garbage collection: deletes an object once its owners are gone, by the propagation policy of their deletion.
 
+mod graph;
+mod owner;
+
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashSet},
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 
-use fairlead_api::resource::Resource;
-use fairlead_objects::{Cache, Change, Grace, ObjectName, WriteError};
-use fairlead_registry::{FOREGROUND, ORPHAN};
-use fairlead_store::Key;
+use fairlead_api::metadata;
+use fairlead_objects::{About, Cache, Change, EventType, ObjectName, WriteError};
+use fairlead_registry::{FOREGROUND, ORPHAN, Propagation};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use serde::Deserialize;
 use serde_json::Value;
 
+use self::{
+    graph::{Graph, Node},
+    owner::Owner,
+};
 use crate::controller::{Context, Controller, Outcome};
 
-/// The ownership data of an object.
-#[derive(Clone)]
-struct Node {
-    resource: Resource,
-    name: ObjectName,
-    owners: Vec<OwnerReference>,
-    finalizers: Vec<String>,
-    is_terminating: bool,
-}
-
-impl Node {
-    fn has(&self, finalizer: &str) -> bool {
-        self.finalizers.iter().any(|own| own == finalizer)
-    }
-
-    /// Whether it is deleted in the foreground: it goes after what it owns.
-    fn waits_for_dependents(&self) -> bool {
-        self.is_terminating && self.has(FOREGROUND)
-    }
-
-    /// Whether this owner may not go before it.
-    fn blocks(&self, owner: &str) -> bool {
-        let mut owners = self.owners.iter();
-        owners.any(|own| own.uid == owner && own.block_owner_deletion == Some(true))
-    }
-}
-
-/// Who owns whom, by uid.
-#[derive(Default)]
-struct Graph {
-    /// The objects that have owners or are being deleted.
-    nodes: HashMap<String, Node>,
-    /// All other objects. A plan only asks whether they exist.
-    roots: HashSet<Box<str>>,
-    dependents: HashMap<String, BTreeSet<String>>,
-    /// The keys of former owners of custom kinds, while dependents name them. A kind goes right after its last
-    /// object, and no key can be derived from a reference then.
-    departed: HashMap<String, Key>,
-}
-
-impl Graph {
-    fn put(&mut self, uid: &str, node: Node) {
-        self.remove(uid);
-        if node.owners.is_empty() && !node.is_terminating {
-            self.roots.insert(uid.into());
-            return;
-        }
-        for owner in &node.owners {
-            self.dependents
-                .entry(owner.uid.clone())
-                .or_default()
-                .insert(uid.to_owned());
-        }
-        self.nodes.insert(uid.to_owned(), node);
-    }
-
-    fn contains(&self, uid: &str) -> bool {
-        self.nodes.contains_key(uid) || self.roots.contains(uid)
-    }
-
-    fn remove(&mut self, uid: &str) {
-        self.roots.remove(uid);
-        let Some(node) = self.nodes.remove(uid) else {
-            return;
-        };
-        for owner in &node.owners {
-            if let Some(dependents) = self.dependents.get_mut(&owner.uid) {
-                dependents.remove(uid);
-                if dependents.is_empty() {
-                    self.dependents.remove(&owner.uid);
-                }
-            }
-        }
-    }
-
-    fn dependents_of<'a>(&'a self, uid: &str) -> impl Iterator<Item = (&'a String, &'a Node)> {
-        let uids = self.dependents.get(uid).into_iter().flatten();
-        uids.filter_map(|uid| self.nodes.get_key_value(uid))
-    }
-
-    /// Whether `uid` is deleted only after `other`. Two objects that wait for each other would wait for ever.
-    fn waits_for(&self, uid: &str, other: &str) -> bool {
-        let mut seen = HashSet::new();
-        let mut left = vec![uid];
-        while let Some(next) = left.pop() {
-            let waits = self.nodes.get(next).is_some_and(Node::waits_for_dependents);
-            if !waits || !seen.insert(next) {
-                continue;
-            }
-            for (dependent, owned) in self.dependents_of(next) {
-                if owned.blocks(next) {
-                    if dependent == other {
-                        return true;
-                    }
-                    left.push(dependent);
-                }
-            }
-        }
-        false
-    }
-}
+/// How often an owner of an unknown kind is looked up: its definition may arrive.
+const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// One step, about the object of a uid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,13 +44,32 @@ enum Action {
         uid: String,
         finalizer: &'static str,
     },
+    /// Say that one of its references can name no object.
+    Warn { uid: String, message: String },
+    /// Plan again later: no change would tell that an owner's kind is served now.
+    Postpone { uid: String },
 }
 
-/// What to do about one object. `exists` answers for owners the graph does not hold.
+impl Action {
+    fn uid(&self) -> &str {
+        let (Self::Delete { uid, .. }
+        | Self::Disown { uid, .. }
+        | Self::Unfinalize { uid, .. }
+        | Self::Warn { uid, .. }
+        | Self::Postpone { uid }) = self;
+        uid
+    }
+}
+
+/// What to do about one object.
 ///
 /// Source: `processDeletingDependentsItem` and `attemptToDeleteItem` in
 /// `k8s.io/kubernetes/pkg/controller/garbagecollector`.
-fn plan(graph: &Graph, uid: &str, exists: &dyn Fn(&OwnerReference, &Node) -> bool) -> Vec<Action> {
+fn plan(
+    graph: &Graph,
+    uid: &str,
+    look_up: &dyn Fn(&OwnerReference, &Node) -> Owner,
+) -> Vec<Action> {
     let Some(node) = graph.nodes.get(uid) else {
         return Vec::new();
     };
@@ -176,21 +104,37 @@ fn plan(graph: &Graph, uid: &str, exists: &dyn Fn(&OwnerReference, &Node) -> boo
         return Vec::new();
     }
 
-    let is_waiting = |owner: &OwnerReference| {
-        let owner = graph.nodes.get(&owner.uid);
-        owner.is_some_and(Node::waits_for_dependents)
-    };
-    let is_alive = |owner: &OwnerReference| {
-        !is_waiting(owner) && (graph.contains(&owner.uid) || exists(owner, node))
-    };
-    let (alive, lost): (Vec<&OwnerReference>, Vec<&OwnerReference>) =
-        node.owners.iter().partition(|owner| is_alive(owner));
-    if alive.is_empty() {
+    let (mut lost, mut is_awaited, mut has_owner) = (BTreeSet::new(), false, false);
+    for reference in &node.owners {
+        match look_up(reference, node) {
+            Owner::Alive => has_owner = true,
+            owner @ (Owner::Waiting | Owner::Gone) => {
+                is_awaited |= owner == Owner::Waiting;
+                lost.insert(reference.uid.clone());
+            }
+            Owner::Unknown => {
+                return vec![Action::Postpone {
+                    uid: uid.to_owned(),
+                }];
+            }
+            Owner::OutOfScope => {
+                let OwnerReference { kind, name, .. } = reference;
+                let message = format!(
+                    "metadata.ownerReferences: {kind} {name} has a namespace, so it cannot own a cluster-scoped \
+                     object. This object is never collected; remove the reference"
+                );
+                return vec![Action::Warn {
+                    uid: uid.to_owned(),
+                    message,
+                }];
+            }
+        }
+    }
+    if !has_owner {
         // An owner that waits for this object also waits for its dependents.
-        let has_dependents = graph.dependents_of(uid).next().is_some();
         return vec![Action::Delete {
             uid: uid.to_owned(),
-            in_foreground: has_dependents && lost.iter().any(|owner| is_waiting(owner)),
+            in_foreground: is_awaited && graph.dependents_of(uid).next().is_some(),
         }];
     }
     if lost.is_empty() {
@@ -198,7 +142,7 @@ fn plan(graph: &Graph, uid: &str, exists: &dyn Fn(&OwnerReference, &Node) -> boo
     }
     vec![Action::Disown {
         uid: uid.to_owned(),
-        owners: lost.iter().map(|owner| owner.uid.clone()).collect(),
+        owners: lost,
     }]
 }
 
@@ -260,7 +204,7 @@ impl Controller for GarbageCollector {
             if metadata.current.is_none() && change.resource.custom().is_some() {
                 graph
                     .departed
-                    .insert(uid(previous), change.name.key(&change.resource));
+                    .insert(uid(previous), change.resource.clone());
             }
             let owners = previous.owner_references.iter().flatten();
             for uid in owners.map(|owner| &owner.uid).chain(&previous.uid) {
@@ -274,34 +218,19 @@ impl Controller for GarbageCollector {
 
     async fn reconcile(&self, context: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
         let mut outcome = Outcome::default();
-        let snapshot = context.writer.store().snapshot();
         let catalog = context.registry.catalog();
-        let exists = |graph: &Graph, owner: &OwnerReference, dependent: &Node| {
-            let (group, version) = owner
-                .api_version
-                .split_once('/')
-                .unwrap_or(("", &owner.api_version));
-            let name = ObjectName::new(&dependent.name.namespace, &owner.name);
-            let key = catalog
-                .by_kind(group, version, &owner.kind)
-                .map(|resource| name.key(resource));
-            // An owner of a kind that is not served cannot be looked up: it is left alone.
-            let Some(key) = key.as_ref().or(graph.departed.get(&owner.uid)) else {
-                return true;
-            };
-            snapshot.get(key).is_some_and(|entry| {
-                serde_json::from_slice::<Value>(&entry.value)
-                    .is_ok_and(|value| value["metadata"]["uid"] == owner.uid.as_str())
-            })
-        };
-        let actions = {
+        // Each step keeps the object as the plan saw it.
+        let steps: Vec<(Node, Action)> = {
             let graph = self.graph();
-            plan(&graph, &name.name, &|owner, dependent| {
-                exists(&graph, owner, dependent)
-            })
+            let snapshot = context.writer.store().snapshot();
+            let actions = plan(&graph, &name.name, &|reference, dependent| {
+                Owner::look_up(reference, dependent, &graph, &catalog, &snapshot)
+            });
+            let step = |action: Action| Some((graph.nodes.get(action.uid())?.clone(), action));
+            actions.into_iter().filter_map(step).collect()
         };
-        for action in actions {
-            self.apply(context, action, &mut outcome).await?;
+        for (node, action) in steps {
+            apply(context, &node, &action, &mut outcome).await?;
         }
         Ok(outcome)
     }
@@ -311,42 +240,66 @@ impl GarbageCollector {
     fn graph(&self) -> std::sync::MutexGuard<'_, Graph> {
         self.graph.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    async fn apply(
-        &self,
-        context: &Context,
-        action: Action,
-        outcome: &mut Outcome,
-    ) -> Result<(), WriteError> {
-        let (Action::Delete { uid, .. }
-        | Action::Disown { uid, .. }
-        | Action::Unfinalize { uid, .. }) = &action;
-        let Some(node) = self.graph().nodes.get(uid).cloned() else {
-            return Ok(());
-        };
-        let (writer, resource, name) = (&context.writer, &node.resource, &node.name);
-        let written = match &action {
-            Action::Delete {
-                in_foreground: true,
-                ..
-            } => writer.delete_in_foreground(resource, name, Some(uid)).await,
-            Action::Delete { .. } => writer.delete(resource, name, Some(uid), Grace::Pod).await,
-            Action::Disown { owners, .. } => {
-                let is_lost = |owner: &Value| owners.iter().any(|uid| owner["uid"] == *uid);
-                let change =
-                    |metadata: &mut Value| remove_items(metadata, "ownerReferences", is_lost);
-                writer.update_metadata(resource, name, uid, change).await
-            }
-            Action::Unfinalize { finalizer, .. } => {
-                let change = |metadata: &mut Value| {
-                    remove_items(metadata, "finalizers", |own| own == finalizer)
-                };
-                writer.update_metadata(resource, name, uid, change).await
-            }
-        };
-        outcome.wrote(written?);
-        Ok(())
-    }
+async fn apply(
+    context: &Context,
+    node: &Node,
+    action: &Action,
+    outcome: &mut Outcome,
+) -> Result<(), WriteError> {
+    let (writer, resource, name, uid) = (&context.writer, &node.resource, &node.name, action.uid());
+    let written = match action {
+        Action::Delete { in_foreground, .. } => {
+            // An adoption, or a deletion with a policy of its own, outdates the plan and brings another pass.
+            let is_as_planned = |object: &Value| {
+                let owners =
+                    Vec::<OwnerReference>::deserialize(&object["metadata"]["ownerReferences"]);
+                !metadata::is_terminating(object)
+                    && owners.is_ok_and(|owners| owners == node.owners)
+            };
+            let propagation = in_foreground.then_some(Propagation::Foreground);
+            writer
+                .delete_if(resource, name, Some(uid), propagation, is_as_planned)
+                .await?
+        }
+        Action::Disown { owners, .. } => {
+            let is_lost = |owner: &Value| owners.iter().any(|uid| owner["uid"] == *uid);
+            let change = |metadata: &mut Value| remove_items(metadata, "ownerReferences", is_lost);
+            writer.update_metadata(resource, name, uid, change).await?
+        }
+        Action::Unfinalize { finalizer, .. } => {
+            let change =
+                |metadata: &mut Value| remove_items(metadata, "finalizers", |own| own == finalizer);
+            writer.update_metadata(resource, name, uid, change).await?
+        }
+        Action::Warn { message, .. } => {
+            let about = About {
+                api_version: resource.api_version(),
+                kind: resource.kind.to_string(),
+                name: name.clone(),
+                uid: uid.to_owned(),
+            };
+            let recorder = context
+                .recorder
+                .speaking_as("garbage-collector-controller", None);
+            recorder
+                .record(
+                    &about,
+                    EventType::Warning,
+                    "OwnerRefInvalidNamespace",
+                    message,
+                )
+                .await;
+            None
+        }
+        Action::Postpone { .. } => {
+            outcome.again_after(LOOK_AGAIN);
+            None
+        }
+    };
+    outcome.wrote(written);
+    Ok(())
 }
 
 /// Removes items from a list in `metadata`, and the list itself if it becomes empty.

@@ -302,11 +302,11 @@ impl Writer {
         self.write_if_present(name.subject(resource), uid, |before| {
             let mut after = before.clone();
             change(&mut after);
-            Intent::Update {
+            Some(Intent::Update {
                 part: Part::Any,
                 before,
                 after,
-            }
+            })
         })
         .await
     }
@@ -325,7 +325,7 @@ impl Writer {
             ..Deletion::default()
         };
         self.write_if_present(name.subject(resource), uid, |current| {
-            Intent::Delete(current, &options)
+            Some(Intent::Delete(current, &options))
         })
         .await
     }
@@ -337,12 +337,26 @@ impl Writer {
         name: &ObjectName,
         uid: Option<&str>,
     ) -> Result<Option<Revision>, WriteError> {
+        self.delete_if(resource, name, uid, Some(Propagation::Foreground), |_| true)
+            .await
+    }
+
+    /// As [`delete`](Self::delete), but only if the object meets `condition` in the very revision that is deleted.
+    /// Without `propagation`, the object's finalizers decide about its dependents.
+    pub async fn delete_if(
+        &self,
+        resource: &Resource,
+        name: &ObjectName,
+        uid: Option<&str>,
+        propagation: Option<Propagation>,
+        condition: impl Fn(&Value) -> bool,
+    ) -> Result<Option<Revision>, WriteError> {
         let options = Deletion {
-            propagation: Some(Propagation::Foreground),
+            propagation,
             ..Deletion::default()
         };
         self.write_if_present(name.subject(resource), uid, |current| {
-            Intent::Delete(current, &options)
+            condition(&current).then(|| Intent::Delete(current, &options))
         })
         .await
     }
@@ -351,14 +365,14 @@ impl Writer {
         &self,
         subject: Subject<'_>,
         uid: Option<&str>,
-        mut intend: impl FnMut(Value) -> Intent<'a>,
+        mut intend: impl FnMut(Value) -> Option<Intent<'a>>,
     ) -> Result<Option<Revision>, WriteError> {
         let written = self.write(subject, &[], |entry| {
             let current: Value = decode(entry)?;
             if uid.is_some() && uid != metadata::text(&current, "uid") {
                 return Ok(None);
             }
-            Ok(Some(intend(current)))
+            Ok(intend(current))
         });
         match written.await {
             Err(WriteError::Missing(_)) => Ok(None),

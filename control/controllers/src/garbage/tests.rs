@@ -28,7 +28,14 @@ fn graph(nodes: &[(&str, &[&str], Option<&str>)]) -> Graph {
 }
 
 fn check(graph: &Graph, uid: &str) -> Vec<Action> {
-    plan(graph, uid, &|owner, _| owner.uid == "elsewhere")
+    plan(graph, uid, &|owner, _| match owner.uid.as_str() {
+        "elsewhere" => Owner::Alive,
+        "unserved" => Owner::Unknown,
+        "namespaced" => Owner::OutOfScope,
+        uid if graph.nodes.get(uid).is_some_and(Node::waits_for_dependents) => Owner::Waiting,
+        uid if graph.contains(uid) => Owner::Alive,
+        _ => Owner::Gone,
+    })
 }
 
 fn delete(uid: &str) -> Action {
@@ -139,4 +146,14 @@ fn objects_that_own_each_other_do_not_wait_for_each_other() {
         ("c", &["b"], Some(FOREGROUND)),
     ]);
     assert_eq!(check(&three, "a"), [unfinalize("a", FOREGROUND)]);
+}
+
+#[test]
+fn reference_that_cannot_be_resolved_keeps_the_object() {
+    let graph = graph(&[
+        ("a", &["gone", "unserved"], None),
+        ("b", &["gone", "namespaced"], None),
+    ]);
+    assert!(matches!(check(&graph, "a")[..], [Action::Postpone { .. }]));
+    assert!(matches!(check(&graph, "b")[..], [Action::Warn { .. }]));
 }

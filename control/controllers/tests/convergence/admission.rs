@@ -276,3 +276,43 @@ async fn refused_deletion_stops_no_creation() {
         })
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn object_adopted_during_its_collection_stays() {
+    static ADOPTED: std::sync::Barrier = std::sync::Barrier::new(2);
+    let cluster = Cluster::start().await;
+    let wait_for_the_adoption: Answer = |_| {
+        tokio::task::block_in_place(|| ADOPTED.wait());
+        Some(json!({"allowed": true}))
+    };
+    let mut calls = cluster
+        .webhook("DELETE", "configmaps", wait_for_the_adoption)
+        .await;
+    let owner = |name: &str, uid: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid});
+    let new: ConfigMap = cluster
+        .create(json!({"metadata": {"name": "new", "namespace": "default"}}))
+        .await;
+    let (old, new) = (owner("old", "gone"), owner("new", new.uid()));
+    let data: ConfigMap = cluster
+        .create(
+            json!({"metadata": {"name": "data", "namespace": "default", "ownerReferences": [old]}}),
+        )
+        .await;
+    within("the deletion is under way", calls.recv()).await;
+    let name = data.object_name();
+    cluster
+        .patch::<ConfigMap>(&name, json!({"metadata": {"ownerReferences": [old, new]}}))
+        .await;
+    ADOPTED.wait();
+    let has_one_owner = || {
+        let data = cluster
+            .writer
+            .get::<ConfigMap>(&name)
+            .unwrap()
+            .expect("it stays");
+        (json!(data.metadata.owner_references) == json!([new])).then_some(())
+    };
+    cluster
+        .until("the next pass takes the old owner off", has_one_owner)
+        .await;
+}

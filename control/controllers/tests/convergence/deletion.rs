@@ -4,7 +4,7 @@ use fairlead_api::{
     k8s_openapi::api::{
         apps::v1::{Deployment, ReplicaSet},
         coordination::v1::Lease,
-        core::v1::{Namespace, Pod},
+        core::v1::{Event, Namespace, Pod},
     },
     kinds,
     network::{NatGateway, Subnet, Vpc, VpcRoute},
@@ -324,4 +324,21 @@ async fn definition_is_established_and_takes_its_objects_along() {
     assert_eq!(read(definitions, &first), None);
     let is_collected = || read(&kinds::CONFIG_MAP, &held).is_none().then_some(());
     cluster.until("the dependent is gone", is_collected).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_scoped_object_outlives_a_namespaced_owner() {
+    let cluster = Cluster::start().await;
+    let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "gone", "uid": "gone"}]);
+    let data: Namespace = cluster
+        .create(json!({"metadata": {"name": "data", "ownerReferences": owners}}))
+        .await;
+    let is_warned = || {
+        let mut events = cluster.list::<Event>().into_iter();
+        events.find(|event| event.reason.as_deref() == Some("OwnerRefInvalidNamespace"))
+    };
+    let warning = cluster.until("the warning", is_warned).await;
+    assert_eq!(warning.involved_object.uid, data.metadata.uid);
+    let kept: Namespace = cluster.exists(&data.object_name()).await;
+    assert!(!kept.is_terminating());
 }
