@@ -16,7 +16,7 @@ use fairlead_objects::{
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
-    api::core::v1::{Node, Pod, PodCondition},
+    api::core::v1::{Node, Pod, PodCondition, Taint},
     apimachinery::pkg::apis::meta::v1::Time,
 };
 use tracing::{info, warn};
@@ -40,6 +40,8 @@ pub(crate) struct NodeLifecycle {
     /// Of nodes whose pods are told to leave.
     turns: Mutex<Turns>,
     ready_counts: Mutex<ReadyCounts>,
+    /// By node: the taints that evict, with the times from which they count.
+    evicting: Mutex<HashMap<String, Vec<Taint>>>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -87,6 +89,7 @@ impl Controller for NodeLifecycle {
         let now = Timestamp::now();
         let Some(node) = cache.nodes.get(name) else {
             self.renewals().remove(&name.name);
+            self.evicting().remove(&name.name);
             return Ok(Outcome::default());
         };
         let mut outcome = Outcome::default();
@@ -128,13 +131,15 @@ impl Controller for NodeLifecycle {
                 .pods_on(&name.name)
                 .filter(|pod| pod_state::is_serving(pod))
             {
-                outcome.wrote(mark_not_ready(context, pod, now).await?);
+                match mark_not_ready(context, pod, now).await {
+                    // An error of this kind would end the looks at the node.
+                    Err(WriteError::Missing(_)) => {}
+                    written => outcome.wrote(written?),
+                }
             }
         }
-        if eviction::is_due(&judged) {
-            self.evict(context, &cache, &judged, now, &mut outcome)
-                .await?;
-        }
+        self.evict(context, &cache, &judged, now, &mut outcome)
+            .await?;
         Ok(outcome)
     }
 }
@@ -207,12 +212,16 @@ impl NodeLifecycle {
         now: Timestamp,
         outcome: &mut Outcome,
     ) -> Result<(), WriteError> {
+        let name = node.object_name().name;
+        let known = self.evicting().remove(&name).unwrap_or_default();
+        let taints = eviction::dated(node, &known, now);
+        if taints.is_empty() {
+            return Ok(());
+        }
+        self.evicting().insert(name.clone(), taints.clone());
         let mut result = Ok(());
-        for pod in cache
-            .pods_on(&node.object_name().name)
-            .filter(|pod| pod_state::is_active(pod))
-        {
-            match eviction::judge(node, pod, now) {
+        for pod in cache.pods_on(&name).filter(|pod| !pod.is_terminating()) {
+            match eviction::judge(&taints, pod, now) {
                 Eviction::Stays => {}
                 Eviction::In(wait) => outcome.again_after(wait),
                 Eviction::Now => match evict_pod(context, pod, now).await {
@@ -224,6 +233,10 @@ impl NodeLifecycle {
             }
         }
         result
+    }
+
+    fn evicting(&self) -> std::sync::MutexGuard<'_, HashMap<String, Vec<Taint>>> {
+        self.evicting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn renewals(&self) -> std::sync::MutexGuard<'_, HashMap<String, Renewal>> {

@@ -56,14 +56,20 @@ pub(super) fn judge(node: &Node, is_lease_over: bool) -> Health {
 
 /// Whether pods were told to leave a node for its health.
 pub(super) fn is_left(node: &Node) -> bool {
+    evicting_taint(node).is_some()
+}
+
+fn evicting_taint(node: &Node) -> Option<&Taint> {
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref());
-    taints.unwrap_or_default().iter().any(|taint| {
+    taints.unwrap_or_default().iter().find(|taint| {
         taint.effect == "NoExecute" && [NOT_READY, UNREACHABLE].contains(&taint.key.as_str())
     })
 }
 
-/// Brings conditions and taints in line with a node's health. Taints of others stay.
+/// Brings conditions and taints in line with a node's health. Those of others stay.
 pub(super) fn apply(node: &mut Node, health: Health, leaving: TaintChange, now: Timestamp) {
+    // A node that alternates between not ready and unreachable must not restart its pods' tolerations.
+    let left_at = evicting_taint(node).and_then(|taint| taint.time_added.clone());
     let is_left = match leaving {
         TaintChange::Begins => true,
         TaintChange::Unchanged => is_left(node),
@@ -81,9 +87,11 @@ pub(super) fn apply(node: &mut Node, health: Health, leaving: TaintChange, now: 
                 ..NodeCondition::default()
             });
         }
+        let is_reported =
+            |kind: &str| kind == "Ready" || PRESSURES.iter().any(|(own, _)| *own == kind);
         for condition in conditions
             .iter_mut()
-            .filter(|condition| condition.status != "Unknown")
+            .filter(|condition| is_reported(&condition.type_) && condition.status != "Unknown")
         {
             condition.status = "Unknown".to_owned();
             condition.reason = Some("NodeStatusUnknown".to_owned());
@@ -128,7 +136,10 @@ pub(super) fn apply(node: &mut Node, health: Health, leaving: TaintChange, now: 
                 key: key.to_owned(),
                 effect: effect.to_owned(),
                 value: None,
-                time_added: Some(Time(now)),
+                time_added: left_at
+                    .clone()
+                    .filter(|_| effect == "NoExecute")
+                    .or(Some(Time(now))),
             });
         } else if !is_wanted && has {
             taints.retain(|taint| taint.key != key || taint.effect != effect);
@@ -258,5 +269,31 @@ mod tests {
         for (health, leaving, effects) in steps {
             assert_eq!(apply(health, leaving), effects, "{health:?} {leaving:?}");
         }
+    }
+
+    #[test]
+    fn lost_node_keeps_others_conditions_and_its_taints_time() {
+        let mut node = node("False");
+        let deadlock = json!({"type": "KernelDeadlock", "status": "True"});
+        let conditions = node.status.as_mut().unwrap().conditions.as_mut().unwrap();
+        conditions.push(serde_json::from_value(deadlock.clone()).unwrap());
+        apply(
+            &mut node,
+            Health::NotReady,
+            TaintChange::Begins,
+            Timestamp::UNIX_EPOCH,
+        );
+        apply(
+            &mut node,
+            Health::Unreachable,
+            TaintChange::Unchanged,
+            control_fixtures::now(),
+        );
+        let taint = evicting_taint(&node).unwrap();
+        assert_eq!(
+            (&*taint.key, &taint.time_added),
+            (UNREACHABLE, &Some(Time(Timestamp::UNIX_EPOCH)))
+        );
+        assert_eq!(json!(node.status)["conditions"][1], deadlock);
     }
 }

@@ -8,6 +8,7 @@ mod credentials;
 mod deletion;
 mod deployments;
 mod https;
+mod nodes;
 mod policy_status;
 mod scheduling;
 mod services;

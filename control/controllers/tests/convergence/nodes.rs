@@ -1,0 +1,39 @@
+//! Pods leave tainted nodes.
+
+use fairlead_api::k8s_openapi::api::core::v1::{Node, Pod};
+use fairlead_objects::{Object, ObjectName};
+use serde_json::{Value, json};
+
+use crate::Cluster;
+
+async fn pod_on_n1(cluster: &Cluster, name: &str, tolerations: Value) -> ObjectName {
+    let containers = json!([{"name": "c", "image": "x"}]);
+    let spec = json!({"nodeName": "n1", "containers": containers, "tolerations": tolerations});
+    let pod = json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec});
+    cluster.create::<Pod>(pod).await.object_name()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn toleration_of_a_taint_without_a_time_ends() {
+    let cluster = Cluster::start().await;
+    cluster.node("n1", "10").await;
+    let lasting = |seconds: i64| json!([{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}]);
+    let patient = pod_on_n1(&cluster, "a-patient", lasting(i64::MAX)).await;
+    let hasty = pod_on_n1(&cluster, "hasty", lasting(1)).await;
+    let taint = json!({"spec": {"taints": [{"key": "maintenance", "effect": "NoExecute"}]}});
+    cluster
+        .patch::<Node>(&ObjectName::cluster("n1"), taint)
+        .await;
+    let is_evicted = |name| {
+        cluster
+            .writer
+            .get::<Pod>(name)
+            .unwrap()
+            .unwrap()
+            .is_terminating()
+    };
+    cluster
+        .until("the eviction", || is_evicted(&hasty).then_some(()))
+        .await;
+    assert!(!is_evicted(&patient));
+}
