@@ -1,19 +1,26 @@
-//! Removes the pods that nothing else will: those of deleted nodes, ended pods beyond a limit, and pods that were
-//! deleted before they were bound.
+//! Removes the pods that nothing else will: those of deleted nodes, ended pods beyond a limit, and deleted pods that
+//! are not bound, or whose node is out of service.
+//!
+//! Source: `k8s.io/kubernetes/pkg/controller/podgc`.
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use fairlead_api::{Revision, kinds};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError, pod_state};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use tracing::info;
 
-use crate::controller::{Context, Controller, Outcome, everything};
+use crate::{
+    controller::{Context, Controller, Outcome, everything},
+    workload::created,
+};
 
 const LOOK_AGAIN: Duration = Duration::from_secs(20);
 /// How long a node must be missing before its pods count as orphans: it may be registering anew.
 const QUARANTINE: SignedDuration = SignedDuration::from_secs(40);
+/// The taint by which an operator says that a node is switched off.
+pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// The collector of pods.
 #[derive(Default)]
@@ -30,13 +37,22 @@ impl Controller for PodGarbageCollector {
         "pod-garbage-collector".to_owned()
     }
 
-    fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
-        match &change.changed {
-            Changed::Node(delta) if delta.previous.is_none() || delta.current.is_none() => {
-                everything()
+    fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
+        let matters = match &change.changed {
+            Changed::Node(delta) => {
+                let [before, after] = [&delta.previous, &delta.current]
+                    .map(|node| node.as_deref().map(is_out_of_service));
+                before != after
             }
-            _ => Vec::new(),
-        }
+            Changed::Pod(delta) => delta
+                .current
+                .as_ref()
+                .is_some_and(|pod| is_stranded(pod, cache)),
+            // It starts the regular looks in a cluster without nodes.
+            Changed::Namespace(_) => change.name.name == "kube-system",
+            _ => false,
+        };
+        if matters { everything() } else { Vec::new() }
     }
 
     async fn reconcile(&self, context: &Context, _: &ObjectName) -> Result<Outcome, WriteError> {
@@ -92,7 +108,9 @@ fn fail(pod: &mut Pod, cache: &Cache, now: Timestamp) {
     if pod_state::has_ended(pod) {
         return;
     }
-    pod.status.get_or_insert_default().phase = Some("Failed".to_owned());
+    let status = pod.status.get_or_insert_default();
+    status.phase = Some("Failed".to_owned());
+    status.observed_generation = pod.metadata.generation;
     if pod_state::node(pod).is_some_and(|node| is_missing(cache, node)) {
         pod_state::mark_disrupted(pod, "DeletionByPodGC", "PodGC: node no longer exists", now);
     }
@@ -100,6 +118,26 @@ fn fail(pod: &mut Pod, cache: &Cache, now: Timestamp) {
 
 fn is_missing(cache: &Cache, node: &str) -> bool {
     cache.nodes.get(&ObjectName::cluster(node)).is_none()
+}
+
+/// A node that is ready still stops its pods itself, whatever the taint says.
+fn is_out_of_service(node: &Node) -> bool {
+    let mut taints = node
+        .spec
+        .iter()
+        .flat_map(|spec| spec.taints.iter().flatten());
+    let mut conditions = node
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    taints.any(|taint| taint.key == OUT_OF_SERVICE)
+        && !conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+/// Whether a pod waits for a node that is switched off to stop it.
+fn is_stranded(pod: &Pod, cache: &Cache) -> bool {
+    let node = || cache.nodes.get(&ObjectName::cluster(pod_state::node(pod)?));
+    pod.is_terminating() && node().is_some_and(|node| is_out_of_service(node))
 }
 
 fn plan<'a>(
@@ -120,13 +158,25 @@ fn plan<'a>(
                 }
             }
             None if pod.is_terminating() => doomed.push(pod),
+            _ if is_stranded(pod, cache) => doomed.push(pod),
             _ if pod_state::has_ended(pod) => ended.push(pod),
             _ => {}
         }
     }
-    ended.sort_by_key(|pod| pod.metadata.creation_timestamp.as_ref().map(|time| time.0));
+    // Evicted pods go first: the others hold the results of Jobs.
+    ended.sort_by_key(|pod| {
+        let reason = pod
+            .status
+            .as_ref()
+            .and_then(|status| status.reason.as_deref());
+        (reason != Some("Evicted"), created(*pod))
+    });
     let excess = ended.len().saturating_sub(ended_max);
     doomed.extend(ended.into_iter().take(excess));
+    // Only finalizers keep a pod that has been removed once.
+    doomed.retain(|pod| {
+        !pod_state::has_ended(pod) || pod.metadata.deletion_grace_period_seconds != Some(0)
+    });
     doomed
 }
 
@@ -185,5 +235,43 @@ mod tests {
             let reason = target.and_then(|target| target.reason.as_deref());
             assert_eq!((pod_state::phase(&pod), reason), expected);
         }
+    }
+
+    #[test]
+    fn deleted_pod_goes_if_its_node_is_out_of_service() {
+        for (taint, ready, is_deleted, goes) in [
+            (OUT_OF_SERVICE, "Unknown", true, true),
+            (OUT_OF_SERVICE, "False", true, true),
+            (OUT_OF_SERVICE, "True", true, false),
+            (OUT_OF_SERVICE, "False", false, false),
+            ("other", "False", true, false),
+        ] {
+            let node = json!({
+                "metadata": {"name": "n1"}, "spec": {"taints": [{"key": taint, "effect": "NoSchedule"}]},
+                "status": {"conditions": [{"type": "Ready", "status": ready}]},
+            });
+            let pod = control_fixtures::pod(
+                "a",
+                is_deleted.then(control_fixtures::terminating).as_slice(),
+            );
+            let cache = Cache::with([serde_json::from_value(node).unwrap()], [pod]);
+            let doomed = plan(&cache, &mut HashMap::new(), 9, Timestamp::UNIX_EPOCH);
+            assert_eq!(
+                doomed.len(),
+                usize::from(goes),
+                "{taint} {ready} {is_deleted}"
+            );
+        }
+    }
+
+    #[test]
+    fn evicted_pods_are_the_first_ended_ones_to_go() {
+        let mut evicted = pod("b", None, "Failed");
+        evicted.status.as_mut().unwrap().reason = Some("Evicted".to_owned());
+        let cache = Cache::with([], [pod("a", None, "Succeeded"), evicted.clone()]);
+        assert_eq!(
+            plan(&cache, &mut HashMap::new(), 1, Timestamp::UNIX_EPOCH),
+            [&evicted]
+        );
     }
 }

@@ -14,13 +14,12 @@ use k8s_openapi::api::{
 
 use crate::{
     controller::{Context, Controller, Outcome},
+    pod_garbage::OUT_OF_SERVICE,
     workload::{Alarm, Identity, after, identity},
 };
 
 /// How long a node must have been lost before a volume that it still claims to use is detached.
 const UNMOUNT_WAIT_S: i64 = 360;
-/// The taint by which an operator says that a node is switched off.
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// The controller of VolumeAttachments. Its keys are volumes.
 pub(crate) struct AttachmentController;

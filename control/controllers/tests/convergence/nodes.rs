@@ -37,3 +37,20 @@ async fn toleration_of_a_taint_without_a_time_ends() {
         .await;
     assert!(!is_evicted(&patient));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_of_a_node_out_of_service_are_removed() {
+    let cluster = Cluster::start().await;
+    cluster.node("n1", "10").await;
+    pod_on_n1(&cluster, "db-0", json!([])).await;
+    let switched_off = json!({
+        "spec": {"taints": [{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]},
+        "status": {"conditions": [{"type": "Ready", "status": "False"}]},
+    });
+    cluster
+        .patch::<Node>(&ObjectName::cluster("n1"), switched_off)
+        .await;
+    cluster
+        .until("no pod", || cluster.list::<Pod>().is_empty().then_some(()))
+        .await;
+}
