@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::{
     api::{
         coordination::v1::{Lease, LeaseSpec},
-        core::v1::{Node, NodeStatus, Pod, PodStatus, Service},
+        core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus, Service},
     },
     apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference},
 };
@@ -349,7 +349,8 @@ fn set_node_status(node: &mut Node, status: &NodeStatus) {
     let mut new = status.clone();
     // They come in a report of their own.
     new.volumes_in_use = old.volumes_in_use;
-    keep_transitions(old.conditions.as_deref(), new.conditions.as_deref_mut());
+    new.volumes_attached = old.volumes_attached;
+    new.conditions = node_conditions(old.conditions, new.conditions);
     // Operators advertise devices by patching the status. The agent does not know of them.
     for (old, new) in [
         (old.capacity, &mut new.capacity),
@@ -363,20 +364,26 @@ fn set_node_status(node: &mut Node, status: &NodeStatus) {
     node.status = Some(new);
 }
 
-/// A condition that did not change keeps the time of its last change.
-fn keep_transitions(
-    old: Option<&[k8s_openapi::api::core::v1::NodeCondition]>,
-    new: Option<&mut [k8s_openapi::api::core::v1::NodeCondition]>,
-) {
-    for condition in new.into_iter().flatten() {
-        let same = old
-            .into_iter()
-            .flatten()
-            .find(|old| old.type_ == condition.type_ && old.status == condition.status);
-        if let Some(same) = same {
-            condition.last_transition_time = same.last_transition_time.clone();
+/// The reported conditions, after those of other writers: some tools take the last condition for `Ready`. A condition
+/// that did not change keeps the time of its last change.
+fn node_conditions(
+    old: Option<Vec<NodeCondition>>,
+    reported: Option<Vec<NodeCondition>>,
+) -> Option<Vec<NodeCondition>> {
+    /// The agent's own conditions that end when it no longer reports them.
+    const OPTIONAL: [&str; 2] = ["ObjectsSetAside", "CapabilitiesLimited"];
+    let (mut conditions, mut reported) = (Vec::new(), reported.unwrap_or_default());
+    for old in old.into_iter().flatten() {
+        match reported.iter_mut().find(|new| new.type_ == old.type_) {
+            Some(new) if new.status == old.status => {
+                new.last_transition_time = old.last_transition_time
+            }
+            None if !OPTIONAL.contains(&old.type_.as_str()) => conditions.push(old),
+            Some(_) | None => {}
         }
     }
+    conditions.append(&mut reported);
+    Some(conditions).filter(|conditions| !conditions.is_empty())
 }
 
 fn is_ready(status: &NodeStatus) -> bool {
@@ -461,6 +468,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn nodes_report_keeps_the_conditions_of_other_writers() {
+        let condition = |name: &str, year: u32| json!({"type": name, "status": "True", "lastTransitionTime": format!("{year}-01-01T00:00:00Z")});
+        let [ready, own, foreign] =
+            ["Ready", "ObjectsSetAside", "KernelDeadlock"].map(|name| condition(name, 2025));
+        let mut node: Node =
+            serde_json::from_value(json!({"status": {"conditions": [own, ready, foreign]}}))
+                .unwrap();
+        let reported = json!({"conditions": [condition("Ready", 2026)]});
+        set_node_status(&mut node, &serde_json::from_value(reported).unwrap());
+        assert_eq!(json!(node.status), json!({"conditions": [foreign, ready]}));
+    }
 
     #[test]
     fn resize_conditions_end_when_the_node_omits_them() {
