@@ -8,7 +8,12 @@ mod subsets;
 mod target;
 mod topology;
 
-use fairlead_api::{balancing::ZONE_LABEL, kinds};
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use fairlead_api::{balancing::ZONE_LABEL, kinds, metadata};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
 use k8s_openapi::api::{
     core::v1::{Endpoints, Node, Pod, Service},
@@ -21,7 +26,12 @@ pub(crate) use self::{gate::GateController, node_dns::NodeDnsController};
 use crate::controller::{Context, Controller, Outcome};
 
 /// The controller of EndpointSlices and Endpoints.
-pub(crate) struct EndpointsController;
+#[derive(Default)]
+pub(crate) struct EndpointsController {
+    /// The `resourceVersion` of the Endpoints that a deleted Service has left. Only these go: other Endpoints without
+    /// a Service may be waiting for theirs.
+    left_behind: Mutex<HashMap<ObjectName, String>>,
+}
 
 impl Controller for EndpointsController {
     const NAME: &'static str = "endpointslice";
@@ -31,7 +41,18 @@ impl Controller for EndpointsController {
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         let namespace = &change.name.namespace;
         match &change.changed {
-            Changed::Service(_) | Changed::Endpoints(_) => vec![change.name.clone()],
+            Changed::Service(delta) => {
+                let left = cache
+                    .endpoints
+                    .get(&change.name)
+                    .filter(|_| delta.current.is_none());
+                match left.and_then(|endpoints| endpoints.metadata.resource_version.clone()) {
+                    Some(version) => self.left_behind().insert(change.name.clone(), version),
+                    None => self.left_behind().remove(&change.name),
+                };
+                vec![change.name.clone()]
+            }
+            Changed::Endpoints(_) => vec![change.name.clone()],
             Changed::EndpointSlice(delta) => delta
                 .sides()
                 .filter_map(|slice| slices::service(slice))
@@ -70,6 +91,7 @@ impl Controller for EndpointsController {
     async fn reconcile(&self, context: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
         let cache = context.cache();
         let mut outcome = Outcome::default();
+        outcome.wrote(self.remove_left_behind(context, name).await?);
         // Slices of a service that is gone go by garbage collection.
         let Some(service) = cache
             .services
@@ -115,6 +137,35 @@ impl Controller for EndpointsController {
         }
         outcome.wrote(write_endpoints(context, &cache, service, &pods).await?);
         Ok(outcome)
+    }
+}
+
+impl EndpointsController {
+    fn left_behind(&self) -> MutexGuard<'_, HashMap<ObjectName, String>> {
+        self.left_behind
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Endpoints that somebody else has written have no owner, so the garbage collector leaves them.
+    async fn remove_left_behind(
+        &self,
+        context: &Context,
+        name: &ObjectName,
+    ) -> Result<Option<fairlead_api::Revision>, WriteError> {
+        let Some(version) = self.left_behind().get(name).cloned() else {
+            return Ok(None);
+        };
+        let is_unused = |endpoints: &serde_json::Value| {
+            metadata::text(endpoints, "resourceVersion") == Some(&version)
+                && matches!(context.writer.get::<Service>(name), Ok(None))
+        };
+        let writer = context.writer.as_account("endpoint-controller");
+        let written = writer
+            .delete_if(&kinds::ENDPOINTS, name, None, None, is_unused)
+            .await?;
+        self.left_behind().remove(name);
+        Ok(written)
     }
 }
 
@@ -190,9 +241,9 @@ async fn write_endpoints(
             Err(WriteError::Exists(_)) => Ok(None),
             Err(cause) => Err(cause),
         },
-        Some(present) if present.subsets == wanted.subsets => Ok(None),
+        Some(present) if subsets::is_current(present, &wanted) => Ok(None),
         Some(_) => {
-            let change = |present: &mut Endpoints| present.subsets = wanted.subsets.clone();
+            let change = |present: &mut Endpoints| subsets::update(present, &wanted);
             writer.update::<Endpoints>(&name, None, change).await
         }
     }

@@ -75,7 +75,7 @@ pub(crate) async fn run(
         start(CronJobController, &context, &mut tasks),
         start(DisruptionController, &context, &mut tasks),
         start(StaleTargets, &context, &mut tasks),
-        start(EndpointsController, &context, &mut tasks),
+        start(EndpointsController::default(), &context, &mut tasks),
         start(GateController, &context, &mut tasks),
         start(AutoscalerController::default(), &context, &mut tasks),
         start(NodeDnsController, &context, &mut tasks),

@@ -3,7 +3,7 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_api::balancing::{HEADLESS_LABEL, WEIGHTS, Weights, weight_of_pod, weights_text};
+use fairlead_api::balancing::{WEIGHTS, Weights, weight_of_pod, weights_text};
 use fairlead_objects::{Object, ObjectName, pod_state};
 use k8s_openapi::{
     api::{
@@ -290,11 +290,7 @@ fn endpoint(
             serving: Some(serving),
             terminating: Some(terminating),
         }),
-        hostname: pod
-            .spec
-            .as_ref()
-            .filter(|spec| spec.subdomain.as_deref() == service.metadata.name.as_deref())
-            .and_then(|spec| spec.hostname.clone()),
+        hostname: target::hostname(service, pod),
         hints: hints(service, node, zone.as_deref()).filter(|_| ready),
         node_name: node.map(str::to_owned),
         zone,
@@ -332,20 +328,10 @@ fn hints(service: &Service, node: Option<&str>, zone: Option<&str>) -> Option<En
 }
 
 fn labels(service: &Service) -> BTreeMap<String, String> {
-    let mut labels = service.metadata.labels.clone().unwrap_or_default();
+    let mut labels = target::labels(service);
     let name = service.metadata.name.clone().unwrap_or_default();
     labels.insert(SERVICE_LABEL.to_owned(), name);
     labels.insert(MANAGED_BY_LABEL.to_owned(), MANAGED_BY.to_owned());
-    let is_headless = service
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.cluster_ip.as_deref())
-        == Some("None");
-    if is_headless {
-        labels.insert(HEADLESS_LABEL.to_owned(), String::new());
-    } else {
-        labels.remove(HEADLESS_LABEL);
-    }
     labels
 }
 

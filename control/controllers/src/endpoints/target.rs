@@ -1,7 +1,8 @@
 //! Selects a Service's pods, with their addresses, ports and readiness.
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
+use fairlead_api::balancing::HEADLESS_LABEL;
 use fairlead_objects::{Object, pod_state};
 use k8s_openapi::{
     api::core::v1::{ObjectReference, Pod, Service, ServicePort},
@@ -117,4 +118,28 @@ pub(super) fn reference(pod: &Pod) -> ObjectReference {
         uid: Some(pod.uid().to_owned()),
         ..ObjectReference::default()
     }
+}
+
+/// The pod's name in the Service's domain, if it has asked for one.
+pub(super) fn hostname(service: &Service, pod: &Pod) -> Option<String> {
+    let spec = pod.spec.as_ref()?;
+    let is_member = spec.subdomain == service.metadata.name;
+    spec.hostname
+        .clone()
+        .filter(|name| is_member && !name.is_empty())
+}
+
+/// The labels that a Service passes on to its slices and its Endpoints.
+pub(super) fn labels(service: &Service) -> BTreeMap<String, String> {
+    let mut labels = service.metadata.labels.clone().unwrap_or_default();
+    let cluster_ip = service
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.cluster_ip.as_deref());
+    if cluster_ip == Some("None") {
+        labels.insert(HEADLESS_LABEL.to_owned(), String::new());
+    } else {
+        labels.remove(HEADLESS_LABEL);
+    }
+    labels
 }

@@ -7,6 +7,7 @@ mod bootstrap;
 mod credentials;
 mod deletion;
 mod deployments;
+mod endpoints;
 mod https;
 mod nodes;
 mod policy_status;
