@@ -1,8 +1,9 @@
-//! Deletes an event one hour after its last occurrence, as upstream does.
+//! Deletes an event one hour after its last write, as upstream does.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
-use fairlead_store::{CommitError, Entry, Expect, Op, Snapshot, Transaction};
+use fairlead_api::Revision;
+use fairlead_store::{CommitError, Entry, Expect, Op, Transaction};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Event;
 use tracing::{debug, warn};
@@ -18,10 +19,18 @@ const BATCH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Removes expired events for as long as this member leads.
 pub(crate) async fn run(context: Context) {
-    let lifetime = context.config.event_lifetime;
+    let lifetime =
+        SignedDuration::try_from(context.config.event_lifetime).unwrap_or(SignedDuration::MAX);
+    let mut ages = Ages::new(context.writer.store().snapshot().revision());
     loop {
         let snapshot = context.writer.store().snapshot();
-        let expired = expired(&snapshot, Timestamp::now(), lifetime);
+        ages.advance(snapshot.revision(), Timestamp::now(), lifetime);
+        let expired: Vec<Entry> = snapshot
+            .range(EVENTS, None)
+            .filter(|entry| ages.is_expired(entry.revision, &entry.value))
+            .take(BATCH_MAX)
+            .cloned()
+            .collect();
         let is_rest = expired.len() == BATCH_MAX;
         if !expired.is_empty() {
             remove(&context, &expired).await;
@@ -52,24 +61,50 @@ async fn remove(context: &Context, expired: &[Entry]) {
     }
 }
 
-/// Some of the events whose last occurrence is older than `lifetime`.
-fn expired(snapshot: &Snapshot, now: Timestamp, lifetime: Duration) -> Vec<Entry> {
-    let oldest = SignedDuration::try_from(lifetime)
-        .ok()
-        .and_then(|lifetime| now.checked_sub(lifetime).ok());
-    let Some(oldest) = oldest else {
-        return Vec::new();
-    };
-    let is_expired = |entry: &&Entry| {
-        serde_json::from_slice(&entry.value)
-            .is_ok_and(|event| told_last(&event).is_some_and(|told| told < oldest))
-    };
-    snapshot
-        .range(EVENTS, None)
-        .filter(is_expired)
-        .take(BATCH_MAX)
-        .cloned()
-        .collect()
+/// Tells an event's age by its revision. The times in an event are its writer's, and may be anything.
+struct Ages {
+    /// The store's revision when this member began to lead. It knows nothing of when earlier ones were written.
+    began: Revision,
+    /// The store's revision at each look since `oldest`.
+    looks: VecDeque<(Timestamp, Revision)>,
+    /// What was written before this time has expired.
+    oldest: Timestamp,
+    /// So has everything up to this revision.
+    expired: Revision,
+}
+
+impl Ages {
+    fn new(began: Revision) -> Self {
+        Self {
+            began,
+            looks: VecDeque::new(),
+            oldest: Timestamp::MIN,
+            expired: Revision(0),
+        }
+    }
+
+    fn advance(&mut self, revision: Revision, now: Timestamp, lifetime: SignedDuration) {
+        self.looks.push_back((now, revision));
+        self.oldest = now.checked_sub(lifetime).unwrap_or(Timestamp::MIN);
+        while let Some(&(time, revision)) = self.looks.front()
+            && time <= self.oldest
+        {
+            self.expired = revision;
+            self.looks.pop_front();
+        }
+    }
+
+    fn is_expired(&self, written: Revision, json: &[u8]) -> bool {
+        // Without this, no event would expire while leaders change more often than events live.
+        let says_so = || {
+            let event = serde_json::from_slice(json).ok();
+            event
+                .as_ref()
+                .and_then(told_last)
+                .is_some_and(|told| told < self.oldest)
+        };
+        written <= self.expired || (written <= self.began && says_so())
+    }
 }
 
 fn told_last(event: &Event) -> Option<Timestamp> {
@@ -124,6 +159,33 @@ mod tests {
             ),
         ] {
             assert_eq!(told(more.clone()).as_deref(), Some(expected), "{more}");
+        }
+    }
+
+    #[test]
+    fn event_expires_by_its_last_write_whatever_it_says() {
+        let (old, future) = ("2020-01-01T00:00:00Z", "9999-01-01T00:00:00Z");
+        // (revision, lastTimestamp, the minute of this leader's term in which it goes)
+        for (revision, told, expected) in [
+            (100, old, 0),
+            (100, "2025-12-31T23:40:30Z", 31),
+            (100, future, 60),
+            (100, "not a time", 60),
+            (105, old, 65),
+            (105, future, 65),
+        ] {
+            let event = json!({"lastTimestamp": told}).to_string();
+            let mut ages = Ages::new(Revision(100));
+            let gone = (0..99_u32).find(|minute| {
+                let now = control_fixtures::ago(-60 * i64::from(*minute));
+                ages.advance(
+                    Revision(100 + u64::from(*minute)),
+                    now,
+                    SignedDuration::from_hours(1),
+                );
+                ages.is_expired(Revision(revision), event.as_bytes())
+            });
+            assert_eq!(gone, Some(expected), "{revision} {told}");
         }
     }
 }
