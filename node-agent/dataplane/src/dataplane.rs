@@ -280,8 +280,8 @@ impl Dataplane {
     /// Writes the desired state of `generation` to the maps. `changes` is either a full state or
     /// the difference from the last one applied.
     ///
-    /// A state that is too large or older than the current one is refused as a whole. So is one with
-    /// an invalid object, unless [`Changes::may_set_aside`]. The current generation may be applied again.
+    /// A state that is older than the current one is refused as a whole. So is one that is too large or
+    /// has an invalid object, unless [`Changes::may_set_aside`]. The current generation may be applied again.
     pub async fn apply(
         &self,
         changes: Arc<Changes>,
@@ -308,9 +308,7 @@ impl Dataplane {
 
     /// Why objects are left out of the applied state, one message for each.
     pub fn set_aside(&self) -> Vec<String> {
-        let state = self.state();
-        let reasons = state.desired.iter().flat_map(Desired::set_aside);
-        reasons.map(str::to_owned).collect()
+        self.state().set_aside()
     }
 
     /// The number of pods' outbound packets dropped because no masquerade port was free.

@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use fairlead_dataplane_common::{CONFIG_REDIRECTS, UplinkEntry};
 use fairlead_plan::action::Action;
-use fairlead_plan::capacity::TableSizes;
+use fairlead_plan::capacity::{LeftOut, TableSizes};
 use fairlead_plan::desired::{Changes, Desired, Scope, Touched};
 use fairlead_plan::local::Local;
 use fairlead_plan::local::drains::Drains;
@@ -54,6 +54,10 @@ pub(crate) struct State {
     serial: u64,
     /// Whether the next plan must cover everything: at startup, or after a plan failed midway.
     is_unsure: bool,
+    /// What the last plan found no space for. While there is any, every plan covers everything.
+    left_out: LeftOut,
+    /// The same for policies.
+    policies_left_out: LeftOut,
     /// The origin of [`Self::now`].
     pub(crate) started: Instant,
     drains: Drains,
@@ -108,6 +112,8 @@ impl State {
             changed: BTreeSet::new(),
             serial: 0,
             is_unsure: true,
+            left_out: LeftOut::default(),
+            policies_left_out: LeftOut::default(),
             started: Instant::now(),
             drains: Drains::default(),
             connections: HashMap::new(),
@@ -165,7 +171,7 @@ impl State {
             before.endpoints.ptr_eq(&desired.endpoints) && before.subjects.ptr_eq(&desired.subjects)
         };
         let keeps_policies = !self.is_unsure && has_policies_of(&before);
-        let mut actions = 0;
+        let (mut actions, mut has_other_rules) = (0, false);
         if !keeps_policies {
             let extent = if self.is_unsure {
                 Extent::Everything
@@ -173,6 +179,7 @@ impl State {
                 Extent::of(&before, &desired, &self.observed.policies)
             };
             actions += self.enter_policies(&desired, &extent)?;
+            has_other_rules = extent == Extent::Everything && actions > 0;
         }
         let plan = self.plan(self.now(), &desired, scope, generation, None);
         // Until the plan has run, the policy maps may be ahead of the current state.
@@ -190,7 +197,41 @@ impl State {
             // The previous state's entries still exist, so the programs find all that they need.
             self.loaded.take_over()?;
         }
+        actions += self.retry_left_out(has_other_rules)?;
         Ok(Attempt::Applied { actions })
+    }
+
+    /// Plans again while that gains something: a change needs space for old and new entries, and the
+    /// old ones go only after it. Returns the number of actions.
+    fn retry_left_out(&mut self, mut with_policies: bool) -> Result<usize, Error> {
+        let mut total = 0;
+        for _ in 0..LeftOut::RETRIES_MAX {
+            with_policies &= !self.policies_left_out.is_empty();
+            let is_due = with_policies || !self.left_out.is_empty();
+            let Some(desired) = self.desired.clone().filter(|_| is_due) else {
+                break;
+            };
+            self.settle()?;
+            let mut actions = 0;
+            if with_policies {
+                actions += self.enter_policies(&desired, &Extent::Everything)?;
+            }
+            if !self.left_out.is_empty() {
+                actions += self.enter(&desired, Scope::Everything, self.observed.generation)?;
+            }
+            if actions == 0 {
+                break;
+            }
+            total += actions;
+        }
+        Ok(total)
+    }
+
+    /// Why parts of the applied state are not in the maps.
+    pub(crate) fn set_aside(&self) -> Vec<String> {
+        let unusable = self.desired.iter().flat_map(Desired::set_aside);
+        let unusable = unusable.map(str::to_owned).chain(self.left_out.messages());
+        unusable.chain(self.policies_left_out.messages()).collect()
     }
 
     /// Seconds since this state was created.
@@ -271,7 +312,7 @@ impl State {
         generation: Generation,
         swept: Option<&Swept>,
     ) -> Result<Plan, Error> {
-        let scope = if self.is_unsure {
+        let scope = if self.is_unsure || !self.left_out.is_empty() {
             Scope::Everything
         } else {
             scope
@@ -303,7 +344,10 @@ impl State {
         };
         let actions = plan.enter.iter().chain(&plan.leave);
         let count = actions.clone().count() - actions.filter(is_bookkeeping).count();
-        if !plan.leave.is_empty() || !self.observed.level().is_empty() {
+        // A retry may reuse the next hops of a replaced route, so it must wait for the programs too.
+        let frees_space = count > 0 && !plan.left_out.is_empty();
+        self.left_out = plan.left_out;
+        if frees_space || !plan.leave.is_empty() || !self.observed.level().is_empty() {
             self.serial += 1;
             self.leaving = Some(plan.leave);
         }

@@ -1,4 +1,6 @@
-//! How large a node's maps are, and the error for a desired state that fits no size.
+//! How large a node's maps are, and what becomes of a desired state that fits no size.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_dataplane_common::maps;
 
@@ -68,7 +70,7 @@ impl TableSizes {
         backends: 1 << 13,
         lut: 1 << 20,
     };
-    /// The limits. The planner refuses a state that needs more.
+    /// The limits.
     pub const MAX: Self = Self {
         services: maps::SERVICES_MAX,
         backends: maps::BACKENDS_MAX,
@@ -134,6 +136,48 @@ impl Full {
         } else {
             Ok(())
         }
+    }
+}
+
+/// The usable entries of an LPM trie whose values change. Linux 6.1 replaces no value in a full trie.
+pub(crate) const fn trie_capacity(max_entries: u32) -> usize {
+    max_entries as usize - 1
+}
+
+/// The parts of a desired state that a plan leaves out, because their maps are full.
+///
+/// A change needs space for the old and the new entries. Once the old ones are gone, another plan may
+/// therefore leave out less.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeftOut(BTreeMap<&'static str, BTreeSet<String>>);
+
+impl LeftOut {
+    /// The most plans that follow one change, each to use the space that the one before has freed.
+    /// The control plane keeps an eighth of the LUT free, so eight replace every table.
+    pub const RETRIES_MAX: usize = 16;
+
+    /// Records that the map of `what`, in the plural, has no space for `whose`.
+    pub(crate) fn add(&mut self, what: &'static str, whose: &str) {
+        self.0.entry(what).or_default().insert(whose.to_owned());
+    }
+
+    /// Whether everything fits.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A message for users about each full map.
+    pub fn messages(&self) -> impl Iterator<Item = String> {
+        const NAMED_MAX: usize = 3;
+        self.0.iter().map(|(what, all)| {
+            let named = Vec::from_iter(all.iter().take(NAMED_MAX).map(String::as_str));
+            let rest = match all.len() - named.len() {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            let named = named.join(", ");
+            format!("{named}{rest}: the node holds no more {what}; shrink or delete the objects that take the most")
+        })
     }
 }
 

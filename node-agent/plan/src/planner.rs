@@ -31,7 +31,7 @@ use fairlead_dataplane_common::{
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
 use crate::action::Action;
-use crate::capacity::Full;
+use crate::capacity::{Full, LeftOut};
 use crate::desired::{self, DEFAULT_NETWORK, Desired, FrontendAt, NODE_IDENTITY, Scope, Touched};
 use crate::entries::{Prefix, range_of, range_of_key};
 use crate::local::Local;
@@ -52,6 +52,9 @@ pub struct Plan {
     /// Removes the entries that only the old state needed. Execute it once no program reads that
     /// state.
     pub leave: Vec<Action>,
+    /// What has found no space. Until it has, the maps differ from the desired state outside the
+    /// scope of later changes.
+    pub left_out: LeftOut,
 }
 
 /// The time of a plan, and the knowledge about flows at that time.
@@ -68,6 +71,9 @@ pub struct PlanTime<'a> {
 
 /// Plans the actions that bring the maps from `observed` to `desired`. The two may differ only
 /// within `scope`. If they are equal, the plan is empty.
+///
+/// # Errors
+/// A map is too small, and the state may not be applied [in part](desired::Changes::may_set_aside).
 pub fn plan(
     desired: &Desired,
     scope: &Scope,
@@ -86,13 +92,17 @@ pub fn plan(
         server_slots: HashMap::new(),
         free_nodes: Box::new(observed.nodes.free()),
         backend_slots: HashMap::new(),
+        shrunk: BTreeSet::new(),
         services: BTreeMap::new(),
         new_source_ranges: 0,
         stale_source_ranges: 0,
+        lacks_source_ranges: false,
         translated: desired.translated().collect(),
         lut: observed.lut().clone(),
     };
-    planner.check_capacities()?;
+    if !desired.may_set_aside() {
+        planner.check_capacities()?;
+    }
     let everything;
     let touched = match scope {
         Scope::Everything => {
@@ -140,16 +150,29 @@ struct Planner<'a> {
     free_nodes: Box<dyn Iterator<Item = u32> + 'a>,
     /// Backend id → slot, for the desired backends that this plan covers.
     backend_slots: HashMap<BackendId, u32>,
+    /// The slots of the services that lose a backend's slot in this plan.
+    shrunk: BTreeSet<u32>,
     /// The changed elements of `services`, by slot.
     services: BTreeMap<u32, ServiceEntry>,
     new_source_ranges: usize,
     stale_source_ranges: usize,
+    /// Whether ranges were left out. Their service is restricted even if the map ends up empty.
+    lacks_source_ranges: bool,
     /// See [`Desired::translated`].
     translated: BTreeSet<IpAddr>,
     lut: lut::Allocator,
 }
 
 impl Planner<'_> {
+    /// Records that the plan goes on without `whose` entry. Fails if the state must fit as a whole.
+    fn leave_out(&mut self, whose: &str, full: Full) -> Result<(), Full> {
+        if !self.desired.may_set_aside() {
+            return Err(full);
+        }
+        self.plan.left_out.add(full.what, whose);
+        Ok(())
+    }
+
     fn check_capacities(&self) -> Result<(), Full> {
         let desired = self.desired;
         // Slot 0 is reserved. It means this node in `nodes`, no backend in `backends`, and a VIP's

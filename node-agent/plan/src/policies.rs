@@ -14,10 +14,12 @@
 
 mod blocks;
 mod identities;
+mod room;
 mod rules;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use fairlead_dataplane_common::{
@@ -28,7 +30,8 @@ use imbl::ordmap::DiffItem;
 
 use self::blocks::Classes;
 use self::identities::{Identities, identity_at};
-use crate::capacity::Full;
+use self::room::Room;
+use crate::capacity::{LeftOut, trie_capacity};
 use crate::desired::{Desired, NODE_IDENTITY, Subject};
 use crate::entries::PodEntries;
 
@@ -157,6 +160,8 @@ pub struct Plan {
     /// The pods that can reach only this node, with the reason, by the ifindex of the host's end of
     /// their veth.
     pub cut_off: BTreeMap<u32, CutOff>,
+    /// What has found no space, within the plan's extent.
+    pub left_out: LeftOut,
 }
 
 /// The reason why a pod is cut off.
@@ -221,21 +226,22 @@ pub const REVISIONS: u32 = 2;
 /// Plans the actions that bring the maps from `held` to `desired`. The two may differ only within
 /// `extent`. `revision` must be one that no subject has had.
 ///
-/// # Errors
-/// If the address blocks or the pods' addresses do not fit their map. Too many rules are not an
-/// error: their subjects are cut off.
-pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> Result<Plan, Full> {
+/// If rules or address blocks do not fit, the subjects with the most are cut off. If a pod's address
+/// does not fit, no selector matches it.
+pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> Plan {
     let mut steps = Steps::default();
-    let everything;
+    let mut everything;
     let mut identities = Identities {
         held: &held.identities,
         changed: BTreeMap::new(),
     };
     match extent {
         Extent::Everything => {
-            let classes = Arc::new(Classes::of(&desired.seed, desired.subjects.values()));
+            steps.fit_blocks(desired, held);
+            let subjects = desired.subjects.iter();
+            let subjects = subjects.filter(|(identity, _)| !steps.full.contains(*identity));
+            let classes = Arc::new(Classes::of(&desired.seed, subjects.map(|(_, one)| one)));
             let blocks = classes.prefixes();
-            Full::check("blocks of addresses", blocks.len(), maps::POLICY_BLOCKS_MAX)?;
             steps.rules(desired, held, &classes);
             steps.change(
                 &held.blocks,
@@ -244,7 +250,7 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> R
                 |&block| Action::RemoveBlock { block },
             );
             everything = identities::identities(desired, held);
-            Full::check("addresses of pods", everything.len(), maps::IDENTITIES_MAX)?;
+            steps.fit_identities(held, &mut everything);
             steps.change(&held.identities, &everything, set_identity, remove_identity);
             identities.held = &everything;
         }
@@ -260,9 +266,8 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> R
                 known.collect::<BTreeMap<_, _>>()
             };
             let before = of(&|at| held.identities.get(at).copied());
-            let now = of(&|at| identities.changed[at]);
-            let count = held.identities.len() - before.len() + now.len();
-            Full::check("addresses of pods", count, maps::IDENTITIES_MAX)?;
+            let mut now = of(&|at| identities.changed[at]);
+            steps.fit_identities(held, &mut now);
             steps.change(&before, &now, set_identity, remove_identity);
         }
     }
@@ -315,8 +320,10 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> R
         goes,
         settled,
         narrows,
+        left_out,
         ..
     } = steps;
+    plan.left_out = left_out;
     let with_revision = |entry: &SubjectEntry, revision| SubjectEntry { revision, ..*entry };
     let is_other = |whom: &u32, entry: &SubjectEntry| {
         let before = held.subjects.get(whom);
@@ -344,7 +351,7 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> R
     plan.actions
         .extend(gone.map(|&whom| Action::RemoveSubject { whom }));
     plan.actions.extend(settled);
-    Ok(plan)
+    plan
 }
 
 /// The planned changes of `policies`, `policy_blocks` and `identities`.
@@ -355,27 +362,91 @@ struct Steps {
     settled: Vec<Action>,
     /// Whether any permission may have narrowed.
     narrows: bool,
-    /// Subjects whose rules do not fit the map.
-    full: Vec<u64>,
+    /// Subjects whose rules or blocks do not fit their map.
+    full: BTreeSet<u64>,
+    left_out: LeftOut,
 }
 
 impl Steps {
+    fn cut_off(&mut self, what: &'static str, identity: u64, subject: &Subject) {
+        self.full.insert(identity);
+        for rule in &subject.rules {
+            self.left_out.add(what, &rule.policy);
+        }
+    }
+
+    /// Cuts off the subjects whose address blocks do not fit.
+    fn fit_blocks(&mut self, desired: &Desired, held: &Held) {
+        let subjects = desired.subjects.iter();
+        let subjects = subjects.map(|(identity, one)| (blocks::prefixes_of(one), *identity));
+        let mut subjects = Vec::from_iter(subjects);
+        subjects.sort_by_key(|(prefixes, _)| prefixes.len());
+        let mut room = Room::new(trie_capacity(maps::POLICY_BLOCKS_MAX), held.blocks.len());
+        let mut shared = BTreeSet::new();
+        for (prefixes, identity) in subjects {
+            let own = Vec::from_iter(prefixes.into_iter().filter(|one| !shared.contains(one)));
+            let new = own.iter().filter(|one| !held.blocks.contains_key(one));
+            if room.take(own.len(), new.count()) {
+                shared.extend(own);
+            } else {
+                self.cut_off("address blocks", identity, &desired.subjects[&identity]);
+            }
+        }
+    }
+
+    /// Removes the new addresses from `wanted` that do not fit.
+    fn fit_identities(&mut self, held: &Held, wanted: &mut BTreeMap<(u32, Address), u64>) {
+        // A local pod without an identity would be cut off.
+        const RESERVED_FOR_LOCAL_PODS: usize = 1_024;
+        let local = held.pods.values().flat_map(|pod| pod.entries.places());
+        let local: BTreeSet<_> = local.collect();
+        let mut count = held.identities.len();
+        wanted.retain(|at, _| {
+            if held.identities.contains_key(at) {
+                return true;
+            }
+            let reserved = if local.contains(at) {
+                0
+            } else {
+                RESERVED_FOR_LOCAL_PODS
+            };
+            let fits = count + reserved < maps::IDENTITIES_MAX as usize;
+            if fits {
+                count += 1;
+            } else {
+                let address = IpAddr::from(at.1).to_string();
+                self.left_out.add("addresses of pods", &address);
+            }
+            fits
+        });
+    }
+
     fn rules(&mut self, desired: &Desired, held: &Held, classes: &Arc<Classes>) {
         const NONE: &BTreeMap<RulePrefix, u64> = &BTreeMap::new();
-        let mut room = maps::POLICIES_MAX as usize;
-        for (&identity, subject) in &desired.subjects {
-            let before = held.rules.get(&identity).unwrap_or(NONE);
+        let capacity = trie_capacity(maps::POLICIES_MAX);
+        let mut subjects = Vec::from_iter(desired.subjects.iter().map(|(&identity, subject)| {
             let whole = held.whole.get(&identity);
-            if whole.is_some_and(|source| source.is(subject, classes)) && before.len() <= room {
-                room -= before.len();
-                continue;
+            let is_written = whole.is_some_and(|source| source.is(subject, classes));
+            (identity, subject, is_written)
+        }));
+        subjects.sort_by_cached_key(|(_, subject, _)| rules::weight(subject, classes));
+        let mut room = Room::new(capacity, held.rules.values().map(BTreeMap::len).sum());
+        for (identity, subject, is_written) in subjects {
+            let before = held.rules.get(&identity).unwrap_or(NONE);
+            let mut wanted = BTreeMap::new();
+            if !self.full.contains(&identity) {
+                if is_written && room.take(before.len(), 0) {
+                    continue;
+                }
+                let fits = |all: &BTreeMap<RulePrefix, u64>| {
+                    let new = all.keys().filter(|prefix| !before.contains_key(prefix));
+                    room.take(all.len(), new.count())
+                };
+                match rules::prefixes(identity, subject, classes, capacity).filter(fits) {
+                    Some(all) => wanted = all,
+                    None => self.cut_off("policy rules", identity, subject),
+                }
             }
-            let mut wanted = rules::prefixes(identity, subject, classes);
-            if wanted.len() > room {
-                self.full.push(identity);
-                wanted.clear();
-            }
-            room -= wanted.len();
             self.change(
                 before,
                 &wanted,

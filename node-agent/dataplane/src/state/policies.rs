@@ -123,7 +123,7 @@ impl State {
         extent: &Extent,
     ) -> Result<usize, Error> {
         let held = &self.observed.policies;
-        let plan = policies::plan(desired, held, extent, self.revision).map_err(Error::Full)?;
+        let plan = policies::plan(desired, held, extent, self.revision);
         self.revision = self.revision.wrapping_add(REVISIONS);
         let named = plan.cut_off.iter().filter_map(|(interface, why)| {
             let name = self.pod_names.get(&held.pods.get(interface)?.uid)?;
@@ -137,6 +137,10 @@ impl State {
             .iter()
             .filter(|one| !is_bookkeeping(one))
             .count();
+        // A narrower plan says nothing about the rest.
+        if *extent == Extent::Everything || self.policies_left_out.is_empty() {
+            self.policies_left_out = plan.left_out;
+        }
         let actions: Vec<Action> = plan.actions.into_iter().map(Action::Policy).collect();
         self.execute(&actions)?;
         self.cut_off.send_if_modified(|told| {

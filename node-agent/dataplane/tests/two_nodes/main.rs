@@ -1,6 +1,7 @@
 //! End-to-end traffic over IPv4 and IPv6, with two real dataplanes and a client on one segment.
 
 mod family;
+mod full;
 mod host_network;
 mod inside;
 mod local_policy;

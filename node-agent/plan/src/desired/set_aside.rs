@@ -50,6 +50,11 @@ impl SetAside {
 }
 
 impl Desired {
+    /// Whether the sender of this state wants the rest applied if a part is unusable.
+    pub(crate) fn may_set_aside(&self) -> bool {
+        self.set_aside.is_allowed
+    }
+
     /// Why objects are left out of this state, one message for each.
     pub fn set_aside(&self) -> impl Iterator<Item = &str> {
         self.set_aside.reasons.values().map(String::as_str)

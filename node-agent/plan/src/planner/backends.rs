@@ -41,27 +41,31 @@ impl Planner<'_> {
                                     == (entry.id, entry.address, entry.port_be, entry.vpc)
                         })
                     };
-                    let slot = before.filter(is_same).or_else(|| free.next()).ok_or(Full {
-                        what: "backends",
-                        wanted: held.count() as u64 + 1,
-                        capacity: u64::from(maps::BACKENDS_MAX - 1),
-                    })?;
-                    if held.get(slot) != Some(&entry) {
-                        self.plan.enter.push(Action::WriteBackend { slot, entry });
+                    let slot = before.filter(is_same).or_else(|| free.next());
+                    if let Some(slot) = slot {
+                        if held.get(slot) != Some(&entry) {
+                            self.plan.enter.push(Action::WriteBackend { slot, entry });
+                        }
+                        if before != Some(slot) {
+                            named.push(Action::SetBackendId { id, slot });
+                        }
+                        self.backend_slots.insert(id, slot);
+                    } else {
+                        let full = Full {
+                            what: "backends",
+                            wanted: held.count() as u64 + 1,
+                            capacity: u64::from(maps::BACKENDS_MAX - 1),
+                        };
+                        let desired = self.desired;
+                        self.leave_out(&desired.services[&desired.backends[&id]].name, full)?;
                     }
-                    if before != Some(slot) {
-                        named.push(Action::SetBackendId { id, slot });
-                    }
-                    self.backend_slots.insert(id, slot);
-                    Some(slot)
+                    slot
                 }
-                None => {
-                    if before.is_some() {
-                        self.plan.leave.push(Action::RemoveBackendId { id });
-                    }
-                    None
-                }
+                None => None,
             };
+            if before.is_some() && kept.is_none() {
+                self.plan.leave.push(Action::RemoveBackendId { id });
+            }
             if let Some(slot) = before.filter(|slot| kept != Some(*slot))
                 && held.get(slot).is_some_and(|entry| entry.id == id.0)
             {
@@ -84,6 +88,7 @@ impl Planner<'_> {
 
     /// Frees a backend's slot once no program can reach it.
     pub(super) fn free_backend(&mut self, slot: u32, service: Option<u32>) {
+        self.shrunk.extend(service);
         let entry = BackendEntry::default();
         self.plan.leave.push(Action::WriteBackend { slot, entry });
         self.plan.leave.push(Action::FoldStats { slot, service });

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use fairlead_dataplane_common::{
     FRONTEND_ADDRESS, FRONTEND_ANNOUNCED, FRONTEND_CLUSTER, FRONTEND_EVERY_NODE, FRONTEND_EXTERNAL,
     FRONTEND_HERE, FRONTEND_NODE_PORT, FRONTEND_TRANSLATED, FRONTEND_USED, FrontendEntry,
-    FrontendKey,
+    FrontendKey, maps,
 };
 use fairlead_types::{ServiceId, VpcId};
 use ipnetwork::IpNetwork;
@@ -14,8 +14,8 @@ use ipnetwork::IpNetwork;
 use super::Planner;
 use crate::action::Action;
 use crate::capacity::Full;
-use crate::desired::{DEFAULT_NETWORK, FrontendAt, Touched, single};
-use crate::entries::Prefix;
+use crate::desired::{DEFAULT_NETWORK, FrontendAt, Touched, range_text, single};
+use crate::entries::{Prefix, range_of_key};
 use crate::tables::cuckoo;
 
 impl Planner<'_> {
@@ -49,13 +49,21 @@ impl Planner<'_> {
         for (place, _) in wanted.iter().filter(|(_, entry)| entry.is_none()) {
             writes.extend(table.remove(&key_of(place)));
         }
+        let mut is_full = false;
         for entry in wanted.into_values().flatten() {
-            let added = table.insert(entry).map_err(|full| Full {
+            // A search that fails is slow, and the next one would most likely fail too.
+            let is_hopeless = is_full && table.get(&entry.key).is_none();
+            if !is_hopeless && let Ok(added) = table.insert(entry) {
+                writes.extend(added);
+                continue;
+            }
+            is_full = true;
+            let full = Full {
                 what: "frontends",
-                wanted: full.entries as u64 + 1,
-                capacity: full.entries as u64,
-            })?;
-            writes.extend(added);
+                wanted: u64::from(maps::FRONTENDS_MAX) + 1,
+                capacity: u64::from(maps::FRONTENDS_MAX),
+            };
+            self.leave_out(&range_text(range_of_key(&entry.key)), full)?;
         }
         Ok(writes)
     }
@@ -80,7 +88,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The desired entry at `place`; `None` if no service uses it.
+    /// The desired entry at `place`; `None` if no service uses it, or its service was left out.
     fn frontend_entry(
         &self,
         place: FrontendAt,
@@ -107,7 +115,7 @@ impl Planner<'_> {
         let slot = slots.get(&service).copied().or_else(held);
         Some(FrontendEntry {
             key: key_of(&place),
-            service: slot.expect("a service with a frontend has a slot by now"),
+            service: slot?,
             flags: FRONTEND_USED | flags,
         })
     }

@@ -21,7 +21,10 @@ impl Planner<'_> {
         for node in self.desired.other_nodes() {
             let slot = match held.get(&node.id) {
                 Some(slot) => *slot,
-                None => self.free_node()?,
+                None => match self.free_node(node.address)? {
+                    Some(slot) => slot,
+                    None => continue,
+                },
             };
             let before = self.observed.nodes.get(slot);
             let entry = self.local.node_entry(node.id, node.address, before);
@@ -72,7 +75,10 @@ impl Planner<'_> {
             }
             let slot = match held {
                 Some(slot) => slot,
-                None => self.free_node()?,
+                None => match self.free_node(server)? {
+                    Some(slot) => slot,
+                    None => continue,
+                },
             };
             let before = self.observed.nodes.get(slot);
             let entry = self.local.server_entry(slot, server, before);
@@ -82,12 +88,12 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Another node's slot. A node that was left out has none, and is unreachable.
     pub(super) fn node_slot(&self, node: &Node) -> u32 {
         let address = Address::from(node.address);
         let planned = self.node_slots.get(&node.id);
-        *planned
-            .or_else(|| self.observed.node_addresses.get(&address))
-            .expect("a change of services alone follows a plan that has written all nodes")
+        let slot = planned.or_else(|| self.observed.node_addresses.get(&address));
+        slot.copied().unwrap_or(NODE_ELSEWHERE)
     }
 
     /// A real server's slot. A server in a tenant's VPC gets none, and is unreachable.
@@ -98,12 +104,17 @@ impl Planner<'_> {
     }
 
     /// Takes a free slot. Slots that this plan frees are still in use, so they are not reused yet.
-    fn free_node(&mut self) -> Result<u32, Full> {
-        self.free_nodes.next().ok_or_else(|| Full {
-            what: "nodes and real servers",
-            wanted: self.observed.nodes.count() as u64 + 1,
-            capacity: u64::from(maps::NODES_MAX - 1),
-        })
+    fn free_node(&mut self, address: IpAddr) -> Result<Option<u32>, Full> {
+        let slot = self.free_nodes.next();
+        if slot.is_none() {
+            let full = Full {
+                what: "nodes and real servers",
+                wanted: self.observed.nodes.count() as u64 + 1,
+                capacity: u64::from(maps::NODES_MAX - 1),
+            };
+            self.leave_out(&address.to_string(), full)?;
+        }
+        Ok(slot)
     }
 
     fn write_node(&mut self, slot: u32, entry: NodeEntry) {

@@ -13,15 +13,29 @@ use ipnetwork::IpNetwork;
 
 use super::Planner;
 use crate::action::Action;
-use crate::capacity::Full;
+use crate::capacity::{Full, trie_capacity};
 use crate::desired::{DEFAULT_NETWORK, RouteTarget};
 use crate::entries::Prefix;
+
+/// The entries of `routes` that only the routes to nodes, their pods and ClusterIPs may take. A node
+/// that joins must be reachable however many routes the tenants have.
+const RESERVED_ROUTES: usize = maps::ROUTES_MAX as usize / 16;
+
+/// Keys of `routers`: VPC and address.
+type Routers = BTreeSet<(u32, Address)>;
 
 /// A desired route: either a finished entry of `routes`, or a route kind with next hops that still
 /// need elements in `next_hops`.
 enum Wanted {
     Entry(RouteEntry),
     Hops(u32, Vec<NextHop>),
+}
+
+impl Wanted {
+    /// Whether the cluster itself needs the route.
+    fn is_vital(&self, prefix: &Prefix) -> bool {
+        matches!(self, Self::Entry(entry) if (prefix.vpc, entry.vpc) == (0, 0) && entry.kind != ROUTE_OUTSIDE)
+    }
 }
 
 impl Planner<'_> {
@@ -60,7 +74,6 @@ impl Planner<'_> {
                 wanted.insert(Prefix::new(0, address.into()), Wanted::Entry(entry));
             }
         }
-        let mut routers = BTreeSet::new();
         for (&(vpc, range), route) in &desired.routes {
             // The programs do only one lookup, so copy the peer's routes within this range.
             if let RouteTarget::Peer(peer) = &route.target {
@@ -69,22 +82,23 @@ impl Planner<'_> {
                         wanted.insert(Prefix::new(vpc.0, held), Wanted::Entry(entry));
                     }
                 }
-            } else if let Some(hops) = self.by_hops((vpc, range), &route.target, &mut routers) {
+            } else if let Some(hops) = self.by_hops((vpc, range), &route.target) {
                 wanted.insert(Prefix::new(vpc.0, range), hops);
             }
         }
-        Full::check("routes", wanted.len(), maps::ROUTES_MAX)?;
         let observed = &self.observed.routes;
         let gone = observed
             .keys()
             .filter(|prefix| !wanted.contains_key(prefix));
         let gone: Vec<Prefix> = gone.copied().collect();
-        self.set_routes(wanted)?;
+        let routers = self.set_routes(wanted)?;
         let removals = gone
             .into_iter()
             .map(|prefix| Action::RemoveRoute { prefix });
         self.plan.leave.extend(removals);
-        self.plan_routers(&routers);
+        for &(vpc, address) in self.observed.routers.difference(&routers) {
+            self.plan.leave.push(Action::RemoveRouter { vpc, address });
+        }
         Ok(())
     }
 
@@ -97,7 +111,7 @@ impl Planner<'_> {
             return Ok(());
         }
         let (mut wanted, mut gone) = (BTreeMap::new(), Vec::new());
-        let (mut routers, mut left) = (BTreeSet::new(), BTreeSet::new());
+        let mut left = BTreeSet::new();
         for &(vpc, range) in touched {
             let prefix = Prefix::new(vpc.0, range);
             if let Some(held) = self.observed.routes.get(&prefix) {
@@ -106,7 +120,7 @@ impl Planner<'_> {
             }
             let route = self.desired.routes.get(&(vpc, range));
             let target = route.and_then(|route| {
-                self.by_hops((vpc, range), &route.target, &mut routers)
+                self.by_hops((vpc, range), &route.target)
                     .or_else(|| self.by_node(vpc, &route.target).map(Wanted::Entry))
             });
             match target {
@@ -115,17 +129,9 @@ impl Planner<'_> {
                 None => {}
             }
         }
-        let held = &self.observed.routes;
-        let new = wanted.keys().filter(|prefix| !held.contains_key(prefix));
-        Full::check("routes", held.len() + new.count(), maps::ROUTES_MAX)?;
         self.set_routes(wanted)?;
         for prefix in gone {
             self.plan.leave.push(Action::RemoveRoute { prefix });
-        }
-        for (vpc, address) in routers {
-            if !self.observed.routers.contains(&(vpc, address)) {
-                self.plan.enter.push(Action::AddRouter { vpc, address });
-            }
         }
         for (vpc, address) in left {
             let is_used = self.desired.hops.contains_key(&(vpc, address.into()));
@@ -137,14 +143,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Resolves a route that uses next hops; `None` for other routes. Adds the hops that are pods
-    /// to `routers`.
-    fn by_hops(
-        &self,
-        (vpc, range): (VpcId, IpNetwork),
-        target: &RouteTarget,
-        routers: &mut BTreeSet<(u32, Address)>,
-    ) -> Option<Wanted> {
+    /// Resolves a route that uses next hops; `None` for other routes.
+    fn by_hops(&self, (vpc, range): (VpcId, IpNetwork), target: &RouteTarget) -> Option<Wanted> {
         match target {
             // The nodes share the default VPC, and a blackhole for its pods must not cut them off.
             RouteTarget::Blackhole if vpc == DEFAULT_NETWORK => {
@@ -154,10 +154,7 @@ impl Planner<'_> {
             RouteTarget::NextHops(addresses) => {
                 let hops = addresses.iter();
                 let hops = hops.filter_map(|address| self.next_hop(vpc, *address));
-                let hops: Vec<NextHop> = hops.collect();
-                let inside = hops.iter().filter(|hop| hop.node != HOP_OUTSIDE);
-                routers.extend(inside.map(|hop| (vpc.0, hop.address)));
-                Some(Wanted::Hops(ROUTE_NEXT_HOPS, hops))
+                Some(Wanted::Hops(ROUTE_NEXT_HOPS, hops.collect()))
             }
             RouteTarget::NatGateway(name) => {
                 let hops = self.gateway(name, range.is_ipv4());
@@ -193,45 +190,93 @@ impl Planner<'_> {
         }
     }
 
-    fn set_routes(&mut self, wanted: BTreeMap<Prefix, Wanted>) -> Result<(), Full> {
-        let mut places = None;
+    /// Writes the routes that fit. Returns their next hops that are pods.
+    fn set_routes(&mut self, mut wanted: BTreeMap<Prefix, Wanted>) -> Result<Routers, Full> {
+        self.fit_routes(&mut wanted)?;
+        let observed = self.observed;
+        let (mut places, mut routers) = (None, Routers::new());
         for (prefix, wanted) in wanted {
-            let held = self.observed.routes.get(&prefix);
+            let held = observed.routes.get(&prefix);
             let entry = match wanted {
                 Wanted::Entry(entry) => entry,
-                Wanted::Hops(kind, hops) if hops.is_empty() => RouteEntry {
-                    kind,
-                    vpc: prefix.vpc,
-                    ..RouteEntry::default()
-                },
                 Wanted::Hops(kind, hops) => {
-                    let is_same = |held: &&RouteEntry| {
-                        held.kind == kind && self.observed.hops_of(held).eq(hops.iter().copied())
+                    // Without next hops, the route drops its packets.
+                    let mut entry = RouteEntry {
+                        kind,
+                        vpc: prefix.vpc,
+                        ..RouteEntry::default()
                     };
+                    let is_same = |held: &&RouteEntry| {
+                        held.kind == kind && observed.hops_of(held).eq(hops.iter().copied())
+                    };
+                    let count = hops.len() as u32;
+                    let is_pod =
+                        |hop: &&NextHop| kind == ROUTE_NEXT_HOPS && hop.node != HOP_OUTSIDE;
+                    let pods = hops.iter().filter(is_pod);
+                    let pods = Vec::from_iter(pods.map(|hop| (prefix.vpc, hop.address)));
                     match held.filter(is_same) {
-                        Some(held) => *held,
+                        _ if count == 0 => {}
+                        Some(held) => entry = *held,
                         None => {
-                            let routes = &self.observed.routes;
-                            let places =
-                                places.get_or_insert_with(|| Places::taken_by(routes.values()));
-                            let first = places.take(hops.len() as u32)?;
-                            let count = hops.len() as u32;
-                            self.plan.enter.push(Action::WriteNextHops { first, hops });
-                            RouteEntry {
-                                kind,
-                                node: first,
-                                count,
-                                vpc: prefix.vpc,
+                            let taken = || Places::taken_by(observed.routes.values());
+                            match places.get_or_insert_with(taken).take(count) {
+                                Ok(first) => {
+                                    (entry.node, entry.count) = (first, count);
+                                    self.plan.enter.push(Action::WriteNextHops { first, hops });
+                                }
+                                Err(full) => self.leave_out(&self.route_name(&prefix), full)?,
                             }
                         }
                     }
+                    if entry.count > 0 {
+                        routers.extend(pods);
+                    }
+                    entry
                 }
             };
             if held != Some(&entry) {
                 self.plan.enter.push(Action::SetRoute { prefix, entry });
             }
         }
+        // These pods may send with source addresses other than their own.
+        for &(vpc, address) in routers.difference(&observed.routers) {
+            self.plan.enter.push(Action::AddRouter { vpc, address });
+        }
+        Ok(routers)
+    }
+
+    /// Leaves out the new routes that do not fit beside those in the map. A route that is in force
+    /// never yields, because a shorter prefix could lead its packets past a firewall.
+    fn fit_routes(&mut self, wanted: &mut BTreeMap<Prefix, Wanted>) -> Result<(), Full> {
+        let held = &self.observed.routes;
+        let new = wanted.iter().filter(|(at, _)| !held.contains_key(at));
+        let mut new = Vec::from_iter(new.map(|(at, route)| {
+            let is_static = matches!(route, Wanted::Hops(..));
+            (!route.is_vital(at), is_static, at.bits, *at)
+        }));
+        new.sort_unstable();
+        let mut count = held.len();
+        for (is_optional, _, _, prefix) in new {
+            let reserved = if is_optional { RESERVED_ROUTES } else { 0 };
+            let capacity = trie_capacity(maps::ROUTES_MAX) - reserved;
+            match Full::check("routes", count + 1, capacity as u32) {
+                Ok(()) => count += 1,
+                Err(full) => {
+                    wanted.remove(&prefix);
+                    self.leave_out(&self.route_name(&prefix), full)?;
+                }
+            }
+        }
         Ok(())
+    }
+
+    /// The object that a route comes from, or else its prefix.
+    fn route_name(&self, prefix: &Prefix) -> String {
+        let (vpc, range) = prefix.range();
+        match self.desired.routes.get(&(vpc, range)) {
+            Some(route) if !route.origin.is_empty() => route.origin.clone(),
+            Some(_) | None => format!("{range} in VPC {}", vpc.0),
+        }
     }
 
     /// The entries for a VPC's pod ranges and unreachable ranges.
@@ -311,16 +356,6 @@ impl Planner<'_> {
         let addresses = gateway.addresses.iter();
         let of_family = addresses.filter(|address| address.is_ipv4() == is_v4);
         of_family.map(|address| next_hop(*address, node)).collect()
-    }
-
-    /// Allows pods that are next hops to send with source addresses other than their own.
-    fn plan_routers(&mut self, wanted: &BTreeSet<(u32, Address)>) {
-        for &(vpc, address) in wanted.difference(&self.observed.routers) {
-            self.plan.enter.push(Action::AddRouter { vpc, address });
-        }
-        for &(vpc, address) in self.observed.routers.difference(wanted) {
-            self.plan.leave.push(Action::RemoveRouter { vpc, address });
-        }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::action::Action;
 use crate::capacity::Full;
 use crate::desired::{Backend, Place, Service};
 use crate::entries::{SourceRange, range_of};
-use crate::observed::Content;
+use crate::observed::{Content, Observed};
 use crate::scheduler_flags;
 use crate::tables::lut;
 use crate::tables::maglev::Candidate;
@@ -41,7 +41,23 @@ struct Held<'a> {
     content: &'a Content,
 }
 
-impl Held<'_> {
+impl<'a> Held<'a> {
+    /// The tables that `entry` points to; `None` unless that range is recorded for this slot.
+    fn of(observed: &'a Observed, slot: u32, entry: &'a ServiceEntry) -> Option<Self> {
+        let range = range_of(entry);
+        let table = observed.tables.get(&range)?;
+        (table.service == slot).then_some(Self {
+            entry,
+            range,
+            content: &table.content,
+        })
+    }
+
+    /// Whether the tables name backends that [`Observed::backend_owners`] may lack.
+    fn has_stand_ins(&self) -> bool {
+        matches!(self.content, Content::Built(recipe, _) if !recipe.stand_ins.is_empty())
+    }
+
     /// Whether the service tracked every flow, and stops doing so with the new `flags`.
     fn is_freed(&self, flags: u32) -> bool {
         self.entry.flags & SERVICE_ALL_TRACKED != 0 && flags & SERVICE_ALL_TRACKED == 0
@@ -98,17 +114,21 @@ impl Planner<'_> {
                     self.free_table(slot, range_of(&before));
                     self.plan.leave.push(Action::ForgetDrops { slot });
                 }
-                self.plan_source_ranges(id, &BTreeSet::new())?;
+                self.plan_source_ranges(id, "", &BTreeSet::new())?;
                 continue;
             };
             let slot = match before {
                 Some((slot, _)) => slot,
                 None => {
-                    let slot = free.next().ok_or(Full {
-                        what: "service ports",
-                        wanted: bank.count() as u64 + 1,
-                        capacity: u64::from(maps::SERVICES_MAX - 1),
-                    })?;
+                    let Some(slot) = free.next() else {
+                        let full = Full {
+                            what: "service ports",
+                            wanted: bank.count() as u64 + 1,
+                            capacity: u64::from(maps::SERVICES_MAX - 1),
+                        };
+                        self.leave_out(&service.name, full)?;
+                        continue;
+                    };
                     self.plan.enter.push(Action::ResetStats { slot });
                     slot
                 }
@@ -127,6 +147,7 @@ impl Planner<'_> {
             let ranges = service.source_ranges.iter();
             self.plan_source_ranges(
                 id,
+                &service.name,
                 &ranges.map(|range| SourceRange::new(id, *range)).collect(),
             )?;
         }
@@ -165,7 +186,7 @@ impl Planner<'_> {
         close: &PreferredBackends,
     ) -> Result<Placed, Full> {
         let recipe = self.recipe(service, close);
-        let held = before.and_then(|entry| self.held(slot, entry));
+        let held = before.and_then(|entry| Held::of(self.observed, slot, entry));
         if let Some(held) = &held
             && matches!(held.content, Content::Built(of, None) if *of == recipe)
             && (held.entry.flags ^ flags) & SERVICE_EXTERNAL_LOCAL == 0
@@ -213,18 +234,33 @@ impl Planner<'_> {
                     });
                     return Ok(stays);
                 }
-                Content::Built(..) | Content::Found(_) => self.free_table(slot, range),
+                Content::Built(..) | Content::Found(_) => {}
             }
         }
         let len = elements.len() as u32;
-        if len == 0 {
-            return Ok(Placed::default());
+        let range = self.lut.allocate(len);
+        if range.is_none() {
+            let full = Full {
+                what: "table slots",
+                wanted: u64::from(self.lut.capacity() - self.lut.free_slots()) + u64::from(len),
+                capacity: u64::from(self.lut.capacity()),
+            };
+            self.leave_out(&service.name, full)?;
+            // The old tables serve on, unless they name a slot that another service's backend may get.
+            if let Some(held) = &held
+                && held.entry.flags == flags
+                && !self.shrunk.contains(&slot)
+                && !held.has_stand_ins()
+            {
+                return Ok(Placed::of(held.entry));
+            }
         }
-        let range = self.lut.allocate(len).ok_or_else(|| Full {
-            what: "table slots",
-            wanted: u64::from(self.lut.capacity() - self.lut.free_slots()) + u64::from(len),
-            capacity: u64::from(self.lut.capacity()),
-        })?;
+        if let Some(held) = &held {
+            self.free_table(slot, held.range);
+        }
+        let Some(range) = range.filter(|range| range.len > 0) else {
+            return Ok(Placed::default());
+        };
         placed.offset = range.offset;
         self.plan.enter.push(Action::WriteTable {
             service: slot,
@@ -234,17 +270,6 @@ impl Planner<'_> {
             elements,
         });
         Ok(placed)
-    }
-
-    /// The tables that `entry` points to; `None` unless that range is recorded for this slot.
-    fn held<'a>(&'a self, slot: u32, entry: &'a ServiceEntry) -> Option<Held<'a>> {
-        let range = range_of(entry);
-        let table = self.observed.tables.get(&range)?;
-        (table.service == slot).then_some(Held {
-            entry,
-            range,
-            content: &table.content,
-        })
     }
 
     /// Derives the slot states and history for `table`, the new table for packets from outside.
@@ -386,6 +411,7 @@ impl Planner<'_> {
         } else {
             LocalList::Absent
         };
+        let has_slot = |(id, _): &(&BackendId, &Backend)| self.backend_slots.contains_key(id);
         let share = |(&id, backend): (&BackendId, &Backend)| Share {
             candidate: Candidate {
                 id,
@@ -407,8 +433,8 @@ impl Planner<'_> {
         Recipe {
             form: Form::of(service.scheduler),
             local,
-            shares: picked().map(share).collect(),
-            stand_ins: stand_ins().map(share).collect(),
+            shares: picked().filter(has_slot).map(share).collect(),
+            stand_ins: stand_ins().filter(has_slot).map(share).collect(),
         }
     }
 
@@ -426,23 +452,28 @@ impl Planner<'_> {
     }
 
     /// Adds new ranges before the programs see the service's flag. Removes stale ranges after the
-    /// grace period.
+    /// grace period. The clients of a range that is left out are refused.
     fn plan_source_ranges(
         &mut self,
         id: ServiceId,
+        name: &str,
         wanted: &BTreeSet<SourceRange>,
     ) -> Result<(), Full> {
         let held = &self.observed.source_ranges;
         let of_service = || held.range(SourceRange::all_of(id));
         let new = || wanted.iter().filter(|range| !held.contains(range));
-        self.new_source_ranges += new().count();
-        Full::check(
-            "source ranges",
-            held.len() + self.new_source_ranges,
-            maps::SOURCE_RANGES_MAX,
-        )?;
-        let enter = new().map(|&range| Action::AddSourceRange { range });
-        self.plan.enter.extend(enter);
+        let count = self.new_source_ranges + new().count();
+        match Full::check("source ranges", held.len() + count, maps::SOURCE_RANGES_MAX) {
+            Ok(()) => {
+                self.new_source_ranges = count;
+                let enter = new().map(|&range| Action::AddSourceRange { range });
+                self.plan.enter.extend(enter);
+            }
+            Err(full) => {
+                self.leave_out(name, full)?;
+                self.lacks_source_ranges = true;
+            }
+        }
         let stale = || of_service().filter(|range| !wanted.contains(range));
         self.stale_source_ranges += stale().count();
         let leave = stale().map(|&range| Action::RemoveSourceRange { range });
@@ -454,7 +485,8 @@ impl Planner<'_> {
     pub(super) fn has_source_ranges(&self) -> bool {
         let held = &self.observed.source_ranges;
         let tunnels = held.range(SourceRange::all_of(ServiceId(SourceRangeKey::TUNNELS)));
-        held.len() + self.new_source_ranges > tunnels.count() + self.stale_source_ranges
+        self.lacks_source_ranges
+            || held.len() + self.new_source_ranges > tunnels.count() + self.stale_source_ranges
     }
 }
 

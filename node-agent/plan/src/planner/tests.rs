@@ -4,6 +4,7 @@
 mod backends;
 mod close;
 mod frontends;
+mod full;
 mod histories;
 mod local_policy;
 mod nodes;

@@ -65,18 +65,33 @@ impl Classes {
 
     /// The entries of `policy_blocks`.
     pub(super) fn prefixes(&self) -> BTreeMap<BlockPrefix, u64> {
-        let prefixes = self.of_prefixes.iter().map(|(range, class)| {
-            let family = if range.is_ipv4() { 96 } else { 0 };
-            let bits = family + u32::from(range.prefix());
-            ((Reverse(bits), range.network().into()), *class)
-        });
-        prefixes.collect()
+        let prefixes = self.of_prefixes.iter();
+        prefixes
+            .map(|(range, class)| (key(*range), *class))
+            .collect()
     }
 
     /// The classes whose addresses are in `block`.
     pub(super) fn in_block(&self, block: &Block) -> &[u64] {
         self.of_blocks.get(block).map_or(&[], Vec::as_slice)
     }
+}
+
+/// The keys of `policy_blocks` that a subject needs.
+pub(super) fn prefixes_of(subject: &Subject) -> BTreeSet<BlockPrefix> {
+    let blocks = subject.blocks();
+    let named = blocks.flat_map(|block| block.except.iter().chain([&block.range]));
+    let mut prefixes: BTreeSet<BlockPrefix> = named.copied().map(key).collect();
+    if !prefixes.is_empty() {
+        prefixes.extend(everything().map(key));
+    }
+    prefixes
+}
+
+fn key(range: IpNetwork) -> BlockPrefix {
+    let family = if range.is_ipv4() { 96 } else { 0 };
+    let bits = family + u32::from(range.prefix());
+    (Reverse(bits), range.network().into())
 }
 
 fn everything() -> [IpNetwork; 2] {

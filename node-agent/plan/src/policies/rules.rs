@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_dataplane_common::{
     POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PolicyKey,
@@ -10,16 +10,17 @@ use super::blocks::Classes;
 use crate::desired::{Peers, PortRange, Rule, Subject};
 
 /// Compiles a subject's rules into trie prefixes, each with its rule's id. If two rules produce the
-/// same prefix, the first wins.
+/// same prefix, the first wins. Gives up beyond `count_max` prefixes, because one policy can name billions.
 pub(super) fn prefixes(
     identity: u64,
     subject: &Subject,
     classes: &Classes,
-) -> BTreeMap<RulePrefix, u64> {
+    count_max: usize,
+) -> Option<BTreeMap<RulePrefix, u64>> {
     let mut prefixes = BTreeMap::new();
     for rule in &subject.rules {
-        let ports = ports(rule);
-        for (kind, peer) in peers(rule, classes) {
+        let ports = BTreeSet::from_iter(ports(rule));
+        for (kind, peer) in BTreeSet::from_iter(peers(rule, classes)) {
             for &(protocol, port, bits) in &ports {
                 let key = PolicyKey {
                     subject: identity_words(identity),
@@ -30,9 +31,27 @@ pub(super) fn prefixes(
                 };
                 prefixes.entry((key, bits)).or_insert(rule.id);
             }
+            if prefixes.len() > count_max {
+                return None;
+            }
         }
     }
-    prefixes
+    Some(prefixes)
+}
+
+/// A measure of how many [`prefixes`] a subject has, which takes no time to compute.
+pub(super) fn weight(subject: &Subject, classes: &Classes) -> usize {
+    let of_rule = |rule: &Rule| {
+        let peers = match &rule.peers {
+            Peers::Anyone => 1,
+            Peers::Some { identities, blocks } => {
+                let of_blocks = blocks.iter().map(|block| classes.in_block(block).len());
+                identities.len() + of_blocks.sum::<usize>()
+            }
+        };
+        peers * ports(rule).len()
+    };
+    subject.rules.iter().map(of_rule).sum()
 }
 
 fn peers(rule: &Rule, classes: &Classes) -> Vec<(u8, u64)> {

@@ -119,12 +119,12 @@ fn allows(held: &Held, peer: &str, (protocol, port): (u8, u16)) -> bool {
 
 /// Applies a plan; `each` sees the maps after every step.
 fn apply(held: &mut Held, desired: &Desired, revision: u32, mut each: impl FnMut(&Held)) -> Plan {
-    let plan = plan(desired, held, &Extent::Everything, revision).unwrap();
+    let plan = plan(desired, held, &Extent::Everything, revision);
     for action in &plan.actions {
         held.record(action);
         each(held);
     }
-    let again = super::plan(desired, held, &Extent::Everything, revision + REVISIONS).unwrap();
+    let again = super::plan(desired, held, &Extent::Everything, revision + REVISIONS);
     assert_eq!(again.actions, [], "nothing is left to do");
     plan
 }
@@ -374,6 +374,53 @@ fn subject_with_more_rules_than_there_is_room_for_is_cut_off_and_others_are_not(
 }
 
 #[test]
+fn subject_waits_one_plan_for_the_space_of_old_entries() {
+    let desired = desired(vec![rule(&[CLIENT], &[("203.0.113.0/24", &[])], &[])]);
+    let hosts = |count: u32| (0..count).map(|host| Address::from(IpAddr::from(host.to_be_bytes())));
+    let mut with_blocks = held();
+    let blocks = hosts(maps::POLICY_BLOCKS_MAX - 2);
+    with_blocks.blocks = blocks.map(|host| ((Reverse(128), host), 1)).collect();
+    let mut with_rules = held();
+    let rules = (0..u64::from(maps::POLICIES_MAX) - 2).map(|peer| {
+        let key = PolicyKey {
+            subject: identity_words(STRANGER),
+            peer: identity_words(peer),
+            flags: POLICY_PEER_IDENTITY,
+            protocol: 0,
+            port_be: 0,
+        };
+        ((key, PolicyKey::PEER_BITS), 1)
+    });
+    with_rules.rules.insert(STRANGER, rules.collect());
+
+    for (mut held, what) in [
+        (with_blocks, "address blocks"),
+        (with_rules, "policy rules"),
+    ] {
+        let first = plan(&desired, &held, &Extent::Everything, 7);
+        let message = first.left_out.messages().next().unwrap();
+        assert!(message.starts_with("shop/web: ") && message.contains(what));
+        assert_eq!(first.cut_off, BTreeMap::from([(VETH, CutOff::Full)]));
+        first.actions.iter().for_each(|action| held.record(action));
+        let second = apply(&mut held, &desired, 9, |_| {});
+        assert!(second.left_out.is_empty() && second.cut_off.is_empty());
+        assert!(allows(&held, "203.0.113.9", (TCP, 80)), "{what}");
+    }
+}
+
+#[test]
+fn local_pod_gets_its_identity_before_remote_ones() {
+    let desired = desired(vec![rule(&[CLIENT], &[], &[])]);
+    let mut held = held();
+    let hosts = (2..maps::IDENTITIES_MAX).map(|host| IpAddr::from(host.to_be_bytes()));
+    held.identities = hosts.map(|host| ((0, host.into()), STRANGER)).collect();
+    let plan = plan(&desired, &held, &Extent::Everything, 7);
+    let message = plan.left_out.messages().next().unwrap();
+    assert!(message.starts_with("10.244.2.2, 10.244.3.2: "), "{message}");
+    assert_eq!(plan.cut_off, BTreeMap::new());
+}
+
+#[test]
 fn plan_of_what_changed_leaves_nothing_to_a_plan_of_everything() {
     let mut before = desired(vec![rule(&[CLIENT], &[], &[])]);
     let mut held = held();
@@ -403,13 +450,13 @@ fn plan_of_what_changed_leaves_nothing_to_a_plan_of_everything() {
         let (now, _) = before.advance(&changes, &own()).unwrap();
         let extent = Extent::of(&before, &now, &held);
         assert_ne!(extent, Extent::Everything);
-        let plan = plan(&now, &held, &extent, 9 + 4 * step).unwrap();
-        let whole = super::plan(&now, &held, &Extent::Everything, 9 + 4 * step).unwrap();
+        let plan = plan(&now, &held, &extent, 9 + 4 * step);
+        let whole = super::plan(&now, &held, &Extent::Everything, 9 + 4 * step);
         assert_eq!(plan.cut_off, whole.cut_off, "step {step}");
         for action in &plan.actions {
             held.record(action);
         }
-        let rest = super::plan(&now, &held, &Extent::Everything, 11 + 4 * step).unwrap();
+        let rest = super::plan(&now, &held, &Extent::Everything, 11 + 4 * step);
         assert_eq!(rest.actions, [], "step {step}");
         before = now;
     }
