@@ -1,6 +1,7 @@
-//! Chooses the Services to set aside if all together cannot fit a node's tables. An agent refuses such a state.
+//! Chooses the Services to set aside if all together cannot fit a node's tables.
 //!
-//! The figures are lower bounds, so no Service is set aside from a state that agents would accept.
+//! An agent leaves out whatever comes last, which may be anybody's. Here the Service that takes the most goes instead,
+//! on all nodes alike.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,7 +36,8 @@ impl Table {
         match self {
             Self::Frontends => 100_000,
             Self::SourceRanges => 1 << 16,
-            Self::Slots => 1 << 24,
+            // The rest of the LUT is for new tables, which a node writes before it frees the old ones.
+            Self::Slots => (1 << 24) / 8 * 7,
             Self::Servers => 1 << 14,
         }
     }
@@ -145,27 +147,49 @@ pub(super) fn oversized<'a>(
     oversized
 }
 
-/// The length of a port's table.
+/// The slots of a port on the node where it takes the most. With a local traffic policy, a node has a second table for
+/// its own backends.
 pub(super) fn slots(port: &node::Service) -> usize {
+    let scheduler = Scheduler::from_name(&port.scheduler).unwrap_or_default();
+    let backends = port.backends.iter();
+    let active = backends.filter(|one| one.state() == BackendState::Active && one.weight > 0);
+    let (mut all, mut by_node) = (Vec::new(), BTreeMap::<&str, Vec<usize>>::new());
+    for backend in active {
+        all.push(backend.weight as usize);
+        if port.external_local && !backend.node.is_empty() {
+            let of_node = by_node.entry(&backend.node).or_default();
+            of_node.push(backend.weight as usize);
+        }
+    }
+    let local = by_node.values().map(|own| table_length(scheduler, own));
+    table_length(scheduler, &all) + local.max().unwrap_or(0)
+}
+
+/// The length of a table for backends with these positive weights.
+fn table_length(scheduler: Scheduler, weights: &[usize]) -> usize {
     const HASHED: [usize; 5] = [251, 1_021, 4_093, 16_381, 65_537];
     const SLOTS_PER_BACKEND: usize = 100;
     const TURNS_MAX: usize = 4_096;
-    let backends = port.backends.iter();
-    let active = backends.filter(|backend| backend.state() == BackendState::Active);
-    let weights = active.map(|backend| backend.weight as usize);
-    let Some(lightest) = weights.clone().filter(|weight| *weight > 0).min() else {
+    let Some(lightest) = weights.iter().min() else {
         return 0;
     };
-    let scheduler = Scheduler::from_name(&port.scheduler).unwrap_or_default();
     if scheduler.counts_connections() || !scheduler.uses_weights() {
-        return 1;
+        return weights.len();
     }
-    let sum: usize = weights.sum();
+    let sum: usize = weights.iter().sum();
     if scheduler.is_in_turn() {
-        return (sum / lightest).min(TURNS_MAX);
+        let divisor = weights.iter().copied().fold(0, greatest_common_divisor);
+        return (sum / divisor).min(TURNS_MAX).max(weights.len());
     }
     let wanted = sum * SLOTS_PER_BACKEND / lightest;
     let [.., largest] = HASHED;
     let mut sizes = HASHED.into_iter();
     sizes.find(|size| *size >= wanted).unwrap_or(largest)
+}
+
+fn greatest_common_divisor(one: usize, other: usize) -> usize {
+    match other {
+        0 => one,
+        _ => greatest_common_divisor(other, one % other),
+    }
 }

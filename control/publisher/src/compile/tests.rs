@@ -1,3 +1,5 @@
+mod agent;
+mod any_objects;
 mod set_aside;
 
 use fairlead_objects::Serialized;

@@ -1,42 +1,31 @@
 //! What the compiler sets aside, judged by the agent's own checks.
 
-use fairlead_api::{NodeName, kinds};
 use fairlead_dataplane_common::maps;
-use fairlead_plan::{
-    desired::{Changes, Desired},
-    tables::maglev,
-};
-use fairlead_proto::node::control_message::Message;
-use rand::{RngExt, SeedableRng, rngs::StdRng};
+use fairlead_plan::tables::maglev;
 
-use super::*;
-use crate::{
-    compile::capacity::{Table, slots},
-    delta,
-    state::NodeState,
-    update::Encodings,
-};
+use super::{agent::Agent, *};
+use crate::compile::capacity::{Table, slots};
 
-/// A cluster, its publisher, and the agent of `n1`, which refuses a state for any fault.
-struct Cluster {
-    cache: Cache,
+/// A cluster, its publisher, and agents: at first that of `n1`.
+pub(super) struct Cluster {
+    pub(super) cache: Cache,
     identities: Identities,
     memory: Memory,
-    agent: Option<(NodeState, Desired)>,
+    pub(super) agents: Vec<Agent>,
 }
 
 impl Cluster {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             cache: cluster(),
             identities: Identities::default(),
             memory: Memory::default(),
-            agent: None,
+            agents: vec![Agent::new("n1")],
         }
     }
 
-    /// Sends the agent what changed. Panics if it refuses.
-    fn publish(&mut self) -> Compiled {
+    /// Sends the agents what changed. Panics if one refuses.
+    pub(super) fn publish(&mut self) -> Compiled {
         self.identities = self.identities.assign(&wanted(&self.cache, None));
         let input = Input {
             cache: &self.cache,
@@ -51,31 +40,9 @@ impl Cluster {
         let compiled = compile(&input, &mut self.memory);
         let fresh = compile(&input, &mut Memory::default());
         assert!(compiled == fresh, "a new leader compiles another state");
-
-        let state = compiled.of_node("n1").unwrap();
-        let encodings = Encodings::default();
-        let (update, held) = match self.agent.take() {
-            None => (
-                Some(delta::snapshot(&state, &encodings)),
-                Desired::default(),
-            ),
-            Some((before, held)) => (delta::diff(&before, &state, &encodings), held),
-        };
-        let (changes, names) = match update.map(|update| update.whole()) {
-            Some(Message::Snapshot(snapshot)) => {
-                let mut whole = snapshot.dataplane.unwrap();
-                let names = fairlead_dns::Changes::whole(&mut whole);
-                (Changes::whole(whole), names)
-            }
-            Some(Message::Delta(mut delta)) => (
-                Changes::take_from(&mut delta),
-                fairlead_dns::Changes::take_from(&mut delta),
-            ),
-            _ => Default::default(),
-        };
-        names.check().unwrap();
-        let (held, _) = held.advance(&changes, &NodeName::new("n1")).unwrap();
-        self.agent = Some((state, held));
+        for agent in &mut self.agents {
+            agent.receive(&compiled);
+        }
         compiled
     }
 
@@ -217,7 +184,7 @@ fn capacities_and_table_sizes_are_the_agents() {
     for (table, capacity) in [
         (Table::Frontends, maps::FRONTENDS_MAX),
         (Table::SourceRanges, maps::SOURCE_RANGES_MAX),
-        (Table::Slots, maps::LUT_SLOTS),
+        (Table::Slots, maps::LUT_SLOTS / 8 * 7),
         (Table::Servers, maps::NODES_MAX),
     ] {
         assert_eq!(table.capacity(), capacity as usize, "{table:?}");
@@ -235,6 +202,31 @@ fn capacities_and_table_sizes_are_the_agents() {
         let id = fairlead_api::BackendId(1);
         let candidates = [1, heavy].map(|weight| maglev::Candidate { id, weight });
         assert_eq!(slots(&port), maglev::size(&candidates) as usize, "{heavy}");
+    }
+}
+
+#[test]
+fn slots_count_the_local_table_and_every_turn() {
+    for (scheduler, external_local, weights, expected) in [
+        ("maglev", false, [1, 1_000], 65_537),
+        ("maglev", true, [1, 1_000], 2 * 65_537),
+        ("wrr", false, [2_000, 2_001], 4_001),
+        ("wrr", false, [2_000, 4_000], 3),
+        ("rr", true, [1, 9], 4),
+    ] {
+        let backends = weights.map(|weight| node::Backend {
+            weight,
+            node: "n1".to_owned(),
+            state: node::BackendState::Active.into(),
+            ..Default::default()
+        });
+        let port = node::Service {
+            backends: backends.into(),
+            scheduler: scheduler.to_owned(),
+            external_local,
+            ..Default::default()
+        };
+        assert_eq!(slots(&port), expected, "{scheduler} {weights:?}");
     }
 }
 
@@ -292,107 +284,4 @@ fn unusable_addresses_of_pods_and_networks_are_left_out() {
     ] {
         assert_eq!(found, ["x UnusableAddress"]);
     }
-}
-
-/// Few addresses, so that Services collide often. The first four are ClusterIPs.
-const ADDRESSES: [&str; 12] = [
-    "10.96.1.0",
-    "10.96.1.1",
-    "10.96.1.2",
-    "fd00::1",
-    "10.96.0.7",
-    "198.18.100.1",
-    "198.18.0.101",
-    "2001:db8::1",
-    "255.255.255.255",
-    "239.1.1.1",
-    "ff05::1",
-    "0.0.0.0",
-];
-
-fn some_addresses(random: &mut StdRng) -> Vec<&'static str> {
-    let count = random.random_range(0..3);
-    let pick = |_| ADDRESSES[random.random_range(0..ADDRESSES.len())];
-    (0..count).map(pick).collect()
-}
-
-/// Like the API's allocator, gives each `index` its own ClusterIPs and node ports.
-fn random_service(random: &mut StdRng, index: usize) -> Value {
-    let kinds = ["ClusterIP", "NodePort", "LoadBalancer", "ExternalName"];
-    let kind = kinds[random.random_range(0..kinds.len())];
-    let mut ports = Vec::new();
-    for (port, protocol) in [(80, "TCP"), (53, "UDP")] {
-        let mut declared = json!({"name": format!("p{port}"), "port": port, "protocol": protocol});
-        if matches!(kind, "NodePort" | "LoadBalancer") {
-            declared["nodePort"] = json!(30_000 + index);
-        }
-        ports.extend(random.random_bool(0.8).then_some(declared));
-    }
-    let mut spec = json!({"type": kind, "ports": ports, "externalIPs": some_addresses(random)});
-    if kind == "ExternalName" {
-        let label = "x".repeat(random.random_range(62..66));
-        spec["externalName"] = json!(format!("{label}.example"));
-    } else if random.random_bool(0.1) {
-        spec["clusterIP"] = json!("None");
-    } else {
-        spec["clusterIP"] = json!(ADDRESSES[index]);
-    }
-    let vips = match kind {
-        "LoadBalancer" => some_addresses(random),
-        _ => Vec::new(),
-    };
-    let year = random.random_range(2020..2022);
-    service(&format!("s{index}"), year, spec, &vips)
-}
-
-/// Defaults an object as the API does. `None` if the API refuses it.
-fn admitted<K: Object>(mut object: Value) -> Option<Value> {
-    let resource = kinds::of::<K>();
-    (resource.default)(&mut object);
-    let errors = (resource.validate)(&object, None);
-    errors.is_empty().then_some(object)
-}
-
-#[test]
-fn node_accepts_its_state_for_any_admitted_services() {
-    let mut reasons = BTreeSet::new();
-    for seed in 0..8 {
-        println!("seed {seed}");
-        let mut random = StdRng::seed_from_u64(seed);
-        let mut cluster = Cluster::new();
-        let cache = &mut cluster.cache;
-        if seed % 2 == 1 {
-            let vpc = json!({"metadata": {"name": "red"}, "status": {"vni": 7}});
-            set(&mut cache.vpcs, vpc);
-            let labels = json!({"net.fairlead.io/vpc": "red"});
-            let namespace = json!({"metadata": {"name": "shop", "labels": labels}});
-            set(&mut cache.namespaces, namespace);
-        }
-        for _ in 0..40 {
-            let index = random.random_range(0..4);
-            let name = format!("s{index}");
-            match random.random_range(0..6) {
-                0 => cluster.delete(&name),
-                1 => {
-                    let kind = ["IPv4", "IPv6", "FQDN"][random.random_range(0..3)];
-                    let addresses = some_addresses(&mut random).into_iter().map(str::to_owned);
-                    let slice = slice(&name, kind, &Vec::from_iter(addresses));
-                    if let Some(slice) = admitted::<EndpointSlice>(slice) {
-                        set::<EndpointSlice>(&mut cluster.cache.endpoint_slices, slice);
-                    }
-                }
-                _ => {
-                    if let Some(service) = admitted::<Service>(random_service(&mut random, index)) {
-                        set::<Service>(&mut cluster.cache.services, service);
-                    }
-                }
-            }
-            let compiled = cluster.publish();
-            assert!(served_at(&compiled, "10.96.0.7").contains("web"));
-            let problems = compiled.set_aside.of_kind::<Service>();
-            reasons.extend(problems.values().map(|problem| problem.reason));
-        }
-    }
-    let expected = ["AddressInUse", "UnusableAddress", "UnusableName"];
-    assert!(reasons.iter().eq(&expected), "only {reasons:?} came up");
 }
