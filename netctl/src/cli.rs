@@ -27,6 +27,14 @@ pub(crate) struct Global {
     /// The cluster's kubeconfig. Defaults to the files in KUBECONFIG, or ~/.kube/config.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
+    /// The kubeconfig's context to use instead of its current one.
+    #[arg(
+        long = "context",
+        global = true,
+        value_name = "NAME",
+        conflicts_with = "socket"
+    )]
+    pub(crate) kube_context: Option<String>,
     /// An agent's socket, such as /var/lib/fairlead/agent/agent.sock.
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "node")]
     pub(crate) socket: Option<PathBuf>,

@@ -54,7 +54,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
 }
 
 async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
-    let source = Source::new(global.kubeconfig, global.socket, global.node)?;
+    let source = Source::new(&global)?;
     let output = global.output;
     match command {
         ViewCommand::Trace(packet) => trace::run(&source, &packet, output).await,

@@ -3,12 +3,12 @@
 use std::{collections::BTreeSet, env, path::PathBuf};
 
 use anyhow::{Context, anyhow, bail};
-use fairlead_client::{Client, Kubeconfig};
+use fairlead_client::{Client, Profile};
 use fairlead_views::{Query, merge::OnNode, query, status::NodeProgress};
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
-use crate::objects::List;
+use crate::{cli::Global, objects::List};
 
 /// The server that netctl talks to.
 pub(crate) enum Source {
@@ -22,22 +22,21 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    pub(crate) fn new(
-        kubeconfig: Option<PathBuf>,
-        socket: Option<PathBuf>,
-        node: Option<String>,
-    ) -> anyhow::Result<Self> {
-        if let Some(socket) = socket {
-            return Ok(Self::Agent(Client::socket(&socket)));
+    pub(crate) fn new(global: &Global) -> anyhow::Result<Self> {
+        if let Some(socket) = &global.socket {
+            return Ok(Self::Agent(Client::socket(socket)));
         }
-        let kubeconfig = match kubeconfig {
-            Some(file) => Kubeconfig::load(&file)?,
-            None => Kubeconfig::load_list(&usual_kubeconfigs()).context(
+        let context = global.kube_context.as_deref();
+        let profile = match &global.kubeconfig {
+            Some(file) => Profile::load(file, context)?,
+            None => Profile::load_list(&usual_kubeconfigs(), context).context(
                 "nothing to connect to: give --kubeconfig FILE, or --socket FILE on a node",
             )?,
         };
-        let client = Client::new(&kubeconfig)?;
-        Ok(Self::Cluster { client, node })
+        Ok(Self::Cluster {
+            client: Client::of(profile)?,
+            node: global.node.clone(),
+        })
     }
 
     /// Sends `query` to every selected node. A node that fails causes a warning on stderr; the call

@@ -5,11 +5,11 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fairlead_pki::Leaf;
-use serde::{Deserialize, Deserializer};
-use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 
-/// The current context of a kubeconfig, resolved: where the API server is, whom to trust, and who
-/// one is.
+use crate::Profile;
+
+/// A kubeconfig as the cluster itself writes them: with its authority and a client certificate. For any other, see
+/// [`Profile`].
 #[derive(Clone, Debug)]
 pub struct Kubeconfig {
     /// `https://host:port`.
@@ -57,118 +57,23 @@ pub enum KubeconfigError {
     },
 }
 
-/// One file, or several merged.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct File {
-    #[serde(rename = "current-context", deserialize_with = "text")]
-    current_context: String,
-    clusters: Vec<NamedCluster>,
-    contexts: Vec<NamedContext>,
-    users: Vec<NamedUser>,
-}
-
-#[derive(Deserialize)]
-struct NamedCluster {
-    #[serde(deserialize_with = "text")]
-    name: String,
-    cluster: Cluster,
-    /// The file it stands in, which paths in it are relative to.
-    #[serde(skip)]
-    origin: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct Cluster {
-    #[serde(deserialize_with = "text")]
-    server: String,
-    #[serde(rename = "certificate-authority-data")]
-    authority_data: Option<String>,
-    #[serde(rename = "certificate-authority")]
-    authority_file: Option<PathBuf>,
-}
-
-#[derive(Deserialize)]
-struct NamedContext {
-    #[serde(deserialize_with = "text")]
-    name: String,
-    context: Context,
-}
-
-#[derive(Deserialize)]
-struct Context {
-    #[serde(deserialize_with = "text")]
-    cluster: String,
-    #[serde(deserialize_with = "text")]
-    user: String,
-}
-
-#[derive(Deserialize)]
-struct NamedUser {
-    #[serde(deserialize_with = "text")]
-    name: String,
-    user: User,
-    /// As of a cluster.
-    #[serde(skip)]
-    origin: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct User {
-    #[serde(rename = "client-certificate-data")]
-    certificate_data: Option<String>,
-    #[serde(rename = "client-certificate")]
-    certificate_file: Option<PathBuf>,
-    #[serde(rename = "client-key-data")]
-    key_data: Option<String>,
-    #[serde(rename = "client-key")]
-    key_file: Option<PathBuf>,
-}
-
-/// Reads a string. As in kubectl, a key without a value is the empty string.
-fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    Option::deserialize(deserializer).map(Option::unwrap_or_default)
-}
-
 impl Kubeconfig {
     /// Reads a file and resolves its current context. Paths in it are relative to it.
     ///
     /// # Errors
     /// When it cannot be read, is malformed, or lacks what a client certificate user needs.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
-        File::read(path)?.resolve(path)
-    }
-
-    /// Reads the files of a list as kubectl reads `KUBECONFIG`: merged, where the first that names
-    /// a context, a cluster or a user has its way; files that do not exist are left out.
-    ///
-    /// # Errors
-    /// As [`Self::load`], and when none of the files exists.
-    pub fn load_list(paths: &[PathBuf]) -> Result<Self, KubeconfigError> {
-        let mut merged = File::default();
-        let mut first = None;
-        for path in paths {
-            match File::read(path) {
-                Ok(file) => merged.append(file),
-                Err(KubeconfigError::Read { source, .. })
-                    if source.kind() == io::ErrorKind::NotFound =>
-                {
-                    continue;
-                }
-                Err(error) => return Err(error),
-            }
-            first.get_or_insert(path);
-        }
-        let Some(first) = first else {
-            let list: Vec<String> = paths
-                .iter()
-                .map(|path| path.display().to_string())
-                .collect();
-            return Err(KubeconfigError::NoneExists {
-                list: list.join(":"),
-            });
+        let profile = Profile::load(path, None)?;
+        let missing = |field: &str| KubeconfigError::Content {
+            path: path.to_owned(),
+            message: format!("{field} is missing"),
         };
-        merged.resolve(first)
+        let authority_pem = profile.authority_pem;
+        Ok(Self {
+            server: profile.cluster.server,
+            authority_pem: authority_pem.ok_or_else(|| missing("certificate-authority"))?,
+            user: profile.leaf.ok_or_else(|| missing("client-certificate"))?,
+        })
     }
 
     /// The file's text, with everything in it: it can be copied to another machine.
@@ -202,130 +107,6 @@ users:
             certificate = STANDARD.encode(&leaf.certificate_pem),
             key = STANDARD.encode(&leaf.key_pem),
         )
-    }
-}
-
-impl File {
-    fn read(path: &Path) -> Result<Self, KubeconfigError> {
-        let text = std::fs::read_to_string(path).map_err(|source| KubeconfigError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
-        // Other tools keep their own fields in the file. A snippet in an error could show a private key.
-        let options = serde_saphyr::options! {
-            budget: None,
-            duplicate_keys: DuplicateKeyPolicy::LastWins,
-            non_finite_float_policy: NonFiniteFloatPolicy::AsString,
-            with_snippet: false,
-        };
-        let parsed = serde_saphyr::from_str_with_options::<Option<Self>>(&text, options);
-        let parsed = parsed.map_err(|source| KubeconfigError::Parse {
-            path: path.to_owned(),
-            source: Box::new(source),
-        })?;
-        let mut file = parsed.unwrap_or_default();
-        for cluster in &mut file.clusters {
-            cluster.origin = path.to_owned();
-        }
-        for user in &mut file.users {
-            user.origin = path.to_owned();
-        }
-        Ok(file)
-    }
-
-    /// Adds what `later` has; of two with one name the first is found.
-    fn append(&mut self, later: Self) {
-        if self.current_context.is_empty() {
-            self.current_context = later.current_context;
-        }
-        self.clusters.extend(later.clusters);
-        self.contexts.extend(later.contexts);
-        self.users.extend(later.users);
-    }
-
-    /// What the current context says. `path` is named where no other file can be.
-    fn resolve(self, path: &Path) -> Result<Kubeconfig, KubeconfigError> {
-        let content = |message: String| KubeconfigError::Content {
-            path: path.to_owned(),
-            message,
-        };
-        let pem = |origin: &Path, field: &str, data: Option<String>, file: Option<PathBuf>| match (
-            data, file,
-        ) {
-            (Some(data), _) => {
-                let bytes = STANDARD
-                    .decode(data)
-                    .map_err(|_| content(format!("{field}-data is not base64")))?;
-                String::from_utf8(bytes).map_err(|_| content(format!("{field}-data is not PEM")))
-            }
-            (None, Some(file)) => {
-                let file = origin.parent().unwrap_or(Path::new(".")).join(file);
-                std::fs::read_to_string(&file)
-                    .map_err(|source| KubeconfigError::Read { path: file, source })
-            }
-            (None, None) => Err(content(format!("{field} is missing"))),
-        };
-        let name = &self.current_context;
-        let Some(context) = self
-            .contexts
-            .into_iter()
-            .find(|context| &context.name == name)
-        else {
-            return Err(content(format!(
-                "current-context {name:?} is not among its contexts"
-            )));
-        };
-        let NamedContext {
-            context: Context { cluster, user },
-            ..
-        } = context;
-        let Some(found) = self
-            .clusters
-            .into_iter()
-            .find(|candidate| candidate.name == cluster)
-        else {
-            return Err(content(format!(
-                "cluster {cluster:?} is not among its clusters"
-            )));
-        };
-        let Cluster {
-            server,
-            authority_data,
-            authority_file,
-        } = found.cluster;
-        let cluster_origin = found.origin;
-        let Some(found) = self
-            .users
-            .into_iter()
-            .find(|candidate| candidate.name == user)
-        else {
-            return Err(content(format!("user {user:?} is not among its users")));
-        };
-        let User {
-            certificate_data,
-            certificate_file,
-            key_data,
-            key_file,
-        } = found.user;
-        let origin = found.origin;
-        Ok(Kubeconfig {
-            server,
-            authority_pem: pem(
-                &cluster_origin,
-                "certificate-authority",
-                authority_data,
-                authority_file,
-            )?,
-            user: Leaf {
-                certificate_pem: pem(
-                    &origin,
-                    "client-certificate",
-                    certificate_data,
-                    certificate_file,
-                )?,
-                key_pem: pem(&origin, "client-key", key_data, key_file)?,
-            },
-        })
     }
 }
 
@@ -370,7 +151,7 @@ mod tests {
         std::fs::write(path("two"), &other).unwrap();
         let server = |names: &[&str]| {
             let paths: Vec<PathBuf> = names.iter().map(|name| path(name)).collect();
-            Kubeconfig::load_list(&paths).map(|config| config.server)
+            Profile::load_list(&paths, None).map(|profile| profile.cluster.server)
         };
         let first = server(&["absent", "context", "one", "two"]).unwrap();
         assert_eq!(first, "https://127.0.0.1:6443");
@@ -395,6 +176,7 @@ mod tests {
             "---\n",
             "current-context:\nclusters:\ncontexts: []\nusers: null\n",
             "users:\n- name: a\n  user:\n- name:\n  user: {token: t, client-key: null}\n",
+            "users:\n- name: a\n  user: {as-groups: null, as-user-extra: null, exec: {args: null, env: null}}\n",
             "contexts:\n- name: a\n  context:\n    cluster:\n    user:\n",
             "clusters:\n- name: a\n  cluster:\n    server:\n",
             "preferences: {a: 1, a: .inf, b: 1e999, c: !mine x}\nkind: Config\nkind: Config\n",
@@ -403,9 +185,9 @@ mod tests {
             "{\n\t\"kind\": \"Config\",\n\t\"users\": []\n}\n",
         ] {
             std::fs::write(&paths[0], text).unwrap();
-            let read =
-                Kubeconfig::load_list(&paths).unwrap_or_else(|error| panic!("{text:?}: {error:?}"));
-            assert_eq!(read.user.key_pem, "key", "{text:?}");
+            let read = Profile::load_list(&paths, None)
+                .unwrap_or_else(|error| panic!("{text:?}: {error:?}"));
+            assert_eq!(read.leaf.unwrap().key_pem, "key", "{text:?}");
         }
     }
 

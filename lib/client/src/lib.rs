@@ -5,9 +5,11 @@
 
 #![forbid(unsafe_code)]
 
+mod api;
 mod join;
 mod kubeconfig;
 mod line;
+mod profile;
 
 use std::{
     path::{Path, PathBuf},
@@ -15,21 +17,22 @@ use std::{
     time::Duration,
 };
 
-use http::{Method, Request, StatusCode, header};
+use http::{HeaderMap, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
-use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, UnixStream},
+    net::UnixStream,
     time::timeout,
 };
-use tokio_rustls::TlsConnector;
 
 pub use join::{JoinError, join};
 pub use kubeconfig::{Kubeconfig, KubeconfigError};
 pub use line::Line;
+pub use profile::Profile;
+
+use self::api::Api;
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,11 +47,7 @@ pub struct Client {
 
 #[derive(Clone)]
 enum Target {
-    Api {
-        authority: String,
-        host: ServerName<'static>,
-        tls: TlsConnector,
-    },
+    Api(Arc<Api>),
     Socket(PathBuf),
 }
 
@@ -58,6 +57,9 @@ pub enum Error {
     /// The kubeconfig's server or certificates cannot be used.
     #[error("the kubeconfig cannot be used: {0}")]
     Kubeconfig(String),
+    /// The kubeconfig's token file or plugin gave no credentials.
+    #[error("cannot log in: {0}")]
+    Login(String),
     /// Nobody answers there.
     #[error("cannot reach {target}")]
     Dial {
@@ -102,39 +104,19 @@ impl Client {
     /// A client of the kubeconfig's current context.
     ///
     /// # Errors
-    /// When its server is no `https://` URL or its certificates are malformed.
+    /// When its server is no URL or its certificates are malformed.
     pub fn new(kubeconfig: &Kubeconfig) -> Result<Self, Error> {
-        fairlead_pki::install_crypto_provider();
-        let unusable = |message: String| Error::Kubeconfig(message);
-        let uri: http::Uri = kubeconfig
-            .server
-            .parse()
-            .map_err(|_| unusable(format!("server {:?} is not a URL", kubeconfig.server)))?;
-        if uri.scheme_str() != Some("https") {
-            return Err(unusable(format!(
-                "server {:?} is not https",
-                kubeconfig.server
-            )));
-        }
-        let host = uri
-            .host()
-            .unwrap_or_default()
-            .trim_matches(['[', ']'])
-            .to_owned();
-        let authority = match uri.port_u16() {
-            Some(port) => format!("{}:{port}", uri.host().unwrap_or_default()),
-            None => format!("{}:443", uri.host().unwrap_or_default()),
-        };
-        let host = ServerName::try_from(host)
-            .map_err(|_| unusable(format!("server {:?} names no host", kubeconfig.server)))?;
-        let config = fairlead_pki::client_config(Some(&kubeconfig.user), &kubeconfig.authority_pem)
-            .map_err(|error| unusable(error.to_string()))?;
+        Self::of(kubeconfig.into())
+    }
+
+    /// A client of any kubeconfig's context.
+    ///
+    /// # Errors
+    /// When a field is malformed, or contradicts another.
+    pub fn of(profile: Profile) -> Result<Self, Error> {
+        let api = Api::new(profile).map_err(Error::Kubeconfig)?;
         Ok(Self {
-            target: Target::Api {
-                authority,
-                host,
-                tls: Arc::new(config).into(),
-            },
+            target: Target::Api(Arc::new(api)),
         })
     }
 
@@ -174,7 +156,8 @@ impl Client {
     /// # Errors
     /// When there is no reply, or it is a refusal.
     pub async fn post_slow(&self, path: &str, body: &Value) -> Result<Value, Error> {
-        self.exchange(Method::POST, path, Some(body)).await
+        self.exchange(Method::POST, path, Some(body), Duration::MAX)
+            .await
     }
 
     async fn request(
@@ -183,53 +166,61 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, Error> {
-        let exchange = self.exchange(method.clone(), path, body);
-        timeout(REQUEST_TIMEOUT, exchange)
-            .await
-            .unwrap_or_else(|_| {
-                Err(Error::Timeout {
-                    method,
-                    path: path.to_owned(),
-                })
-            })
+        self.exchange(method, path, body, REQUEST_TIMEOUT).await
     }
 
+    /// The time to log in does not count towards `limit`.
     async fn exchange(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
+        limit: Duration,
     ) -> Result<Value, Error> {
-        match &self.target {
-            Target::Api {
-                authority,
-                host,
-                tls,
-            } => {
-                let dial = |source| Error::Dial {
-                    target: authority.clone(),
-                    source,
-                };
-                let socket = TcpStream::connect(authority).await.map_err(dial)?;
-                let stream = tls.connect(host.clone(), socket).await.map_err(dial)?;
-                send(stream, authority, &method, path, body).await
+        let dial = |target: String| move |source| Error::Dial { target, source };
+        let reply = match &self.target {
+            Target::Api(api) => {
+                let credentials = api.credentials().await?;
+                let reply = timeout(limit, async {
+                    let stream = api.dial(&credentials).await;
+                    let stream = stream.map_err(dial(api.authority.clone()))?;
+                    let head = (api.authority.as_str(), credentials.headers.clone());
+                    send(
+                        stream,
+                        head,
+                        &method,
+                        &format!("{}{path}", api.prefix),
+                        body,
+                    )
+                    .await
+                });
+                let reply = reply.await;
+                if let Ok(Err(Error::Refused { code, .. })) = &reply
+                    && *code == StatusCode::UNAUTHORIZED
+                {
+                    api.forget_credentials().await;
+                }
+                reply
             }
             Target::Socket(socket) => {
-                let stream = UnixStream::connect(socket)
-                    .await
-                    .map_err(|source| Error::Dial {
-                        target: socket.display().to_string(),
-                        source,
-                    })?;
-                send(stream, "agent", &method, path, body).await
+                let reply = timeout(limit, async {
+                    let stream = UnixStream::connect(socket).await;
+                    let stream = stream.map_err(dial(socket.display().to_string()))?;
+                    send(stream, ("agent", HeaderMap::new()), &method, path, body).await
+                });
+                reply.await
             }
-        }
+        };
+        reply.unwrap_or_else(|_| {
+            let path = path.to_owned();
+            Err(Error::Timeout { method, path })
+        })
     }
 }
 
 async fn send<S>(
     stream: S,
-    authority: &str,
+    (authority, headers): (&str, HeaderMap),
     method: &Method,
     path: &str,
     body: Option<&Value>,
@@ -250,7 +241,7 @@ where
     } else {
         "application/json"
     };
-    let request = Request::builder()
+    let mut request = Request::builder()
         .method(method.clone())
         .uri(path)
         .header(header::HOST, authority)
@@ -258,6 +249,7 @@ where
         .header(header::CONTENT_TYPE, content_type)
         .body(Full::new(bytes))
         .map_err(|error| http(error.into()))?;
+    request.headers_mut().extend(headers);
     let response = fairlead_http::send(stream, request)
         .await
         .map_err(|error| http(error.into()))?;

@@ -63,7 +63,7 @@ pub(crate) enum Command {
 pub(crate) async fn run(global: Global, command: Command) -> anyhow::Result<()> {
     let change = match command {
         Command::Ls => {
-            let source = Source::new(global.kubeconfig, global.socket, global.node)?;
+            let source = Source::new(&global)?;
             let rows: Vec<_> = merge::by_node(source.view(&query::Images {}).await?).collect();
             return print_rows(global.output, IMAGES, &rows, "No images.");
         }
