@@ -41,9 +41,8 @@ pub(super) fn plan(cron_job: &CronJob, jobs: &[&Job], now: Timestamp) -> Plan {
         status: cron_job.status.clone().unwrap_or_default(),
         ..Plan::default()
     };
-    let is_running = |job: &Job| {
-        finished(job).is_none() && !job.is_terminating() && annotation(job, SCHEDULED_AT).is_some()
-    };
+    // A Job that is deleted in the foreground still has pods.
+    let is_running = |job: &Job| finished(job).is_none() && annotation(job, SCHEDULED_AT).is_some();
     let mut active: Vec<&Job> = jobs.iter().copied().filter(|job| is_running(job)).collect();
     for was_active in plan.status.active.iter().flatten() {
         let name = was_active.name.as_deref().unwrap_or_default();
@@ -107,7 +106,8 @@ pub(super) fn plan(cron_job: &CronJob, jobs: &[&Job], now: Timestamp) -> Plan {
             ));
         } else {
             if policy == Some("Replace") {
-                plan.replace.extend(active.drain(..).map(identity));
+                let staying = active.drain(..).filter(|job| !job.is_terminating());
+                plan.replace.extend(staying.map(identity));
             }
             plan.create = Some(job);
         }
@@ -264,6 +264,23 @@ mod tests {
                 (plan.create.is_some(), plan.replace.len(), reasons.as_str()),
                 (starts, deleted, reason),
                 "{spec}"
+            );
+        }
+    }
+
+    #[test]
+    fn job_that_is_being_deleted_still_forbids_the_next() {
+        let mut going = job("old", 360, "Running");
+        going.metadata.deletion_timestamp = Some(Time(ago(1)));
+        for (policy, starts) in [("Forbid", false), ("Replace", true)] {
+            let plan = check(
+                json!({"spec": {"concurrencyPolicy": policy}}),
+                &[going.clone()],
+            );
+            assert_eq!(
+                (plan.create.is_some(), plan.replace.len()),
+                (starts, 0),
+                "{policy}"
             );
         }
     }
