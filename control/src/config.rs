@@ -59,7 +59,7 @@ pub(crate) struct Member {
     pub(crate) id: u64,
     /// The address that all of the member's ports listen on.
     pub(crate) advertise: IpAddr,
-    /// The URL of the member that this one joins through. The first member has none.
+    /// The URL of the member that this one joined through. Only its first start needs that member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) join_through: Option<String>,
 }
@@ -119,6 +119,11 @@ impl Layout {
 
     pub(crate) fn store(&self) -> PathBuf {
         self.0.join("store")
+    }
+
+    /// An empty file from `init`. It allows one run to found the cluster, and that run removes it.
+    pub(crate) fn first_start(&self) -> PathBuf {
+        self.0.join("first-start")
     }
 
     /// A certificate or key: `ca`, `peer-ca`, `api`, `peer`.

@@ -43,6 +43,7 @@ pub(crate) fn init(init: Init) -> anyhow::Result<()> {
     let kubeconfig_path = layout.admin_kubeconfig();
     let server = format!("https://{}", config.member.listen(API_PORT));
     authorities.write_admin(&kubeconfig_path, &server)?;
+    fairlead_config::write_private(&layout.first_start(), "")?;
     layout.save_config(&config)?;
     eprintln!(
         "The cluster {} is made. Start its first member:\n\

@@ -8,6 +8,7 @@ mod config;
 mod enrollment;
 mod init;
 mod join;
+mod membership;
 mod nodes;
 mod options;
 mod rotate;

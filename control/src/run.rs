@@ -32,6 +32,7 @@ use crate::{
     certificates::{Authorities, load_leaf},
     config::{API_PORT, Cluster, Config, Layout, NODE_PORT, PEER_PORT, peer_ip},
     enrollment::Enroller,
+    membership,
     nodes::ConnectedNodes,
     options::Options,
     workers::Workers,
@@ -77,13 +78,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
             .add_service(store.raft_service())
             .serve_with_incoming_shutdown(incoming(peers)?, stopped(stop.clone())),
     );
-    match &config.member.join_through {
-        None => store
-            .initialize()
-            .await
-            .context("cannot initialise the store")?,
-        Some(peer) => store.join(peer).await.context("cannot join the cluster")?,
-    }
+    membership::enter(&store, &layout, &config).await?;
 
     let registry = Registry::default();
     let informer = Informer::new(store.clone(), registry.clone());

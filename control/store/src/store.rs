@@ -135,6 +135,11 @@ impl Store {
         })
     }
 
+    /// Whether this member has no vote and no entry, and no cluster has admitted it.
+    pub fn is_empty(&self) -> bool {
+        !self.shared.consensus.takes_part()
+    }
+
     /// Makes this member the first of a new cluster and waits until it leads; does nothing if it
     /// is already in one.
     pub fn initialize(&self) -> BoxFuture<'_, Result<(), CommitError>> {
