@@ -109,6 +109,10 @@ impl Layout {
         Self(data_dir.to_owned())
     }
 
+    pub(crate) fn root(&self) -> &Path {
+        &self.0
+    }
+
     pub(crate) fn config(&self) -> PathBuf {
         self.0.join("control.toml")
     }
@@ -124,6 +128,11 @@ impl Layout {
     /// An empty file from `init`. It allows one run to found the cluster, and that run removes it.
     pub(crate) fn first_start(&self) -> PathBuf {
         self.0.join("first-start")
+    }
+
+    /// A [`Joining`](crate::membership::Joining), from `join` until the member votes.
+    pub(crate) fn joining(&self) -> PathBuf {
+        self.0.join("joining.toml")
     }
 
     /// A certificate or key: `ca`, `peer-ca`, `api`, `peer`.

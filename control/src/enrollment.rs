@@ -9,7 +9,7 @@ use fairlead_access::JOIN_TOKEN_TYPE;
 use fairlead_pki::{JoinToken, Role, Subject, Usage};
 use fairlead_proto::node::{JoinRequest, JoinResponse, RenewRequest, RenewResponse};
 use fairlead_publisher::Enrollment;
-use fairlead_store::{Key, Store};
+use fairlead_store::{Key, NamedMember, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tonic::Status;
@@ -32,6 +32,9 @@ pub(crate) struct MemberBundle {
     pub(crate) peer_ca_key: String,
     /// A member to be added through.
     pub(crate) peer_endpoint: String,
+    /// Empty if an earlier version answers.
+    #[serde(default)]
+    pub(crate) members: Vec<NamedMember>,
 }
 
 /// The name of a token's Secret.
@@ -170,6 +173,7 @@ impl Enrollment for Enroller {
                     peer_ca_pem: self.authorities.peers.certificate_pem().to_owned(),
                     peer_ca_key: self.authorities.peers.key_pem().to_owned(),
                     peer_endpoint: self.peer_endpoint.clone(),
+                    members: self.store.named_members(),
                 };
                 response.member_bundle_json = serde_json::to_vec(&bundle)
                     .map_err(|error| Status::internal(error.to_string()))?

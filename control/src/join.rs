@@ -1,7 +1,8 @@
 //! `fairlead-control join`: adds a member to a cluster.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use fairlead_pki::{Authority, JoinToken};
+use fairlead_store::{MemberId, NamedMember};
 
 use crate::{
     Join,
@@ -9,6 +10,7 @@ use crate::{
     config::{API_PORT, Config, Layout, Member},
     enrollment::MemberBundle,
     init::new_member_id,
+    membership::Joining,
     options::Options,
 };
 
@@ -34,6 +36,16 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         },
         options: Options::default(),
     };
+    let joining = Joining {
+        version: 1,
+        replaces: replaced(&config.member, join.replace.as_deref(), &bundle.members)?,
+        through: bundle
+            .members
+            .into_iter()
+            .map(|named| named.member.endpoint)
+            .collect(),
+    };
+    fairlead_config::save(&layout.joining(), &joining)?;
     let authorities = Authorities {
         cluster: Authority::load(&bundle.ca_pem, &bundle.ca_key)?.into(),
         peers: Authority::load(&bundle.peer_ca_pem, &bundle.peer_ca_key)?,
@@ -48,4 +60,72 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         join.member.data_dir.data_dir.display(),
     );
     Ok(())
+}
+
+/// The member that `--replace` names. The new member may take a name only from a member that it replaces.
+fn replaced(
+    new: &Member,
+    replace: Option<&str>,
+    members: &[NamedMember],
+) -> anyhow::Result<Option<MemberId>> {
+    ensure!(
+        replace.is_none() || !members.is_empty(),
+        "--replace: the cluster's version cannot replace a member; upgrade the members first"
+    );
+    let old = replace.map(|name| NamedMember::find(members, name));
+    let old = old
+        .transpose()
+        .context("--replace")?
+        .map(|old| old.member.id);
+    for NamedMember { name, member } in members {
+        ensure!(
+            *name != new.name || Some(member.id) == old || member.endpoint == new.peer_endpoint(),
+            "--name {name}: the member at {} has this name; choose another, or add --replace {name}",
+            member.endpoint
+        );
+    }
+    Ok(old)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_of_a_member_is_only_for_its_replacement() {
+        let members = [(1, "a"), (2, "b")].map(|(id, name)| NamedMember {
+            name: name.to_owned(),
+            member: fairlead_store::Member {
+                id: MemberId(id),
+                endpoint: format!("https://192.0.2.{id}:6445"),
+                voter: true,
+            },
+        });
+        for (name, host, replace, known, expected) in [
+            ("c", 3, None, 2, Ok(None)),
+            ("b", 2, None, 2, Ok(None)),
+            ("b", 3, Some("b"), 2, Ok(Some(MemberId(2)))),
+            ("c", 3, Some("1"), 2, Ok(Some(MemberId(1)))),
+            ("b", 3, None, 2, Err("add --replace b")),
+            ("b", 3, Some("a"), 2, Err("add --replace b")),
+            ("c", 3, Some("x"), 2, Err("--replace: no member is named")),
+            // An earlier version names no members.
+            ("b", 3, None, 0, Ok(None)),
+            ("b", 3, Some("b"), 0, Err("upgrade the members first")),
+        ] {
+            let new = Member {
+                name: name.to_owned(),
+                id: 9,
+                advertise: [192, 0, 2, host].into(),
+                join_through: None,
+            };
+            match (replaced(&new, replace, &members[..known]), expected) {
+                (Ok(found), Ok(expected)) => assert_eq!(found, expected),
+                (Err(error), Err(text)) => {
+                    assert!(format!("{error:#}").contains(text), "{error:#}")
+                }
+                (found, _) => panic!("{name} at {host}, {replace:?}: {found:?}"),
+            }
+        }
+    }
 }

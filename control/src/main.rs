@@ -8,6 +8,7 @@ mod config;
 mod enrollment;
 mod init;
 mod join;
+mod member;
 mod membership;
 mod nodes;
 mod options;
@@ -43,6 +44,9 @@ enum Command {
     Join(Join),
     /// Run this member until it is told to stop.
     Run(Box<Run>),
+    /// List and change the members of the control plane.
+    #[command(subcommand)]
+    Member(member::Command),
     /// Manage the tokens with which machines join.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -121,6 +125,10 @@ struct Join {
     /// A member to join through, as IP:6444; several are tried in order.
     #[arg(long, value_name = "IP:PORT", value_delimiter = ',', required = true)]
     server: Vec<std::net::SocketAddr>,
+    /// The name or id of a member that this one replaces, once it has copied the data. A member at the same address
+    /// is always replaced.
+    #[arg(long, value_name = "MEMBER")]
+    replace: Option<String>,
 }
 
 #[derive(Subcommand)]
@@ -169,7 +177,10 @@ async fn main() -> anyhow::Result<()> {
     match Cli::parse().command {
         Command::Init(init) => init::init(init),
         Command::Join(join) => join::join(join).await,
-        Command::Run(run) => run::run(&run.data_dir.data_dir, run.options).await,
+        Command::Run(run) => run::run(&run.data_dir.data_dir, run.options)
+            .await
+            .inspect_err(membership::exit_if_final),
+        Command::Member(command) => member::run(command).await,
         Command::Rotate(Rotate::SigningKey { data_dir, revoke }) => {
             rotate::signing_key(&data_dir.data_dir, revoke).await
         }

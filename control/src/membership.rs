@@ -1,11 +1,53 @@
 //! How a running member enters its cluster, and what an operator must do if it cannot.
 
-use std::{fs, io::ErrorKind, path::Path};
+use std::{fmt, fs, io::ErrorKind, net::SocketAddr, path::Path};
 
-use anyhow::{Context, anyhow};
-use fairlead_store::{MemberId, Store};
+use anyhow::Context;
+use fairlead_client::Kubeconfig;
+use fairlead_store::{JoinError, MemberId, OpenError, Store};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::watch, task::JoinHandle};
 
-use crate::config::{Config, Layout};
+use crate::{
+    certificates::Authorities,
+    config::{API_PORT, Config, Layout, peer_ip},
+};
+
+/// `EX_CONFIG` of sysexits(3). The systemd unit does not restart a member that exits with it.
+const NEEDS_OPERATOR: i32 = 78;
+
+/// What `join` leaves for the first run, which removes the file once it is a voter.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Joining {
+    /// Of this file's format: 1.
+    pub(crate) version: u32,
+    /// The endpoints of all members. Any of them can admit this one.
+    pub(crate) through: Vec<String>,
+    pub(crate) replaces: Option<MemberId>,
+}
+
+/// The context of an error that no restart mends. It says what to do.
+#[derive(Debug)]
+struct Remedy(String);
+
+impl Remedy {
+    /// For a member whose data is of no use any more.
+    fn replace(layout: &Layout) -> Self {
+        Self(format!(
+            "this member cannot use its data any more. While the other members have a quorum, move {} away and run \
+             `fairlead-control join` with the same --name and --advertise. If they have none, run `fairlead-control \
+             member force-new-cluster` on a member that is intact, or restore a backup",
+            layout.root().display()
+        ))
+    }
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
 
 /// What a member finds when it starts.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +60,8 @@ struct Found {
     votes: bool,
     /// `join` has made the directory.
     was_joined: bool,
+    /// No run has finished that join yet.
+    is_joining: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +79,9 @@ enum Start {
 impl Start {
     fn plan(found: Found) -> Self {
         match found {
+            Found {
+                is_joining: true, ..
+            } => Self::Join,
             Found { votes: true, .. } => Self::Resume,
             Found {
                 is_empty: false, ..
@@ -52,14 +99,27 @@ impl Start {
 }
 
 /// Returns once this member is a voter of its cluster.
-pub(crate) async fn enter(store: &Store, layout: &Layout, config: &Config) -> anyhow::Result<()> {
+pub(crate) async fn enter(
+    store: &Store,
+    layout: &Layout,
+    config: &Config,
+    authorities: &Authorities,
+) -> anyhow::Result<()> {
     let id = MemberId(config.member.id);
     let own = store.members().into_iter().find(|member| member.id == id);
+    if let Some(own) = own
+        .as_ref()
+        .filter(|own| own.endpoint != config.member.peer_endpoint())
+    {
+        readdress(layout, config, authorities, own)?;
+    }
+    let joining: Option<Joining> = fairlead_config::load(&layout.joining())?;
     let found = Found {
         is_first_start: layout.first_start().exists(),
         is_empty: store.is_empty(),
         votes: own.is_some_and(|own| own.voter),
         was_joined: config.member.join_through.is_some(),
+        is_joining: joining.is_some(),
     };
     match Start::plan(found) {
         Start::Found => store
@@ -67,25 +127,118 @@ pub(crate) async fn enter(store: &Store, layout: &Layout, config: &Config) -> an
             .await
             .context("cannot found the cluster")?,
         Start::Join => {
-            let through = config.member.join_through.as_deref().unwrap_or_default();
-            store
-                .join(through)
-                .await
-                .context("cannot join the cluster")?;
+            let Joining {
+                through, replaces, ..
+            } = joining.unwrap_or_default();
+            let through: Vec<_> = config
+                .member
+                .join_through
+                .iter()
+                .cloned()
+                .chain(through)
+                .collect();
+            let joined = store.join_through(&through, replaces).await;
+            joined.map_err(|error| explain_join(error, layout))?;
         }
         Start::Resume => {}
         Start::Lost => {
-            return Err(anyhow!(
-                "{} is empty, and only `init` founds a cluster",
-                layout.store().display()
-            ));
+            let lost = anyhow::anyhow!(
+                "{} is empty, and only the first run after `init` founds a cluster (if this member has never run, \
+                 create the file {})",
+                layout.store().display(),
+                layout.first_start().display()
+            );
+            return Err(lost.context(Remedy::replace(layout)));
         }
     }
-    consume(&layout.first_start())
+    consume(&layout.first_start())?;
+    consume(&layout.joining())
+}
+
+/// Keeps this member in its cluster until `signal` turns true, and then hands over the leadership. The returned
+/// channel turns true after that, or if the member was removed. The task's result tells which.
+pub(crate) fn stay(
+    store: Store,
+    config: &Config,
+    mut signal: watch::Receiver<bool>,
+) -> (watch::Receiver<bool>, JoinHandle<anyhow::Result<()>>) {
+    let (stop, stopping) = watch::channel(false);
+    let name = config.member.name.clone();
+    let task = tokio::spawn(async move {
+        let refusal = tokio::select! {
+            refusal = store.stay(&name) => Some(refusal),
+            _ = signal.wait_for(|has_come| *has_come) => None,
+        };
+        store.retire().await;
+        stop.send_replace(true);
+        let remedy = "this host is no member any more. Disable its service. To make it a member again, remove its \
+                      data directory and run `fairlead-control join`";
+        refusal.map_or(Ok(()), |refusal| {
+            Err(refusal).context(Remedy(remedy.to_owned()))
+        })
+    });
+    (stopping, task)
+}
+
+/// Adds the remedy to an error about damaged files.
+pub(crate) fn explain_open(error: OpenError, layout: &Layout) -> anyhow::Error {
+    let is_damaged = match &error {
+        OpenError::Io { source, .. } => {
+            matches!(
+                source.kind(),
+                ErrorKind::InvalidData | ErrorKind::UnexpectedEof
+            )
+        }
+        other => matches!(
+            other,
+            OpenError::DamagedLog { .. } | OpenError::DamagedSnapshot { .. }
+        ),
+    };
+    let error = anyhow::Error::new(error).context("cannot open the store");
+    match is_damaged {
+        true => error.context(Remedy::replace(layout)),
+        false => error,
+    }
+}
+
+/// Ends the process with a status of its own if only an operator can mend the error.
+pub(crate) fn exit_if_final(error: &anyhow::Error) {
+    if error.is::<Remedy>() {
+        eprintln!("Error: {error:?}");
+        std::process::exit(NEEDS_OPERATOR);
+    }
+}
+
+fn explain_join(error: JoinError, layout: &Layout) -> anyhow::Error {
+    let is_refused = matches!(error, JoinError::Refused { .. });
+    let error = anyhow::Error::new(error).context("cannot join the cluster");
+    match is_refused {
+        true => error.context(Remedy::replace(layout)),
+        false => error,
+    }
+}
+
+/// Puts a moved member's address into its certificates, and into its kubeconfig if that names the `old` one.
+fn readdress(
+    layout: &Layout,
+    config: &Config,
+    authorities: &Authorities,
+    old: &fairlead_store::Member,
+) -> anyhow::Result<()> {
+    authorities.write(layout, config)?;
+    let path = layout.admin_kubeconfig();
+    let old = peer_ip(old).map(|ip| format!("https://{}", SocketAddr::new(ip, API_PORT)));
+    if path.exists() && Some(Kubeconfig::load(&path)?.server) == old {
+        authorities.write_admin(
+            &path,
+            &format!("https://{}", config.member.listen(API_PORT)),
+        )?;
+    }
+    Ok(())
 }
 
 /// Removes a file, if it exists, so that no crash brings it back.
-fn consume(file: &Path) -> anyhow::Result<()> {
+pub(crate) fn consume(file: &Path) -> anyhow::Result<()> {
     let removed = match fs::remove_file(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         removed => removed,
@@ -114,13 +267,17 @@ mod tests {
             // The cluster tells it that it was removed.
             ((false, false, false, false), Start::Join),
         ] {
-            let found = Found {
+            let mut found = Found {
                 is_first_start,
                 is_empty,
                 votes,
                 was_joined,
+                is_joining: false,
             };
             assert_eq!(Start::plan(found), expected, "{found:?}");
+            // A replacement may have been interrupted at any point.
+            found.is_joining = true;
+            assert_eq!(Start::plan(found), Start::Join);
         }
     }
 }

@@ -96,6 +96,12 @@ impl Options {
         *self == Self::default()
     }
 
+    /// These settings, with another key file if one is given.
+    pub(crate) fn with_key_file(mut self, file: Option<PathBuf>) -> Self {
+        self.encryption_key_file = file.or(self.encryption_key_file);
+        self
+    }
+
     pub(crate) fn has_kind_in_list_items(&self) -> bool {
         self.kind_in_list_items.unwrap_or(false)
     }

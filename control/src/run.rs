@@ -46,6 +46,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a leader dies, all nodes connect to the other members at once.
 const BACKLOG: u32 = 4096;
+/// How long the store outlives the stop signal, for the requests under way.
+const DRAIN_WAIT: Duration = Duration::from_secs(3);
 /// RFC 7348 §5.
 const VXLAN_PORT: u32 = 4789;
 
@@ -64,11 +66,11 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let api = api_listeners(&config)?;
     let nodes = bind(&config, NODE_PORT)?;
     let peers = bind(&config, PEER_PORT)?;
-    let stop = stop_signal()?;
+    let signal = stop_signal()?;
 
     let store = Store::open_with(store_config(&layout, &config, &authorities)?, keys)
         .await
-        .context("cannot open the store")?;
+        .map_err(|error| membership::explain_open(error, &layout))?;
     let peer_tls = ServerTlsConfig::new()
         .identity(tonic_identity(&layout, "peer")?)
         .client_ca_root(Certificate::from_pem(authorities.peers.certificate_pem()));
@@ -76,9 +78,16 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         server()
             .tls_config(peer_tls)?
             .add_service(store.raft_service())
-            .serve_with_incoming_shutdown(incoming(peers)?, stopped(stop.clone())),
+            .serve_with_incoming(incoming(peers)?),
     );
-    membership::enter(&store, &layout, &config).await?;
+    tokio::select! {
+        entered = membership::enter(&store, &layout, &config, &authorities) => entered?,
+        () = stopped(signal.clone()) => {
+            store.shutdown().await;
+            return Ok(());
+        }
+    }
+    let (stop, staying) = membership::stay(store.clone(), &config, signal);
 
     let registry = Registry::default();
     let informer = Informer::new(store.clone(), registry.clone());
@@ -176,9 +185,13 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         ended = &mut controllers => ended.context("the controllers ended")?,
         ended = &mut scheduler => ended.context("the scheduler ended")?,
     }
+    anyhow::ensure!(*stop.borrow(), "a part of this member ended by itself");
+    if !api_server.is_finished() {
+        let _cut_short = tokio::time::timeout(DRAIN_WAIT, api_server).await;
+    }
     store.shutdown().await;
     tracing::info!(member = config.member.name, "stopped");
-    Ok(())
+    staying.await?
 }
 
 /// How this member asks the leader while it is not the leader itself.
@@ -244,7 +257,7 @@ fn tonic_identity(layout: &Layout, name: &str) -> anyhow::Result<Identity> {
     Ok(Identity::from_pem(leaf.certificate_pem, leaf.key_pem))
 }
 
-fn store_config(
+pub(crate) fn store_config(
     layout: &Layout,
     config: &Config,
     authorities: &Authorities,

@@ -71,7 +71,8 @@ impl Api {
         let message = match &leadership.leader {
             Some(leader) => format!(
                 "the nodes are connected to the leader, member {} at {}: ask it",
-                leader.id, leader.endpoint
+                self.store.member_name(leader.id),
+                leader.endpoint
             ),
             None => "the control plane has no leader now: try again".to_owned(),
         };

@@ -37,5 +37,6 @@ mod write;
 pub use config::Config;
 pub use fairlead_outbound::Nodes;
 pub use front_proxy::FRONT_PROXY_USER;
+pub use handlers::members::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
 pub use handlers::token::ROTATION_PATH;
 pub use server::{Error, serve};

@@ -109,6 +109,8 @@ impl Target<'_> {
     /// Whether answering takes the nodes' connections, which end at the leader.
     pub(crate) fn needs_nodes(&self, catalog: &Catalog) -> bool {
         match self {
+            // Operators need this list most when there is no leader.
+            Self::Path(crate::MEMBERS_PATH) => false,
             Self::Path(path) => path.trim_start_matches('/').starts_with("fairlead/v1/"),
             Self::Object(path) => path
                 .subresource
@@ -230,6 +232,7 @@ mod tests {
             ("/api/v1/namespaces/a/pods/p/status", false),
             ("/api/v1/namespaces/a/services/p/log", false),
             ("/readyz", false),
+            ("/fairlead/v1/members", false),
         ] {
             assert_eq!(
                 Target::parse(path).needs_nodes(&fairlead_api::kinds::catalog()),

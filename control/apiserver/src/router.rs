@@ -23,8 +23,8 @@ use crate::{
     fairness,
     front_proxy::{self, Sender},
     handlers::{
-        bind, connect, create, delete, delete_collection, evict, get, health, list, log, nodes,
-        patch, proxy, review, root, scale, token, update, usage, watch,
+        bind, connect, create, delete, delete_collection, evict, get, health, list, log, members,
+        nodes, patch, proxy, review, root, scale, token, update, usage, watch,
     },
     metrics,
     query::Query,
@@ -180,6 +180,12 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     if request.method == Method::POST && path == token::ROTATION_PATH {
         return token::rotate_key(api, request).await;
     }
+    if request.method == Method::POST && path == members::REMOVAL_PATH {
+        return members::remove(api, request).await;
+    }
+    if request.method == Method::POST && path == members::HAND_OVER_PATH {
+        return members::hand_over(api, request).await;
+    }
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Err(Status::method_not_allowed());
     }
@@ -189,6 +195,7 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
             health::answer(api, &request.query, endpoint, check.first().copied()).await
         }
         ["metrics"] => Ok(metrics::scrape(api).await),
+        ["fairlead", "v1", "members"] => Ok(members::list(api).await),
         ["fairlead", "v1", "status"] => nodes::status(api).await,
         ["fairlead", "v1", "nodes", node, view] => nodes::view(api, request, node, view).await,
         [".well-known", "openid-configuration"] => Ok(token::openid_configuration()),

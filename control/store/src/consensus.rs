@@ -1,12 +1,18 @@
 //! The only boundary to openraft. It proposes commands, finds read indexes, changes the membership and reports the
 //! leader. No code above this module sees a term, a log or an openraft type.
 
+mod handover;
+mod joining;
 mod membership;
 mod observer;
+mod presence;
+mod removal;
+mod survey;
 
 use std::{
     collections::BTreeMap,
     future::Future,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -25,8 +31,10 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
+pub(crate) use self::membership::members_of;
 use crate::{
     CommitError, Leadership, Member, MemberId, Timing,
+    names::Names,
     published::Published,
     raft::{
         Raft,
@@ -60,6 +68,9 @@ struct Shared {
     takes_part: AtomicBool,
     /// One membership change at a time.
     changing: Mutex<()>,
+    cut_off: watch::Sender<bool>,
+    is_stopping: AtomicBool,
+    data_dir: PathBuf,
 }
 
 /// Why a try did not succeed.
@@ -79,6 +90,7 @@ pub(crate) struct Parts {
     pub(crate) cluster_id: String,
     pub(crate) timing: Timing,
     pub(crate) published: Arc<Published>,
+    pub(crate) data_dir: PathBuf,
     pub(crate) takes_part: bool,
 }
 
@@ -92,9 +104,10 @@ impl Consensus {
             cluster_id,
             timing,
             published,
+            data_dir,
             takes_part,
         } = parts;
-        let leadership = observer::spawn(&raft, member);
+        let leadership = observer::spawn(&raft, member, Names(Arc::clone(&published)));
         let shared = Shared {
             raft,
             network,
@@ -106,6 +119,9 @@ impl Consensus {
             leadership,
             takes_part: AtomicBool::new(takes_part),
             changing: Mutex::new(()),
+            cut_off: watch::Sender::new(false),
+            is_stopping: AtomicBool::new(false),
+            data_dir,
         };
         Self {
             shared: Arc::new(shared),
@@ -120,6 +136,16 @@ impl Consensus {
     /// This member.
     pub(crate) fn member(&self) -> MemberId {
         self.shared.member
+    }
+
+    /// The members' names.
+    pub(crate) fn names(&self) -> Names {
+        Names(Arc::clone(&self.shared.published))
+    }
+
+    /// A member's name, or its id if it has recorded none.
+    pub(crate) fn name(&self, id: MemberId) -> String {
+        self.names().of(id)
     }
 
     /// Its cluster.
@@ -290,11 +316,11 @@ impl Consensus {
                         Err(Failure::Stopped(why)) => return Err(CommitError::Unavailable(why)),
                     },
                     _ = superseded => {
-                        reason = format!("member {} no longer leads", leader.id);
+                        reason = format!("member {} no longer leads", self.name(leader.id));
                         continue;
                     }
                     () = sleep(remaining(deadline)) => {
-                        reason = format!("member {} did not answer in time", leader.id);
+                        reason = format!("member {} did not answer in time", self.name(leader.id));
                         break;
                     }
                 }
@@ -342,7 +368,7 @@ fn forwarded(
     match answer {
         Ok(Ok(index)) => Ok(index),
         Ok(Err(NotLeader { leader })) => Err(Failure::Again(match leader {
-            Some(leader) => format!("member {} leads now", leader.id),
+            Some(leader) => format!("the member at {} leads now", leader.endpoint),
             None => "an election is under way".to_owned(),
         })),
         Err(status) => Err(Failure::Again(status.message().to_owned())),

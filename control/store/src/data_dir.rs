@@ -15,8 +15,10 @@ pub(crate) struct DataDir {
     _lock: File,
 }
 
-/// Whose data it is; written once.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+const IDENTITY_FILE: &str = "identity.json";
+
+/// Whose data it is.
+#[derive(Debug, Serialize, Deserialize)]
 struct Identity {
     cluster_id: String,
     member: MemberId,
@@ -25,6 +27,15 @@ struct Identity {
 impl DataDir {
     /// Opens the directory of a member, or makes one.
     pub(crate) fn open(config: &Config) -> Result<Self, OpenError> {
+        Self::open_if(config, |found| found == config.member)
+    }
+
+    /// As [`open`](Self::open), for the data of any member of the cluster.
+    pub(crate) fn open_of_any_member(config: &Config) -> Result<Self, OpenError> {
+        Self::open_if(config, |_| true)
+    }
+
+    fn open_if(config: &Config, is_own: impl Fn(MemberId) -> bool) -> Result<Self, OpenError> {
         let path = config.data_dir.clone();
         make(&path).map_err(failed(&path))?;
         let lock = lock(&path.join("lock"))?;
@@ -32,12 +43,18 @@ impl DataDir {
             cluster_id: config.cluster_id.clone(),
             member: config.member,
         };
-        identity.settle(&path)?;
+        identity.settle(&path, is_own)?;
         let opened = Self { path, _lock: lock };
         for dir in [opened.log(), opened.snapshots()] {
             make(&dir).map_err(failed(&dir))?;
         }
         Ok(opened)
+    }
+
+    /// Gives the data to another member.
+    pub(crate) fn assign(&self, cluster_id: &str, member: MemberId) -> Result<(), OpenError> {
+        let cluster_id = cluster_id.to_owned();
+        Identity { cluster_id, member }.write(&self.path)
     }
 
     /// Where the log is.
@@ -53,13 +70,13 @@ impl DataDir {
 
 impl Identity {
     /// Writes the identity into a new directory. In an existing directory, checks that it matches.
-    fn settle(self, dir: &Path) -> Result<(), OpenError> {
-        let path = dir.join("identity.json");
+    fn settle(self, dir: &Path, is_own: impl Fn(MemberId) -> bool) -> Result<(), OpenError> {
+        let path = dir.join(IDENTITY_FILE);
         match fs::read(&path) {
             Ok(bytes) => {
                 let read = serde_json::from_slice(&bytes).map_err(io::Error::from);
                 let found: Self = read.map_err(failed(&path))?;
-                if found == self {
+                if found.cluster_id == self.cluster_id && is_own(found.member) {
                     return Ok(());
                 }
                 let Self { cluster_id, member } = found;
@@ -69,13 +86,15 @@ impl Identity {
                     cluster_id,
                 })
             }
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                let bytes =
-                    serde_json::to_vec(&self).expect("a string and a number have a JSON form");
-                replace(dir, &path, &bytes).map_err(failed(&path))
-            }
+            Err(e) if e.kind() == io::ErrorKind::NotFound => self.write(dir),
             Err(source) => Err(OpenError::Io { path, source }),
         }
+    }
+
+    fn write(&self, dir: &Path) -> Result<(), OpenError> {
+        let path = dir.join(IDENTITY_FILE);
+        let bytes = serde_json::to_vec(self).expect("a string and a number have a JSON form");
+        replace(dir, &path, &bytes).map_err(failed(&path))
     }
 }
 

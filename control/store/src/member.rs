@@ -2,6 +2,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ChangeError;
+
 /// A member's permanent identity. A member that lost its data needs a new id, because the new disk lacks the votes
 /// and entries that the old id acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -25,6 +27,77 @@ pub struct Member {
     pub voter: bool,
 }
 
+/// A member and its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedMember {
+    /// The name that it has recorded, or else its id.
+    pub name: String,
+    /// The member.
+    pub member: Member,
+}
+
+impl NamedMember {
+    /// The one member that has this name or id.
+    ///
+    /// # Errors
+    /// None has it, or several do.
+    pub fn find<'a>(members: &'a [Self], name: &str) -> Result<&'a Self, ChangeError> {
+        let is_meant = |named: &&Self| named.name == name || named.member.id.to_string() == name;
+        match members.iter().filter(is_meant).collect::<Vec<_>>()[..] {
+            [only] => Ok(only),
+            [] => {
+                let names: Vec<_> = members.iter().map(|named| named.name.as_str()).collect();
+                Err(ChangeError::Refused(format!(
+                    "no member is named {name:?}; the members are {}",
+                    names.join(", ")
+                )))
+            }
+            _ => Err(ChangeError::Refused(format!(
+                "several members are named {name:?}: give the id instead"
+            ))),
+        }
+    }
+}
+
+/// A member's answer to the question of how it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// None came in time.
+    Silent,
+    /// It runs, but its version does not know the question.
+    Older,
+    /// It runs.
+    Described(Description),
+}
+
+impl Answer {
+    /// Whether clients can use the member, now and for the next moments.
+    pub fn is_serving(&self) -> bool {
+        match self {
+            Self::Silent => false,
+            Self::Older => true,
+            Self::Described(it) => !it.is_cut_off && !it.is_stopping,
+        }
+    }
+}
+
+/// What a running member says about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// Its program's version.
+    pub version: String,
+    /// As in [`Leadership`].
+    pub is_leader: bool,
+    /// Whether it reaches no quorum.
+    pub is_cut_off: bool,
+    /// Whether it is about to stop.
+    pub is_stopping: bool,
+    /// The index of the last log entry that it has applied.
+    pub applied: u64,
+    /// The size of its log and snapshots on disk.
+    pub size_bytes: u64,
+}
+
 /// Who leads, as far as this member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
@@ -35,4 +108,39 @@ pub struct Leadership {
     pub leader: Option<Member>,
     /// Grows with every election.
     pub term: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_is_found_by_a_unique_name_or_by_its_id() {
+        let members = [(1, "a"), (2, "b"), (3, "b")].map(|(id, name)| NamedMember {
+            name: name.to_owned(),
+            member: Member {
+                id: MemberId(id),
+                endpoint: String::new(),
+                voter: true,
+            },
+        });
+        for (name, expected) in [
+            ("a", Ok(1)),
+            ("3", Ok(3)),
+            (
+                "b",
+                Err("several members are named \"b\": give the id instead"),
+            ),
+            (
+                "c",
+                Err("no member is named \"c\"; the members are a, b, b"),
+            ),
+        ] {
+            let found = NamedMember::find(&members, name);
+            let found = found
+                .map(|named| named.member.id.0)
+                .map_err(|e| e.to_string());
+            assert_eq!(found, expected.map_err(str::to_owned));
+        }
+    }
 }

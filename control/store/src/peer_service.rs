@@ -179,7 +179,17 @@ impl raft_server::Raft for Service {
 
     async fn add_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let member = self.open(request)?;
-        Ok(self.answer(&self.consensus.add_member_as_leader(member).await))
+        Ok(self.answer(&self.consensus.add_member_as_leader(member, None).await))
+    }
+
+    async fn replace_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
+        let (member, old) = self.open(request)?;
+        Ok(self.answer(&self.consensus.add_member_as_leader(member, Some(old)).await))
+    }
+
+    async fn describe(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
+        let () = self.open(request)?;
+        Ok(self.answer(&self.consensus.describe().await))
     }
 
     async fn remove_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {

@@ -1,3 +1,5 @@
+mod members;
+
 use std::sync::Arc;
 
 use fairlead_proto::raft::raft_server::RaftServer;
@@ -18,6 +20,7 @@ use crate::{
     consensus::{Consensus, Parts},
     data_dir::DataDir,
     log::Log,
+    names::Names,
     peer_service::Service,
     proposals::Proposals,
     published::Published,
@@ -75,12 +78,12 @@ impl Store {
         let consensus_config = Arc::new(consensus_config(&config)?);
         let Config {
             member,
+            data_dir,
             cluster_id,
             endpoint,
             tls,
             timing,
             limits,
-            ..
         } = config.clone();
         let disk = spawn_blocking(move || Disk::open(&config, &keys));
         let disk = disk.await.expect("reading the disk does not panic")?;
@@ -92,7 +95,8 @@ impl Store {
             limits.snapshot_bytes,
             Arc::clone(&large),
         );
-        let network = Network::new(&cluster_id, member, tls);
+        let names = Names(Arc::clone(&disk.published));
+        let network = Network::new(&cluster_id, member, tls, names);
         let raft = Raft::new(
             member.0,
             consensus_config,
@@ -118,6 +122,7 @@ impl Store {
             cluster_id,
             timing,
             published: Arc::clone(&disk.published),
+            data_dir,
             takes_part: !disk.log.is_pristine(),
         });
         let shared = Shared {
@@ -151,13 +156,7 @@ impl Store {
     ///
     /// This member's [`Store::raft_service`] must already be served at its endpoint.
     pub fn join<'a>(&'a self, peer_endpoint: &'a str) -> BoxFuture<'a, Result<(), JoinError>> {
-        Box::pin(self.shared.consensus.join(peer_endpoint))
-    }
-
-    /// Removes a member from the cluster permanently, even a dead one. Its id must never be used again: a
-    /// replacement joins under a new one.
-    pub fn remove_member(&self, id: MemberId) -> BoxFuture<'_, Result<(), CommitError>> {
-        Box::pin(self.shared.consensus.remove_member(id))
+        Box::pin(async move { self.join_through(&[peer_endpoint.to_owned()], None).await })
     }
 
     /// The gRPC service for peers. Serve it at this member's endpoint, over sockets with `TCP_NODELAY`; otherwise

@@ -1,11 +1,11 @@
 use openraft::{RaftMetrics, ServerState, async_runtime::WatchReceiver};
 use tokio::sync::watch;
-use tracing::info;
+use tracing::{field::display, info};
 
-use crate::{Leadership, Member, MemberId, raft::Raft, raft_types::TypeConfig};
+use crate::{Leadership, Member, MemberId, names::Names, raft::Raft, raft_types::TypeConfig};
 
 /// Tracks the leader. When the consensus stops, it reports no leader and closes the channel.
-pub(super) fn spawn(raft: &Raft, own: MemberId) -> watch::Receiver<Leadership> {
+pub(super) fn spawn(raft: &Raft, own: MemberId, names: Names) -> watch::Receiver<Leadership> {
     let mut metrics = raft.metrics();
     let (sender, receiver) = watch::channel(observe(&metrics.borrow_watched(), own));
     tokio::spawn(async move {
@@ -17,8 +17,8 @@ pub(super) fn spawn(raft: &Raft, own: MemberId) -> watch::Receiver<Leadership> {
             sender.send_if_modified(|seen| {
                 let changed = *seen != now;
                 if changed {
-                    let leader = now.leader.as_ref().map(|leader| leader.id.0);
-                    info!(member = %own, leader, term = now.term, leads = now.is_leader, "leadership");
+                    let leader = now.leader.as_ref().map(|leader| display(names.of(leader.id)));
+                    info!(member = %names.of(own), leader, term = now.term, leads = now.is_leader, "leadership");
                     *seen = now;
                 }
                 changed

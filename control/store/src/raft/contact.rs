@@ -9,7 +9,7 @@ use std::{
 use tonic::Status;
 use tracing::{info, warn};
 
-use crate::MemberId;
+use crate::{MemberId, names::Names};
 
 /// Shorter failures are not logged. They come from a busy machine or a restart.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
@@ -54,16 +54,16 @@ impl Contact {
 
 impl Contacts {
     /// Records the outcome of a request to a member.
-    pub(super) fn saw<T>(&self, member: MemberId, outcome: &Result<T, Status>) {
+    pub(super) fn saw<T>(&self, member: MemberId, outcome: &Result<T, Status>, names: &Names) {
         let mut contacts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let contact = contacts.entry(member).or_default();
         let change = contact.see(outcome.is_ok(), Instant::now());
         drop(contacts);
         match (change, outcome) {
             (Some(Change::Lost), Err(status)) => {
-                warn!(%member, reason = status.message(), "a member does not answer");
+                warn!(member = %names.of(member), reason = status.message(), "a member does not answer");
             }
-            (Some(_), _) => info!(%member, "a member answers again"),
+            (Some(_), _) => info!(member = %names.of(member), "a member answers again"),
             (None, _) => {}
         }
     }

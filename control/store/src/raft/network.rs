@@ -37,7 +37,8 @@ use super::{
     wire::{AddMember, LogIndex, NotChanged, NotLeader},
 };
 use crate::{
-    MemberId, codec,
+    Description, MemberId, codec,
+    names::Names,
     raft_types::{TypeConfig, Vote},
     snapshots::SnapshotFile,
     state::Command,
@@ -72,7 +73,10 @@ pub(crate) struct Network {
     channels: Arc<Mutex<HashMap<String, Channel>>>,
     /// The endpoints of the members that the consensus has asked for.
     endpoints: Arc<Mutex<HashMap<MemberId, String>>>,
+    /// Where members are, by their id and the endpoint that the membership still has for them.
+    moves: Arc<Mutex<HashMap<(MemberId, String), String>>>,
     contacts: Arc<Contacts>,
+    names: Names,
 }
 
 /// A member for the consensus, at its current endpoint. openraft keeps this value while this member leads, even if
@@ -94,20 +98,39 @@ pub(crate) struct Peer {
 }
 
 impl Network {
-    pub(crate) fn new(cluster_id: &str, member: MemberId, tls: Option<ClientTlsConfig>) -> Self {
+    pub(crate) fn new(
+        cluster_id: &str,
+        member: MemberId,
+        tls: Option<ClientTlsConfig>,
+        names: Names,
+    ) -> Self {
         Self {
             cluster_id: cluster_id.into(),
             member,
             tls,
             channels: Arc::default(),
             endpoints: Arc::default(),
+            moves: Arc::default(),
             contacts: Arc::default(),
+            names,
         }
     }
 
     /// Sets the endpoint at which the consensus reaches a member.
     pub(crate) fn locate(&self, id: MemberId, endpoint: &str) {
         self.endpoints().insert(id, endpoint.to_owned());
+    }
+
+    /// Makes the consensus reach a member at `actual` while the membership says `recorded`. The quorum that records
+    /// the move may need that member.
+    pub(crate) fn redirect(&self, id: MemberId, recorded: &str, actual: &str) {
+        self.moves()
+            .insert((id, recorded.to_owned()), actual.to_owned());
+        self.locate(id, actual);
+    }
+
+    fn moves(&self) -> MutexGuard<'_, HashMap<(MemberId, String), String>> {
+        self.moves.lock().expect("nobody panics with the lock held")
     }
 
     fn endpoints(&self) -> MutexGuard<'_, HashMap<MemberId, String>> {
@@ -194,14 +217,28 @@ impl Peer {
         answer(client.forward(self.ask(command, within)).await)
     }
 
-    /// Asks to be added to the cluster.
+    /// Asks how the member is.
+    pub(crate) async fn describe(&self, within: Duration) -> Result<Description, Status> {
+        let mut client = self.client()?;
+        answer(client.describe(self.ask(&(), within)).await)
+    }
+
+    /// Asks to be added to the cluster, in place of `replaces`.
     pub(crate) async fn add_member(
         &self,
         request: &AddMember,
+        replaces: Option<MemberId>,
         within: Duration,
     ) -> Result<Result<(), NotChanged>, Status> {
         let mut client = self.client()?;
-        answer(client.add_member(self.ask(request, within)).await)
+        answer(match replaces {
+            None => client.add_member(self.ask(request, within)).await,
+            Some(old) => {
+                client
+                    .replace_member(self.ask(&(request, old), within))
+                    .await
+            }
+        })
     }
 
     /// Asks the leader to take a member out.
@@ -272,7 +309,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Follower {
         let id = MemberId(target);
-        self.locate(id, &node.addr);
+        let moved = self.moves().get(&(id, node.addr.clone())).cloned();
+        self.locate(id, moved.as_ref().unwrap_or(&node.addr));
         Follower {
             id,
             network: self.clone(),
@@ -299,7 +337,10 @@ impl Follower {
             )))
         };
         let outcome = timeout(within, asked).await.unwrap_or_else(late);
-        self.network.contacts.saw(self.id, &outcome);
+        let Network {
+            contacts, names, ..
+        } = &self.network;
+        contacts.saw(self.id, &outcome, names);
         answer(outcome)
     }
 
@@ -428,7 +469,7 @@ mod tests {
     use tonic::transport::{Server, server::TcpIncoming};
 
     use super::*;
-    use crate::{Config, Limits, Store, Timing};
+    use crate::{Config, Limits, Store, Timing, published::Published, state::State};
 
     /// Relays connections to a member. A cut stalls the existing connections, but leaves both ends open. The relay
     /// reports when the near end closes one.
@@ -483,7 +524,8 @@ mod tests {
         let given_up = Arc::new(Notify::new());
         tokio::spawn(relay(listener, member, is_cut, Arc::clone(&given_up)));
 
-        let network = Network::new("test", MemberId(2), None);
+        let nobody = Published::new(&State::default(), &Limits::default());
+        let network = Network::new("test", MemberId(2), None, Names(Arc::new(nobody)));
         let peer = network.peer(MemberId(1), &endpoint);
         let patience = Duration::from_secs(5);
         let answer = peer.read_index(patience).await.expect("it answers");

@@ -1,0 +1,160 @@
+//! `fairlead-control member`.
+
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+use anyhow::{Context, ensure};
+use clap::Subcommand;
+use fairlead_apiserver::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
+use fairlead_client::{Client, Kubeconfig};
+use fairlead_store::{MemberId, Survivor};
+use serde_json::json;
+use tokio::{net::TcpStream, time::timeout};
+
+use crate::{
+    DataDir,
+    certificates::Authorities,
+    config::{Layout, PEER_PORT, peer_ip},
+    init::new_member_id,
+    membership::{consume, explain_open},
+    run::store_config,
+};
+
+/// How long another member's host has to accept a connection before it counts as dead.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Show each member's role, state, lag, size and version. It needs no quorum.
+    List(DataDir),
+    /// Remove a member for good, unless the quorum would be lost.
+    Remove {
+        #[command(flatten)]
+        data_dir: DataDir,
+        /// Its name or id.
+        member: String,
+    },
+    /// Make another member the leader.
+    HandOver {
+        #[command(flatten)]
+        data_dir: DataDir,
+        /// Its name or id [default: any voter that is up to date].
+        member: Option<String>,
+    },
+    /// Make this stopped member the only one, after the quorum is lost for good. Writes that it lacks are lost.
+    ForceNewCluster {
+        #[command(flatten)]
+        data_dir: DataDir,
+        /// The keys of an encrypted store [default: the file that control.toml names].
+        #[arg(long, value_name = "FILE")]
+        encryption_key_file: Option<PathBuf>,
+    },
+}
+
+pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::List(data_dir) => {
+            let list = client(&data_dir)?.get(MEMBERS_PATH).await;
+            let list: MemberList =
+                serde_json::from_value(list.context("cannot list the members")?)?;
+            print!("{}", table(&list.members));
+        }
+        Command::Remove { data_dir, member } => {
+            let removed = client(&data_dir)?
+                .post(REMOVAL_PATH, &json!({"member": member}))
+                .await;
+            removed.with_context(|| format!("cannot remove {member}"))?;
+            eprintln!("{member} is removed. If it still runs, it stops by itself.");
+        }
+        Command::HandOver { data_dir, member } => {
+            let answer = client(&data_dir)?
+                .post(HAND_OVER_PATH, &json!({"member": member}))
+                .await;
+            let answer = answer.context("cannot hand over the leadership")?;
+            eprintln!("{} leads.", answer["leader"].as_str().unwrap_or_default());
+        }
+        Command::ForceNewCluster {
+            data_dir,
+            encryption_key_file,
+        } => {
+            force_new_cluster(&Layout::new(&data_dir.data_dir), encryption_key_file).await?;
+        }
+    }
+    Ok(())
+}
+
+fn client(data_dir: &DataDir) -> anyhow::Result<Client> {
+    let kubeconfig = Kubeconfig::load(&Layout::new(&data_dir.data_dir).admin_kubeconfig())?;
+    Ok(Client::new(&kubeconfig)?)
+}
+
+async fn force_new_cluster(layout: &Layout, key_file: Option<PathBuf>) -> anyhow::Result<()> {
+    let mut config = layout.load_config()?;
+    let keys = config
+        .options
+        .clone()
+        .with_key_file(key_file)
+        .encryption_keys(&layout.store())?;
+    let store = store_config(layout, &config, &Authorities::load(layout)?)?;
+    let survivor = Survivor::open(store, &keys).await;
+    let survivor = survivor.map_err(|error| explain_open(error, layout))?;
+    // If the address has changed, the next run must still find that out, and renew the certificates.
+    let mut endpoint = config.member.peer_endpoint();
+    for member in survivor.members() {
+        if member.id.0 == config.member.id {
+            endpoint.clone_from(&member.endpoint);
+        } else if let Some(ip) = peer_ip(member) {
+            let dialled = timeout(
+                DIAL_TIMEOUT,
+                TcpStream::connect(SocketAddr::new(ip, PEER_PORT)),
+            );
+            ensure!(
+                !matches!(dialled.await, Ok(Ok(_))),
+                "the member at {ip} still runs. Stop it first: two clusters must not serve the same nodes"
+            );
+        }
+    }
+    config.member.id = new_member_id();
+    config.member.join_through = None;
+    survivor.found(MemberId(config.member.id), &endpoint)?;
+    consume(&layout.joining())?;
+    layout.save_config(&config)?;
+    eprintln!(
+        "{} is now the cluster's only member. Start it. Remove the data directories of the other members, and let \
+         them join again.",
+        config.member.name
+    );
+    Ok(())
+}
+
+fn table(members: &[MemberRow]) -> String {
+    let head = [
+        "NAME", "ROLE", "STATE", "LAG", "SIZE", "VERSION", "ENDPOINT", "ID",
+    ];
+    let known = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    let mut rows = vec![head.map(str::to_owned)];
+    rows.extend(members.iter().map(|member| {
+        [
+            member.name.clone(),
+            member.role.clone(),
+            member.state.clone(),
+            known(member.lag.map(|lag| lag.to_string())),
+            known(
+                member
+                    .size_bytes
+                    .map(|bytes| format!("{}Mi", bytes.div_ceil(1 << 20))),
+            ),
+            known(member.version.clone()),
+            member.endpoint.clone(),
+            member.id.to_string(),
+        ]
+    }));
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+    let mut text = String::new();
+    for row in &rows {
+        let cells = row.iter().enumerate();
+        let cells = cells.map(|(column, cell)| format!("{cell:0$}", width(column) + 2));
+        text.push_str(cells.collect::<String>().trim_end());
+        text.push('\n');
+    }
+    text
+}

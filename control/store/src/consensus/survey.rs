@@ -1,0 +1,64 @@
+//! Asks the members how they are.
+
+use std::{path::Path, sync::atomic::Ordering};
+
+use futures::future::join_all;
+use tokio::{task::spawn_blocking, time::timeout};
+use tonic::Code;
+
+use super::Consensus;
+use crate::{Answer, Description, Member, NamedMember};
+
+/// The election timeouts after which a member counts as silent.
+const PATIENCE_ELECTIONS: u32 = 4;
+
+impl Consensus {
+    /// Each member, with its answer. It needs no quorum.
+    pub(crate) async fn survey(&self) -> Vec<(NamedMember, Answer)> {
+        let asked = self.named_members().into_iter().map(|named| async move {
+            let answer = self.answer_of(&named.member).await;
+            (named, answer)
+        });
+        join_all(asked).await
+    }
+
+    pub(super) async fn answer_of(&self, member: &Member) -> Answer {
+        if member.id == self.shared.member {
+            return Answer::Described(self.describe().await);
+        }
+        let patience = self.shared.timing.election * PATIENCE_ELECTIONS;
+        let peer = self.shared.network.peer(member.id, &member.endpoint);
+        match timeout(patience, peer.describe(patience)).await {
+            Ok(Ok(description)) => Answer::Described(description),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Answer::Older,
+            Ok(Err(_)) | Err(_) => Answer::Silent,
+        }
+    }
+
+    /// This member's own answer.
+    pub(crate) async fn describe(&self) -> Description {
+        let data_dir = self.shared.data_dir.clone();
+        // It fails only while the runtime shuts down.
+        let size_bytes = spawn_blocking(move || size(&data_dir)).await.unwrap_or(0);
+        Description {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            is_leader: self.shared.leadership.borrow().is_leader,
+            is_cut_off: *self.shared.cut_off.borrow(),
+            is_stopping: self.shared.is_stopping.load(Ordering::Relaxed),
+            applied: self.shared.published.applied().borrow().unwrap_or(0),
+            size_bytes,
+        }
+    }
+}
+
+/// The bytes of the files below a directory. Files may disappear meanwhile, and count as empty then.
+fn size(dir: &Path) -> u64 {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    entries
+        .map(|entry| match entry.metadata() {
+            Ok(found) if found.is_dir() => size(&entry.path()),
+            Ok(found) => found.len(),
+            Err(_) => 0,
+        })
+        .sum()
+}

@@ -1,0 +1,93 @@
+//! What a member knows about the others, and the changes that an operator asks for.
+
+use futures::{future::BoxFuture, stream::BoxStream};
+use tokio::sync::watch;
+use tracing::debug;
+
+use super::Store;
+use crate::{Answer, ChangeError, JoinError, Member, MemberId, NamedMember, names};
+
+impl Store {
+    /// As [`join`](Self::join), through the first of `endpoints` that helps. Once this member has copied the state,
+    /// it becomes a voter in one step with the removal of `replaces`, and of any member that had its endpoint.
+    pub fn join_through<'a>(
+        &'a self,
+        endpoints: &'a [String],
+        replaces: Option<MemberId>,
+    ) -> BoxFuture<'a, Result<(), JoinError>> {
+        Box::pin(self.shared.consensus.join(endpoints, replaces))
+    }
+
+    /// Keeps this voter in touch with its cluster: records its name and endpoint, and keeps
+    /// [`cut_off`](Self::cut_off) current. Returns only if the cluster refuses it, because it was removed.
+    pub fn stay<'a>(&'a self, name: &'a str) -> BoxFuture<'a, JoinError> {
+        let consensus = &self.shared.consensus;
+        let record_name = async move {
+            let id = consensus.member();
+            while consensus.names().recorded(id).as_deref() != Some(name) {
+                if let Err(error) = self.commit(names::put(id, name)).await {
+                    debug!(%error, "this member's name is not recorded yet");
+                    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                }
+            }
+            std::future::pending().await
+        };
+        Box::pin(async move {
+            tokio::select! {
+                refusal = consensus.stay() => refusal,
+                never = record_name => never,
+            }
+        })
+    }
+
+    /// Whether this member has reached no quorum for ten election timeouts, so that its data may be stale.
+    pub fn cut_off(&self) -> watch::Receiver<bool> {
+        self.shared.consensus.cut_off()
+    }
+
+    /// Removes a member from the cluster permanently, even a dead one. Its id is refused from then on. A leader
+    /// hands over first.
+    ///
+    /// # Errors
+    /// [`ChangeError::Refused`] if a majority of the remaining voters does not answer.
+    pub fn remove_member(&self, id: MemberId) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            let consensus = &self.shared.consensus;
+            if consensus.names().recorded(id).is_none() {
+                let recorded = self.commit(names::put(id, &id.to_string())).await;
+                recorded.map_err(|e| ChangeError::Unavailable(e.to_string()))?;
+            }
+            consensus.remove_member(id).await
+        })
+    }
+
+    /// Makes `to` the leader, or any other voter that is up to date. This member must lead. Returns the new leader.
+    pub fn hand_over(&self, to: Option<MemberId>) -> BoxFuture<'_, Result<MemberId, ChangeError>> {
+        Box::pin(self.shared.consensus.hand_over(to))
+    }
+
+    /// Prepares a [`shutdown`](Self::shutdown): if this member leads, it hands over.
+    pub fn retire(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.shared.consensus.retire())
+    }
+
+    /// A member's name, or its id if it has recorded none.
+    pub fn member_name(&self, id: MemberId) -> String {
+        self.shared.consensus.name(id)
+    }
+
+    /// As [`members`](Self::members), with their names, and in the order of those.
+    pub fn named_members(&self) -> Vec<NamedMember> {
+        self.shared.consensus.named_members()
+    }
+
+    /// The members now, and again whenever they may have changed. It ends when the store stops.
+    pub fn follow_members(&self) -> BoxStream<'static, Vec<Member>> {
+        self.shared.consensus.follow_members()
+    }
+
+    /// Asks each member how it is. It needs no quorum, and waits at most four election timeouts.
+    pub fn survey(&self) -> BoxFuture<'_, Vec<(NamedMember, Answer)>> {
+        Box::pin(self.shared.consensus.survey())
+    }
+}
