@@ -198,6 +198,11 @@ impl Endpoint {
             .and_then(|chain| self.clients.identity(chain))
             .map(|identity| Arc::new(User::new(identity.user, identity.groups)));
 
+        // A client behind a balancer, such as the Service `kubernetes`, finds another member only on a new connection.
+        let mut cut_off = self.api.store.cut_off();
+        let closing = stopping.run_until_cancelled(async move {
+            while cut_off.changed().await.is_ok() && !*cut_off.borrow() {}
+        });
         let api = self.api;
         let service = service_fn(move |request| {
             let answer = router::answer(Arc::clone(&api), identity.clone(), peer.ip(), request);
@@ -217,7 +222,7 @@ impl Endpoint {
         tokio::pin!(connection);
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
-            () = stopping.cancelled() => {
+            _ = closing => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }

@@ -1,5 +1,5 @@
 //! Creates the objects that every cluster has: the VPC `default`, which holds the nodes; the system namespaces; the
-//! Service `kubernetes`, whose endpoints are the members; and `kube-dns`, the pods' name server. It also keeps the
+//! Service `kubernetes`, whose endpoints are the live members; and `kube-dns`, the pods' name server. It also keeps the
 //! system PriorityClasses, the default roles and bindings, and the objects that describe the control plane.
 
 mod description;
@@ -78,7 +78,7 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
     if context.writer.get::<Service>(&service)?.is_none() {
         create_service(context).await?;
     }
-    let members = members(context);
+    let members = members(context).await;
     let port = i32::from(context.config.api_port);
     let (slice, endpoints) = (slice(&members, port), endpoints(&members, port));
     if context.writer.get::<EndpointSlice>(&service)?.is_none() {
@@ -165,12 +165,13 @@ fn existing_is_fine<T>(result: Result<T, WriteError>) -> Result<(), WriteError> 
     }
 }
 
-/// The addresses the members are reached at.
-fn members(context: &Context) -> BTreeSet<IpAddr> {
-    let endpoints = context.writer.store().members();
-    endpoints
+/// The addresses of the members that serve the API now. A learner does not serve it yet.
+async fn members(context: &Context) -> BTreeSet<IpAddr> {
+    let survey = context.writer.store().survey().await;
+    survey
         .iter()
-        .filter_map(|member| host(&member.endpoint))
+        .filter(|(named, answer)| named.member.voter && answer.is_serving())
+        .filter_map(|(named, _)| host(&named.member.endpoint))
         .collect()
 }
 

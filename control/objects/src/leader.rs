@@ -40,7 +40,7 @@ pub fn while_leading(
             };
             tokio::select! {
                 () = &mut shutdown => return,
-                () = lost => warn!("no longer leading: stopped the {part}"),
+                () = lost => info!("no longer leading: stopped the {part}"),
                 () = leading => sleep(RESTART_WAIT).await,
             }
         }

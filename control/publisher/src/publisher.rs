@@ -8,7 +8,7 @@ use fairlead_stream::Stream;
 use fairlead_views::status::NodeProgress;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::info;
 
 use crate::{Config, Enrollment, NodeService, OpenError, shared::Shared, term::Term};
 
@@ -133,7 +133,7 @@ impl Publisher {
             if is_over {
                 break;
             }
-            warn!("no longer leading: nodes are sent to the leader");
+            info!("no longer leading: nodes are sent to the leader");
         }
     }
 }

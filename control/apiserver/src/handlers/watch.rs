@@ -95,6 +95,10 @@ pub(crate) async fn watch(
     namespace: Option<&str>,
     name: Option<&str>,
 ) -> Result<Response, Status> {
+    let mut cut_off = api.store.cut_off();
+    if *cut_off.borrow() {
+        return Err(no_quorum());
+    }
     let presentation = Presentation::of(request)?;
     let selection = match name {
         Some(name) => Selection::named(resource, name)?,
@@ -154,9 +158,15 @@ pub(crate) async fn watch(
         }),
         stopping: api.stopping.clone(),
         kind_removed: Box::pin(api.registry.clone().removed(resource.clone())),
+        cut_off: Box::pin(async move { drop(cut_off.wait_for(|is_cut_off| *is_cut_off).await) }),
         ended: false,
     };
     Ok(response::events(following.pieces()))
+}
+
+/// Without this error, a client could not tell a quiet cluster from a member that hears of no changes.
+fn no_quorum() -> Status {
+    Status::unavailable("this member of the control plane has no quorum: watch through another")
 }
 
 /// Opens the store's watch; a member that lags first catches up with what was acknowledged.
@@ -189,6 +199,7 @@ struct Following {
     bookmarks: Option<Interval>,
     stopping: CancellationToken,
     kind_removed: BoxFuture<'static, ()>,
+    cut_off: BoxFuture<'static, ()>,
     ended: bool,
 }
 
@@ -231,6 +242,10 @@ impl Following {
                     }
                 },
                 () = &mut self.kind_removed => return None,
+                () = &mut self.cut_off => {
+                    self.ended = true;
+                    return Some(Encoder::error(&no_quorum()));
+                }
                 () = tick(self.bookmarks.as_mut()) => {
                     return Some(self.encoder.bookmark(self.watch.revision(), false));
                 }
