@@ -32,7 +32,8 @@ pub(crate) struct Config {
     pub(crate) other_address: Option<IpAddr>,
     /// The interfaces on which packets for VIPs arrive, and by which pods' packets leave.
     pub(crate) uplinks: Vec<String>,
-    /// All members of the control plane. The agent keeps a session with the one that leads.
+    /// Members of the control plane. The agent keeps a session with the one that leads. It learns of further members
+    /// from the leader, and keeps those in `members.toml`.
     pub(crate) control_endpoints: Vec<SocketAddr>,
     /// Where programs, maps and links are pinned.
     pub(crate) bpffs: PathBuf,
@@ -370,6 +371,11 @@ impl Layout {
     /// Where `netctl --socket` finds this agent.
     pub(crate) fn socket(&self) -> PathBuf {
         self.0.join("agent.sock")
+    }
+
+    /// The members that a leader named last.
+    pub(crate) fn members(&self) -> PathBuf {
+        self.0.join("members.toml")
     }
 
     /// The files of static pods.

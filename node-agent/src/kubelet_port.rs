@@ -37,6 +37,7 @@ use self::{
 };
 use crate::{
     config::Layout,
+    members::Members,
     node,
     node_logs::{self, Content},
     work::Node,
@@ -66,13 +67,17 @@ struct Server {
 }
 
 /// Serves at each of the node's addresses, unless the port is turned off. Never returns.
-pub(crate) async fn serve(node: &Arc<Node>, layout: Layout) {
+pub(crate) async fn serve(node: &Arc<Node>, members: Arc<Members>, layout: Layout) {
     let config = &node.config;
-    let members = config.control_endpoints.iter();
-    let members = members.map(|member| SocketAddr::new(member.ip(), API_PORT));
+    let members = move || {
+        let lines = members.lines().into_iter();
+        lines
+            .map(|line| SocketAddr::new(line.member.ip(), API_PORT))
+            .collect()
+    };
     let source = Arc::clone(node);
     let server = Arc::new(Server {
-        access: Access::new(config.node_name.as_str(), members.collect(), layout.clone()),
+        access: Access::new(config.node_name.as_str(), Box::new(members), layout.clone()),
         layout,
         render: Box::new(move |route| Box::pin(render(Arc::clone(&source), route))),
     });

@@ -14,6 +14,7 @@ mod images;
 mod join;
 mod kubelet_port;
 mod loads;
+mod members;
 mod network;
 mod node;
 mod node_logs;

@@ -20,6 +20,7 @@ use crate::{
     cut_off, health,
     health_port::{self, Notifier},
     kubelet_port,
+    members::Members,
     network::DataplaneNetwork,
     node::{self, Readiness},
     outbox::Outbox,
@@ -78,7 +79,17 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     });
     node.tell(|outbox| outbox.put_event(node::starting(&node.config)));
     let (updates, received) = mpsc::channel(UPDATES_MAX);
-    let session = Session::new(Arc::clone(&node), layout.clone(), updates, connection)?;
+    let members = Arc::new(Members::load(
+        &node.config.control_endpoints,
+        layout.members(),
+    ));
+    let session = Session::new(
+        Arc::clone(&node),
+        Arc::clone(&members),
+        layout.clone(),
+        updates,
+        connection,
+    )?;
     let teller = Arc::clone(&node);
     let tell: Notifier = Arc::new(move |event| teller.tell(|outbox| outbox.put_event(event)));
     let tell_health = Arc::clone(&tell);
@@ -111,7 +122,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = forward(&node, reported) => {}
         () = servers => {}
         () = ports => {}
-        () = kubelet_port::serve(&node, layout.clone()) => {}
+        () = kubelet_port::serve(&node, members, layout.clone()) => {}
         () = socket::serve(listener, node.views()) => {}
     }
     tracing::info!("stopped; pods and traffic go on");

@@ -14,6 +14,7 @@ use fairlead_proto::node::{
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{
     sync::{mpsc, watch},
+    task::spawn_blocking,
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,7 +23,10 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Identity},
 };
 
-use crate::{config::Layout, desired::Update, loads::SentLoads, node, renewal, tunnel, work::Node};
+use crate::{
+    config::Layout, desired::Update, loads::SentLoads, members::Members, node, renewal, tunnel,
+    work::Node,
+};
 
 /// The addresses that a node announces find another one when it has been silent for a second and a
 /// half: this leaves room for five that are lost or late. A heartbeat is some 90 bytes on the wire.
@@ -46,7 +50,7 @@ pub(crate) struct Session {
     /// The connection of the present session, for requests beside it.
     connection: watch::Sender<Option<Channel>>,
     layout: Layout,
-    lines: Vec<Line>,
+    members: Arc<Members>,
     received: Received,
 }
 
@@ -85,14 +89,14 @@ impl Session {
     /// The node has no certificate, or it cannot be read.
     pub(crate) fn new(
         node: Arc<Node>,
+        members: Arc<Members>,
         layout: Layout,
         updates: mpsc::Sender<Update>,
         connection: watch::Sender<Option<Channel>>,
     ) -> anyhow::Result<Self> {
         tls(&layout)?;
-        let members = node.config.control_endpoints.iter().copied();
         Ok(Self {
-            lines: members.map(Line::new).collect(),
+            members,
             node,
             updates,
             connection,
@@ -122,7 +126,8 @@ impl Session {
     /// Asks all members at once, each again and again, until one gives a session: only the one that
     /// leads does, and nobody is waited for whose machine is gone.
     async fn find_leader(&self) -> Opened {
-        let asked = self.lines.iter().map(|line| self.ask(line));
+        let lines = self.members.lines();
+        let asked = lines.iter().map(|line| self.ask(line));
         let mut asked: FuturesUnordered<_> = asked.collect();
         match asked.next().await {
             Some(opened) => opened,
@@ -207,7 +212,8 @@ impl Session {
         loop {
             // The next attempt at a session reports files that cannot be read.
             if let Ok(tls) = tls(&self.layout) {
-                let others = self.lines.iter().filter(|line| line.member != leader);
+                let lines = self.members.lines();
+                let others = lines.iter().filter(|line| line.member != leader);
                 join_all(others.map(|line| line.prepare(tls.clone()))).await;
             }
             sleep(SPARE_PERIOD).await;
@@ -305,6 +311,10 @@ impl Session {
                 let dataplane = &self.node.dataplane;
                 dataplane.set_loads_elsewhere(loads.collect()).await?;
             }
+            Some(Message::Members(named)) => {
+                let members = Arc::clone(&self.members);
+                spawn_blocking(move || members.learn(&named.endpoints)).await?;
+            }
             None if !message.shared.is_empty() => {}
             None => {
                 bail!("a message of an unknown kind: the control plane is newer than the agent")
@@ -330,6 +340,7 @@ impl Session {
             mounts_tokens: true,
             confines_pods: true,
             reads_shared: true,
+            follows_members: true,
             received_generation: received.generation.0,
             received_digest: received.digest,
         };

@@ -11,6 +11,7 @@ pub(crate) struct Abilities {
     mounts_tokens: bool,
     confines_pods: bool,
     pub(crate) reads_shared: bool,
+    pub(crate) follows_members: bool,
 }
 
 impl Abilities {
@@ -19,6 +20,7 @@ impl Abilities {
             mounts_tokens: hello.mounts_tokens,
             confines_pods: hello.confines_pods,
             reads_shared: hello.reads_shared,
+            follows_members: hello.follows_members,
         }
     }
 
@@ -26,7 +28,7 @@ impl Abilities {
         let pods = match message {
             Message::Snapshot(snapshot) => &mut snapshot.pods,
             Message::Delta(delta) => &mut delta.pods,
-            Message::OpenTunnel(_) | Message::Loads(_) => return,
+            Message::OpenTunnel(_) | Message::Loads(_) | Message::Members(_) => return,
         };
         if !self.confines_pods {
             // Pod Security allows root in a user namespace, and such an agent would make it the node's root.
@@ -82,6 +84,7 @@ mod tests {
             let mut message = snapshot(&pods);
             Abilities {
                 reads_shared: true,
+                follows_members: true,
                 mounts_tokens: true,
                 confines_pods,
             }

@@ -6,18 +6,20 @@ use std::{sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, Hello, OpenTunnel, agent_message, control_message,
+    AgentMessage, ControlMessage, Hello, Members, OpenTunnel, agent_message, control_message,
 };
+use futures::StreamExt;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
 use self::sending::Sender;
 use crate::{
+    abilities::Abilities,
     liveness::Liveness,
     loads::{Loads, SentLoads, TELL_PERIOD},
     reports::Reports,
-    shared::Shared,
+    shared::{Shared, node_endpoint},
 };
 
 /// How many messages may wait for a slow agent. While the queue is full, no delta is made. The next delta then goes
@@ -54,6 +56,7 @@ impl Session {
         let (shared, node) = (&*self.shared, self.hello.node_name.as_str());
         let sending = Sender::new(shared, &self.hello, &self.outgoing).run(self.tunnels, refusals);
         let telling = tell(node, &self.outgoing, &shared.loads);
+        let naming = name_members(shared, &self.outgoing);
         let receiving = receive(
             node,
             incoming,
@@ -67,6 +70,7 @@ impl Session {
         let reason = tokio::select! {
             reason = sending => reason,
             reason = telling => reason,
+            reason = naming, if Abilities::of(&self.hello).follows_members => reason,
             () = &mut taking => End::Gone,
             reason = &mut receiving => {
                 // What it said before it went away still counts.
@@ -129,6 +133,27 @@ async fn tell(node: &str, outgoing: &Outgoing, loads: &Loads) -> End {
         // The sender lives as long as `loads`.
         let _ = changes.changed().await;
     }
+}
+
+/// Tells the node where the members are, whenever that changed. It names learners too: they may soon lead.
+async fn name_members(shared: &Shared, outgoing: &Outgoing) -> End {
+    let mut changes = shared.store.follow_members();
+    let mut told = Vec::new();
+    while let Some(members) = changes.next().await {
+        let port = shared.config.node_port;
+        let endpoints = members
+            .iter()
+            .filter_map(|member| node_endpoint(&member.endpoint, port));
+        let endpoints: Vec<_> = endpoints.collect();
+        if endpoints != told {
+            told.clone_from(&endpoints);
+            let message = alone(control_message::Message::Members(Members { endpoints }));
+            if outgoing.send(Ok(message)).await.is_err() {
+                return End::Gone;
+            }
+        }
+    }
+    End::NotLeading
 }
 
 /// Reads the agent's messages. Each counts as a sign of life at once, however long its report takes to write.

@@ -215,7 +215,7 @@ impl Shared {
 }
 
 /// The endpoint for nodes of the member whose peer endpoint is `https://ADDRESS:PORT`.
-fn node_endpoint(peer: &str, port: u16) -> Option<String> {
+pub(crate) fn node_endpoint(peer: &str, port: u16) -> Option<String> {
     let authority = peer.split_once("://").map_or(peer, |(_, rest)| rest);
     let host = authority.rsplit_once(':')?.0.trim_matches(['[', ']']);
     Some(match host.parse::<IpAddr>() {

@@ -26,11 +26,13 @@ const ANSWER_MAX: Duration = Duration::from_secs(4);
 /// The status and the body of the response to a request that is not let in.
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);
 
+/// Tells where the members serve the API now.
+type Addresses = Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>;
+
 /// Asks the API server about clients, with the node's own certificate.
 pub(super) struct Access {
     node: String,
-    /// Where the members serve the API.
-    members: Vec<SocketAddr>,
+    members: Addresses,
     /// The index of the member that has answered last.
     preferred: AtomicUsize,
     layout: Layout,
@@ -41,7 +43,7 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn new(node: &str, members: Vec<SocketAddr>, layout: Layout) -> Self {
+    pub(super) fn new(node: &str, members: Addresses, layout: Layout) -> Self {
         Self {
             node: node.to_owned(),
             members,
@@ -134,9 +136,10 @@ impl Access {
         let path = format!("/apis/{api_version}/{}s", kind.to_lowercase());
         let review = json!({"apiVersion": api_version, "kind": kind, "spec": spec});
         let mut failure = anyhow!("control_endpoints is empty");
-        let members = self.members.iter().enumerate().cycle();
+        let addresses = (self.members)();
+        let members = addresses.iter().enumerate().cycle();
         let first = self.preferred.load(Ordering::Relaxed);
-        for (index, member) in members.skip(first).take(self.members.len()) {
+        for (index, member) in members.skip(first).take(addresses.len()) {
             match self.post(*member, &path, &review).await {
                 Ok(mut answer) => {
                     self.preferred.store(index, Ordering::Relaxed);

@@ -92,7 +92,11 @@ impl Site {
         tokio::spawn(async move { while broken.accept().await.is_ok() {} });
 
         let server = Server {
-            access: Access::new("n", vec![broken_member, member], layout.clone()),
+            access: Access::new(
+                "n",
+                Box::new(move || vec![broken_member, member]),
+                layout.clone(),
+            ),
             layout,
             render: Box::new(|route| Box::pin(async move { Ok(whole(format!("{route:?}"))) })),
         };

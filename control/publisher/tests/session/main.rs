@@ -3,6 +3,7 @@
 mod announcements;
 mod departures;
 mod fixture;
+mod members;
 mod resumption;
 mod service_cidrs;
 mod set_aside;

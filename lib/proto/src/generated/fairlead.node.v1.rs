@@ -130,6 +130,9 @@ pub struct Hello {
     pub received_generation: u64,
     #[prost(fixed64, tag = "8")]
     pub received_digest: u64,
+    /// Whether the agent knows the message `Members`. If not, it gets none.
+    #[prost(bool, tag = "9")]
+    pub follows_members: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -282,7 +285,7 @@ pub struct ControlMessage {
     /// With a Snapshot or Delta: a hash of the state that it leads to. Only the control plane interprets it.
     #[prost(fixed64, tag = "6")]
     pub digest: u64,
-    #[prost(oneof = "control_message::Message", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "control_message::Message", tags = "1, 2, 3, 4, 7")]
     pub message: ::core::option::Option<control_message::Message>,
 }
 /// Nested message and enum types in `ControlMessage`.
@@ -298,7 +301,17 @@ pub mod control_message {
         OpenTunnel(super::OpenTunnel),
         #[prost(message, tag = "4")]
         Loads(super::Loads),
+        #[prost(message, tag = "7")]
+        Members(super::Members),
     }
+}
+/// All members of the control plane, when a session begins and whenever they change.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Members {
+    /// As in JoinResponse.control_endpoints.
+    #[prost(string, repeated, tag = "1")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The whole desired state of the node; replaces all that came before.
 #[allow(clippy::all)]

@@ -180,6 +180,7 @@ impl Node {
             reads_shared: true,
             received_generation: self.received.0,
             received_digest: self.received.1,
+            follows_members: false,
         };
         let (sender, receiver) = mpsc::channel(64);
         sender.send(message(ToControl::Hello(hello))).await?;
