@@ -37,7 +37,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         options: Options::default(),
     };
     let joining = Joining {
-        version: 1,
+        version: Joining::VERSION,
         replaces: replaced(&config.member, join.replace.as_deref(), &bundle.members)?,
         through: bundle
             .members

@@ -5,10 +5,13 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use anyhow::{Context, ensure};
 use clap::Subcommand;
 use fairlead_apiserver::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
-use fairlead_client::{Client, Kubeconfig};
+use fairlead_client::{Client, Error, Kubeconfig};
 use fairlead_store::{MemberId, Survivor};
-use serde_json::json;
-use tokio::{net::TcpStream, time::timeout};
+use serde_json::{Value, json};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep, timeout},
+};
 
 use crate::{
     DataDir,
@@ -21,6 +24,9 @@ use crate::{
 
 /// How long another member's host has to accept a connection before it counts as dead.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change waits for a leader.
+const ELECTION_WAIT: Duration = Duration::from_secs(15);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -59,16 +65,12 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             print!("{}", table(&list.members));
         }
         Command::Remove { data_dir, member } => {
-            let removed = client(&data_dir)?
-                .post(REMOVAL_PATH, &json!({"member": member}))
-                .await;
+            let removed = change(&client(&data_dir)?, REMOVAL_PATH, Some(&member)).await;
             removed.with_context(|| format!("cannot remove {member}"))?;
             eprintln!("{member} is removed. If it still runs, it stops by itself.");
         }
         Command::HandOver { data_dir, member } => {
-            let answer = client(&data_dir)?
-                .post(HAND_OVER_PATH, &json!({"member": member}))
-                .await;
+            let answer = change(&client(&data_dir)?, HAND_OVER_PATH, member.as_deref()).await;
             let answer = answer.context("cannot hand over the leadership")?;
             eprintln!("{} leads.", answer["leader"].as_str().unwrap_or_default());
         }
@@ -85,6 +87,19 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
 fn client(data_dir: &DataDir) -> anyhow::Result<Client> {
     let kubeconfig = Kubeconfig::load(&Layout::new(&data_dir.data_dir).admin_kubeconfig())?;
     Ok(Client::new(&kubeconfig)?)
+}
+
+/// Posts a change, and repeats it while the leadership is in flux.
+async fn change(client: &Client, path: &str, member: Option<&str>) -> Result<Value, Error> {
+    let deadline = Instant::now() + ELECTION_WAIT;
+    loop {
+        match client.post(path, &json!({"member": member})).await {
+            Err(Error::Refused { code, .. }) if code == 503 && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await;
+            }
+            answer => return answer,
+        }
+    }
 }
 
 async fn force_new_cluster(layout: &Layout, key_file: Option<PathBuf>) -> anyhow::Result<()> {

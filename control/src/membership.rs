@@ -20,11 +20,14 @@ const NEEDS_OPERATOR: i32 = 78;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Joining {
-    /// Of this file's format: 1.
     pub(crate) version: u32,
     /// The endpoints of all members. Any of them can admit this one.
     pub(crate) through: Vec<String>,
     pub(crate) replaces: Option<MemberId>,
+}
+
+impl Joining {
+    pub(crate) const VERSION: u32 = 1;
 }
 
 /// The context of an error that no restart mends. It says what to do.
@@ -114,6 +117,13 @@ pub(crate) async fn enter(
         readdress(layout, config, authorities, own)?;
     }
     let joining: Option<Joining> = fairlead_config::load(&layout.joining())?;
+    anyhow::ensure!(
+        joining
+            .as_ref()
+            .is_none_or(|joining| joining.version == Joining::VERSION),
+        "{}: version: run the program that ran `join`",
+        layout.joining().display()
+    );
     let found = Found {
         is_first_start: layout.first_start().exists(),
         is_empty: store.is_empty(),

@@ -108,6 +108,7 @@ impl Sender {
 pub(crate) async fn forward(
     front_proxy: &FrontProxy,
     leader: &Member,
+    leader_name: &str,
     user: &User,
     mut request: Request<Incoming>,
     stopping: CancellationToken,
@@ -115,10 +116,9 @@ pub(crate) async fn forward(
     let upgrade = take_upgrade(&mut request);
     let request = for_leader(request, user, upgrade.is_some())?;
     let unreachable = |error: PassError| {
-        tracing::warn!(leader = %leader.id, %error, "cannot pass a request on to the leader");
+        tracing::warn!(leader = %leader_name, %error, "cannot pass a request on to the leader");
         Status::unavailable(format!(
-            "cannot ask the leader, member {}: {error}",
-            leader.id
+            "cannot ask the leader, member {leader_name}: {error}"
         ))
     };
     let answer = exchange(front_proxy, leader, request)

@@ -104,8 +104,8 @@ async fn try_answer(
         && let Some(leader) = api.other_leader()
     {
         let request = http::Request::from_parts(parts, incoming);
-        return front_proxy::forward(front_proxy, &leader, &user, request, api.stopping.clone())
-            .await;
+        let (name, stopping) = (api.store.member_name(leader.id), api.stopping.clone());
+        return front_proxy::forward(front_proxy, &leader, &name, &user, request, stopping).await;
     }
     let watch = matches!(target, Target::Object(object) if object.is_watch(&query)?);
     let flow = fairness::classify(api, &user, &parts.method, target, watch);

@@ -258,8 +258,8 @@ impl Outbound {
             (Some(leader), Some(front_proxy)) if !leadership.is_leader => {
                 let opened = relay::open(front_proxy, &leader, port).await;
                 opened.map_err(|error| {
-                    let (id, why) = (leader.id, error_chain(&error));
-                    io::Error::other(format!("through the leader, member {id}: {why}"))
+                    let (name, why) = (self.store.member_name(leader.id), error_chain(&error));
+                    io::Error::other(format!("through the leader, member {name}: {why}"))
                 })
             }
             (Some(_), _) => self.open_here(port).await,

@@ -42,7 +42,9 @@ impl Consensus {
         let mut leadership = self.leadership();
         let elected = async {
             let now = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|l| l.id != own));
-            Some(now.await.ok()?.leader.as_ref()?.id)
+            let leader = now.await.ok()?.leader.as_ref()?.id;
+            // Once it answers a read, it takes requests.
+            self.wait_read_index().await.ok().map(|()| leader)
         };
         match timeout(patience, elected).await {
             Ok(Some(leader)) if to.is_none_or(|to| to == leader) => Ok(leader),

@@ -4,4 +4,5 @@ mod cluster;
 mod encryption;
 mod joining;
 mod support;
+mod survival;
 mod watch;

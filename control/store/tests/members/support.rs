@@ -140,6 +140,12 @@ impl Cluster {
         self.restart(member).await;
     }
 
+    /// As [`restart`](Self::restart), under another id from now on.
+    pub(crate) async fn restart_as(&mut self, member: usize, id: MemberId) {
+        self.members[member].id = id;
+        self.restart(member).await;
+    }
+
     /// Starts a stopped member again, from its disk, at another address.
     pub(crate) async fn restart_elsewhere(&mut self, member: usize) {
         let listener = listen(new_address()).await;
