@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backup;
 mod certificates;
 mod config;
 mod enrollment;
@@ -53,6 +54,9 @@ enum Command {
     /// Replace a key.
     #[command(subcommand)]
     Rotate(Rotate),
+    /// Write, check and restore backups.
+    #[command(subcommand)]
+    Backup(backup::Command),
 }
 
 #[derive(Args)]
@@ -175,6 +179,7 @@ async fn main() -> anyhow::Result<()> {
         .init();
     fairlead_pki::install_crypto_provider();
     match Cli::parse().command {
+        Command::Backup(command) => backup::run(command).await,
         Command::Init(init) => init::init(init),
         Command::Join(join) => join::join(join).await,
         Command::Run(run) => run::run(&run.data_dir.data_dir, run.options)

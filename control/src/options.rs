@@ -26,7 +26,7 @@ macro_rules! options {
         #[derive(Clone, Debug, Default, PartialEq, Args, Serialize, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub(crate) struct Options {
-            $($(#[$attribute])* $name: Option<$kind>,)+
+            $($(#[$attribute])* pub(crate) $name: Option<$kind>,)+
         }
 
         impl Options {
@@ -82,6 +82,30 @@ options! {
         /// Encrypt the store's files with the keys in this file, from `rotate encryption-key`.
         #[arg(long, value_name = "FILE")]
         encryption_key_file: Option<PathBuf>,
+        /// Write a backup this often, as 30m, 12h or 7d; 0 writes none [default: 12h].
+        #[arg(long, value_name = "DURATION")]
+        backup_interval: Option<String>,
+        /// Keep this many scheduled backups, on the disk and in S3 [default: 5].
+        #[arg(long, value_name = "COUNT")]
+        backup_keep: Option<u32>,
+        /// Write the scheduled backups to this directory [default: backups in the data directory].
+        #[arg(long, value_name = "DIR")]
+        backup_dir: Option<PathBuf>,
+        /// Encrypt backups with the first key of this file, from `rotate encryption-key` [default: the store's key file].
+        #[arg(long, value_name = "FILE")]
+        backup_key_file: Option<PathBuf>,
+        /// Upload the scheduled backups to this bucket, as `https://HOST/BUCKET/FOLDER`; the folder is optional.
+        #[arg(long, value_name = "URL")]
+        backup_s3_url: Option<String>,
+        /// The bucket's access key, in the format of `~/.aws/credentials`.
+        #[arg(long, value_name = "FILE")]
+        backup_s3_credentials_file: Option<PathBuf>,
+        /// The bucket's region [default: us-east-1].
+        #[arg(long, value_name = "REGION")]
+        backup_s3_region: Option<String>,
+        /// The authority that signs the S3 server's certificate [default: the machine's authorities].
+        #[arg(long, value_name = "FILE")]
+        backup_s3_ca_file: Option<PathBuf>,
         /// A KubeSchedulerConfiguration with the scheduler's profiles [default: default-scheduler alone].
         #[arg(long, value_name = "FILE")]
         scheduler_config_file: Option<PathBuf>,

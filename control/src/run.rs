@@ -29,6 +29,7 @@ use tonic::transport::{
 };
 
 use crate::{
+    backup,
     certificates::{Authorities, load_leaf},
     config::{API_PORT, Cluster, Config, Layout, NODE_PORT, PEER_PORT, peer_ip},
     enrollment::Enroller,
@@ -58,6 +59,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let (audit, oidc) = (options.audit_log()?, options.oidc_provider()?);
     let profiles = options.scheduler_profiles()?;
     let keys = options.encryption_keys(&layout.store())?;
+    let backup_settings = backup::Settings::of(&options, &config.member, data_dir)?;
     let authorities = Arc::new(Authorities::load(&layout)?);
     authorities
         .renew(&layout, &config)
@@ -89,6 +91,15 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     }
     let (stop, staying) = membership::stay(store.clone(), &config, signal);
 
+    let mut in_force = config.clone();
+    in_force.options = options.clone();
+    let backups = backup::Service::start(
+        backup_settings,
+        data_dir,
+        in_force,
+        &authorities,
+        store.clone(),
+    )?;
     let registry = Registry::default();
     let informer = Informer::new(store.clone(), registry.clone());
     let following = informer.clone();
@@ -159,7 +170,10 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         registry,
         service_cidr: config.cluster.service_cidr,
         version: API_VERSION.to_owned(),
-        write_metrics: Box::new(move |page| scheduler_metrics.write(page)),
+        write_metrics: Box::new(move |page| {
+            scheduler_metrics.write(page);
+            backups.write_metrics(page);
+        }),
         kind_in_list_items: options.has_kind_in_list_items(),
         audit,
         oidc,

@@ -14,6 +14,7 @@ mod kubectl;
 mod kubernetes;
 mod packages;
 mod registry;
+mod seaweedfs;
 pub(crate) mod server;
 mod tools;
 mod trixie;
@@ -158,6 +159,14 @@ const NEEDS_OF_KUBERNETES: [Need; 2] = [
     },
 ];
 
+/// The tool that only the upload of backups needs.
+const NEED_OF_BACKUPS: Need = Need {
+    name: "seaweedfs",
+    purpose: "an S3 server, in target/tools/bin/weed",
+    find: seaweedfs::find,
+    install: seaweedfs::install,
+};
+
 /// The tools that only the tests need.
 const NEEDS_OF_TESTS: [Need; 11] = [
     Need {
@@ -276,6 +285,14 @@ pub(crate) fn ensure_arm64(workspace: &Workspace, progress: &Progress) -> Result
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_KUBERNETES, workspace, progress, false)
+}
+
+/// Finds or installs the S3 server for the upload of backups, and reports only what changed.
+///
+/// # Errors
+/// It could not be installed; the error says what to do.
+pub(crate) fn ensure_s3(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_BACKUPS], workspace, progress, false)
 }
 
 /// Finds or installs what the check of a whole Debian machine needs, and reports only what changed.

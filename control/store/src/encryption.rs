@@ -19,7 +19,7 @@ const KEY_BYTES: usize = 32;
 const ID_BYTES: usize = 8;
 const SALT_BYTES: usize = 32;
 /// The length of an encrypted file's header.
-pub(crate) const HEADER_BYTES: usize = MAGIC.len() + ID_BYTES + SALT_BYTES;
+pub const HEADER_BYTES: usize = MAGIC.len() + ID_BYTES + SALT_BYTES;
 /// How much longer a sealed piece is than its content: a nonce before it, and a tag after it.
 pub(crate) const OVERHEAD_BYTES: usize = NONCE_LEN + 16;
 /// As the first line of a key file, this word turns encryption off.
@@ -34,7 +34,7 @@ pub struct Keys {
 }
 
 /// The key of one file.
-pub(crate) struct Seal {
+pub struct Seal {
     header: Vec<u8>,
     key: LessSafeKey,
 }
@@ -64,14 +64,19 @@ impl Keys {
         key.map(|byte| format!("{byte:02x}")).concat() + "\n"
     }
 
+    /// Whether new files are encrypted.
+    pub fn encrypts(&self) -> bool {
+        self.writing().is_some()
+    }
+
     /// The seal of a new file; `None` if files are written plain.
-    pub(crate) fn new_seal(&self) -> Option<Seal> {
+    pub fn new_seal(&self) -> Option<Seal> {
         let salt: [u8; SALT_BYTES] = rand::random();
         self.writing().map(|key| Seal::new(key, &salt))
     }
 
     /// The seal of the file at `path`, which begins with `head`; `None` if the file is plain.
-    pub(crate) fn seal_of(&self, path: &Path, head: &[u8]) -> Result<Option<Seal>, OpenError> {
+    pub fn seal_of(&self, path: &Path, head: &[u8]) -> Result<Option<Seal>, OpenError> {
         let Some((id, salt)) = split(head) else {
             return Ok(None);
         };
@@ -105,13 +110,13 @@ impl Seal {
     }
 
     /// The first bytes of its file.
-    pub(crate) fn header(&self) -> &[u8] {
+    pub fn header(&self) -> &[u8] {
         &self.header
     }
 
     /// Encrypts the piece that will stand at `offset` of the file. The nonce is random, because a crash can
     /// lead to a second piece at the same offset.
-    pub(crate) fn seal(&self, offset: u64, content: &[u8]) -> Vec<u8> {
+    pub fn seal(&self, offset: u64, content: &[u8]) -> Vec<u8> {
         let nonce: [u8; NONCE_LEN] = rand::random();
         let mut piece = Vec::with_capacity(content.len() + OVERHEAD_BYTES);
         piece.extend_from_slice(&nonce);
@@ -128,7 +133,7 @@ impl Seal {
     }
 
     /// Decrypts the piece that stands at `offset` of the file.
-    pub(crate) fn open(&self, offset: u64, piece: &[u8]) -> io::Result<Vec<u8>> {
+    pub fn open(&self, offset: u64, piece: &[u8]) -> io::Result<Vec<u8>> {
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it cannot be decrypted");
         let (nonce, rest) = piece.split_first_chunk().ok_or_else(damaged)?;
         let (nonce, place) = (

@@ -116,6 +116,11 @@ impl Published {
         self.read().current.clone()
     }
 
+    /// The size of all objects.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.read().state.bytes()
+    }
+
     /// What became of a command.
     pub(crate) fn look_up(&self, proposer: ProposerId, sequence: u64) -> Known {
         self.read().state.proposers().look_up(proposer, sequence)

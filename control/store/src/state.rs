@@ -23,6 +23,8 @@ pub(crate) struct State {
     entries: OrdMap<Key, Arc<Entry>>,
     revision: Revision,
     proposers: Proposers,
+    /// The sum of the entries' [sizes](Entry::bytes).
+    bytes: u64,
 }
 
 impl State {
@@ -32,11 +34,12 @@ impl State {
         revision: Revision,
         proposers: Proposers,
     ) -> Self {
-        let entries = entries
+        let entries: OrdMap<Key, Arc<Entry>> = entries
             .into_iter()
             .map(|entry| (entry.key.clone(), Arc::new(entry)))
             .collect();
         Self {
+            bytes: entries.values().map(|entry| entry.bytes()).sum(),
             entries,
             revision,
             proposers,
@@ -46,6 +49,11 @@ impl State {
     /// What readers see of it.
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot::new(self.entries.clone(), self.revision)
+    }
+
+    /// The size of all objects.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// The results owed to proposers.
@@ -115,6 +123,10 @@ impl State {
                     touched.push(previous);
                 }
             }
+        }
+        for event in &events {
+            self.bytes += event.current.as_ref().map_or(0, Entry::bytes);
+            self.bytes -= event.previous.as_ref().map_or(0, Entry::bytes);
         }
         self.entries = entries;
         self.revision = revision;

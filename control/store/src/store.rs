@@ -174,6 +174,11 @@ impl Store {
         self.shared.published.snapshot()
     }
 
+    /// The [size](crate::Entry::bytes) of all objects that this member has applied, in constant time.
+    pub fn bytes(&self) -> u64 {
+        self.shared.published.bytes()
+    }
+
     /// A snapshot that contains every write acknowledged before the call, by any member.
     ///
     /// # Errors

@@ -19,6 +19,13 @@ pub struct Entry {
     pub index: Arc<Index>,
 }
 
+impl Entry {
+    /// The length of its key and value.
+    pub fn bytes(&self) -> u64 {
+        (self.key.as_str().len() + self.value.len()) as u64
+    }
+}
+
 /// One mutation, in the order of revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {

@@ -39,6 +39,8 @@ pub(super) enum Part {
     Failover,
     /// The same pods and objects on Fairlead and on Kubernetes.
     Kubernetes,
+    /// Backups, with their upload to an S3 server.
+    Backups,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
     Kernels,
     /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
@@ -89,6 +91,11 @@ pub(super) fn run(
             ),
             Part::Kubernetes => setup::ensure_kubernetes(workspace, progress)
                 .and_then(|()| at_full_size("package(kubernetes-tests)")),
+            Part::Backups => setup::ensure_s3(workspace, progress).and_then(|()| {
+                let filter = "package(cluster-tests) & test(/^backups::/)";
+                let arguments = ["--filterset", filter, "--run-ignored", "all"];
+                super::nextest(workspace, times, name, &arguments, &[])
+            }),
             Part::Kernels => times.phase(name, || {
                 kernels::run(&kernels::Options::default(), workspace, progress)
             }),

@@ -3,6 +3,7 @@
 mod cluster;
 mod encryption;
 mod joining;
+mod restoring;
 mod support;
 mod survival;
 mod watch;

@@ -1,0 +1,115 @@
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{self, Path, PathBuf},
+};
+
+/// The end of the name of a file that is not finished.
+pub(crate) const UNFINISHED: &str = ".partial";
+/// A large amount of unwritten data would hold up the fsync of a raft log on the same disk.
+const UNSYNCED_BYTES_MAX: usize = 4 << 20;
+
+/// A file that only its owner may read. It gets its name when it is complete and durable, and is removed if it is
+/// dropped before.
+#[derive(Debug)]
+pub struct NewFile {
+    file: File,
+    place: PathBuf,
+    unfinished: PathBuf,
+    unsynced_bytes: usize,
+}
+
+impl NewFile {
+    /// Begins the file that will be at `path`.
+    ///
+    /// # Errors
+    /// Something is at `path` already, or its directory cannot be written.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        let place = path::absolute(path)?;
+        if place.symlink_metadata().is_ok() {
+            let why = "it exists already: choose another name, or remove it";
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
+        }
+        let mut unfinished = place.clone().into_os_string();
+        unfinished.push(format!(".{}{UNFINISHED}", std::process::id()));
+        let mut options = OpenOptions::new();
+        options.write(true).create_new(true).mode(0o600);
+        Ok(Self {
+            file: options.open(&unfinished)?,
+            place,
+            unfinished: unfinished.into(),
+            unsynced_bytes: 0,
+        })
+    }
+
+    /// The bytes that are free on the file's disk.
+    ///
+    /// # Errors
+    /// The file system does not answer.
+    pub fn free_bytes(&self) -> io::Result<u64> {
+        let disk = rustix::fs::fstatvfs(&self.file)?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    /// Makes the file durable under its name, and returns its length in bytes.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn finish(self) -> io::Result<u64> {
+        self.file.sync_all()?;
+        fs::rename(&self.unfinished, &self.place)?;
+        let directory = self.place.parent().expect("the root is no new file");
+        File::open(directory)?.sync_all()?;
+        Ok(self.file.metadata()?.len())
+    }
+}
+
+impl Write for NewFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
+            self.flush()?;
+        }
+        let written = self.file.write(bytes)?;
+        self.unsynced_bytes += written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unsynced_bytes = 0;
+        self.file.sync_data()
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        // A finished file is gone from there.
+        let _ = fs::remove_file(&self.unfinished);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn file_appears_whole_or_not_at_all_and_replaces_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a");
+        let begin = || {
+            let mut file = NewFile::create(&path).unwrap();
+            file.write_all(b"content").unwrap();
+            assert!(!path.exists());
+            file
+        };
+        drop(begin());
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+        assert_eq!(begin().finish().unwrap(), 7);
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        let refused = NewFile::create(&path).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(&path).unwrap(), b"content");
+    }
+}
