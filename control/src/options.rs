@@ -14,7 +14,7 @@ use fairlead_access::{
 use fairlead_config::read;
 use fairlead_outbound::{Target, Trust};
 use fairlead_scheduler::Profiles;
-use fairlead_store::Keys;
+use fairlead_store::{Keys, Limits};
 use serde::{Deserialize, Serialize};
 
 const AUDIT_SIZE_MB_DEFAULT: u32 = 100;
@@ -82,6 +82,9 @@ options! {
         /// Encrypt the store's files with the keys in this file, from `rotate encryption-key`.
         #[arg(long, value_name = "FILE")]
         encryption_key_file: Option<PathBuf>,
+        /// Refuse growth once the stored objects have this size, in MiB [default: 2048].
+        #[arg(long, value_name = "MB")]
+        store_quota_mb: Option<u32>,
         /// Write a backup this often, as 30m, 12h or 7d; 0 writes none [default: 12h].
         #[arg(long, value_name = "DURATION")]
         backup_interval: Option<String>,
@@ -222,6 +225,15 @@ impl Options {
             return Ok(Profiles::default());
         };
         Profiles::parse(read(file)?.as_bytes()).map_err(|why| anyhow!("{}: {why}", file.display()))
+    }
+
+    pub(crate) fn store_limits(&self) -> anyhow::Result<Limits> {
+        let mut limits = Limits::default();
+        if let Some(quota_mb) = self.store_quota_mb {
+            ensure!(quota_mb > 0, "--store-quota-mb must be at least 1");
+            limits.quota_bytes = u64::from(quota_mb) << 20;
+        }
+        Ok(limits)
     }
 
     /// The keys of the store in the directory `store`.

@@ -70,7 +70,9 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let peers = bind(&config, PEER_PORT)?;
     let signal = stop_signal()?;
 
-    let store = Store::open_with(store_config(&layout, &config, &authorities)?, keys)
+    let mut store = store_config(&layout, &config, &authorities)?;
+    store.limits = options.store_limits()?;
+    let store = Store::open_with(store, keys)
         .await
         .map_err(|error| membership::explain_open(error, &layout))?;
     let peer_tls = ServerTlsConfig::new()

@@ -7,6 +7,8 @@ use fairlead_registry::{Context, Decision};
 use fairlead_store::{CommitError, Committed, Op, Store, Transaction};
 use tokio::sync::Mutex;
 
+use crate::store_quota;
+
 /// How often a write competes for a quota with other members before the caller sees the conflict.
 const ATTEMPTS_MAX: usize = 64;
 
@@ -17,13 +19,14 @@ static TURNS: [Mutex<()>; 64] = [const { Mutex::const_new(()) }; 64];
 /// Commits the `transaction` that carries out `decision`. The inner result is the store's.
 ///
 /// # Errors
-/// `Forbidden` if the write would exceed a quota.
+/// `Forbidden` if the write would exceed a quota, that of a namespace or the store's.
 pub async fn commit(
     store: &Store,
     context: &Context<'_>,
     decision: &Decision,
     transaction: Transaction,
 ) -> Result<Result<Committed, CommitError>, Status> {
+    store_quota::check(store, context, decision, &transaction)?;
     if decision
         .charges(context, store, context.snapshot)?
         .is_empty()

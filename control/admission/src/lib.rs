@@ -19,6 +19,7 @@ mod notes;
 mod policy;
 mod reinvocation;
 mod request;
+mod store_quota;
 mod webhook;
 
 pub use attributes::Operation;

@@ -214,6 +214,12 @@ pub(crate) async fn scrape(api: &Api) -> Response {
         page
     });
     let mut page = counting.await.unwrap_or_default();
+    let help = "The size of all stored objects.";
+    page.family("fairlead_store_size_bytes", Gauge, help)
+        .sample("", api.store.bytes());
+    let help = "The size at which growth is refused.";
+    page.family("fairlead_store_quota_bytes", Gauge, help)
+        .sample("", api.store.quota_bytes());
     api.metrics.write(&mut page);
     api.fairness.write_metrics(&mut page);
     (api.write_metrics)(&mut page);

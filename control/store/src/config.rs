@@ -55,18 +55,24 @@ pub struct Limits {
     /// Entries older than the last snapshot that stay in the log, so that a member that was away
     /// briefly catches up without a snapshot.
     pub log_entries_behind_snapshot: u64,
+    /// Bytes that those entries may hold.
+    pub log_bytes_behind_snapshot: u64,
     /// Size at which the log starts a new file.
     pub segment_bytes: u64,
     /// Mutations of one resource that watches can look back on.
     pub ring_events: usize,
     /// Bytes of objects one resource's mutations may hold.
     pub ring_bytes: usize,
+    /// The same for all resources together. The one that holds most forgets first.
+    pub all_rings_bytes: usize,
     /// Mutations of all resources that [`crate::Store::snapshot_at`] can look back on.
     pub history_events: usize,
     /// Bytes of objects those mutations may hold.
     pub history_bytes: usize,
     /// Age at which a mutation is forgotten even if there is room.
     pub history_age: Duration,
+    /// The [size](crate::Store::bytes) beyond which callers should refuse growth. The store itself refuses nothing.
+    pub quota_bytes: u64,
 }
 
 impl Default for Limits {
@@ -75,12 +81,15 @@ impl Default for Limits {
             snapshot_entries: 10_000,
             snapshot_bytes: 64 << 20,
             log_entries_behind_snapshot: 5_000,
+            log_bytes_behind_snapshot: 64 << 20,
             segment_bytes: 64 << 20,
             ring_events: 16_384,
             ring_bytes: 32 << 20,
+            all_rings_bytes: 128 << 20,
             history_events: 65_536,
             history_bytes: 128 << 20,
             history_age: Duration::from_secs(300),
+            quota_bytes: 2 << 30,
         }
     }
 }

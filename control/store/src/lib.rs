@@ -42,6 +42,7 @@ mod state;
 mod store;
 mod survivor;
 mod transaction;
+mod trimming;
 mod value;
 mod watch;
 

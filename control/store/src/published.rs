@@ -38,6 +38,9 @@ pub(crate) struct View {
     keyframes: VecDeque<Snapshot>,
     /// Of one resource each, by the first three segments of their keys.
     rings: HashMap<String, Ring>,
+    /// What `rings` hold together.
+    rings_bytes: usize,
+    rings_bytes_max: usize,
     /// The newest mutation this member knows nothing about.
     base: Revision,
     closed: bool,
@@ -74,6 +77,8 @@ impl Published {
             history: Ring::new(history, base),
             keyframes: VecDeque::new(),
             rings: HashMap::new(),
+            rings_bytes: 0,
+            rings_bytes_max: limits.all_rings_bytes,
             base,
             closed: false,
         };
@@ -217,10 +222,14 @@ impl View {
             self.history.push(Arc::clone(&event), now);
             if let Some(resource) = resource_of(event.key().as_str()) {
                 let ring = self.ring_or_new(Some(resource));
+                let held = ring.bytes();
                 ring.push(Arc::clone(&event), now);
                 ring.wake();
+                let holds = ring.bytes();
+                self.rings_bytes = self.rings_bytes - held + holds;
             }
         }
+        self.trim_rings();
         self.history.wake();
         if before / KEYFRAME_REVISIONS != self.current.revision().0 / KEYFRAME_REVISIONS {
             self.keyframes.push_back(self.current.clone());
@@ -231,11 +240,24 @@ impl View {
         }
     }
 
+    /// Users can define any number of resources. Taking from the largest ring spares the watchers of the others.
+    fn trim_rings(&mut self) {
+        while self.rings_bytes > self.rings_bytes_max {
+            let largest = self.rings.values_mut().max_by_key(|ring| ring.bytes());
+            let largest = largest.expect("a ring holds those bytes");
+            let held = largest.bytes();
+            // More than is needed, so that the next writes need not search.
+            largest.free(held.div_ceil(64));
+            self.rings_bytes -= held - largest.bytes();
+        }
+    }
+
     fn replace(&mut self, state: &State) {
         self.state = state.clone();
         self.current = state.snapshot();
         self.base = self.current.revision();
         self.keyframes.clear();
+        self.rings_bytes = 0;
         self.history.reset(self.base);
         for ring in self.rings.values_mut() {
             ring.reset(self.base);

@@ -50,16 +50,33 @@ impl Ring {
     pub(crate) fn push(&mut self, event: Arc<Event>, now: Instant) {
         self.bytes += cost(&event);
         self.events.push_back((now, event));
-        while let Some((at, oldest)) = self.events.front()
+        while let Some((at, _)) = self.events.front()
             && (self.events.len() > self.limits.events
                 || self.bytes > self.limits.bytes
                 || now.duration_since(*at) > self.limits.age)
         {
-            self.bytes -= cost(oldest);
-            self.floor = oldest.revision;
-            self.first += 1;
-            self.events.pop_front();
+            self.forget_oldest();
         }
+    }
+
+    /// Forgets the oldest mutations until at least `bytes` are free, or none is left.
+    pub(crate) fn free(&mut self, bytes: usize) {
+        let kept = self.bytes.saturating_sub(bytes);
+        while self.bytes > kept {
+            self.forget_oldest();
+        }
+    }
+
+    /// What its mutations hold.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn forget_oldest(&mut self) {
+        let (_, oldest) = self.events.pop_front().expect("the caller has seen one");
+        self.bytes -= cost(&oldest);
+        self.floor = oldest.revision;
+        self.first += 1;
     }
 
     /// Forgets everything and leaves a gap, so that every reader finds itself behind.
@@ -126,7 +143,7 @@ impl Ring {
 }
 
 fn cost(event: &Event) -> usize {
-    // The previous object is usually shared with an earlier event.
-    let entry = event.current.as_ref().or(event.previous.as_ref());
-    EVENT_OVERHEAD_BYTES + entry.map_or(0, |entry| entry.value.len())
+    // One of the two objects is usually shared, with an earlier event or with the state.
+    let entries = event.current.iter().chain(&event.previous);
+    EVENT_OVERHEAD_BYTES + entries.map(|entry| entry.value.len()).max().unwrap_or(0)
 }

@@ -33,6 +33,7 @@ use crate::{
     read_index::ReadIndex,
     snapshots::Snapshots,
     state::{Outcome, State},
+    trimming::trim_log,
 };
 
 /// One member of the replicated store. Clones share it.
@@ -50,6 +51,7 @@ struct Shared {
     log: Log,
     snapshots: Arc<Snapshots>,
     background_tasks: AbortHandle,
+    quota_bytes: u64,
     /// Held for its lock.
     _data_dir: DataDir,
 }
@@ -111,7 +113,7 @@ impl Store {
             .await
             .map_err(|e| OpenError::Consensus(e.to_string()))?;
         let background_tasks = tokio::spawn(futures::future::join(
-            snapshot_when_large(raft.clone(), large),
+            trim_log(raft.clone(), disk.log.clone(), limits.clone(), large),
             rest_when_alone(raft.clone()),
         ));
         let consensus = Consensus::new(Parts {
@@ -133,6 +135,7 @@ impl Store {
             log: disk.log,
             snapshots: disk.snapshots,
             background_tasks: background_tasks.abort_handle(),
+            quota_bytes: limits.quota_bytes,
             _data_dir: disk.data_dir,
         };
         Ok(Self {
@@ -177,6 +180,11 @@ impl Store {
     /// The [size](crate::Entry::bytes) of all objects that this member has applied, in constant time.
     pub fn bytes(&self) -> u64 {
         self.shared.published.bytes()
+    }
+
+    /// This member's [`Limits::quota_bytes`].
+    pub fn quota_bytes(&self) -> u64 {
+        self.shared.quota_bytes
     }
 
     /// A snapshot that contains every write acknowledged before the call, by any member.
@@ -310,7 +318,8 @@ fn consensus_config(config: &Config) -> Result<openraft::Config, OpenError> {
         enable_leader_restore: Some(false),
         max_payload_entries: 1024,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
-        max_in_snapshot_log_to_keep: log_entries_behind_snapshot,
+        // `trim_log` purges instead. openraft's own purges must not ask for less than that one did.
+        max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: snapshot_entries.saturating_add(log_entries_behind_snapshot),
         // For the whole transfer of a snapshot.
         install_snapshot_timeout: 120_000,
@@ -331,16 +340,6 @@ async fn elect_if_alone(raft: &Raft, member: MemberId) -> Result<(), Fatal<TypeC
         raft.trigger().elect(false).await?;
     }
     Ok(())
-}
-
-/// openraft takes snapshots by the number of entries. This also bounds a log of a few huge entries.
-async fn snapshot_when_large(raft: Raft, large: Arc<Notify>) {
-    loop {
-        large.notified().await;
-        if raft.trigger().snapshot().await.is_err() {
-            return;
-        }
-    }
 }
 
 /// openraft's timer wakes a member 50 times a second. A leader without peers needs neither heartbeats nor elections.

@@ -63,6 +63,15 @@ impl LogContents {
         taken
     }
 
+    /// The index of the newest entry of a range that does not fit `bytes` together with those behind it.
+    pub(super) fn newest_beyond(&self, range: impl RangeBounds<u64>, bytes: u64) -> Option<u64> {
+        let mut sum = 0;
+        self.entries.range(range).rev().find_map(|(index, entry)| {
+            sum += size(entry) as u64;
+            (sum > bytes).then_some(*index)
+        })
+    }
+
     /// The first index that is missing between the purged and the last entry.
     pub(super) fn gap(&self) -> Option<u64> {
         let first = self.purged.map_or(0, |purged| purged.index + 1);

@@ -84,6 +84,11 @@ impl Log {
         self.contents().purged
     }
 
+    /// The index of the newest entry of a range that does not fit `bytes` together with those behind it.
+    pub(crate) fn newest_beyond(&self, range: impl RangeBounds<u64>, bytes: u64) -> Option<u64> {
+        self.contents().newest_beyond(range, bytes)
+    }
+
     /// Whether this member never voted and never had an entry.
     pub(crate) fn is_pristine(&self) -> bool {
         let contents = self.contents();

@@ -4,6 +4,7 @@ mod cluster;
 mod encryption;
 mod joining;
 mod restoring;
+mod sizes;
 mod support;
 mod survival;
 mod watch;
