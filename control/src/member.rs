@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
-use clap::Subcommand;
+use clap::{Subcommand, ValueEnum};
 use fairlead_apiserver::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
 use fairlead_client::{Client, Error, Kubeconfig};
 use fairlead_store::{MemberId, Survivor};
@@ -31,7 +31,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Show each member's role, state, lag, size and version. It needs no quorum.
-    List(DataDir),
+    List {
+        #[command(flatten)]
+        data_dir: DataDir,
+        /// The output format.
+        #[arg(short, long, default_value = "table")]
+        output: Output,
+    },
     /// Remove a member for good, unless the quorum would be lost.
     Remove {
         #[command(flatten)]
@@ -56,13 +62,22 @@ pub(crate) enum Command {
     },
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Output {
+    Table,
+    Json,
+}
+
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::List(data_dir) => {
+        Command::List { data_dir, output } => {
             let list = client(&data_dir)?.get(MEMBERS_PATH).await;
             let list: MemberList =
                 serde_json::from_value(list.context("cannot list the members")?)?;
-            print!("{}", table(&list.members));
+            match output {
+                Output::Table => print!("{}", table(&list.members)),
+                Output::Json => println!("{}", serde_json::to_string_pretty(&list)?),
+            }
         }
         Command::Remove { data_dir, member } => {
             let removed = change(&client(&data_dir)?, REMOVAL_PATH, Some(&member)).await;

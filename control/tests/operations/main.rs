@@ -73,6 +73,9 @@ async fn members_hand_over_move_and_are_removed() {
         "{row:?}"
     );
     assert_eq!(row[5], env!("CARGO_PKG_VERSION"));
+    let json = cluster.command("c", "member list -o json").unwrap();
+    let list: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(list["members"][2]["name"], "c", "{list}");
     assert_eq!(cluster.stop("a", SIGTERM), Some(0));
     let log = cluster.log("a");
     let (_, last) = log.rsplit_once("member=a leader=a").unwrap();
