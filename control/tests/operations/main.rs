@@ -100,7 +100,7 @@ async fn members_hand_over_move_and_are_removed() {
     )
     .unwrap();
     cluster.run("a");
-    // That needs the new address in the kubeconfig, the certificate and the membership.
+    // A write needs the new address in the kubeconfig, the certificate and the membership.
     cluster.serves("a").await;
     cluster.lists("b", "a ready, b ready, c ready");
 

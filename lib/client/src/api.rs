@@ -54,7 +54,7 @@ enum Trust {
     Anybody,
 }
 
-/// What one request shows.
+/// The credentials that one request sends.
 pub(crate) struct Credentials {
     pub(crate) headers: HeaderMap,
     /// A plugin's certificate.
@@ -186,7 +186,7 @@ fn server_name(host: &str) -> Result<ServerName<'static>, String> {
         .map_err(|_| format!("{host:?} is neither a host's name nor an address"))
 }
 
-/// `host:port`. Of the schemes in use, only SOCKS has a port that `url` does not know.
+/// Returns `host:port`. The crate `url` lacks SOCKS' default port, 1080.
 fn authority(url: &Url) -> String {
     let port = url.port_or_known_default().unwrap_or(1080);
     format!("{}:{port}", url.host_str().unwrap_or_default())

@@ -242,7 +242,7 @@ impl File {
         self.users.extend(later.users);
     }
 
-    /// What a context says. Errors name `path`.
+    /// Looks up a context's cluster and user. Errors name `path`.
     fn resolve(self, path: &Path, chosen: Option<&str>) -> Result<Profile, KubeconfigError> {
         let content = |message: String| KubeconfigError::Content {
             path: path.to_owned(),

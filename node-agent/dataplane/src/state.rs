@@ -54,7 +54,7 @@ pub(crate) struct State {
     serial: u64,
     /// Whether the next plan must cover everything: at startup, or after a plan failed midway.
     is_unsure: bool,
-    /// What the last plan found no space for. While there is any, every plan covers everything.
+    /// The objects that did not fit the maps in the last plan. While any remain, each plan covers all objects.
     left_out: LeftOut,
     /// The same for policies.
     policies_left_out: LeftOut,

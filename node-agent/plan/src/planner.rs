@@ -52,8 +52,7 @@ pub struct Plan {
     /// Removes the entries that only the old state needed. Execute it once no program reads that
     /// state.
     pub leave: Vec<Action>,
-    /// What has found no space. Until it has, the maps differ from the desired state outside the
-    /// scope of later changes.
+    /// The objects that did not fit the maps. A plan of only the changed objects would never retry them.
     pub left_out: LeftOut,
 }
 

@@ -160,7 +160,7 @@ pub struct Plan {
     /// The pods that can reach only this node, with the reason, by the ifindex of the host's end of
     /// their veth.
     pub cut_off: BTreeMap<u32, CutOff>,
-    /// What has found no space, within the plan's extent.
+    /// The objects in the plan's extent that did not fit the maps.
     pub left_out: LeftOut,
 }
 

@@ -1,4 +1,4 @@
-//! What a member keeps is bounded in bytes.
+//! Limits in bytes bound the log and the history.
 
 use std::path::Path;
 

@@ -109,7 +109,7 @@ impl Fixture {
         Client::of(Profile::load(&self.directory.path().join("config"), Some("x")).unwrap())
     }
 
-    /// What the server has seen, or the error with its cause.
+    /// Returns the server's record of the request, or the error with its cause.
     async fn ask(&self, cluster: &Value, user: &Value) -> Result<Value, String> {
         let reply = async { self.client(cluster, user)?.get("/a").await };
         let cause = |error: &Error| error.source().map(ToString::to_string).unwrap_or_default();
