@@ -38,6 +38,7 @@ mod restore;
 mod ring;
 mod snapshot;
 mod snapshots;
+mod sole_member;
 mod state;
 mod store;
 mod survivor;

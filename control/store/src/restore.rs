@@ -1,26 +1,18 @@
 //! Writes the data of a new cluster that begins with given objects.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs::File,
-    io,
-    path::Path,
-};
+use std::{fs::File, io, path::Path};
 
 use fairlead_types::Revision;
 use futures::future::BoxFuture;
-use openraft::{
-    BasicNode, Membership, alias::CommittedLeaderIdOf, storage::RaftLogStorage,
-    vote::RaftLeaderIdExt,
-};
+use openraft::{alias::CommittedLeaderIdOf, storage::RaftLogStorage, vote::RaftLeaderIdExt};
 
 use crate::{
     Config, Entry, Keys, OpenError,
     data_dir::{self, DataDir},
     log::Log,
-    raft_types::{LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote},
-    snapshots::{self, Snapshots},
-    state::{Proposers, State},
+    raft_types::{LogId, TypeConfig, Vote},
+    snapshots::Snapshots,
+    sole_member::SoleMember,
 };
 
 /// The term in which the objects count as written.
@@ -47,25 +39,14 @@ pub fn restore(
         if !log.is_pristine() {
             return Err(failed(io::ErrorKind::DirectoryNotEmpty.into()));
         }
-        let id = config.member.0;
-        let leader = CommittedLeaderIdOf::<TypeConfig>::new_committed(TERM, id);
+        let (id, endpoint) = (config.member, config.endpoint.as_str());
+        let leader = CommittedLeaderIdOf::<TypeConfig>::new_committed(TERM, id.0);
         let last = LogId::new(leader, 1);
-        let nodes = BTreeMap::from([(id, BasicNode::new(&config.endpoint))]);
-        let membership = Membership::new(vec![BTreeSet::from([id])], nodes);
-        let membership = membership.expect("the only voter has a node");
-        let meta = SnapshotMeta {
-            last_log_id: Some(last),
-            last_membership: StoredMembership::new(Some(last), membership),
-        };
-        let state = State::restore(entries, revision, Proposers::default());
         let snapshots = Snapshots::open(&data_dir.snapshots(), &keys)?;
-        let path = snapshots.unfinished();
-        let file = snapshots.create(&path).map_err(failed)?;
-        snapshots::write(file, &meta, &state).map_err(failed)?;
-        snapshots.keep(&path, Some(last)).map_err(failed)?;
+        SoleMember { id, endpoint }.found(&snapshots, last, entries, revision)?;
         log.purge(last).await.map_err(failed)?;
         // This waits for the disk, and so for the purge before it.
-        log.save_vote(&Vote::new(TERM, id)).await.map_err(failed)
+        log.save_vote(&Vote::new(TERM, id.0)).await.map_err(failed)
     })
 }
 

@@ -1,12 +1,9 @@
 //! Makes a cluster of one member from the data of a cluster that has lost its quorum for good.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-};
+use std::io;
 
 use fairlead_types::Revision;
-use openraft::{BasicNode, EntryPayload, Membership, RaftLogReader};
+use openraft::{EntryPayload, RaftLogReader};
 
 use crate::{
     Config, Keys, Member, MemberId, OpenError,
@@ -14,9 +11,10 @@ use crate::{
     data_dir::DataDir,
     log::Log,
     names,
-    raft_types::{LogId, SnapshotMeta, StoredMembership},
-    snapshots::{self, Contents, Snapshots},
-    state::{Proposers, State},
+    raft_types::LogId,
+    snapshots::{Contents, Snapshots},
+    sole_member::SoleMember,
+    state::State,
 };
 
 /// Clients and nodes may have seen revisions that the survivor lacks. No revision may have two meanings.
@@ -93,22 +91,9 @@ impl Survivor {
         let unnamed = ids.filter(|id| old.get(&names::key(*id)).is_none());
         let removed = unnamed.map(|id| names::unnamed(id, revision));
         let entries = old.entries().cloned().chain(removed);
-        let state = State::restore(entries, revision, Proposers::default());
-
         // A snapshot beyond the log's end replaces the log at the next start.
-        let last = Some(LogId::new(self.last.leader_id, self.last.index + 1));
-        let nodes = BTreeMap::from([(id.0, BasicNode::new(endpoint))]);
-        let alone = Membership::new(vec![BTreeSet::from([id.0])], nodes);
-        let meta = SnapshotMeta {
-            last_log_id: last,
-            last_membership: StoredMembership::new(last, alone.expect("the voter has a node")),
-        };
+        let last = LogId::new(self.last.leader_id, self.last.index + 1);
         self.data_dir.assign(&self.config.cluster_id, id)?;
-        let path = self.snapshots.unfinished();
-        let file = self.snapshots.create(&path);
-        file.and_then(|file| snapshots::write(file, &meta, &state))
-            .and_then(|()| self.snapshots.keep(&path, last))
-            .map(drop)
-            .map_err(|source| OpenError::Io { path, source })
+        SoleMember { id, endpoint }.found(&self.snapshots, last, entries, revision)
     }
 }
