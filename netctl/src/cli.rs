@@ -133,7 +133,7 @@ pub(crate) enum ServiceCommand {
     Ls,
     /// Show one Service: its frontends, its backends and their shares.
     Show {
-        /// NAMESPACE/NAME; the namespace is `default` unless given.
+        /// NAMESPACE/NAME; the namespace is the context's unless given.
         service: String,
     },
 }
@@ -142,7 +142,7 @@ pub(crate) enum ServiceCommand {
 pub(crate) enum BackendCommand {
     /// List all backends, or those of one Service.
     Ls {
-        /// NAMESPACE/NAME; the namespace is `default` unless given.
+        /// NAMESPACE/NAME; the namespace is the context's unless given.
         service: Option<String>,
     },
     /// Show how each node reaches one backend, and how much traffic it sent there.
@@ -245,7 +245,7 @@ pub(crate) enum PolicyCommand {
     Ls,
     /// Show the rules of a pod or node, and the connections that each rule allowed.
     Show {
-        /// NAMESPACE/NAME of a pod; the namespace is `default` unless given. node/NAME selects a
+        /// NAMESPACE/NAME of a pod; the namespace is the context's unless given. node/NAME selects a
         /// node, and `node` selects every node that has a policy.
         pod: String,
     },
@@ -263,7 +263,7 @@ pub(crate) enum DropCommand {
     Show {
         /// The reason that `netctl drop ls` prints.
         reason: String,
-        /// Only this Service, NAMESPACE/NAME; the namespace is `default` unless given.
+        /// Only this Service, NAMESPACE/NAME; the namespace is the context's unless given.
         #[arg(long, value_name = "SERVICE")]
         service: Option<String>,
     },

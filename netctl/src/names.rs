@@ -2,15 +2,6 @@
 
 use std::fmt::Display;
 
-/// Adds the namespace `default` to a name that has none.
-pub(crate) fn qualified(name: &str) -> String {
-    if name.contains('/') {
-        name.to_owned()
-    } else {
-        format!("default/{name}")
-    }
-}
-
 /// Joins an address or prefix with a port. IPv6 gets brackets.
 pub(crate) fn endpoint(address: impl Display, port: u16) -> String {
     let address = address.to_string();
@@ -26,16 +17,5 @@ pub(crate) fn labelled(name: Option<&str>, address: impl Display) -> String {
     match name {
         Some(name) => format!("{name} {address}"),
         None => address.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_bare_name_is_in_the_default_namespace() {
-        assert_eq!(qualified("web"), "default/web");
-        assert_eq!(qualified("hello/web"), "hello/web");
     }
 }

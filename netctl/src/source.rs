@@ -16,6 +16,8 @@ pub(crate) enum Source {
     Cluster {
         client: Client,
         node: Option<String>,
+        /// That of the kubeconfig's context.
+        namespace: Option<String>,
     },
     /// One agent's socket.
     Agent(Client),
@@ -34,9 +36,29 @@ impl Source {
             )?,
         };
         Ok(Self::Cluster {
+            namespace: profile.namespace().map(str::to_owned),
             client: Client::of(profile)?,
             node: global.node.clone(),
         })
+    }
+
+    /// The namespace that the kubeconfig's context sets.
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        match self {
+            Self::Cluster { namespace, .. } => namespace.as_deref(),
+            Self::Agent(_) => None,
+        }
+    }
+
+    /// Adds the context's namespace, or else `default`, to a name that has none.
+    pub(crate) fn qualified(&self, name: &str) -> String {
+        let (namespace, name) = self.split(name);
+        format!("{namespace}/{name}")
+    }
+
+    fn split<'a>(&'a self, name: &'a str) -> (&'a str, &'a str) {
+        let usual = self.namespace().unwrap_or("default");
+        name.split_once('/').unwrap_or((usual, name))
     }
 
     /// Sends `query` to every selected node. A node that fails causes a warning on stderr; the call
@@ -51,12 +73,15 @@ impl Source {
             Self::Cluster {
                 client,
                 node: Some(node),
+                ..
             } => {
                 return Ok(vec![
                     through_control_plane(client, node.clone(), query).await?,
                 ]);
             }
-            Self::Cluster { client, node: None } => (client, connected(client).await?),
+            Self::Cluster {
+                client, node: None, ..
+            } => (client, connected(client).await?),
         };
         let mut replies = Vec::new();
         let mut failures = Vec::new();
@@ -91,7 +116,7 @@ impl Source {
         kind: &str,
         name: &str,
     ) -> anyhow::Result<Option<T>> {
-        let (namespace, name) = name.split_once('/').unwrap_or(("default", name));
+        let (namespace, name) = self.split(name);
         let path = format!("/api/v1/namespaces/{namespace}/{kind}/{name}");
         match self.control_plane()?.get(&path).await {
             Ok(object) => decode(object).map(Some),

@@ -21,6 +21,7 @@ pub struct Profile {
     pub(crate) user: User,
     pub(crate) authority_pem: Option<String>,
     pub(crate) leaf: Option<Leaf>,
+    pub(crate) namespace: String,
 }
 
 /// One file, or several merged.
@@ -55,6 +56,8 @@ struct Context {
     cluster: String,
     #[serde(deserialize_with = "or_default")]
     user: String,
+    #[serde(deserialize_with = "or_default")]
+    namespace: String,
 }
 
 /// An empty text counts as absent, here and in [`User`].
@@ -178,6 +181,11 @@ impl Profile {
         };
         merged.resolve(first, context)
     }
+
+    /// The context's namespace, if it has one.
+    pub fn namespace(&self) -> Option<&str> {
+        Some(self.namespace.as_str()).filter(|namespace| !namespace.is_empty())
+    }
 }
 
 impl From<&Kubeconfig> for Profile {
@@ -190,6 +198,7 @@ impl From<&Kubeconfig> for Profile {
             user: User::default(),
             authority_pem: Some(kubeconfig.authority_pem.clone()),
             leaf: Some(kubeconfig.user.clone()),
+            namespace: String::new(),
         }
     }
 }
@@ -290,6 +299,7 @@ impl File {
             user,
             authority_pem,
             leaf,
+            namespace: context.namespace,
         })
     }
 }

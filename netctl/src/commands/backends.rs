@@ -9,7 +9,7 @@ use fairlead_views::{
 use serde::Serialize;
 
 use crate::{
-    names::{endpoint, qualified},
+    names::endpoint,
     output::{self, Output},
     source::Source,
     table::{Column, cell, column, print_rows, table, wide},
@@ -105,14 +105,14 @@ pub(crate) async fn list(
     output: Output,
 ) -> anyhow::Result<()> {
     let query = query::Backends {
-        service: service.map(qualified),
+        service: service.map(|name| source.qualified(name)),
         connections: None,
     };
     let rows = fetch(source, &query).await?;
     let empty = match service {
         Some(service) => format!(
             "No backend of service {} is in the maps.",
-            qualified(service)
+            source.qualified(service)
         ),
         None => "No backend is in the maps.".to_owned(),
     };

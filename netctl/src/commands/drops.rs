@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::{
     hex,
-    names::{endpoint, labelled, qualified},
+    names::{endpoint, labelled},
     output::{self, Output},
     source::Source,
     table::{Column, cell, column, print_rows, wide},
@@ -107,7 +107,7 @@ pub(crate) async fn show(
 ) -> anyhow::Result<()> {
     let query = query::Samples {
         reason: Some(reason.to_owned()),
-        service: service.map(qualified),
+        service: service.map(|name| source.qualified(name)),
     };
     let samples: Vec<_> = merge::by_node(source.view(&query).await?).collect();
     if !output.is_for_people() {

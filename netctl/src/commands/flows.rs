@@ -15,7 +15,6 @@ use fairlead_views::{
 use serde::Serialize;
 
 use crate::{
-    names::qualified,
     output::{self, Output},
     source::Source,
     table::{Column, cell, column, print_rows, table, wide},
@@ -57,7 +56,7 @@ pub(crate) struct Filter {
     /// Only flows of this kind.
     #[arg(long, value_enum)]
     kind: Option<Kind>,
-    /// Only this Service, NAMESPACE/NAME; the namespace is `default` unless given.
+    /// Only this Service, NAMESPACE/NAME; the namespace is the context's unless given.
     #[arg(long)]
     service: Option<String>,
     /// Only flows from this client.
@@ -118,7 +117,7 @@ struct TopRow {
 }
 
 impl Filter {
-    fn query(&self, limit: u32) -> query::Flows {
+    fn query(&self, source: &Source, limit: u32) -> query::Flows {
         let kind = self.kind.map(|kind| match kind {
             Kind::Tracked => FlowKind::Tracked,
             Kind::Service => FlowKind::Service,
@@ -128,7 +127,7 @@ impl Filter {
         query::Flows {
             limit: Some(limit.to_string()),
             kind: kind.map(|kind| kind.to_string()),
-            service: self.service.as_deref().map(qualified),
+            service: self.service.as_deref().map(|name| source.qualified(name)),
             client: self.client.clone(),
             backend: self.backend.clone(),
         }
@@ -184,7 +183,7 @@ pub(crate) async fn top(source: &Source, top: &Top, output: Output) -> anyhow::R
 }
 
 async fn ask(source: &Source, filter: &Filter, limit: u32) -> anyhow::Result<Vec<OnNode<Flow>>> {
-    Ok(merge::by_node(source.view(&filter.query(limit)).await?).collect())
+    Ok(merge::by_node(source.view(&filter.query(source, limit)).await?).collect())
 }
 
 /// Computes the rates of the flows that had packets between two polls, `passed` apart. All packets

@@ -8,7 +8,7 @@ use fairlead_views::{
 };
 
 use crate::{
-    names::{endpoint, qualified},
+    names::endpoint,
     output::{self, Output},
     source::Source,
     table::cell,
@@ -26,7 +26,7 @@ pub(crate) struct Options {
     /// Do not abbreviate large numbers.
     #[arg(long)]
     exact: bool,
-    /// Only this Service, NAMESPACE/NAME; the namespace is `default` unless given.
+    /// Only this Service, NAMESPACE/NAME; the namespace is the context's unless given.
     #[arg(long, value_name = "SERVICE")]
     service: Option<String>,
     /// Include ClusterIPs, which are translated at the socket.
@@ -37,7 +37,10 @@ pub(crate) struct Options {
 /// Prints one line per frontend and one per backend.
 pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> anyhow::Result<()> {
     let query = query::Services {
-        service: options.service.as_deref().map(qualified),
+        service: options
+            .service
+            .as_deref()
+            .map(|name| source.qualified(name)),
         connections: query::yes(),
     };
     let replies = source.view(&query).await?;

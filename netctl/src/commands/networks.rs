@@ -180,7 +180,9 @@ pub(crate) async fn endpoints(
 ) -> anyhow::Result<()> {
     let rows = merge::by_node(source.view(&query::Endpoints {}).await?).collect();
     let matches = |row: &OnNode<Endpoint>, name: &str| {
-        row.body.name.as_deref() == Some(name) || name.parse() == Ok(row.body.address)
+        let own = row.body.name.as_deref();
+        own.is_some_and(|own| own == name || own == source.qualified(name))
+            || name.parse() == Ok(row.body.address)
     };
     let rows = select(rows, name, matches, "pod", "endpoint")?;
     let empty = "No node has a pod with an address of its own.";

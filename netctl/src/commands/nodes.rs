@@ -81,7 +81,7 @@ pub(crate) async fn status(source: &Source, output: Output) -> anyhow::Result<()
             let status = source::ask_agent(client, &query::Status {}).await?;
             print_rows(output, OWN_STATUS, &[status], empty)
         }
-        Source::Cluster { client, node } => {
+        Source::Cluster { client, node, .. } => {
             let mut rows = source::progress(client).await?;
             if let Some(node) = node {
                 rows.retain(|row| row.node == *node);

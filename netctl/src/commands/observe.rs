@@ -14,7 +14,7 @@ use fairlead_views::{
 
 use super::networks::matches_vpc;
 use crate::{
-    names::{labelled, qualified},
+    names::labelled,
     output::{self, Output},
     source::Source,
 };
@@ -28,7 +28,7 @@ pub(crate) struct Options {
     /// Only events with this pod at either end: NAMESPACE/NAME, or an address.
     #[arg(long)]
     pod: Option<String>,
-    /// Only this Service, NAMESPACE/NAME; the namespace is `default` unless given.
+    /// Only this Service, NAMESPACE/NAME; the namespace is the context's unless given.
     #[arg(long)]
     service: Option<String>,
     /// Only events with this verdict.
@@ -55,15 +55,24 @@ enum Verdict {
 }
 
 impl Options {
-    fn query(&self, reader: String) -> query::Events {
+    /// If the context sets no namespace, a bare name matches the pods of all namespaces.
+    fn pod(&self, source: &Source) -> Option<String> {
+        let pod = self.pod.as_deref()?;
+        Some(match source.namespace() {
+            Some(_) if pod.parse::<IpAddr>().is_err() => source.qualified(pod),
+            _ => pod.to_owned(),
+        })
+    }
+
+    fn query(&self, source: &Source, reader: String) -> query::Events {
         let verdict = self.verdict.map(|verdict| match verdict {
             Verdict::Forwarded => flows::Verdict::Forwarded,
             Verdict::Dropped => flows::Verdict::Dropped,
         });
         query::Events {
             sample: Some(self.sample.to_string()),
-            pod: self.pod.clone(),
-            service: self.service.as_deref().map(qualified),
+            pod: self.pod(source),
+            service: self.service.as_deref().map(|name| source.qualified(name)),
             vpc: self.vpc.clone(),
             verdict: verdict.map(|verdict| verdict.to_string()),
             reader: Some(reader),
@@ -74,8 +83,8 @@ impl Options {
 /// Lists the filter values that no node knows. They are not errors: the object may appear later.
 async fn unknown(source: &Source, options: &Options) -> anyhow::Result<Vec<String>> {
     let mut unknown = Vec::new();
-    let pod = options.pod.as_deref();
-    if let Some(pod) = pod.filter(|pod| pod.parse::<IpAddr>().is_err()) {
+    let pod = options.pod(source);
+    if let Some(pod) = pod.as_deref().filter(|pod| pod.parse::<IpAddr>().is_err()) {
         let nodes = source.view(&query::Endpoints {}).await?;
         let is_known = nodes.iter().any(|reply| {
             let mut names = reply
@@ -89,7 +98,7 @@ async fn unknown(source: &Source, options: &Options) -> anyhow::Result<Vec<Strin
         }
     }
     if let Some(service) = &options.service {
-        let service = qualified(service);
+        let service = source.qualified(service);
         let query = query::Services {
             service: Some(service.clone()),
             connections: None,
@@ -115,7 +124,10 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
     }
     let began = Instant::now();
     // Agents keep a read position for each reader name.
-    let query = options.query(format!("{}-{}", std::process::id(), now()?.as_nanos()));
+    let query = options.query(
+        source,
+        format!("{}-{}", std::process::id(), now()?.as_nanos()),
+    );
     if output.is_for_people() {
         output::write(&line(&HEADINGS.map(str::to_owned)))?;
     }

@@ -9,7 +9,6 @@ use fairlead_views::{
 use serde::Serialize;
 
 use crate::{
-    names::qualified,
     output::Output,
     source::Source,
     table::{Column, cell, column, print_rows, wide},
@@ -87,7 +86,7 @@ pub(crate) async fn show(source: &Source, pod: &str, output: Output) -> anyhow::
     let name = if pod == NODE {
         pod.to_owned()
     } else {
-        qualified(pod)
+        source.qualified(pod)
     };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-./:".contains(&byte);
     if !name.bytes().all(is_plain) {

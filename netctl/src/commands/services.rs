@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::backends::BackendRow;
 use crate::{
-    names::{endpoint, qualified},
+    names::endpoint,
     output::{self, Output},
     source::Source,
     table::{Column, cell, column, print_rows, table, wide},
@@ -114,7 +114,7 @@ pub(crate) async fn list(source: &Source, output: Output) -> anyhow::Result<()> 
 
 /// Shows the settings, traffic and backends of each port of one Service.
 pub(crate) async fn show(source: &Source, service: &str, output: Output) -> anyhow::Result<()> {
-    let service = qualified(service);
+    let service = source.qualified(service);
     let query = query::Services {
         service: Some(service.clone()),
         connections: query::yes(),

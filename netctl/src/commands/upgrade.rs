@@ -80,6 +80,7 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
     let Source::Cluster {
         client: api,
         node: only,
+        ..
     } = source
     else {
         bail!("an upgrade needs the control plane: give --kubeconfig, not --socket");

@@ -53,6 +53,9 @@ impl Cluster {
             .serve_https()
             .await
             .render("test", "test");
+        let shop =
+            "contexts:\n- {name: shop, context: {cluster: test, user: test, namespace: shop}}\n";
+        let kubeconfig = kubeconfig.replace("contexts:\n", shop);
         std::fs::write(directory.path().join("kubeconfig"), kubeconfig).unwrap();
         Self { directory, server }
     }

@@ -59,6 +59,28 @@ async fn observe_prints_one_json_line_per_event_oldest_first() {
     );
 }
 
+#[tokio::test]
+async fn bare_name_is_in_the_namespace_of_the_context() {
+    let cluster = Cluster::start().await;
+    for line in [
+        "service show @web --node node-1",
+        "backend ls @web",
+        "endpoint show @web-2",
+        "flow ls --service @web",
+        "drop show NoBackend --service @web",
+        "lvs --service @web",
+        "policy show @web-2",
+        "trace --from-pod @web-2 --to @web:80",
+        "observe --seconds 0 --pod @absent --service @web",
+    ] {
+        for (bare, full) in [("", "shop/"), ("other/", "other/")] {
+            let in_context = format!("--context shop {}", line.replace('@', bare));
+            let expected = run(&cluster, &line.replace('@', full)).await;
+            assert_eq!(run(&cluster, &in_context).await, expected, "{in_context}");
+        }
+    }
+}
+
 /// Returns the command's queries, stdout and stderr. JSON is shortened to one line per item, and
 /// netctl's version becomes `X`.
 async fn run(cluster: &Cluster, arguments: &str) -> String {

@@ -9,11 +9,7 @@ use fairlead_views::{
     trace::{Line, Trace, Verdict},
 };
 
-use crate::{
-    names::{endpoint, qualified},
-    objects,
-    source::Source,
-};
+use crate::{names::endpoint, objects, source::Source};
 
 /// A pod that has an address.
 struct Pod {
@@ -53,6 +49,7 @@ pub(crate) async fn trace(
     to: &str,
     mut packet: query::Trace,
 ) -> anyhow::Result<Vec<Trace>> {
+    let from = &source.qualified(from);
     let sender = pod(source, from).await?;
     let sender = sender.with_context(|| format!("there is no pod {from}"))?;
     let Some(vpc) = &sender.vpc else {
@@ -95,7 +92,7 @@ impl Pod {
     }
 }
 
-/// Looks up a pod and its VPC.
+/// Looks up the pod NAMESPACE/NAME and its VPC.
 async fn pod(source: &Source, name: &str) -> anyhow::Result<Option<Pod>> {
     let Some(pod) = source.object::<objects::Pod>("pods", name).await? else {
         return Ok(None);
@@ -104,7 +101,7 @@ async fn pod(source: &Source, name: &str) -> anyhow::Result<Option<Pod>> {
     if addresses.is_empty() {
         bail!("pod {name} has no address yet");
     }
-    let name = qualified(name);
+    let name = name.to_owned();
     let node = pod.spec.node_name;
     let vpc = if pod.spec.host_network {
         None
@@ -144,6 +141,7 @@ async fn receiver(source: &Source, sender: &Pod, vpc: &Vpc, to: &str) -> anyhow:
     let split = to.rsplit_once(':');
     let (name, port) =
         split.with_context(|| format!("{to:?} has no port: give NAMESPACE/NAME:PORT"))?;
+    let name = &source.qualified(name);
     let number: u16 = port
         .parse()
         .with_context(|| format!("{port:?} is no port's number"))?;
@@ -184,7 +182,7 @@ async fn backend(
         bail!("Service {name} has no port {port}");
     }
     let query = query::Services {
-        service: Some(qualified(name)),
+        service: Some(name.to_owned()),
         connections: None,
     };
     let services = source.ask(&sender.node, &query).await?;
