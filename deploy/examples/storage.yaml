@@ -1,4 +1,5 @@
-# Volumes on the nodes' own disks, for every claim that names no class. See docs/volumes.md.
+# Volumes on the nodes' own disks, for every claim that names no class. A new cluster has such a class
+# already. See docs/volumes.md.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

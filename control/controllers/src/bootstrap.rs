@@ -1,8 +1,10 @@
 //! Creates the objects that every cluster has: the VPC `default`, which holds the nodes; the system namespaces; the
 //! Service `kubernetes`, whose endpoints are the live members; and `kube-dns`, the pods' name server. It also keeps the
-//! system PriorityClasses, the default roles and bindings, and the objects that describe the control plane.
+//! system PriorityClasses, the default roles and bindings, and the objects that describe the control plane. A new
+//! cluster also gets a default StorageClass, once.
 
 mod description;
+mod storage_class;
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
@@ -63,6 +65,7 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
         existing_is_fine(context.writer.create(default_vpc(context)).await)?;
     }
     ensure_priority_classes(context).await?;
+    storage_class::offer(context).await?;
     for name in NAMESPACES {
         if context
             .writer

@@ -119,11 +119,6 @@ fn provide_redis(cluster: &Cluster) -> Result<()> {
 
 fn install(cluster: &mut Cluster) -> Result<()> {
     provide_redis(cluster)?;
-    let class = cluster
-        .workspace()
-        .root()
-        .join("deploy/examples/storage.yaml");
-    kubectl(cluster, &format!("apply -f {}", class.display()))?;
     helm(
         cluster,
         &format!("install shop deploy/examples/shop --create-namespace --set {SCALING}"),

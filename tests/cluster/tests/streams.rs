@@ -368,6 +368,9 @@ fn keep_data(cluster: &mut Cluster) -> Result<()> {
         })
     };
     run("echo kept > /data/file")?;
+    // The user's default class is newer than the cluster's own.
+    let class = kubectl.ok("get pvc data-db-0 -o jsonpath={.spec.storageClassName}")?;
+    ensure!(class.trim() == "local", "{class}");
     kubectl.ok("delete pod db-0")?;
     ensure!(run("cat /data/file")? == b"kept\n");
     let images = cluster.layout().data(Host::Node(1)).join("volumes");

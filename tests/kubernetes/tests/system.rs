@@ -71,6 +71,12 @@ impl System {
             let node = api.get("/api/v1/nodes/node-1")?;
             Ok(node["spec"]["taints"].is_null().then_some(()))
         })?;
+        // Only Fairlead has a default class, which claims would get.
+        api.ok(
+            "DELETE",
+            "/apis/storage.k8s.io/v1/storageclasses",
+            &json!({}),
+        )?;
         for (path, object) in &common.objects {
             api.ok("POST", path, &replace(object, "$NODE", &folder))?;
         }

@@ -5,13 +5,14 @@ use fairlead_api::{
         core::v1::{ConfigMap, Endpoints, Namespace, Service, ServiceAccount},
         discovery::v1::EndpointSlice,
         rbac::v1::{ClusterRole, ClusterRoleBinding},
+        storage::v1::StorageClass,
     },
     kinds,
 };
 use fairlead_objects::{Grace, Object, ObjectName};
 use serde_json::json;
 
-use crate::Cluster;
+use crate::{Cluster, controllers};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_cluster_has_namespaces_accounts_and_the_service_kubernetes() {
@@ -33,6 +34,29 @@ async fn new_cluster_has_namespaces_accounts_and_the_service_kubernetes() {
     let slice: EndpointSlice = cluster.exists(&kubernetes).await;
     assert_eq!(slice.endpoints.unwrap()[0].addresses, ["198.18.0.11"]);
     cluster.exists::<Endpoints>(&kubernetes).await;
+}
+
+/// Without the class, the store is like that of an older version.
+#[tokio::test]
+async fn deleted_storage_class_does_not_return_with_a_new_leader() {
+    let mut cluster = Cluster::start().await;
+    let (class, role) = (
+        ObjectName::cluster("local-path"),
+        ObjectName::cluster("view"),
+    );
+    cluster.exists::<ClusterRole>(&role).await;
+    cluster.running.abort();
+    for (kind, name) in [
+        (StorageClass::resource(), &class),
+        (ClusterRole::resource(), &role),
+    ] {
+        let deleted = cluster.writer.delete(kind, name, None, Grace::Immediate);
+        assert!(deleted.await.unwrap().is_some(), "{name}");
+    }
+    cluster.running = controllers(cluster.writer.store(), &cluster.registry);
+    // The roles come last.
+    cluster.exists::<ClusterRole>(&role).await;
+    assert!(cluster.list::<StorageClass>().is_empty());
 }
 
 #[tokio::test]

@@ -98,6 +98,20 @@ async fn pod_follows_its_volume_and_protects_its_claim() {
 }
 
 #[tokio::test]
+async fn claim_without_a_class_gets_a_local_volume() {
+    let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": "data"}});
+    let cluster = Cluster::with_pod("kubernetes.io/no-provisioner", volume).await;
+    let mut claim =
+        json!({"metadata": {"name": "data", "namespace": "default"}, "spec": demand("")});
+    claim["spec"]["storageClassName"].take();
+    cluster.create::<PersistentVolumeClaim>(claim).await;
+    let provisioned = || cluster.list::<PersistentVolume>().pop();
+    let volume = cluster.until("there is a volume", provisioned).await;
+    assert!(storage::local::node(&volume).is_some());
+    assert_eq!(json!(volume.spec)["storageClassName"], "local-path");
+}
+
+#[tokio::test]
 async fn ephemeral_volume_is_provisioned_attached_and_released() {
     let volume =
         json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": demand("late")}}});
