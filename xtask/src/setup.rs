@@ -144,7 +144,13 @@ const NEEDS_OF_SERVER: [Need; 2] = [
 ];
 
 /// The tools that only the comparison with Kubernetes needs.
-const NEEDS_OF_KUBERNETES: [Need; 2] = [
+const NEEDS_OF_KUBERNETES: [Need; 3] = [
+    Need {
+        name: "jq",
+        purpose: "plans the move from Kubernetes",
+        find: |_| tools::version_of("jq", &["--version"]),
+        install: |_| packages::install(&["jq"]),
+    },
     Need {
         name: "Kubernetes",
         purpose: "its servers, kubelet and etcd, in target/tools/bin",

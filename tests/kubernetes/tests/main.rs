@@ -1,13 +1,14 @@
 //! Sends the same pods and objects to Fairlead and to Kubernetes, and compares the answers.
 //!
 //! The long suite runs Kubernetes. The short suite takes its answers from `expected.txt`. `docs/differences.md` lists
-//! the differences that are allowed, and explains the method.
+//! the differences that are allowed, and explains the method. `moving` tests the guide from one system to the other.
 
 mod answers;
 mod cases;
 mod facts;
 mod http;
 mod images;
+mod moving;
 mod objects;
 mod pods;
 mod recording;

@@ -37,7 +37,7 @@ pub(super) enum Part {
     Sizes,
     /// The documented times after the death of a node or the leader.
     Failover,
-    /// The same pods and objects on Fairlead and on Kubernetes.
+    /// The same pods and objects on Fairlead and on Kubernetes, and the move from one to the other.
     Kubernetes,
     /// Backups, with their upload to an S3 server.
     Backups,
@@ -89,8 +89,18 @@ pub(super) fn run(
                 "(package(cluster-tests) & test(/^(services|three_controls)::/)) \
                  | (package(fairlead-dataplane) & test(hosts_follow_a_vip))",
             ),
-            Part::Kubernetes => setup::ensure_kubernetes(workspace, progress)
-                .and_then(|()| at_full_size("package(kubernetes-tests)")),
+            Part::Kubernetes => setup::ensure_kubernetes(workspace, progress).and_then(|()| {
+                let filter = "package(kubernetes-tests)";
+                let arguments = [
+                    "--filterset",
+                    filter,
+                    "--run-ignored",
+                    "all",
+                    "--success-output",
+                    "immediate",
+                ];
+                super::nextest(workspace, times, name, &arguments, &[(LONG_SUITE, "1")])
+            }),
             Part::Backups => setup::ensure_s3(workspace, progress).and_then(|()| {
                 let filter = "package(cluster-tests) & test(/^backups::/)";
                 let arguments = ["--filterset", filter, "--run-ignored", "all"];
