@@ -326,7 +326,7 @@ fn choose(
             return Err(shortfall("InvalidAddress", message));
         }
         if family.has(address) {
-            if !pools.iter().any(|pool| is_usable(pool, address)) {
+            if !pools.iter().any(|pool| pool.contains(address)) {
                 let message = format!("{address} is in no address pool");
                 return Err(shortfall("AddressNotInPool", message));
             }
@@ -365,7 +365,8 @@ fn choose(
         })
 }
 
-/// Excludes the network address and the broadcast address, which some routers treat specially.
+/// Excludes the network address and the broadcast address, which some routers treat specially. A Service may ask for
+/// them, because a pool is often only a part of its subnet.
 fn is_usable(pool: &IpNetwork, address: IpAddr) -> bool {
     let is_single = matches!(
         (pool, pool.prefix()),

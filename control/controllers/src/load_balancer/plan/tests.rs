@@ -63,6 +63,21 @@ fn requested_address_is_honoured_and_others_take_the_first_free() {
 }
 
 #[test]
+fn ends_of_a_pool_are_given_only_on_request() {
+    let services = [
+        service("a", json!({})),
+        service("b", json!({"loadBalancerIP": "192.0.2.240"})),
+        service("c", json!({"loadBalancerIP": "192.0.2.247"})),
+    ];
+    let expected = [
+        assign("b", "192.0.2.240"),
+        assign("c", "192.0.2.247"),
+        assign("a", "192.0.2.241"),
+    ];
+    assert_eq!(check(&services, &[], "192.0.2.240/29"), expected);
+}
+
+#[test]
 fn external_ip_in_a_pool_stays_with_its_namespace() {
     let (address, pool) = ("198.18.100.1", "198.18.100.0/24");
     let own = service(
@@ -124,7 +139,6 @@ fn address_outside_the_pools_or_in_use_is_refused() {
         ("192.0.2.1", "AddressNotInPool"),
         // A gateway's, or a single pod's.
         ("198.18.100.77", "AddressInUse"),
-        ("198.18.100.0", "AddressNotInPool"),
         ("198.18.100.1", "AddressInUse"),
         ("nonsense", "InvalidAddress"),
     ] {
