@@ -13,8 +13,10 @@ use std::{
 use fairlead_api::{Index, Revision, RevisionedBytes};
 use fairlead_objects::ObjectName;
 use fairlead_store::{CommitError, Expect, Key, Op, Snapshot, Store, Transaction};
-use imbl::{OrdMap, ordmap::DiffItem};
+use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{set_aside::Problem, shares::sort_for_removal};
 
 const SERVICES: &str = "/registry/net.fairlead.io/dataplaneids/";
 const NODES: &str = "/registry/net.fairlead.io/dataplanenodes/";
@@ -61,6 +63,30 @@ pub(crate) struct Wanted {
     pub(crate) gone: Option<BTreeSet<ObjectName>>,
 }
 
+impl Wanted {
+    /// The Services that must go without ids, so that there are enough for all the others.
+    fn excess(&self) -> OrdSet<ObjectName> {
+        let mut kept = Vec::from_iter(self.services.iter().map(|(name, ports)| {
+            let backends: usize = ports.values().map(BTreeSet::len).sum();
+            (name, [ports.len(), backends])
+        }));
+        let mut excess = OrdSet::new();
+        for (kind, max) in [SERVICE_MAX, BACKEND_MAX].into_iter().enumerate() {
+            let mut total: usize = kept.iter().map(|(_, counts)| counts[kind]).sum();
+            if total > max as usize {
+                sort_for_removal(&mut kept, |counts| counts[kind]);
+            }
+            while total > max as usize
+                && let Some((name, counts)) = kept.pop()
+            {
+                excess.insert(name.clone());
+                total -= counts[kind];
+            }
+        }
+        excess
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ServiceRecord {
     ports: BTreeMap<String, u32>,
@@ -88,6 +114,10 @@ pub(crate) struct Identities {
     cursors: Cursors,
     /// Whether something found no free id.
     is_short: bool,
+    /// Whether the last assignment found no free id for a port or a backend.
+    is_crowded: bool,
+    /// The Services that have given way to the others.
+    excess: OrdSet<ObjectName>,
     /// The revision of the cursors' last write. Every write requires that it is unchanged.
     written: Option<Revision>,
 }
@@ -119,13 +149,30 @@ impl Identities {
             services: services.collect(),
             nodes: nodes.collect(),
             cursors: cursors.unwrap_or_default(),
-            is_short: false,
+            ..Self::default()
         }
     }
 
     /// Whether something still needs an id, so that all objects must be examined.
     pub(crate) fn is_short(&self) -> bool {
-        self.is_short
+        self.is_short || self.is_crowded || !self.excess.is_empty()
+    }
+
+    /// Whether a port or a backend lacks an id that it should have. One assignment for all objects takes the ids from
+    /// the Services that give way, and the next hands them on. So no crash leaves an id in two records.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.is_crowded
+    }
+
+    /// Why a Service has no ids, if it has given way.
+    pub(crate) fn problem(&self, name: &ObjectName) -> Option<Problem> {
+        self.excess.contains(name).then(|| Problem {
+            reason: "TooLarge",
+            message: format!(
+                "the Service is not served, because all Services together may have {SERVICE_MAX} ports and \
+                 {BACKEND_MAX} backends, and its namespace takes the most: give fewer Services, ports or endpoints"
+            ),
+        })
     }
 
     /// The number of a port of a Service.
@@ -170,7 +217,7 @@ impl Identities {
     }
 
     /// Returns the ids after giving one to everything in `wanted`, and freeing all others. If ids run out, some
-    /// things get none.
+    /// things get none. Only a complete list can tell which Services must give way.
     pub(crate) fn assign(&self, wanted: &Wanted) -> Self {
         let mut next = Self {
             cursors: self.cursors,
@@ -179,10 +226,12 @@ impl Identities {
         };
         if let Some(gone) = &wanted.gone {
             next.services = self.services.clone();
-            next.is_short = self.is_short;
+            next.is_short = self.is_short();
             for name in gone {
                 next.services.remove(name);
             }
+        } else {
+            next.excess = wanted.excess();
         }
         let (mut services, mut backends) = (None, None);
         let ports_taken = || self.records().flat_map(|one| one.ports.values());
@@ -190,6 +239,9 @@ impl Identities {
         let cursors = &mut next.cursors;
         let nothing = ServiceRecord::default();
         for (name, ports) in &wanted.services {
+            if next.excess.contains(name) {
+                continue;
+            }
             let old = self.services.get(name).map_or(&nothing, |record| record);
             let mut record = ServiceRecord::default();
             for (port, endpoints) in ports {
@@ -202,7 +254,7 @@ impl Identities {
                         SERVICE_MAX,
                     )
                 });
-                next.is_short |= id.is_none();
+                next.is_crowded |= id.is_none();
                 record.ports.extend(id.map(|id| (text, id)));
                 for (address, number) in endpoints {
                     let text = port.backend(*address, *number);
@@ -214,7 +266,7 @@ impl Identities {
                             BACKEND_MAX,
                         )
                     });
-                    next.is_short |= id.is_none();
+                    next.is_crowded |= id.is_none();
                     record.backends.extend(id.map(|id| (text, id)));
                 }
             }
@@ -425,6 +477,42 @@ mod tests {
                 format!("delete {SERVICES}shop/b")
             ]
         );
+    }
+
+    #[test]
+    fn namespace_with_all_ids_gives_way_until_there_is_room() {
+        let mut all = wanted(&[]);
+        for service in 0..255 {
+            let ports = (0..257).map(|number| PortKey {
+                name: number.to_string(),
+                ..port()
+            });
+            let ports = ports.map(|key| (key, BTreeSet::new())).collect();
+            all.services
+                .insert(ObjectName::new("greedy", format!("s{service:03}")), ports);
+        }
+        let full = Identities::default().assign(&all);
+        assert!(!full.is_short());
+
+        let (web, last) = (
+            ObjectName::new("shop", "web"),
+            ObjectName::new("greedy", "s254"),
+        );
+        let added = Wanted {
+            gone: Some(BTreeSet::new()),
+            ..wanted(&[("web", &[1])])
+        };
+        let crowded = full.assign(&added);
+        assert!(crowded.is_crowded() && crowded.service(&web, &port()).is_none());
+        all.services.extend(added.services);
+        let shared = crowded.assign(&all).assign(&all);
+        assert!(shared.is_short() && !shared.is_crowded());
+        assert!(shared.service(&web, &port()).is_some() && shared.problem(&web).is_none());
+        assert!(shared.count(&last) == 0 && shared.problem(&last).is_some());
+
+        all.services.remove(&web);
+        let again = shared.assign(&all).assign(&all);
+        assert!(!again.is_short() && again.count(&last) == 257);
     }
 
     #[test]

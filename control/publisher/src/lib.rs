@@ -36,6 +36,7 @@ mod service;
 mod session;
 mod set_aside;
 mod shared;
+mod shares;
 mod silence;
 mod state;
 mod term;

@@ -208,6 +208,12 @@ impl Term<'_> {
         let before = memory.cluster().filter(|_| !identities.is_short());
         let wanted = step_aside_if(before.is_none(), || compile::wanted(&cache, before));
         identities.ensure(&wanted, &self.shared.store).await?;
+        if identities.is_crowded() {
+            let all = step_aside(|| compile::wanted(&cache, None));
+            // The first frees the ids of the Services that give way, and the second hands them on.
+            identities.ensure(&all, &self.shared.store).await?;
+            identities.ensure(&all, &self.shared.store).await?;
+        }
         let input = Input {
             cache: &cache,
             identities,

@@ -1,7 +1,7 @@
 //! Chooses the Services to set aside if all together cannot fit a node's tables.
 //!
-//! An agent leaves out whatever comes last, which may be anybody's. Here the Service that takes the most goes instead,
-//! on all nodes alike.
+//! An agent leaves out whatever comes last, which may be anybody's. Here the namespace that takes the most gives way
+//! instead, on all nodes alike.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +13,7 @@ use fairlead_api::balancing::{Choice, Scheduler};
 use fairlead_objects::ObjectName;
 use fairlead_proto::node::{self, BackendState, FrontendScope};
 
-use crate::set_aside::Problem;
+use crate::{set_aside::Problem, shares::sort_for_removal};
 
 /// A table of a node that one Service can fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Demand {
     }
 }
 
-/// The Services that must go so that the rest fits beside `nodes` nodes. The largest goes first.
+/// The Services that must go so that the rest fits beside `nodes` nodes.
 pub(super) fn oversized<'a>(
     services: impl Iterator<Item = (&'a ObjectName, &'a Demand)>,
     nodes: usize,
@@ -126,7 +126,7 @@ pub(super) fn oversized<'a>(
             }
             total = users.len();
         }
-        kept.sort_by_key(|&(name, demand)| (demand.count(table), name));
+        sort_for_removal(&mut kept, |demand| demand.count(table));
         while total > room
             && let Some((name, demand)) = kept.pop()
         {

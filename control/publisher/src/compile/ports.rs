@@ -40,7 +40,7 @@ impl Place {
     }
 }
 
-/// Fails if the Service alone overflows a table. Its ports might not even fit the memory of this process.
+/// Fails if the Service has no ids, or alone overflows a table. Its ports might not even fit the memory of this process.
 pub(super) fn compile_ports(
     service: &Service,
     slices: &Slices<'_>,
@@ -51,6 +51,9 @@ pub(super) fn compile_ports(
     let addresses = frontend_addresses(service);
     if addresses.is_empty() {
         return Ok(Vec::new());
+    }
+    if let Some(problem) = identities.problem(&name) {
+        return Err(problem);
     }
     let settings = balancing::settings(service);
     for (table, per_port) in [

@@ -160,6 +160,20 @@ fn largest_service_goes_while_all_together_overflow_a_table() {
 }
 
 #[test]
+fn service_with_more_ports_than_there_are_ids_leaves_others_theirs() {
+    let port = |number: u32| {
+        let protocol = ["TCP", "UDP"][number as usize % 2];
+        json!({"name": format!("p{number}"), "port": number / 2 + 1, "protocol": protocol})
+    };
+    let spec = json!({"clusterIP": "10.96.1.1", "ports": Vec::from_iter((0..65_535).map(port))});
+    let mut cluster = Cluster::new();
+    cluster.service("greedy", 2020, spec, &[]);
+    let compiled = cluster.publish();
+    assert_eq!(problems::<Service>(&compiled), ["greedy TooLarge"]);
+    assert!(served_at(&compiled, "10.96.0.7").contains("web"));
+}
+
+#[test]
 fn machines_that_services_share_count_once() {
     let machines = |count: u32| -> Vec<String> {
         let addresses = (0..count).map(|host| std::net::Ipv4Addr::from_bits(0xc612_0000 + host));
