@@ -12,6 +12,10 @@ use serde_json::Value;
 const SMALL_GROWTH_BYTES: u64 = 4 << 10;
 /// The reserve beyond the quota is this fraction of it.
 const RESERVE_DIVISOR: u64 = 4;
+/// A namespace is large if it holds more than this much of the quota. It stops early, which leaves room for the others.
+const LARGE_PERCENT: u64 = 10;
+const LARGE_QUOTA_PERCENT: u64 = 80;
+const LARGE_RESERVE_PERCENT: u64 = 90;
 
 /// How far a write may fill the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +48,8 @@ pub(crate) fn check(
 ) -> Result<(), Status> {
     let (size, quota) = (store.bytes(), store.quota_bytes());
     let added: u64 = transaction.ops.iter().map(added_bytes).sum();
-    if size + added <= quota {
+    let part = |percent: u64| quota / 100 * percent;
+    if size + added <= part(LARGE_QUOTA_PERCENT) {
         return Ok(());
     }
     let growth_bytes = added.saturating_sub(freed_bytes(context.snapshot, transaction));
@@ -56,7 +61,12 @@ pub(crate) fn check(
     };
     let resource = context.subject.resource.stored();
     let is_own = matches!(context.author, Author::ControlPlane);
+    let namespace = context.subject.namespace.unwrap_or_default();
+    let held = store.namespace_bytes(namespace);
+    let is_large = held > part(LARGE_PERCENT);
     let limit = match allowance(is_own, (&resource.group, &resource.plural), change) {
+        Allowance::Quota if is_large => part(LARGE_QUOTA_PERCENT),
+        Allowance::Reserve if is_large => part(LARGE_RESERVE_PERCENT),
         Allowance::Quota => quota,
         Allowance::Reserve => quota.saturating_add(quota / RESERVE_DIVISOR),
         Allowance::Unlimited => u64::MAX,
@@ -64,8 +74,15 @@ pub(crate) fn check(
     if growth_bytes == 0 || size + growth_bytes <= limit {
         return Ok(());
     }
+    let share = match is_large {
+        true => format!(
+            ", and keeps the rest for namespaces that hold less than the {} MiB of {namespace}",
+            held >> 20
+        ),
+        false => String::new(),
+    };
     let why = format!(
-        "the cluster's store is full: it holds {} of {} MiB; delete objects, or raise --store-quota-mb on all members",
+        "the cluster's store is full: it holds {} of {} MiB{share}; delete objects, or raise --store-quota-mb on all members",
         size >> 20,
         quota >> 20,
     );

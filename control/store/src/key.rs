@@ -35,6 +35,12 @@ impl Key {
         &self.0
     }
 
+    /// The segment between the resource and the name, if there is one.
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        let mut segments = self.0.split('/').skip(4);
+        segments.next().filter(|_| segments.next().is_some())
+    }
+
     /// The last segment.
     pub fn name(&self) -> &str {
         self.0.rsplit('/').next().unwrap_or_default()

@@ -28,6 +28,7 @@ mod key;
 mod log;
 mod member;
 mod names;
+mod namespace_sizes;
 mod peer_service;
 mod proposals;
 mod published;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::{
     Event, Limits, RevisionError, Snapshot,
+    namespace_sizes::NamespaceSizes,
     ring::{Ring, RingLimits},
     state::{Known, ProposerId, State},
 };
@@ -32,6 +33,7 @@ pub(crate) struct Published {
 pub(crate) struct View {
     state: State,
     current: Snapshot,
+    namespaces: NamespaceSizes,
     ring_limits: RingLimits,
     /// Of all resources.
     history: Ring,
@@ -72,6 +74,7 @@ impl Published {
         };
         let view = View {
             state: state.clone(),
+            namespaces: NamespaceSizes::of(&current),
             current,
             ring_limits,
             history: Ring::new(history, base),
@@ -124,6 +127,11 @@ impl Published {
     /// The size of all objects.
     pub(crate) fn bytes(&self) -> u64 {
         self.read().state.bytes()
+    }
+
+    /// The size of a namespace's objects.
+    pub(crate) fn namespace_bytes(&self, namespace: &str) -> u64 {
+        self.read().namespaces.bytes(namespace)
     }
 
     /// What became of a command.
@@ -218,6 +226,7 @@ impl View {
         self.state = state.clone();
         self.current = state.snapshot();
         for event in events {
+            self.namespaces.follow(&event);
             let event = Arc::new(event);
             self.history.push(Arc::clone(&event), now);
             if let Some(resource) = resource_of(event.key().as_str()) {
@@ -255,6 +264,7 @@ impl View {
     fn replace(&mut self, state: &State) {
         self.state = state.clone();
         self.current = state.snapshot();
+        self.namespaces = NamespaceSizes::of(&self.current);
         self.base = self.current.revision();
         self.keyframes.clear();
         self.rings_bytes = 0;

@@ -182,6 +182,11 @@ impl Store {
         self.shared.published.bytes()
     }
 
+    /// As [`Self::bytes`], for the objects of one namespace.
+    pub fn namespace_bytes(&self, namespace: &str) -> u64 {
+        self.shared.published.namespace_bytes(namespace)
+    }
+
     /// This member's [`Limits::quota_bytes`].
     pub fn quota_bytes(&self) -> u64 {
         self.shared.quota_bytes
