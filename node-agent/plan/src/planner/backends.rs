@@ -1,6 +1,7 @@
 //! Plans the slots, states and loads of backends.
 
 use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_SERVER, BACKEND_SILENT, BackendEntry, NODE_LOCAL,
@@ -186,6 +187,10 @@ impl Planner<'_> {
                 .any(|(&id, other)| is_here(other) && self.is_picked(id, other))
     }
 
+    fn is_node_address(&self, address: IpAddr) -> bool {
+        address == self.local.address || Some(address) == self.local.other_address
+    }
+
     fn backend_entry(&self, id: BackendId, service: &Service, backend: &Backend) -> BackendEntry {
         BackendEntry {
             address: backend.address.into(),
@@ -195,6 +200,8 @@ impl Planner<'_> {
                 Place::Node(node) => self.node_slot(node),
                 // A server of the default VPC may have the same address, and is another machine.
                 Place::Server(_) if service.vpc != DEFAULT_NETWORK => NODE_ELSEWHERE,
+                // No packet could be sent there. The host's stack takes it, as for a pod with `hostNetwork`.
+                Place::Server(address) if self.is_node_address(address) => NODE_LOCAL,
                 Place::Server(address) => self.server_slot(address),
                 Place::Elsewhere => NODE_ELSEWHERE,
             },

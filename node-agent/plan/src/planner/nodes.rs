@@ -132,7 +132,7 @@ impl Planner<'_> {
 #[cfg(test)]
 mod tests {
 
-    use fairlead_dataplane_common::{BACKEND_SERVER, NODE_ADJACENT, NODE_RESOLVED};
+    use fairlead_dataplane_common::{BACKEND_SERVER, NODE_ADJACENT, NODE_LOCAL, NODE_RESOLVED};
     use fairlead_proto::node as proto;
     use fairlead_types::Generation;
 
@@ -295,6 +295,19 @@ mod tests {
         let node = agent.observed.node_addresses[&IpAddr::from(address).into()];
         assert_ne!(server, node);
         assert!(agent.bring(&Scope::Everything, &local()).is_empty());
+    }
+
+    #[test]
+    fn server_at_this_nodes_address_is_local() {
+        let mut agent = Agent::default();
+        agent.apply(&Changes::whole(state()), &local());
+        let service = served_by(8, &[[198, 18, 0, 101], SERVER]);
+        agent.apply(&services([(8, Some(service))]), &local());
+        let is_local = [801, 802].map(|id| {
+            let slot = agent.observed.backend_ids[&id];
+            agent.observed.backends.get(slot).unwrap().node == NODE_LOCAL
+        });
+        assert_eq!(is_local, [true, false]);
     }
 
     #[test]
