@@ -151,6 +151,14 @@ impl Client {
         self.request(Method::PATCH, path, Some(patch)).await
     }
 
+    /// `DELETE path`, the reply as JSON.
+    ///
+    /// # Errors
+    /// When there is no reply, or it is a refusal.
+    pub async fn delete(&self, path: &str) -> Result<Value, Error> {
+        self.request(Method::DELETE, path, None).await
+    }
+
     /// As [`post`](Self::post), but waits for the reply without a time limit.
     ///
     /// # Errors
