@@ -130,6 +130,11 @@ impl Layout {
         self.0.join("first-start")
     }
 
+    /// The address of `init --api-address`, until a run has put it into the store.
+    pub(crate) fn first_api_address(&self) -> PathBuf {
+        self.0.join("api-address.toml")
+    }
+
     /// A [`Joining`](crate::membership::Joining), from `join` until the member votes.
     pub(crate) fn joining(&self) -> PathBuf {
         self.0.join("joining.toml")

@@ -6,6 +6,7 @@ use std::{net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fairlead_access::JOIN_TOKEN_TYPE;
+use fairlead_objects::api_address;
 use fairlead_pki::{JoinToken, Role, Subject, Usage};
 use fairlead_proto::node::{JoinRequest, JoinResponse, RenewRequest, RenewResponse};
 use fairlead_publisher::Enrollment;
@@ -137,6 +138,11 @@ impl Enroller {
             .map_err(|error| Status::invalid_argument(format!("csr_pem: {error}")))
     }
 
+    fn api_endpoint(&self) -> Option<String> {
+        let address = *api_address::stored(&self.store.snapshot()).first()?;
+        Some(SocketAddr::new(address, NODE_PORT).to_string())
+    }
+
     fn control_endpoints(&self) -> Vec<String> {
         self.store
             .members()
@@ -159,6 +165,7 @@ impl Enrollment for Enroller {
         let mut response = JoinResponse {
             ca_pem: self.authorities.cluster.certificate_pem().to_owned(),
             control_endpoints: self.control_endpoints(),
+            api_endpoint: self.api_endpoint().unwrap_or_default(),
             ..JoinResponse::default()
         };
         match role {

@@ -1,12 +1,12 @@
 //! `fairlead-control init`: a new cluster.
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use fairlead_api::FamilyRanges;
 use ipnetwork::IpNetwork;
 use uuid::Uuid;
 
 use crate::{
-    Init,
+    Init, api_address,
     certificates::Authorities,
     config::{API_PORT, Cluster, Config, Layout, Member},
     options::Options,
@@ -18,10 +18,10 @@ pub(crate) fn init(init: Init) -> anyhow::Result<()> {
         cluster_cidr,
         service_cidr,
         vip_pools,
+        api_address,
     } = init;
     check_ranges(cluster_cidr, service_cidr, &vip_pools)?;
     let layout = Layout::new(&member.data_dir.data_dir);
-    layout.create()?;
     let config = Config {
         cluster: Cluster {
             id: Uuid::new_v4().to_string(),
@@ -38,12 +38,19 @@ pub(crate) fn init(init: Init) -> anyhow::Result<()> {
         },
         options: Options::default(),
     };
+    if let Some(address) = api_address {
+        api_address::check(address, &config).with_context(|| format!("--api-address {address}"))?;
+    }
+    layout.create()?;
     let authorities = Authorities::generate()?;
     authorities.write(&layout, &config)?;
     let kubeconfig_path = layout.admin_kubeconfig();
     let server = format!("https://{}", config.member.listen(API_PORT));
     authorities.write_admin(&kubeconfig_path, &server)?;
     fairlead_config::write_private(&layout.first_start(), "")?;
+    if let Some(address) = api_address {
+        api_address::save_first(&layout, address)?;
+    }
     layout.save_config(&config)?;
     eprintln!(
         "The cluster {} is made. Start its first member:\n\

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod api_address;
 mod backup;
 mod certificates;
 mod config;
@@ -48,6 +49,9 @@ enum Command {
     /// List and change the members of the control plane.
     #[command(subcommand)]
     Member(member::Command),
+    /// Manage the one address at which the nodes pass clients to a healthy member.
+    #[command(subcommand)]
+    ApiAddress(api_address::Command),
     /// Manage the tokens with which machines join.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -117,6 +121,10 @@ struct Init {
     /// A range of addresses for Services of type LoadBalancer; may be given several times.
     #[arg(long = "vip-pool", value_name = "CIDR", value_delimiter = ',')]
     vip_pools: Vec<IpNetwork>,
+    /// One address for the API, at which the nodes pass clients to a healthy member: an unused address of the nodes'
+    /// segment, or one that is routed to the nodes.
+    #[arg(long, value_name = "IP")]
+    api_address: Option<IpAddr>,
 }
 
 #[derive(Args)]
@@ -179,6 +187,7 @@ async fn main() -> anyhow::Result<()> {
         .init();
     fairlead_pki::install_crypto_provider();
     match Cli::parse().command {
+        Command::ApiAddress(command) => api_address::run(command).await,
         Command::Backup(command) => backup::run(command).await,
         Command::Init(init) => init::init(init),
         Command::Join(join) => join::join(join).await,

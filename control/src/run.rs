@@ -1,7 +1,7 @@
 //! `fairlead-control run`: starts the parts of a member and connects them.
 
 use std::{
-    net::{SocketAddr, TcpListener},
+    net::{IpAddr, SocketAddr, TcpListener},
     path::Path,
     pin::Pin,
     sync::Arc,
@@ -29,7 +29,7 @@ use tonic::transport::{
 };
 
 use crate::{
-    backup,
+    api_address, backup,
     certificates::{Authorities, load_leaf},
     config::{API_PORT, Cluster, Config, Layout, NODE_PORT, PEER_PORT, peer_ip},
     enrollment::Enroller,
@@ -93,6 +93,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     }
     let (stop, staying) = membership::stay(store.clone(), &config, signal);
 
+    let api_addresses = api_address::follow(store.clone());
     let mut in_force = config.clone();
     in_force.options = options.clone();
     let backups = backup::Service::start(
@@ -115,7 +116,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let publisher = fairlead_publisher::Publisher::new(
         store.clone(),
         informer.clone(),
-        publisher_config(&config)?,
+        publisher_config(&config, api_addresses)?,
         Arc::new(enroller),
     );
     let node_tls = ServerTlsConfig::new()
@@ -187,6 +188,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         connected,
         stopped(stop.clone()),
     ));
+    tokio::spawn(api_address::set_first(Layout::new(data_dir)));
     tracing::info!(member = config.member.name, "running");
 
     // These end before the stop signal only if they fail. The member must not run on without one of them.
@@ -293,7 +295,10 @@ pub(crate) fn store_config(
     })
 }
 
-fn publisher_config(config: &Config) -> anyhow::Result<fairlead_publisher::Config> {
+fn publisher_config(
+    config: &Config,
+    api_addresses: watch::Receiver<Vec<IpAddr>>,
+) -> anyhow::Result<fairlead_publisher::Config> {
     let parameters = Parameters {
         hash_seed: config.cluster.hash_seed_bytes()?.into(),
         cluster_cidrs: config
@@ -307,6 +312,7 @@ fn publisher_config(config: &Config) -> anyhow::Result<fairlead_publisher::Confi
     };
     Ok(fairlead_publisher::Config {
         node_port: NODE_PORT,
+        api_addresses,
         ..fairlead_publisher::Config::new(parameters)
     })
 }

@@ -14,8 +14,8 @@ use crate::{
 };
 
 /// How long a cluster that was just started may take to answer.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_PERIOD: Duration = Duration::from_millis(200);
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const RETRY_PERIOD: Duration = Duration::from_millis(200);
 
 pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
     let layout = Layout::new(&create.data_dir.data_dir);
@@ -52,7 +52,7 @@ pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
 
 /// Whether the error is that of a cluster that is still starting: it does not listen, has no leader, or lacks the
 /// namespace.
-fn is_starting(error: &Error) -> bool {
+pub(crate) fn is_starting(error: &Error) -> bool {
     match error {
         Error::Dial { .. } => true,
         Error::Refused { code, .. } => code.as_u16() == 404 || code.as_u16() == 503,

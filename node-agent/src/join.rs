@@ -10,6 +10,7 @@ use fairlead_pki::JoinToken;
 use crate::{
     Join,
     config::{Config, Flows, Layout, default_kubelet_port, default_node_logs_dir, default_xdp},
+    members::Members,
 };
 
 pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
@@ -29,12 +30,16 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
     write_private(&layout.key(), &key_pem)?;
     write_private(&layout.certificate(), &response.certificate_pem)?;
     write_private(&layout.authority(), &response.ca_pem)?;
+    Members::load(&[], layout.members()).learn(&response.control_endpoints, &response.api_endpoint);
+    // The API's own address may change, so only the file of the members holds it.
+    let mut named = join.server;
+    named.retain(|server| response.api_endpoint.parse().ok() != Some(*server));
     let config = Config {
         node_name: NodeName::new(join.node_name),
         address,
         other_address,
         uplinks: join.uplinks,
-        control_endpoints: endpoints(&join.server, &response.control_endpoints),
+        control_endpoints: endpoints(&named, &response.control_endpoints),
         bpffs: join.bpffs,
         cgroup: join.cgroup,
         cgroup_prefix: join.cgroup_prefix,

@@ -36,6 +36,8 @@ const LOADS_PERIOD: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Before a member is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// How long no member gives a session before the API's own address is asked too. An election takes less.
+const LAST_RESORT_DELAY: Duration = Duration::from_secs(5);
 /// How long a session lasts before spare connections are made. A new leader has more urgent work.
 const SPARE_DELAY: Duration = Duration::from_secs(10);
 /// How often they are replaced, because members restart and certificates are renewed.
@@ -129,11 +131,18 @@ impl Session {
         let lines = self.members.lines();
         let asked = lines.iter().map(|line| self.ask(line));
         let mut asked: FuturesUnordered<_> = asked.collect();
-        match asked.next().await {
-            Some(opened) => opened,
-            // A node without members has nobody to ask.
-            None => std::future::pending().await,
+        tokio::select! {
+            Some(opened) = asked.next() => opened,
+            opened = self.ask_last_resort() => opened,
         }
+    }
+
+    async fn ask_last_resort(&self) -> Opened {
+        let Some(endpoint) = self.members.last_resort() else {
+            return std::future::pending().await;
+        };
+        sleep(LAST_RESORT_DELAY).await;
+        self.ask(&Line::new(endpoint)).await
     }
 
     /// Asks a member for a session until it gives one.
@@ -313,7 +322,8 @@ impl Session {
             }
             Some(Message::Members(named)) => {
                 let members = Arc::clone(&self.members);
-                spawn_blocking(move || members.learn(&named.endpoints)).await?;
+                spawn_blocking(move || members.learn(&named.endpoints, &named.api_endpoint))
+                    .await?;
             }
             None if !message.shared.is_empty() => {}
             None => {

@@ -179,7 +179,7 @@ async fn members(context: &Context) -> BTreeSet<IpAddr> {
 }
 
 /// The address in `https://ADDRESS:PORT`.
-fn host(endpoint: &str) -> Option<IpAddr> {
+pub(crate) fn host(endpoint: &str) -> Option<IpAddr> {
     let authority = endpoint
         .split_once("://")
         .map_or(endpoint, |(_, rest)| rest);

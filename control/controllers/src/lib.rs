@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod aggregation;
+mod api_address;
 mod autoscaler;
 mod bootstrap;
 mod controller;

@@ -8,7 +8,9 @@ mod sharing;
 use std::{collections::BTreeSet, net::IpAddr};
 
 use fairlead_api::{Index, network};
-use fairlead_objects::{About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError};
+use fairlead_objects::{
+    About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError, api_address,
+};
 use fairlead_store::{CommitError, Expect, Key, Op, Transaction};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -79,13 +81,15 @@ impl Controller for LoadBalancerController {
     }
 }
 
-/// The external addresses of NAT gateways and floating IPs.
+/// The external addresses of NAT gateways, floating IPs and the API.
 fn reserved(cache: &Cache) -> BTreeSet<IpAddr> {
     let gateways = cache.nat_gateways.iter();
     let gateways = gateways.flat_map(|one| network::addresses(&one.spec.addresses));
     let floating = cache.floating_ips.iter();
     let floating = floating.filter_map(|one| one.spec.address.parse().ok());
-    gateways.chain(floating).collect()
+    let api = cache.services.get(&api_address::name());
+    let api = api.into_iter().flat_map(|one| api_address::of(one));
+    gateways.chain(floating).chain(api).collect()
 }
 
 async fn apply(

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tracing::error;
 
 use crate::{
-    Config, aggregation,
+    Config, aggregation, api_address,
     autoscaler::AutoscalerController,
     bootstrap,
     controller::{Context, Route, start},
@@ -115,6 +115,7 @@ pub(crate) async fn run(
         aggregation::run,
         context.clone(),
     ));
+    tasks.spawn(keep_running("address", api_address::run, context.clone()));
     tasks.spawn(keep_running("keys", tokens::rotate_keys, context.clone()));
     tasks.spawn(keep_running("events", event_expiry::run, context.clone()));
 

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod api_address;
 mod cache;
 mod derived;
 mod event;

@@ -1,6 +1,7 @@
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use fairlead_proto::node::Parameters;
+use tokio::sync::watch;
 
 /// The publisher's settings and timeouts.
 #[derive(Clone, Debug)]
@@ -9,6 +10,8 @@ pub struct Config {
     pub parameters: Parameters,
     /// The port on which each member serves nodes.
     pub node_port: u16,
+    /// The [API's addresses](fairlead_objects::api_address). Nodes learn the first.
+    pub api_addresses: watch::Receiver<Vec<IpAddr>>,
     /// How long a node's lease holds without renewal.
     pub lease: Duration,
     /// The shortest time between two renewals, however often the agent sends heartbeats.
@@ -45,6 +48,7 @@ impl Config {
         Self {
             parameters,
             node_port: 6444,
+            api_addresses: watch::channel(Vec::new()).1,
             lease: Duration::from_secs(40),
             lease_renewal: Duration::from_secs(10),
             silence_max: Duration::from_millis(1_500),

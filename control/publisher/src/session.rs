@@ -2,7 +2,7 @@
 
 mod sending;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
 use fairlead_proto::node::{
@@ -135,25 +135,32 @@ async fn tell(node: &str, outgoing: &Outgoing, loads: &Loads) -> End {
     }
 }
 
-/// Tells the node where the members are, whenever that changed. It names learners too: they may soon lead.
+/// Tells the node where the members and the API's address are, whenever that changed. It names learners too: they may soon lead.
 async fn name_members(shared: &Shared, outgoing: &Outgoing) -> End {
     let mut changes = shared.store.follow_members();
-    let mut told = Vec::new();
-    while let Some(members) = changes.next().await {
-        let port = shared.config.node_port;
-        let endpoints = members
-            .iter()
-            .filter_map(|member| node_endpoint(&member.endpoint, port));
-        let endpoints: Vec<_> = endpoints.collect();
-        if endpoints != told {
-            told.clone_from(&endpoints);
-            let message = alone(control_message::Message::Members(Members { endpoints }));
+    let mut api = shared.config.api_addresses.clone();
+    let port = shared.config.node_port;
+    let (mut named, mut told) = (Members::default(), Members::default());
+    loop {
+        tokio::select! {
+            members = changes.next() => {
+                let Some(members) = members else { return End::NotLeading };
+                let endpoints = members.iter().filter_map(|member| node_endpoint(&member.endpoint, port));
+                named.endpoints = endpoints.collect();
+            }
+            Ok(()) = api.changed(), if !told.endpoints.is_empty() => {}
+        }
+        let address = api.borrow_and_update().first().copied();
+        let endpoint = address.map(|address| SocketAddr::new(address, port).to_string());
+        named.api_endpoint = endpoint.unwrap_or_default();
+        if named != told {
+            told.clone_from(&named);
+            let message = alone(control_message::Message::Members(named.clone()));
             if outgoing.send(Ok(message)).await.is_err() {
                 return End::Gone;
             }
         }
     }
-    End::NotLeading
 }
 
 /// Reads the agent's messages. Each counts as a sign of life at once, however long its report takes to write.

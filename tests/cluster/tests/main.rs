@@ -1,5 +1,6 @@
 //! Whole clusters driven by real clients, one module for each topic.
 
+mod api_address;
 mod backups;
 mod bad_input;
 mod clients;

@@ -86,7 +86,7 @@ pub(super) fn run(
                  | (package(fairlead-plan) & test(/::(histories|model)::/))",
             ),
             Part::Failover => at_full_size(
-                "(package(cluster-tests) & test(/^(services|three_controls)::/)) \
+                "(package(cluster-tests) & test(/^(api_address|services|three_controls)::/)) \
                  | (package(fairlead-dataplane) & test(hosts_follow_a_vip))",
             ),
             Part::Kubernetes => setup::ensure_kubernetes(workspace, progress).and_then(|()| {

@@ -21,6 +21,7 @@ use fairlead_api::{
     state::{State, list},
     status::{FieldError, Status},
 };
+use fairlead_objects::api_address;
 use fairlead_registry::{Author, Context, SnapshotState, step_aside};
 use ipnetwork::IpNetwork;
 use serde::Deserialize;
@@ -225,7 +226,8 @@ impl Owners {
             let holders = holders.get(&address).map_or(&[][..], Vec::as_slice);
             let ports = if is_new { &new.ports } else { &added_ports };
             let refuse = |refusal| Err((position, address, refusal));
-            if let Some(why) = self.taken(address, ports, holders) {
+            let taken = self.against_api(address, new, holders);
+            if let Some(why) = taken.or_else(|| self.taken(address, ports, holders)) {
                 return refuse(Refusal::Taken(why));
             }
             if is_new && self.vpc != DEFAULT_VPC && !may(USE, address) {
@@ -240,6 +242,29 @@ impl Owners {
             }
         }
         Ok(())
+    }
+
+    /// Why `new` cannot have an address, if either is the API's. That address is never shared: a node's or another
+    /// Service's settings could take it off the network, and nobody could then undo them through it.
+    fn against_api(
+        &self,
+        address: IpAddr,
+        new: &Claim,
+        holders: &[(&Claim, bool)],
+    ) -> Option<String> {
+        let is_api = |claim: &Claim| api_address::is_named(&claim.namespace, &claim.name);
+        let mut holders = holders.iter().map(|(holder, _)| *holder);
+        let owner = if !api_address::is_named(&self.namespace, &new.name) {
+            holders
+                .any(is_api)
+                .then(|| "the cluster's API".to_owned())?
+        } else if let Some(node) = self.nodes.get(&address) {
+            format!("Node {node}")
+        } else {
+            let other = holders.find(|holder| !is_api(holder))?;
+            format!("Service {}/{}", other.namespace, other.name)
+        };
+        Some(format!("{owner} has it: give another address"))
     }
 
     /// Why nobody in the namespace can have `ports` of an address.

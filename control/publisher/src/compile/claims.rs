@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_objects::{Object, ObjectName};
+use fairlead_objects::{Object, ObjectName, api_address};
 use fairlead_proto::node::{self, FrontendScope};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Service;
@@ -22,6 +22,8 @@ pub(super) type Place = (u32, IpAddr, i32, u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin {
     ClusterIp,
+    /// The Service is that of the API's address.
+    Api,
     Vip,
     ExternalIp,
 }
@@ -125,6 +127,7 @@ impl Claims {
 struct Claimant {
     created: Option<Timestamp>,
     vips: BTreeSet<IpAddr>,
+    is_api: bool,
 }
 
 impl Claimant {
@@ -133,6 +136,7 @@ impl Claimant {
         Self {
             created: created.map(|time| time.0),
             vips: allocated_vips(service).collect(),
+            is_api: service.object_name() == api_address::name(),
         }
     }
 
@@ -151,6 +155,7 @@ impl Claimant {
             .expect("frontends are compiled from addresses");
         let origin = match frontend.scope() {
             FrontendScope::Cluster | FrontendScope::Unspecified => Origin::ClusterIp,
+            FrontendScope::External if self.is_api => Origin::Api,
             FrontendScope::External if self.vips.contains(&address) => Origin::Vip,
             FrontendScope::External => Origin::ExternalIp,
         };
@@ -174,7 +179,7 @@ fn in_use(port: &node::Service, place: Place, origin: Origin, owner: &ObjectName
     let origin = match origin {
         Origin::ClusterIp => "ClusterIP",
         Origin::Vip => "load balancer address",
-        Origin::ExternalIp => "external IP",
+        Origin::Api | Origin::ExternalIp => "external IP",
     };
     Problem {
         reason: "AddressInUse",

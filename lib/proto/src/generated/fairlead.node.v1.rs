@@ -26,6 +26,9 @@ pub struct JoinResponse {
     /// authorities, as JSON.
     #[prost(bytes = "bytes", tag = "4")]
     pub member_bundle_json: ::prost::bytes::Bytes,
+    /// As in Members.
+    #[prost(string, tag = "5")]
+    pub api_endpoint: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -312,6 +315,9 @@ pub struct Members {
     /// As in JoinResponse.control_endpoints.
     #[prost(string, repeated, tag = "1")]
     pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Where nodes pass agents on to any member, "198.18.0.10:6444". Empty if the API has no address of its own.
+    #[prost(string, tag = "2")]
+    pub api_endpoint: ::prost::alloc::string::String,
 }
 /// The whole desired state of the node; replaces all that came before.
 #[allow(clippy::all)]

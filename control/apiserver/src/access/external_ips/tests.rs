@@ -68,6 +68,40 @@ fn new_address_is_free_needs_a_grant_or_is_taken() {
 }
 
 #[test]
+fn address_of_the_api_is_shared_with_nobody() {
+    const API: &str = "203.0.113.5";
+    let system = |name: &str, address: &str, port| Claim {
+        name: name.to_owned(),
+        ..claim(api_address::NAMESPACE, &[address], None, &[port])
+    };
+    for (new, expected) in [
+        (system(api_address::NAME, FREE, 6443), None),
+        (system(api_address::NAME, API, 443), None),
+        (system(api_address::NAME, NODE, 6443), Some("Node n1")),
+        (
+            system(api_address::NAME, BANKS_VIP, 6443),
+            Some("Service bank/web"),
+        ),
+        (system("web", API, 80), Some("the cluster's API")),
+        (shop(&[API], &[80]), Some("the cluster's API")),
+    ] {
+        let owners = Owners {
+            namespace: new.namespace.clone(),
+            vpc: DEFAULT_VPC.to_owned(),
+            ranges: Vec::new(),
+            nodes: [(NODE.parse().unwrap(), "n1".to_owned())].into(),
+            services: vec![
+                claim("bank", &[], Some(BANKS_VIP), &[80]),
+                system(api_address::NAME, API, 6443),
+            ],
+        };
+        let refused = owners.check(&shop(&[], &[]), &new, |_, _| true).err();
+        let expected = expected.map(|owner| format!("{owner} has it: give another address"));
+        assert_eq!(refused.map(|(_, _, why)| why), expected.map(Refusal::Taken));
+    }
+}
+
+#[test]
 fn service_keeps_what_it_has_and_only_additions_are_checked() {
     let on_node: fn() -> Claim = || shop(&[NODE], &[443, 444]);
     let on_vip: fn() -> Claim = || shop(&[BANKS_VIP], &[81]);

@@ -118,6 +118,19 @@ fn cluster_ip_goes_before_vip_and_vip_before_external_ip() {
 }
 
 #[test]
+fn address_of_the_api_goes_before_a_vip() {
+    use fairlead_objects::api_address::{NAME, NAMESPACE};
+    let mut cluster = Cluster::new();
+    let mut api = service(NAME, 2020, external("10.96.0.8", "198.18.100.1", 80), &[]);
+    api["metadata"]["namespace"] = NAMESPACE.into();
+    set::<Service>(&mut cluster.cache.services, api);
+    assert_eq!(
+        problems::<Service>(&cluster.publish()),
+        ["web AddressInUse"]
+    );
+}
+
+#[test]
 fn older_service_yields_to_the_owner_and_returns_after_it() {
     let ports = json!([{"port": 80}]);
     let balancer = json!({"type": "LoadBalancer", "clusterIP": "10.96.0.9", "ports": ports});
