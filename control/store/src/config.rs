@@ -28,8 +28,8 @@ pub struct Config {
 pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower stands for election. It waits a random time of up to twice this,
-    /// so two followers rarely stand at once.
+    /// A follower stands for election after a silence of three to four times this, at random, so that two rarely
+    /// stand at once. If the leader's port refuses connections, two heartbeats are enough.
     pub election: Duration,
     /// How long a commit or a linearizable read waits for a leader and a quorum.
     pub request: Duration,

@@ -8,6 +8,7 @@ mod observer;
 mod presence;
 mod removal;
 mod survey;
+mod vacancy;
 
 use std::{
     collections::BTreeMap,
@@ -63,6 +64,7 @@ struct Shared {
     timing: Timing,
     published: Arc<Published>,
     leadership: watch::Receiver<Leadership>,
+    heard: Arc<vacancy::Heard>,
     /// Whether this member accepts its peers' messages. It is false while the disk is empty and no cluster has been
     /// asked.
     takes_part: AtomicBool,
@@ -107,7 +109,8 @@ impl Consensus {
             data_dir,
             takes_part,
         } = parts;
-        let leadership = observer::spawn(&raft, member, Names(Arc::clone(&published)));
+        let (names, heard) = (Names(Arc::clone(&published)), Arc::default());
+        let leadership = observer::spawn(&raft, member, names, Arc::clone(&heard));
         let shared = Shared {
             raft,
             network,
@@ -117,6 +120,7 @@ impl Consensus {
             timing,
             published,
             leadership,
+            heard,
             takes_part: AtomicBool::new(takes_part),
             changing: Mutex::new(()),
             cut_off: watch::Sender::new(false),

@@ -1,6 +1,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::ChangeError;
 
@@ -108,6 +109,8 @@ pub struct Leadership {
     pub leader: Option<Member>,
     /// Grows with every election.
     pub term: u64,
+    /// When this member last heard from the leader before, or gave up the lead itself. `None` until the leader changes.
+    pub predecessor_heard: Option<Instant>,
 }
 
 #[cfg(test)]

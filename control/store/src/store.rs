@@ -112,12 +112,8 @@ impl Store {
         elect_if_alone(&raft, member)
             .await
             .map_err(|e| OpenError::Consensus(e.to_string()))?;
-        let background_tasks = tokio::spawn(futures::future::join(
-            trim_log(raft.clone(), disk.log.clone(), limits.clone(), large),
-            rest_when_alone(raft.clone()),
-        ));
         let consensus = Consensus::new(Parts {
-            raft,
+            raft: raft.clone(),
             network,
             member,
             endpoint,
@@ -127,6 +123,11 @@ impl Store {
             data_dir,
             takes_part: !disk.log.is_pristine(),
         });
+        let background_tasks = tokio::spawn(futures::future::join3(
+            trim_log(raft.clone(), disk.log.clone(), limits.clone(), large),
+            rest_when_alone(raft),
+            consensus.clone().watch_leader(),
+        ));
         let shared = Shared {
             published: disk.published,
             reads: ReadIndex::spawn(consensus.clone()),

@@ -1,20 +1,32 @@
+use std::sync::Arc;
+
 use openraft::{RaftMetrics, ServerState, async_runtime::WatchReceiver};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tracing::{field::display, info};
 
+use super::vacancy::Heard;
 use crate::{Leadership, Member, MemberId, names::Names, raft::Raft, raft_types::TypeConfig};
 
 /// Tracks the leader. When the consensus stops, it reports no leader and closes the channel.
-pub(super) fn spawn(raft: &Raft, own: MemberId, names: Names) -> watch::Receiver<Leadership> {
+pub(super) fn spawn(
+    raft: &Raft,
+    own: MemberId,
+    names: Names,
+    heard: Arc<Heard>,
+) -> watch::Receiver<Leadership> {
     let mut metrics = raft.metrics();
     let (sender, receiver) = watch::channel(observe(&metrics.borrow_watched(), own));
     tokio::spawn(async move {
         while metrics.changed().await.is_ok() {
-            let (now, running) = {
+            let (mut now, running) = {
                 let metrics = metrics.borrow_watched();
                 (observe(&metrics, own), metrics.running_state.is_ok())
             };
             sender.send_if_modified(|seen| {
+                now.predecessor_heard = match has_ended(seen, &now) {
+                    true => heard.replace(None).or_else(|| Some(Instant::now())),
+                    false => seen.predecessor_heard,
+                };
                 let changed = *seen != now;
                 if changed {
                     let leader = now.leader.as_ref().map(|leader| display(names.of(leader.id)));
@@ -30,6 +42,12 @@ pub(super) fn spawn(raft: &Raft, own: MemberId, names: Names) -> watch::Receiver
         sender.send_replace(Leadership::default());
     });
     receiver
+}
+
+/// Whether the leader of `before` has lost its term. Term 0 only founds a cluster.
+fn has_ended(before: &Leadership, now: &Leadership) -> bool {
+    let reign = |of: &Leadership| Some((of.leader.as_ref()?.id, of.term));
+    before.term > 0 && reign(before).is_some() && reign(before) != reign(now)
 }
 
 fn observe(metrics: &RaftMetrics<TypeConfig>, own: MemberId) -> Leadership {
@@ -49,5 +67,6 @@ fn observe(metrics: &RaftMetrics<TypeConfig>, own: MemberId) -> Leadership {
         is_leader: metrics.state == ServerState::Leader && caught_up,
         leader,
         term: metrics.current_term,
+        predecessor_heard: None,
     }
 }

@@ -1,6 +1,7 @@
 //! The store as its users see it: members of one cluster, over real sockets and real disks.
 
 mod cluster;
+mod elections;
 mod encryption;
 mod joining;
 mod restoring;

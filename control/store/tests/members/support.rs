@@ -3,6 +3,7 @@
 use std::{
     fs,
     net::SocketAddr,
+    os::fd::AsFd,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -31,6 +32,7 @@ pub(crate) const CLUSTER: &str = "test-cluster";
 pub(crate) struct Cluster {
     dir: TempDir,
     limits: Limits,
+    timing: Timing,
     members: Vec<Member>,
 }
 
@@ -47,15 +49,22 @@ struct Running {
     store: Store,
     stop: oneshot::Sender<()>,
     server: JoinHandle<()>,
+    /// A second descriptor of the server's listener.
+    port: std::net::TcpListener,
 }
 
 impl Cluster {
     /// Starts a cluster of `size` voters.
     pub(crate) async fn start(size: u64, limits: Limits) -> Self {
+        Self::start_with(size, limits, timing()).await
+    }
+
+    pub(crate) async fn start_with(size: u64, limits: Limits, timing: Timing) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut cluster = Self {
             dir,
             limits,
+            timing,
             members: Vec::new(),
         };
         cluster.add(MemberId(1)).await;
@@ -103,6 +112,11 @@ impl Cluster {
 
     /// Cuts a member off and stops it.
     pub(crate) async fn stop(&mut self, member: usize) {
+        drop(self.stall(member).await);
+    }
+
+    /// Stops a member, but its port accepts connections until the result is dropped.
+    pub(crate) async fn stall(&mut self, member: usize) -> std::net::TcpListener {
         let running = self.members[member]
             .running
             .take()
@@ -111,11 +125,13 @@ impl Cluster {
             store,
             stop,
             server,
+            port,
         } = running;
         let _ = stop.send(());
         server.abort();
         let _ = server.await;
         store.shutdown().await;
+        port
     }
 
     /// Stops a member as SIGKILL would: its disk stays as it is now.
@@ -156,7 +172,12 @@ impl Cluster {
     async fn run(&mut self, member: usize, listener: TcpListener) {
         let (id, endpoint) = (self.members[member].id, self.endpoint(member));
         let data_dir = self.members[member].data_dir.clone();
-        let config = config(data_dir, id, endpoint, self.limits.clone());
+        let config = Config {
+            timing: self.timing.clone(),
+            ..config(data_dir, id, endpoint, self.limits.clone())
+        };
+        let port = listener.as_fd().try_clone_to_owned();
+        let port = port.expect("a descriptor is free").into();
         let store = Store::open_with(config, self.members[member].keys.clone())
             .await
             .expect("the store opens");
@@ -173,6 +194,7 @@ impl Cluster {
             store,
             stop,
             server,
+            port,
         });
     }
 
@@ -211,12 +233,15 @@ pub(crate) fn config(
         cluster_id: CLUSTER.to_owned(),
         endpoint,
         tls: None,
-        timing: Timing {
-            heartbeat: Duration::from_millis(100),
-            election: Duration::from_millis(500),
-            request: TIMEOUT,
-        },
+        timing: timing(),
         limits,
+    }
+}
+
+fn timing() -> Timing {
+    Timing {
+        request: TIMEOUT,
+        ..Timing::default()
     }
 }
 
