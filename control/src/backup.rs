@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
-use fairlead_backup::{Head, NewFile, Reader, Writer};
+use fairlead_backup::{Head, NewFile, Reader, Writer, in_background};
 use fairlead_store::{Entry, Keys};
 
 use kit::Kit;
@@ -76,7 +76,7 @@ struct Verified {
 
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Create(create) => create.run(),
+        Command::Create(create) => in_background(|| Ok(create.run())).await?,
         Command::Verify(source) => source.verify(),
         Command::Restore(restore) => restore::restore(restore).await,
     }

@@ -5,19 +5,18 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
+use fairlead_store::{BulkFile, discard};
+
 /// The end of the name of a file that is not finished.
 pub(crate) const UNFINISHED: &str = ".partial";
-/// A large amount of unwritten data would hold up the fsync of a raft log on the same disk.
-const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
 /// A file that only its owner may read. It gets its name when it is complete and durable, and is removed if it is
 /// dropped before.
 #[derive(Debug)]
 pub struct NewFile {
-    file: File,
+    file: BulkFile,
     place: PathBuf,
     unfinished: PathBuf,
-    unsynced_bytes: usize,
 }
 
 impl NewFile {
@@ -36,10 +35,9 @@ impl NewFile {
         let mut options = OpenOptions::new();
         options.write(true).create_new(true).mode(0o600);
         Ok(Self {
-            file: options.open(&unfinished)?,
+            file: BulkFile::new(options.open(&unfinished)?),
             place,
             unfinished: unfinished.into(),
-            unsynced_bytes: 0,
         })
     }
 
@@ -48,7 +46,7 @@ impl NewFile {
     /// # Errors
     /// The file system does not answer.
     pub fn free_bytes(&self) -> io::Result<u64> {
-        let disk = rustix::fs::fstatvfs(&self.file)?;
+        let disk = rustix::fs::fstatvfs(self.file.file())?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
@@ -57,34 +55,28 @@ impl NewFile {
     /// # Errors
     /// The disk fails.
     pub fn finish(self) -> io::Result<u64> {
-        self.file.sync_all()?;
+        self.file.file().sync_all()?;
         fs::rename(&self.unfinished, &self.place)?;
         let directory = self.place.parent().expect("the root is no new file");
         File::open(directory)?.sync_all()?;
-        Ok(self.file.metadata()?.len())
+        Ok(self.file.file().metadata()?.len())
     }
 }
 
 impl Write for NewFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
-            self.flush()?;
-        }
-        let written = self.file.write(bytes)?;
-        self.unsynced_bytes += written;
-        Ok(written)
+        self.file.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.unsynced_bytes = 0;
-        self.file.sync_data()
+        self.file.flush()
     }
 }
 
 impl Drop for NewFile {
     fn drop(&mut self) {
         // A finished file is gone from there.
-        let _ = fs::remove_file(&self.unfinished);
+        let _ = discard(&self.unfinished);
     }
 }
 

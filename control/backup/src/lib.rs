@@ -7,11 +7,13 @@
 mod background;
 mod file;
 mod format;
+mod removal;
 mod s3;
 mod series;
 
 pub use background::in_background;
 pub use file::NewFile;
 pub use format::{Head, ReadError, Reader, Writer};
+pub use removal::remove;
 pub use s3::{Bucket, Credentials, UploadError};
 pub use series::Series;

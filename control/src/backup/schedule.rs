@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::Context;
-use fairlead_backup::{NewFile, in_background};
+use fairlead_backup::{NewFile, in_background, remove};
 use fairlead_metrics::{Page, Type, labels};
 use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot};
@@ -111,7 +111,7 @@ fn write_file(service: &Service, name: &str, snapshot: &Snapshot, keys: &Keys) -
     private.recursive(true).mode(0o700).create(directory)?;
     let names = names_in(directory)?;
     for left in names.iter().filter(|name| series.is_unfinished(name)) {
-        fs::remove_file(directory.join(left))?;
+        remove(&directory.join(left))?;
     }
     let file = NewFile::create(&directory.join(name))?;
     let (free, needed) = (file.free_bytes()?, 2 * service.store.bytes() + SPARE_BYTES);
@@ -124,7 +124,7 @@ fn write_file(service: &Service, name: &str, snapshot: &Snapshot, keys: &Keys) -
     let bytes = service.write(file, snapshot, keys)?.finish()?;
     for old in series.expired(&names, name) {
         let old = directory.join(old);
-        if let Err(error) = fs::remove_file(&old) {
+        if let Err(error) = remove(&old) {
             warn!(backup = %old.display(), %error, "an expired backup cannot be removed");
         }
     }

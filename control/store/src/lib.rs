@@ -18,6 +18,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bulk;
 mod codec;
 mod config;
 mod consensus;
@@ -48,6 +49,7 @@ mod trimming;
 mod value;
 mod watch;
 
+pub use bulk::{BulkFile, discard};
 pub use config::{Config, Limits, Timing};
 pub use encryption::{HEADER_BYTES as SEAL_HEADER_BYTES, Keys, Seal};
 pub use error::{ChangeError, JoinError, OpenError, RevisionError, WatchError};

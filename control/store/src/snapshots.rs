@@ -21,7 +21,7 @@ use tracing::{info, warn};
 pub(crate) use file::{NewFile, SnapshotFile};
 pub(crate) use format::{Contents, read, write};
 
-use crate::{Keys, OpenError, raft_types::LogId};
+use crate::{Keys, OpenError, discard, raft_types::LogId};
 
 /// The number of snapshots to keep. The older one is used if the newer cannot be read.
 const KEPT: usize = 2;
@@ -148,7 +148,7 @@ impl Snapshots {
         let mut all = self.list().map_err(io::Error::other)?;
         all.truncate(all.len().saturating_sub(KEPT));
         for old in all {
-            fs::remove_file(old)?;
+            discard(&old)?;
         }
         Ok(kept)
     }

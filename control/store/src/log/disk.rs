@@ -59,7 +59,7 @@ impl Disk {
             Step::Append(bytes) => self.file().write_all(bytes)?,
             Step::Sync => self.file().sync_data()?,
             Step::Rename { from, to } => fs::rename(from, to)?,
-            Step::Remove(path) => fs::remove_file(path)?,
+            Step::Remove(path) => crate::discard(path)?,
             Step::SyncNames => File::open(&self.dir)?.sync_all()?,
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    Keys, OpenError,
+    BulkFile, Keys, OpenError,
     encryption::{HEADER_BYTES, OVERHEAD_BYTES, Seal},
 };
 
@@ -30,7 +30,7 @@ pub(crate) struct SnapshotFile {
 
 /// A snapshot that is being written.
 pub(crate) struct NewFile {
-    file: BufWriter<File>,
+    file: BufWriter<BulkFile>,
     seal: Option<Seal>,
     /// The chunk that is not full yet, and its number.
     chunk: (Vec<u8>, u64),
@@ -44,6 +44,8 @@ impl SnapshotFile {
             source,
         };
         let file = File::open(path).map_err(failed)?;
+        // `discard` waits for this lock.
+        file.lock_shared().map_err(failed)?;
         let head = read_at(&file, 0, HEADER_BYTES).map_err(failed)?;
         Ok(Self {
             path: path.to_owned(),
@@ -99,7 +101,7 @@ impl SnapshotFile {
 impl NewFile {
     /// Makes a file that does not exist yet.
     pub(super) fn create(path: &Path, keys: &Keys) -> io::Result<Self> {
-        let mut file = BufWriter::new(File::create_new(path)?);
+        let mut file = BufWriter::new(BulkFile::new(File::create_new(path)?));
         let seal = keys.new_seal();
         if let Some(seal) = &seal {
             file.write_all(seal.header())?;
@@ -127,7 +129,7 @@ impl NewFile {
     /// Syncs the file's content. The caller must rename it and sync the directory.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.write_chunk()?;
-        self.file.into_inner()?.sync_all()
+        self.file.into_inner()?.file().sync_all()
     }
 
     fn write_chunk(&mut self) -> io::Result<()> {
