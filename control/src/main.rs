@@ -17,6 +17,7 @@ mod options;
 mod rotate;
 mod run;
 mod token;
+mod withdrawal;
 mod workers;
 
 use std::{io::IsTerminal, net::IpAddr, path::PathBuf, time::Duration};

@@ -11,6 +11,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use crate::{
     certificates::Authorities,
     config::{API_PORT, Config, Layout, peer_ip},
+    withdrawal::withdraw,
 };
 
 /// `EX_CONFIG` of sysexits(3). The systemd unit does not restart a member that exits with it.
@@ -165,8 +166,8 @@ pub(crate) async fn enter(
     consume(&layout.joining())
 }
 
-/// Keeps this member in its cluster until `signal` turns true, and then hands over the leadership. The returned
-/// channel turns true after that, or if the member was removed. The task's result tells which.
+/// Keeps this member in its cluster until `signal` turns true, and then hands over its lead and its clients. The
+/// returned channel turns true after that, or if the member was removed. The task's result tells which.
 pub(crate) fn stay(
     store: Store,
     config: &Config,
@@ -180,6 +181,9 @@ pub(crate) fn stay(
             _ = signal.wait_for(|has_come| *has_come) => None,
         };
         store.retire().await;
+        if refusal.is_none() {
+            withdraw(&store).await;
+        }
         stop.send_replace(true);
         let remedy = "this host is no member any more. Disable its service. To make it a member again, remove its \
                       data directory and run `fairlead-control join`";

@@ -47,8 +47,6 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a leader dies, all nodes connect to the other members at once.
 const BACKLOG: u32 = 4096;
-/// How long the store outlives the stop signal, for the requests under way.
-const DRAIN_WAIT: Duration = Duration::from_secs(3);
 /// RFC 7348 §5.
 const VXLAN_PORT: u32 = 4789;
 
@@ -205,7 +203,8 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     }
     anyhow::ensure!(*stop.borrow(), "a part of this member ended by itself");
     if !api_server.is_finished() {
-        let _cut_short = tokio::time::timeout(DRAIN_WAIT, api_server).await;
+        // The requests under way need the store. The server bounds their time.
+        let _stopping_anyway = api_server.await;
     }
     store.shutdown().await;
     tracing::info!(member = config.member.name, "stopped");

@@ -1,5 +1,7 @@
 //! Accepts connections: TLS, the peer's identity, HTTP/1.1 or HTTP/2, and a graceful shutdown.
 
+mod farewell;
+
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use fairlead_access::{Authorizer, User, token::Tokens};
@@ -7,7 +9,7 @@ use fairlead_admission::Chain;
 use fairlead_aggregator::Aggregator;
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use hyper::service::service_fn;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -20,6 +22,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use self::farewell::{Farewell, LINGER};
 use crate::{
     Config, Nodes, access::Oidc, aggregation::Aggregation, api::Api, discovery::Discovery,
     metrics::Metrics, router,
@@ -37,6 +40,8 @@ const DRAIN_WAIT: Duration = Duration::from_secs(10);
 const STREAMS_MAX: u32 = 1_000;
 /// The pause after a failed accept, which most likely ran out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// A listener's backlog is no longer than this.
+const QUEUED_MAX: usize = 4096;
 
 /// Why the server could not start.
 #[derive(Debug, thiserror::Error)]
@@ -102,7 +107,8 @@ async fn run(
     }
     let acceptor = TlsAcceptor::from(Arc::new(tls));
 
-    let tasks = TaskTracker::new();
+    let (tasks, connections) = (TaskTracker::new(), TaskTracker::new());
+    let draining = stopping.child_token();
     let (registry, store) = (api.registry.clone(), api.store.clone());
     let following = async move { registry.follow(&store).await };
     tasks.spawn(stopping.clone().run_until_cancelled_owned(following));
@@ -113,16 +119,22 @@ async fn run(
             api: Arc::clone(&api),
             acceptor: acceptor.clone(),
             clients: Arc::clone(&config.clients),
-            tasks: tasks.clone(),
+            tasks: connections.clone(),
+            draining: draining.clone(),
         };
-        tasks.spawn(endpoint.accept(listener));
+        connections.spawn(endpoint.accept(listener));
     }
     tasks.spawn(stopping.clone().run_until_cancelled_owned(aggregator.run()));
 
     shutdown.await;
+    draining.cancel();
+    connections.close();
+    // Watches end only now. Their clients have learned by then to resume on another connection.
+    let _some_last = timeout(LINGER, connections.wait()).await;
     stopping.cancel();
     tasks.close();
-    if timeout(DRAIN_WAIT, tasks.wait()).await.is_err() {
+    let ended = futures::future::join(connections.wait(), tasks.wait());
+    if timeout(DRAIN_WAIT, ended).await.is_err() {
         tracing::warn!("requests were cut off: they did not end in {DRAIN_WAIT:?}");
     }
     Ok(())
@@ -149,15 +161,16 @@ struct Endpoint {
     acceptor: TlsAcceptor,
     clients: Arc<fairlead_pki::Clients>,
     tasks: TaskTracker,
+    /// Cancelled when the shutdown begins.
+    draining: CancellationToken,
 }
 
 impl Endpoint {
     async fn accept(self, listener: TcpListener) {
-        let stopping = self.api.stopping.clone();
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
-                () = stopping.cancelled() => return,
+                () = self.draining.cancelled() => return self.accept_queued(listener),
             };
             match accepted {
                 Ok((stream, peer)) => {
@@ -167,6 +180,19 @@ impl Endpoint {
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
+            }
+        }
+    }
+
+    /// Serves the connections that the kernel has accepted already. Closing the listener would reset them.
+    fn accept_queued(&self, listener: TcpListener) {
+        let Ok(listener) = listener.into_std() else {
+            return;
+        };
+        for (stream, peer) in std::iter::from_fn(|| listener.accept().ok()).take(QUEUED_MAX) {
+            let adopted = stream.set_nonblocking(true);
+            if let Ok(stream) = adopted.and_then(|()| TcpStream::from_std(stream)) {
+                self.tasks.spawn(self.clone().converse(stream, peer));
             }
         }
     }
@@ -200,13 +226,23 @@ impl Endpoint {
 
         // A client behind a balancer, such as the Service `kubernetes`, finds another member only on a new connection.
         let mut cut_off = self.api.store.cut_off();
-        let closing = stopping.run_until_cancelled(async move {
-            while cut_off.changed().await.is_ok() && !*cut_off.borrow() {}
-        });
-        let api = self.api;
-        let service = service_fn(move |request| {
+        let (api, draining) = (self.api, self.draining);
+        let farewell = Arc::new(Farewell::default());
+        let of_requests = Arc::clone(&farewell);
+        let closing = async move {
+            let is_cut_off =
+                async { while cut_off.changed().await.is_ok() && !*cut_off.borrow() {} };
+            draining.run_until_cancelled(is_cut_off).await;
+            farewell.begin().await;
+        };
+        let service = service_fn(move |request: http::Request<_>| {
+            let (farewell, version) = (Arc::clone(&of_requests), request.version());
+            farewell.see(version);
             let answer = router::answer(Arc::clone(&api), identity.clone(), peer.ip(), request);
-            async move { Ok::<_, Infallible>(answer.await) }
+            answer.map(move |mut response| {
+                farewell.mark(version, &mut response);
+                Ok::<_, Infallible>(response)
+            })
         });
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
@@ -222,7 +258,7 @@ impl Endpoint {
         tokio::pin!(connection);
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
-            _ = closing => {
+            () = closing => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }

@@ -16,8 +16,9 @@ use fairlead_api::{
     kinds::priority_class::SYSTEM_CLASSES,
     network::{DEFAULT_VPC, Vpc, VpcSpec, VpcStatus},
 };
-use fairlead_objects::{ObjectName, WriteError};
-use fairlead_store::{Expect, Key, Op};
+use fairlead_objects::{ObjectName, WriteError, Writer};
+use fairlead_store::{Expect, Key, Op, Store};
+use futures::future::BoxFuture;
 use ipnetwork::IpNetwork;
 use k8s_openapi::{
     api::{
@@ -81,28 +82,7 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
     if context.writer.get::<Service>(&service)?.is_none() {
         create_service(context).await?;
     }
-    let members = members(context).await;
-    let port = i32::from(context.config.api_port);
-    let (slice, endpoints) = (slice(&members, port), endpoints(&members, port));
-    if context.writer.get::<EndpointSlice>(&service)?.is_none() {
-        existing_is_fine(context.writer.create(slice.clone()).await)?;
-    }
-    let change = |present: &mut EndpointSlice| {
-        present.endpoints = slice.endpoints.clone();
-        present.ports = slice.ports.clone();
-    };
-    context
-        .writer
-        .update::<EndpointSlice>(&service, None, change)
-        .await?;
-    if context.writer.get::<Endpoints>(&service)?.is_none() {
-        existing_is_fine(context.writer.create(endpoints.clone()).await)?;
-    }
-    let change = |present: &mut Endpoints| present.subsets = endpoints.subsets.clone();
-    context
-        .writer
-        .update::<Endpoints>(&service, None, change)
-        .await?;
+    ensure_members(&context.writer, context.config.api_port).await?;
     let dns = ObjectName::new(cluster_dns::SERVICE_NAMESPACE, cluster_dns::SERVICE_NAME);
     if context.writer.get::<Service>(&dns)?.is_none()
         && let Err(cause) = create_dns_service(context).await
@@ -114,6 +94,41 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
     }
     description::ensure(context).await?;
     ensure_roles(context).await
+}
+
+/// Lists the members that serve now in the Service `kubernetes`. The leader does so every 10 s; a member that stops
+/// cannot wait for that.
+///
+/// # Errors
+/// The store does not take the writes.
+pub fn publish_members(store: Store, api_port: u16) -> BoxFuture<'static, Result<(), WriteError>> {
+    Box::pin(async move { ensure_members(&Writer::new(store), api_port).await })
+}
+
+async fn ensure_members(writer: &Writer, api_port: u16) -> Result<(), WriteError> {
+    let members = members(writer.store()).await;
+    if members.is_empty() {
+        return Ok(());
+    }
+    let service = ObjectName::new("default", "kubernetes");
+    let port = i32::from(api_port);
+    let (slice, endpoints) = (slice(&members, port), endpoints(&members, port));
+    if writer.get::<EndpointSlice>(&service)?.is_none() {
+        existing_is_fine(writer.create(slice.clone()).await)?;
+    }
+    let change = |present: &mut EndpointSlice| {
+        present.endpoints = slice.endpoints.clone();
+        present.ports = slice.ports.clone();
+    };
+    writer
+        .update::<EndpointSlice>(&service, None, change)
+        .await?;
+    if writer.get::<Endpoints>(&service)?.is_none() {
+        existing_is_fine(writer.create(endpoints.clone()).await)?;
+    }
+    let change = |present: &mut Endpoints| present.subsets = endpoints.subsets.clone();
+    writer.update::<Endpoints>(&service, None, change).await?;
+    Ok(())
 }
 
 async fn ensure_priority_classes(context: &Context) -> Result<(), WriteError> {
@@ -169,8 +184,8 @@ fn existing_is_fine<T>(result: Result<T, WriteError>) -> Result<(), WriteError> 
 }
 
 /// The addresses of the members that serve the API now. A learner does not serve it yet.
-async fn members(context: &Context) -> BTreeSet<IpAddr> {
-    let survey = context.writer.store().survey().await;
+async fn members(store: &Store) -> BTreeSet<IpAddr> {
+    let survey = store.survey().await;
     survey
         .iter()
         .filter(|(named, answer)| named.member.voter && answer.is_serving())

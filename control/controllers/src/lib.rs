@@ -55,6 +55,8 @@ use fairlead_store::Store;
 use futures::future::BoxFuture;
 use ipnetwork::IpNetwork;
 
+pub use crate::bootstrap::publish_members;
+
 /// What the operator decided about the cluster.
 #[derive(Clone, Debug)]
 pub struct Config {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod data;
+mod restart;
 
 use std::fs;
 

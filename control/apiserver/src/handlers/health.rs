@@ -119,7 +119,7 @@ impl Check {
                 Ok(read) => read.map(drop).map_err(|status| status.message),
                 Err(_elapsed) => Err("the store did not answer in time".to_owned()),
             },
-            Self::Shutdown if api.stopping.is_cancelled() => {
+            Self::Shutdown if api.store.is_retiring() || api.stopping.is_cancelled() => {
                 Err("the process is stopping".to_owned())
             }
             Self::Ping | Self::Shutdown => Ok(()),

@@ -140,7 +140,7 @@ impl Default for Setting {
 
 /// A running server; it is stopped when dropped.
 pub(crate) struct Server {
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     pub(crate) tls: TlsAcceptor,
     pub(crate) realm: Arc<Realm>,
     pub(crate) nodes: Arc<ScriptedNodes>,

@@ -34,6 +34,7 @@ mod rbac;
 mod service_cidrs;
 mod services;
 mod spelling;
+mod stopping;
 mod store_quota;
 mod tokens;
 mod versions;

@@ -67,6 +67,10 @@ impl Consensus {
         }
     }
 
+    pub(crate) fn is_retiring(&self) -> bool {
+        self.shared.is_stopping.load(Ordering::Relaxed)
+    }
+
     async fn successor(&self, wanted: Option<MemberId>) -> Option<MemberId> {
         let mut candidates = self.members();
         candidates.retain(|member| {

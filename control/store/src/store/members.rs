@@ -71,6 +71,11 @@ impl Store {
         Box::pin(self.shared.consensus.retire())
     }
 
+    /// Whether [`retire`](Self::retire) was called.
+    pub fn is_retiring(&self) -> bool {
+        self.shared.consensus.is_retiring()
+    }
+
     /// A member's name, or its id if it has recorded none.
     pub fn member_name(&self, id: MemberId) -> String {
         self.shared.consensus.name(id)
