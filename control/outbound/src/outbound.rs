@@ -16,7 +16,10 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use serde_json::json;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
 
 use crate::{
     Cause, Destination, Endpoint, Error, FrontProxy, Nodes, PodPort, Port, Target, holding,
@@ -29,6 +32,9 @@ use crate::{
 pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// How long a connection and its TLS handshake may take.
 const CONNECT_WAIT: Duration = Duration::from_secs(10);
+/// For this long after a leader's end, the nodes may still be on their way to the next one.
+const NEW_WAY_WAIT: Duration = Duration::from_secs(5);
+const NEW_WAY_PAUSE: Duration = Duration::from_millis(100);
 /// How many of a Service's endpoints one request tries to connect to.
 const ENDPOINTS_TRIED_MAX: usize = 3;
 /// How much of a refusal's body goes into the error.
@@ -77,7 +83,8 @@ impl Outbound {
     }
 
     /// Calls a webhook, and returns the body of its 2xx answer. The URL tells the webhook its time, as
-    /// `?timeout=10s`. A webhook may get the request twice, if it closes a connection without answering.
+    /// `?timeout=10s`. A webhook may get the request again, if it closes a connection without answering, or if the
+    /// leader changes.
     ///
     /// # Errors
     /// If there is no complete answer within `timeout`, or it has another status or is too large.
@@ -164,8 +171,15 @@ impl Outbound {
             request
         };
         let answered = async {
-            let answer = self.exchange(target, request(), Some(request())).await?;
-            read(answer).await
+            loop {
+                let exchanged = self.exchange(target, request(), Some(request()));
+                let outcome = async { read(exchanged.await?).await }.await;
+                let is_cut = matches!(outcome, Err(Cause::Connect { .. } | Cause::Exchange(_)));
+                if !is_cut || !self.has_new_way_to(target).await {
+                    return outcome;
+                }
+                sleep(NEW_WAY_PAUSE).await;
+            }
         };
         let outcome = timeout(deadline, Box::pin(answered)).await;
         outcome
@@ -175,6 +189,16 @@ impl Outbound {
                 url: target.url(),
                 cause,
             })
+    }
+
+    /// Whether `target` is reached through the leader, and the leader has just changed. It waits for an election.
+    async fn has_new_way_to(&self, target: &Target) -> bool {
+        if let Destination::Endpoint(Endpoint::Direct { .. }) = target.destination {
+            return false;
+        }
+        let is_led = self.store.linearizable().await.is_ok();
+        let changed = self.store.leadership().borrow().predecessor_heard;
+        is_led && changed.is_some_and(|changed| changed.elapsed() < NEW_WAY_WAIT)
     }
 
     /// `spare` is a copy of the request. It is sent if the server closes an idle connection while the request is in

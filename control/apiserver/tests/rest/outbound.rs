@@ -1,6 +1,12 @@
 //! Calls from a member to URLs and Services.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -9,6 +15,7 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
+use tokio::sync::Notify;
 
 use crate::{
     backend::{Backend, Secured, expose},
@@ -65,6 +72,34 @@ async fn every_member_reaches_a_service_and_reuses_connections() {
     assert!((2..=4).contains(&asked.len()), "{}", asked.len());
     assert_eq!(asked[0].2["address"], crate::backend::POD_IP);
     assert!(follower.nodes.asked.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn call_through_a_leader_that_stops_is_repeated() {
+    let (mut leader, follower) = leader_and_follower().await;
+    let (secured, authority) = Secured::named("hook.default.svc");
+    let (arrived, was_asked) = (Arc::new(Notify::new()), Arc::new(AtomicBool::new(false)));
+    let arrival = Arc::clone(&arrived);
+    let holds_the_first = move |request| {
+        let is_first = !was_asked.swap(true, Ordering::Relaxed);
+        arrival.notify_one();
+        async move {
+            match is_first {
+                true => std::future::pending().await,
+                false => hook(request).await,
+            }
+        }
+    };
+    let backend = Backend::start(Some(secured), holds_the_first).await;
+    expose(&follower.admin(), "hook", backend.port).await;
+    let config = service("hook", "/a", &authority);
+    let restart = async {
+        arrived.notified().await;
+        leader.store.retire().await;
+        leader.stop().await;
+    };
+    let (answer, ()) = tokio::join!(post(&follower, &config, "{}", TIMEOUT), restart);
+    assert_eq!(answer, "/a?timeout=20s {}");
 }
 
 #[tokio::test]
