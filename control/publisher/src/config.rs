@@ -20,10 +20,15 @@ pub struct Config {
     pub silence_max: Duration,
     /// How long a new leader waits for nodes that it has not heard before it counts them as silent.
     pub silence_grace: Duration,
-    /// How long a new leader waits for the next node, once more than half of the nodes are back. By the end of an
-    /// election, all agents have noticed the old leader's loss and dial the members several times a second. A node
-    /// that comes even later loses its VIPs, but no connection.
+    /// How long a new leader waits for the next node, once more than half of the nodes are back. A node that
+    /// comes even later loses its VIPs, but no connection.
     pub return_max: Duration,
+    /// How long a new leader waits at least, from its predecessor's last word. By then, all agents have noticed the
+    /// loss and have dialled the members several times.
+    pub return_min: Duration,
+    /// What each node adds to a new leader's `silence_max`, `silence_grace` and `return_max`. It exceeds the time that
+    /// the leader spends on a node's return.
+    pub slack_per_node: Duration,
     /// How long an agent that ended its session may be away before its node counts as silent.
     pub restart_max: Duration,
     /// How long a silent node must be heard without a break before it counts as steady again.
@@ -54,6 +59,8 @@ impl Config {
             silence_max: Duration::from_millis(1_500),
             silence_grace: Duration::from_secs(10),
             return_max: Duration::from_millis(500),
+            return_min: Duration::from_secs(2),
+            slack_per_node: Duration::from_millis(3),
             restart_max: Duration::from_secs(15),
             steady_min: Duration::from_secs(5),
             departure_max: Duration::from_secs(2),

@@ -4,6 +4,10 @@
 //! notices that the old leader is gone. So a node that is still missing a while after *most* are back is dead; it
 //! may have shared a machine with the old leader. If most nodes do not come back, they probably cannot reach the
 //! leader, and all get the whole grace period.
+//!
+//! An election can be over before the nodes have dialled anybody, so nobody is judged just after it. And while a
+//! thousand nodes register and repeat their reports, the leader reads their heartbeats late. Its first timeouts
+//! therefore grow with the number of nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -27,6 +31,10 @@ pub(crate) struct Limits {
     pub(crate) grace: Duration,
     /// How long it waits for a further node once more than half of the nodes are back.
     pub(crate) return_max: Duration,
+    /// No node is silent before this time has passed since the last word of the leader before.
+    pub(crate) return_min: Duration,
+    /// What each node adds to a new leader's `silence_max`, `grace` and `return_max`.
+    pub(crate) slack_per_node: Duration,
     /// How long an agent that ended its session may be away. A closed session shows that its machine was alive.
     pub(crate) restart_max: Duration,
     /// Heard without a break for so long, a node is steady.
@@ -64,6 +72,8 @@ pub(crate) struct Liveness {
 struct Heard {
     /// Since when this member leads.
     since: Instant,
+    /// No node is silent before then.
+    judges_from: Instant,
     /// When the latest node came back; `None` until more than half of them are back.
     most_since: Option<Instant>,
     /// The nodes there are.
@@ -74,8 +84,25 @@ struct Heard {
 impl Heard {
     /// Whether a node that was not heard of yet may still come.
     fn is_new(&self, limits: &Limits) -> bool {
-        let is_waiting = |most: Instant| most.elapsed() < limits.return_max;
-        self.since.elapsed() < limits.grace && self.most_since.is_none_or(is_waiting)
+        let Some(slack) = self.slack(limits) else {
+            return false;
+        };
+        let is_waiting = |most: Instant| most.elapsed() < limits.return_max + slack;
+        Instant::now() < self.judges_from || self.most_since.is_none_or(is_waiting)
+    }
+
+    /// What this leader adds to its timeouts. `None` once its grace period is over.
+    fn slack(&self, limits: &Limits) -> Option<Duration> {
+        let slack = limits.slack_per_node * u32::try_from(self.known.len()).unwrap_or(u32::MAX);
+        (self.since.elapsed() < limits.grace + slack).then_some(slack)
+    }
+
+    /// How long a node that this leader has heard may be quiet now.
+    fn silence_max(&self, limits: &Limits) -> Duration {
+        match self.slack(limits) {
+            Some(_) if Instant::now() < self.judges_from => Duration::MAX,
+            slack => limits.silence_max + slack.unwrap_or_default(),
+        }
     }
 
     /// Records the time if most nodes are back.
@@ -113,6 +140,7 @@ impl Liveness {
     pub(crate) fn new(limits: Limits) -> Self {
         let heard = Heard {
             since: Instant::now(),
+            judges_from: Instant::now(),
             most_since: None,
             known: BTreeSet::new(),
             nodes: HashMap::new(),
@@ -124,9 +152,11 @@ impl Liveness {
     }
 
     /// Starts a term as the leader, and forgets what was heard before.
-    pub(crate) fn begin(&self) {
+    pub(crate) fn begin(&self, predecessor_heard: Option<Instant>) {
         let mut heard = self.heard();
         heard.since = Instant::now();
+        heard.judges_from =
+            predecessor_heard.map_or(heard.since, |last| last + self.limits.return_min);
         heard.most_since = None;
         heard.known.clear();
         heard.nodes.clear();
@@ -173,11 +203,11 @@ impl Liveness {
         nodes: impl Iterator<Item = &'a String>,
     ) -> BTreeMap<String, Standing> {
         let heard = self.heard();
-        let is_new = heard.is_new(&self.limits);
+        let (is_new, silence_max) = (heard.is_new(&self.limits), heard.silence_max(&self.limits));
         nodes
             .map(|node| {
                 let standing = match heard.nodes.get(node) {
-                    Some(run) if run.last.elapsed() <= self.limits.silence_max => Standing::Live,
+                    Some(run) if run.last.elapsed() <= silence_max => Standing::Live,
                     None if is_new => Standing::Unheard,
                     Some(_) | None => Standing::Silent,
                 };
@@ -215,7 +245,7 @@ impl Liveness {
         let quiet_max = if run.has_left {
             self.limits.restart_max
         } else {
-            self.limits.silence_max
+            heard.silence_max(&self.limits)
         };
         if quiet > quiet_max {
             Contact::Lost
@@ -256,6 +286,8 @@ mod tests {
         silence_max: Duration::from_millis(1_500),
         grace: Duration::from_secs(10),
         return_max: Duration::from_secs(1),
+        return_min: Duration::from_secs(2),
+        slack_per_node: Duration::ZERO,
         restart_max: Duration::from_secs(15),
         steady_min: Duration::from_secs(5),
     };
@@ -332,13 +364,13 @@ mod tests {
         advance(LIMITS.grace * 3).await;
         liveness.heard_of("n1");
         advance(Duration::from_secs(60)).await;
-        liveness.begin();
+        liveness.begin(None);
         assert_eq!(both(), (Standing::Unheard, Contact::Unsure));
         advance(LIMITS.grace - Duration::from_millis(1)).await;
         assert_eq!(both(), (Standing::Unheard, Contact::Unsure));
         advance(Duration::from_millis(1)).await;
         assert_eq!(both(), (Standing::Silent, Contact::Lost));
-        liveness.begin();
+        liveness.begin(None);
         liveness.heard_of("n1");
         advance(LIMITS.silence_max + Duration::from_millis(1)).await;
         assert_eq!(both(), (Standing::Silent, Contact::Lost));
@@ -356,7 +388,7 @@ mod tests {
         ] {
             let liveness = Liveness::new(LIMITS);
             advance(LIMITS.grace * 3).await;
-            liveness.begin();
+            liveness.begin(None);
             // Nodes may be heard before it is known how many there are.
             let (first, rest) = NODES[5 - back..].split_at(back / 2);
             first.iter().for_each(|node| liveness.heard_of(node));
@@ -375,7 +407,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn time_for_the_last_nodes_begins_when_most_are_back() {
         let liveness = Liveness::new(LIMITS);
-        liveness.begin();
+        liveness.begin(None);
         liveness.expect(["n1", "n2", "n3"].map(str::to_owned).into());
         liveness.heard_of("n2");
         advance(LIMITS.return_max * 3).await;
@@ -386,8 +418,46 @@ mod tests {
         advance(LIMITS.return_max / 2).await;
         assert_eq!(standing(&liveness), Standing::Silent);
         // Another lead begins anew.
-        liveness.begin();
+        liveness.begin(None);
         assert_eq!(standing(&liveness), Standing::Unheard);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fast_election_or_many_nodes_give_the_nodes_more_time() {
+        let limits = Limits {
+            slack_per_node: Duration::from_millis(3),
+            ..LIMITS
+        };
+        let ms = Duration::from_millis;
+        // All but n1 are back at once. n1 is silent after the last two times, if it is missing and if it was back.
+        for (count, election, missing, back) in [
+            (3, 1_700, 1_009, 1_509),
+            (3, 200, 1_800, 1_800),
+            (1_000, 200, 4_000, 4_500),
+        ] {
+            for (is_back, waits) in [(false, missing), (true, back)] {
+                let (liveness, last_word) = (Liveness::new(limits), Instant::now());
+                advance(ms(election)).await;
+                liveness.begin(Some(last_word));
+                let nodes = BTreeSet::from_iter((1..=count).map(|n| format!("n{n}")));
+                liveness.expect(nodes.clone());
+                let returned = nodes.iter().filter(|node| is_back || *node != "n1");
+                returned.for_each(|node| liveness.heard_of(node));
+                let is_dead = || {
+                    let is_lost = liveness.contact("n1") == Contact::Lost;
+                    (standing(&liveness) == Standing::Silent, is_lost)
+                };
+                advance(ms(waits - 1)).await;
+                assert_eq!(is_dead(), (false, false), "{count} {election} {is_back}");
+                advance(ms(2)).await;
+                assert_eq!(is_dead(), (true, true), "{count} {election} {is_back}");
+                // An established leader has the usual limit.
+                advance(limits.grace).await;
+                liveness.heard_of("n1");
+                advance(limits.silence_max + ms(1)).await;
+                assert_eq!(is_dead(), (true, true), "{count} {election} {is_back}");
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -37,7 +37,7 @@ const LEADER: &str = "fairlead-leader";
 const TUNNELS_MAX: usize = 16;
 
 /// How long a follower holds a request for a session, in case it is elected. Otherwise agents would repeat their
-/// handshakes during the election, which ends 1.5 to 2 s after a leader's death. Agents give up after 3 s.
+/// handshakes during the election, which ends up to 2 s after a leader's death. Agents give up after 3 s.
 const ELECTION_WAIT: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct Shared {
@@ -71,6 +71,8 @@ impl Shared {
             silence_max: config.silence_max,
             grace: config.silence_grace,
             return_max: config.return_max,
+            return_min: config.return_min,
+            slack_per_node: config.slack_per_node,
             restart_max: config.restart_max,
             steady_min: config.steady_min,
         };

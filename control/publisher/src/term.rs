@@ -49,7 +49,8 @@ impl Term<'_> {
                 }
             }
         };
-        self.shared.liveness.begin();
+        let predecessor_heard = self.shared.store.leadership().borrow().predecessor_heard;
+        self.shared.liveness.begin(predecessor_heard);
         self.shared.departures.begin();
         let (informer, config) = (&self.shared.informer, &self.shared.config);
         let pending = Arc::new(PendingChanges::default());
