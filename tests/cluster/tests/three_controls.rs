@@ -7,6 +7,7 @@ use cluster_tests::{
     Holding, Scenario, Step, check_answers, check_clients_own_address, hello_vip, leader,
 };
 use jiff::Timestamp;
+use nix::sys::signal::Signal;
 use testbed::cluster::{Cluster, Host, KUBECTL, Spec, address};
 use testbed::{Deadline, Progress};
 
@@ -24,6 +25,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "with_any_member_killed_the_others_accept_and_keep_every_write",
         check: any_member_killed,
+    },
+    Step {
+        name: "change_of_leader_is_in_time_moves_no_vip_and_marks_no_node",
+        check: leader_changes,
     },
     Step {
         name: "leader_that_dies_after_a_healed_partition_is_replaced_in_time",
@@ -106,10 +111,67 @@ fn any_member_killed(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The longest time without an accepted write after a leader's process ends, as docs/deploy.md promises.
+const FAILOVER_MAX: Duration = Duration::from_secs(1);
+/// The same after its machine falls silent.
+const SILENT_FAILOVER_MAX: Duration = Duration::from_secs(3);
+/// By then, a new leader has judged the nodes. A node's mark of silence stays for longer.
+const JUDGED: Duration = Duration::from_secs(4);
+
+/// Each way for a leader to go. Only the long suite runs it, because a node is rightly silent if it gets no CPU.
+fn leader_changes(cluster: &mut Cluster) -> Result<()> {
+    let members: Vec<_> = cluster.spec().control_hosts().collect();
+    let (vip, switch) = (hello_vip(cluster)?, cluster.netns(Host::Switch)?);
+    let faults = [Some(Signal::SIGKILL), Some(Signal::SIGTERM), None];
+    for signal in testbed::by_suite(&faults[..0], &faults) {
+        let victim = cluster.wait_for(Deadline::seconds(30), "a leader", || {
+            leader(cluster, &members).map(Some)
+        })?;
+        let survivor = members.iter().copied().find(|member| *member != victim);
+        let survivor = survivor.context("there are three")?;
+        let kubectl = cluster.kubectl_of(KUBECTL, survivor)?;
+        let state = |cluster: &Cluster| {
+            let nodes = "get nodes -o jsonpath={.items[*].metadata.annotations}{.items[*].spec.taints}\
+                         {.items[*].status.conditions[*].lastTransitionTime}";
+            let holder = Holding::of(cluster, survivor, &vip)?;
+            anyhow::Ok(format!("{holder:?} {}", kubectl.ok(nodes)?))
+        };
+        let before = state(cluster)?;
+        let process = cluster.process(victim).context("the leader runs")?;
+        let limit = match signal {
+            Some(signal) => process.signal(*signal).map(|()| FAILOVER_MAX)?,
+            None => switch
+                .ip(&format!("link set {victim} down"))
+                .map(|_| SILENT_FAILOVER_MAX)?,
+        };
+        let struck = Instant::now();
+        let written = kubectl.ok(&format!(
+            "annotate configmap from-{victim} after={signal:?} --overwrite"
+        ));
+        let failover = struck.elapsed();
+        let after = Deadline::seconds(30).wait_for("the nodes' judgement", || {
+            (struck.elapsed() > JUDGED)
+                .then(|| state(cluster))
+                .transpose()
+        });
+        switch.ip(&format!("link set {victim} up"))?;
+        cluster.kill(victim)?;
+        cluster.restart(victim)?;
+        written?;
+        println!("{signal:?} for {victim}: writes go on after {failover:.1?}");
+        ensure!(failover < limit, "{signal:?}: it took {failover:?}");
+        let after = after?;
+        ensure!(after == before, "{signal:?}: {before}\nbecame {after}");
+        let kubectl = cluster.kubectl_of(KUBECTL, victim)?;
+        cluster.wait_for(Deadline::seconds(30), "the member's return", || {
+            kubectl.ok("get --raw /readyz").map(Some)
+        })?;
+    }
+    Ok(())
+}
+
 /// How long a member is cut off. TCP retransmits after 12.6 s, and again after 25.4 s.
 const PARTITION: Duration = Duration::from_secs(14);
-/// The longest time without an accepted write after a leader dies.
-const FAILOVER_MAX: Duration = Duration::from_secs(4);
 /// The most warnings that a member may log while another is cut off.
 const WARNINGS_MAX: usize = 10;
 
