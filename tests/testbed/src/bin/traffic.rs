@@ -67,6 +67,9 @@ enum Kind {
         /// How long an upgraded connection lasts, in seconds.
         #[arg(long, default_value_t = 3)]
         session: u64,
+        /// Divide the rate of requests by this.
+        #[arg(long, default_value_t = 1)]
+        slower: u32,
     },
     /// Numbered UDP datagrams, whose answers by hello are looked for by number.
     Datagrams {
@@ -193,11 +196,13 @@ fn main() -> Result<()> {
             target,
             requests,
             session,
+            slower,
         } => {
             let mixed = Mixed {
                 target,
                 requests_min: requests,
                 session: Duration::from_secs(session),
+                slower,
             };
             serde_json::to_string(&mixed.run(std::io::stdin(), std::io::stderr())?)
         }

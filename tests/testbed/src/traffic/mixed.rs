@@ -22,6 +22,8 @@ pub struct Mixed {
     pub requests_min: u64,
     /// How long an upgraded connection lasts before its client ends it.
     pub session: Duration,
+    /// Divides the rate of requests.
+    pub slower: u32,
 }
 
 /// What became of the requests.
@@ -64,7 +66,7 @@ impl Mixed {
                 (0..count).map(move |number| {
                     (
                         kind,
-                        Duration::from_millis(pause_ms),
+                        Duration::from_millis(pause_ms) * self.slower,
                         self.session * number / count,
                     )
                 })
