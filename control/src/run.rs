@@ -192,7 +192,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     // These end before the stop signal only if they fail. The member must not run on without one of them.
     tokio::select! {
         () = stopped(stop.clone()) => {}
-        () = store.stopped() => anyhow::bail!("the store stopped: its disk failed (see the log above)"),
+        () = store.stopped() => {}
         ended = &mut api_server => ended?.context("the API server ended")?,
         ended = &mut node_server => ended?.context("the agents' server ended")?,
         ended = &mut peer_server => ended?.context("the members' server ended")?,
@@ -201,6 +201,11 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         ended = &mut controllers => ended.context("the controllers ended")?,
         ended = &mut scheduler => ended.context("the scheduler ended")?,
     }
+    // Other parts end with the store, and may be noticed first.
+    anyhow::ensure!(
+        *stop.borrow() || store.leadership().has_changed().is_ok(),
+        "the store stopped: its disk failed (see the log above)"
+    );
     anyhow::ensure!(*stop.borrow(), "a part of this member ended by itself");
     if !api_server.is_finished() {
         // The requests under way need the store. The server bounds their time.
