@@ -10,7 +10,7 @@ use testbed::{Progress, Workspace};
 
 use crate::{build, cargo, setup};
 
-const LAST_RELEASE: &str = "d3d7cce5fa93";
+pub(crate) const LAST_RELEASE: &str = "d3d7cce5fa93";
 const PROGRAMS: &str =
     "build --workspace --bin fairlead-control --bin fairlead-agent --bin netctl --bin traffic";
 
@@ -34,7 +34,20 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     let commit = &options.commit;
     setup::ensure(workspace, progress)?;
     build::everything(workspace, progress)?;
+    build_release(commit, workspace, progress)?;
+    let mut check = Command::new(workspace.binary("skew-check")?);
+    cargo::run_to_end(check.arg(commit), "the upgrade")
+}
 
+/// Builds the programs that a cluster of an earlier release runs.
+///
+/// # Errors
+/// The clone lacks the commit, or it does not build.
+pub(crate) fn build_release(
+    commit: &str,
+    workspace: &Workspace,
+    progress: &Progress,
+) -> Result<()> {
     progress.step(format!("build: release {commit}"));
     let tree = workspace.release(commit);
     if !tree.exists() {
@@ -49,9 +62,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         build.env("CARGO_INCREMENTAL", "0");
         cargo::run_to_end(&mut build, &format!("cargo {step} of {commit}"))?;
     }
-
-    let mut check = Command::new(workspace.binary("skew-check")?);
-    cargo::run_to_end(check.arg(commit), "the upgrade")
+    Ok(())
 }
 
 /// Writes the sources of `commit` to `tree`, which appears only when it is whole.

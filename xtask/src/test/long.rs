@@ -1,11 +1,13 @@
 //! The long suite: tests that are slow by nature. Each part builds what it needs, so it can run alone.
 
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use testbed::{LONG_SUITE, Progress, Workspace};
 
 use super::times::Times;
-use crate::{kernels, setup, skew};
+use crate::{cargo, kernels, setup, skew};
 
 /// Nextest's filter for the rarer ways in which an agent takes over or enlarges maps. Each test loads the programs up
 /// to ten times. The short suite keeps an upgrade and its reversal, an interrupted one, and a growth under traffic.
@@ -47,6 +49,10 @@ pub(super) enum Part {
     Debian,
     /// An upgrade from the last release, under load.
     Skew,
+    /// 500 faults in clusters of 3 and 5 members, while clients check every answer.
+    Chaos,
+    /// Thirty minutes of objects and pods that come and go, with flat memory and disk.
+    Churn,
     /// The shipped programs are built and linted for arm64.
     Arm64,
 }
@@ -114,9 +120,20 @@ pub(super) fn run(
             Part::Skew => times.phase(name, || {
                 skew::run(&skew::Options::default(), workspace, progress)
             }),
+            Part::Chaos => times.phase(name, || {
+                skew::build_release(skew::LAST_RELEASE, workspace, progress)?;
+                chaos(workspace, &["faults", "--from", skew::LAST_RELEASE])
+            }),
+            Part::Churn => times.phase(name, || chaos(workspace, &["churn"])),
         };
         failures.extend(outcome.err().map(|error| format!("{name}: {error:#}")));
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
+}
+
+/// Runs the program of `tests/chaos`.
+fn chaos(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    let mut chaos = Command::new(workspace.binary("chaos")?);
+    cargo::run_to_end(chaos.args(arguments), "the run")
 }
