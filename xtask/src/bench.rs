@@ -18,10 +18,10 @@ use crate::{build, cargo, image, setup};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Subject {
-    /// Requests a second of the API server, the cost of access control, admission and audit, the delay of
-    /// watch events, and a member's memory.
+    /// Requests a second of the API server, also beside kube-apiserver with etcd; the cost of access control,
+    /// admission and audit; the delay of watch events; and a member's memory.
     Api {
-        /// `--part requests,memory`, `--json`, `--markdown`, `--rounds 5`; `-- --help` lists them.
+        /// `--part comparison,memory`, `--members 3`, `--request get`, `--json`, `--markdown`; `-- --help` lists them.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
@@ -115,11 +115,29 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
-        Subject::Api { arguments } => with_control("bench-api", arguments),
+        Subject::Api { arguments } => {
+            // The benchmark runs without its peer too.
+            if compares(arguments)
+                && let Err(error) = setup::ensure_kube_apiserver(workspace, progress)
+            {
+                progress.step(format!("{error:#}"));
+            }
+            with_control("bench-api", arguments)
+        }
         Subject::Network { arguments } => with_control("bench-network", arguments),
         Subject::Scheduler { arguments } => with_control("bench-scheduler", arguments),
         Subject::Scale { arguments } => with_control("bench-scale", arguments),
     }
+}
+
+/// Whether these arguments of bench-api include its comparison with Kubernetes.
+fn compares(arguments: &[OsString]) -> bool {
+    let has = |text| {
+        arguments
+            .iter()
+            .any(|one| one.to_string_lossy().contains(text))
+    };
+    !has("--help") && !has("--kubernetes") && (!has("--part") || has("comparison"))
 }
 
 /// Where figures are written as JSON.

@@ -165,6 +165,14 @@ const NEEDS_OF_KUBERNETES: [Need; 3] = [
     },
 ];
 
+/// The part of them that `bench api` needs.
+const NEED_OF_BENCH_API: Need = Need {
+    name: "kube-apiserver",
+    purpose: "with etcd, in target/tools/bin",
+    find: kubernetes::find_api_server,
+    install: kubernetes::install_api_server,
+};
+
 /// The tool that only the upload of backups needs.
 const NEED_OF_BACKUPS: Need = Need {
     name: "seaweedfs",
@@ -291,6 +299,14 @@ pub(crate) fn ensure_arm64(workspace: &Workspace, progress: &Progress) -> Result
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_KUBERNETES, workspace, progress, false)
+}
+
+/// Finds or installs the peer of `bench api`, and reports only what changed.
+///
+/// # Errors
+/// It could not be installed; the error says what to do.
+pub(crate) fn ensure_kube_apiserver(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_BENCH_API], workspace, progress, false)
 }
 
 /// Finds or installs the S3 server for the upload of backups, and reports only what changed.

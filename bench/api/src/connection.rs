@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// A server, and the credentials for it.
 #[derive(Clone)]
@@ -27,39 +27,46 @@ pub struct Login {
 /// One HTTP/1.1 connection. A response other than 2xx is an error.
 pub struct Connection {
     login: Login,
-    authority: String,
     sender: Sender<Full<Bytes>>,
 }
 
 /// One request.
 #[derive(Clone)]
 pub struct Call {
-    method: Method,
-    path: String,
-    content_type: &'static str,
-    body: Bytes,
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) content_type: &'static str,
+    pub(crate) body: Bytes,
+}
+
+impl Login {
+    /// The server's host and port.
+    pub(crate) fn authority(&self) -> &str {
+        self.kubeconfig.server.trim_start_matches("https://")
+    }
+
+    pub(crate) async fn dial(&self) -> Result<TlsStream<TcpStream>> {
+        let (kubeconfig, authority) = (&self.kubeconfig, self.authority());
+        let certificate = self.token.is_none().then_some(&kubeconfig.user);
+        let tls = fairlead_pki::client_config(certificate, &kubeconfig.authority_pem)?;
+        let host = authority
+            .rsplit_once(':')
+            .map_or(authority, |(host, _)| host);
+        let host = rustls::pki_types::ServerName::try_from(host.to_owned())?;
+        let socket = TcpStream::connect(authority).await?;
+        socket.set_nodelay(true)?;
+        Ok(TlsConnector::from(Arc::new(tls))
+            .connect(host, socket)
+            .await?)
+    }
 }
 
 impl Connection {
     /// Connects, and completes the handshake.
     pub async fn open(login: &Login) -> Result<Self> {
-        let Login { kubeconfig, token } = login;
-        let authority = kubeconfig.server.trim_start_matches("https://").to_owned();
-        let certificate = token.is_none().then_some(&kubeconfig.user);
-        let tls = fairlead_pki::client_config(certificate, &kubeconfig.authority_pem)?;
-        let host = authority
-            .rsplit_once(':')
-            .map_or(&authority[..], |(host, _)| host);
-        let host = rustls::pki_types::ServerName::try_from(host.to_owned())?;
-        let socket = TcpStream::connect(&authority).await?;
-        socket.set_nodelay(true)?;
-        let stream = TlsConnector::from(Arc::new(tls))
-            .connect(host, socket)
-            .await?;
-        let sender = fairlead_http::connect(stream).await?;
+        let sender = fairlead_http::connect(login.dial().await?).await?;
         Ok(Self {
             login: login.clone(),
-            authority,
             sender,
         })
     }
@@ -92,7 +99,7 @@ impl Connection {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
-            .header(header::HOST, &self.authority)
+            .header(header::HOST, self.login.authority())
             .header(header::CONTENT_TYPE, call.content_type);
         if let Some(token) = &self.login.token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));

@@ -168,14 +168,17 @@ impl Control {
 
     /// What the first member has had of the CPUs so far.
     pub fn cpu_time(&self) -> Result<Duration> {
-        let path = format!("/proc/{}/stat", self.members[0].id());
-        let stat = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-        // proc_pid_stat(5), fields 14 and 15, counted from the name's closing parenthesis.
-        let (_, rest) = stat.rsplit_once(')').context("a process has a name")?;
-        let ticks = rest.split_whitespace().skip(11).take(2);
-        let ticks: u64 = ticks.filter_map(|field| field.parse::<u64>().ok()).sum();
-        // `USER_HZ` of Linux on all machines that Fairlead runs on.
-        Ok(Duration::from_millis(ticks * 10))
+        cpu_time(self.members[0].id())
+    }
+
+    /// The members' processes.
+    pub fn process_ids(&self) -> Vec<u32> {
+        self.members.iter().map(Child::id).collect()
+    }
+
+    /// The members' network namespace.
+    pub fn host(&self) -> &NetNs {
+        &self.host
     }
 
     /// Its resident memory.
@@ -221,6 +224,18 @@ impl Drop for Control {
             let _ = member.wait();
         }
     }
+}
+
+/// What a process has had of the CPUs so far.
+pub fn cpu_time(process_id: u32) -> Result<Duration> {
+    let path = format!("/proc/{process_id}/stat");
+    let stat = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+    // proc_pid_stat(5), fields 14 and 15, counted from the name's closing parenthesis.
+    let (_, rest) = stat.rsplit_once(')').context("a process has a name")?;
+    let ticks = rest.split_whitespace().skip(11).take(2);
+    let ticks: u64 = ticks.filter_map(|field| field.parse::<u64>().ok()).sum();
+    // `USER_HZ` of Linux on all machines that Fairlead runs on.
+    Ok(Duration::from_millis(ticks * 10))
 }
 
 fn address(member: usize) -> Ipv4Addr {

@@ -4,6 +4,8 @@
 
 mod connection;
 mod control;
+mod wire;
 
 pub use connection::{Call, Connection, Login, send_all};
-pub use control::Control;
+pub use control::{Control, cpu_time};
+pub use wire::Wire;

@@ -46,15 +46,34 @@ const PROGRAMS: [Program; 5] = [
     },
 ];
 
+/// The first two of [`PROGRAMS`] serve the API.
+const API_PROGRAMS: usize = 2;
+
 pub(super) fn find(workspace: &Workspace) -> Option<String> {
-    let versions = PROGRAMS.iter().map(|program| program.find(workspace));
+    find_all(&PROGRAMS, workspace)
+}
+
+pub(super) fn install(workspace: &Workspace) -> Result<()> {
+    install_all(&PROGRAMS, workspace)
+}
+
+pub(super) fn find_api_server(workspace: &Workspace) -> Option<String> {
+    find_all(&PROGRAMS[..API_PROGRAMS], workspace)
+}
+
+pub(super) fn install_api_server(workspace: &Workspace) -> Result<()> {
+    install_all(&PROGRAMS[..API_PROGRAMS], workspace)
+}
+
+fn find_all(programs: &[Program], workspace: &Workspace) -> Option<String> {
+    let versions = programs.iter().map(|program| program.find(workspace));
     versions.collect::<Option<Vec<_>>>()?.pop()
 }
 
 /// # Errors
 /// micromamba is missing, or conda-forge is out of reach.
-pub(super) fn install(workspace: &Workspace) -> Result<()> {
-    for program in PROGRAMS.iter().filter(|one| one.find(workspace).is_none()) {
+fn install_all(programs: &[Program], workspace: &Workspace) -> Result<()> {
+    for program in programs.iter().filter(|one| one.find(workspace).is_none()) {
         ensure!(
             program.install(workspace)?,
             "put micromamba on the PATH, or {} of {}",

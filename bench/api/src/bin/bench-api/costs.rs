@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde::Serialize;
 use testbed::table::{Table, grouped};
 
-use crate::requests::{Pace, Rate, Sample, Verb, round};
+use crate::requests::{Pace, Rate, Sample, Verb};
 use crate::setting::Setting;
 
 const VERBS: [Verb; 3] = [Verb::Get, Verb::Update, Verb::Create];
@@ -21,7 +21,7 @@ pub(crate) struct Cost {
     rates: Vec<Rate>,
 }
 
-pub(crate) fn measure(pace: Pace) -> Result<Vec<Cost>> {
+pub(crate) fn measure(chosen: &[Verb], pace: Pace) -> Result<Vec<Cost>> {
     let mut members = Vec::new();
     for setting in Setting::ALL {
         let member = setting.start()?;
@@ -31,16 +31,13 @@ pub(crate) fn measure(pace: Pace) -> Result<Vec<Cost>> {
     }
     let turn = TURN.min(pace.time);
     let turns = (pace.time * pace.rounds.into()).div_duration_f64(turn) as u32;
-    for verb in VERBS {
-        eprintln!("measure: costs: {}", verb.facts().0);
+    for verb in Verb::among(&VERBS, chosen) {
+        eprintln!("measure: costs: {}", verb.title());
         let mut samples = Vec::from_iter(members.iter().map(|_| Sample::default()));
         for _ in 0..turns {
             for ((member, cost), sample) in members.iter().zip(&mut samples) {
                 if applies(cost.setting, verb) {
-                    sample.add(
-                        member
-                            .run(async |control, login| round(control, login, verb, turn).await)?,
-                    );
+                    sample.add(member.servers().round(verb, turn)?);
                 }
             }
         }

@@ -1,8 +1,10 @@
-//! The speed and the memory of the API server: one real member with its log on disk, and ConfigMaps of 1 KB.
+//! The speed and the memory of the API server: real members with their logs on disk, and ConfigMaps of 1 KB.
 
 #![forbid(unsafe_code)]
 
+mod comparison;
 mod costs;
+mod kubernetes;
 mod memory;
 mod requests;
 mod setting;
@@ -22,6 +24,9 @@ struct Options {
     /// Measure these parts only.
     #[arg(long, value_enum, value_delimiter = ',')]
     part: Vec<Part>,
+    /// Measure these kinds of request only, in the parts that have them.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    request: Vec<requests::Verb>,
     /// How long each kind of request is sent.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(50..=10_000))]
     milliseconds: u64,
@@ -35,11 +40,15 @@ struct Options {
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     objects: u32,
     #[command(flatten)]
+    comparison: comparison::Options,
+    #[command(flatten)]
     output: Output,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    /// Requests per second with a token and RBAC, beside kube-apiserver with etcd.
+    Comparison,
     /// Requests per second of an administrator.
     Requests,
     /// The member's CPU time for a request, with and without each optional step.
@@ -62,13 +71,18 @@ fn main() -> Result<()> {
         rounds: options.rounds,
     };
     let (mut results, mut tables) = (Map::new(), Vec::new());
+    if is_wanted(Part::Comparison) {
+        let comparison = comparison::measure(&options.comparison, &options.request, pace)?;
+        tables.push(comparison.table());
+        results.insert("comparison".to_owned(), json!(comparison));
+    }
     if is_wanted(Part::Requests) {
-        let rates = requests::measure(pace)?;
+        let rates = requests::measure(&options.request, pace)?;
         tables.push(requests::table(&rates));
         results.insert("requests".to_owned(), json!(rates));
     }
     if is_wanted(Part::Costs) {
-        let costs = costs::measure(pace)?;
+        let costs = costs::measure(&options.request, pace)?;
         tables.push(costs::table(&costs));
         results.insert("costs".to_owned(), json!(costs));
     }

@@ -4,13 +4,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use bench_api::{Call, Connection, Control, Login};
+use bench_api::{Call, Login, Wire, cpu_time};
+use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::json;
+use testbed::NetNs;
 use testbed::table::{Table, grouped};
 use tokio::task::JoinSet;
 
-use crate::setting::{CLIENTS, MAPS, Setting, config_map, fill};
+use crate::setting::{CLIENTS, LIMITED, MAPS, Setting, config_map, fill};
 use crate::watchers::percentile_ms;
 
 /// The collection that is listed, and the number of its objects.
@@ -26,7 +28,7 @@ pub(crate) struct Pace {
     pub(crate) rounds: u8,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Verb {
     /// `/livez`: TLS, HTTP and the clients alone.
@@ -37,16 +39,25 @@ pub(crate) enum Verb {
     Patch,
     Apply,
     Create,
+    /// A create under a ResourceQuota.
+    Quota,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rate {
     pub(crate) verb: Verb,
     pub(crate) per_second: u64,
-    p99_ms: f64,
-    /// The member's CPU time for one request, including the work that follows its answer.
+    pub(crate) p99_ms: f64,
+    /// The servers' CPU time for one request, including the work that follows its answer.
     pub(crate) cpu_us: f64,
+}
+
+/// The members of one cluster. The clients spread evenly over them.
+pub(crate) struct Servers<'a> {
+    pub(crate) host: &'a NetNs,
+    pub(crate) logins: Vec<Login>,
+    pub(crate) process_ids: Vec<u32>,
 }
 
 /// What the clients did in one or more rounds.
@@ -87,16 +98,22 @@ impl Verb {
         Self::Create,
     ];
 
-    /// The title, the aim, and the rate that Kubernetes 1.36 with etcd reached on 2 cores in another run.
-    pub(crate) const fn facts(self) -> (&'static str, Option<(u64, u64)>) {
+    /// Those of `all` that the user has chosen. No choice means all.
+    pub(crate) fn among(all: &[Self], chosen: &[Self]) -> Vec<Self> {
+        let is_chosen = |verb: &Self| chosen.is_empty() || chosen.contains(verb);
+        all.iter().copied().filter(is_chosen).collect()
+    }
+
+    pub(crate) const fn title(self) -> &'static str {
         match self {
-            Self::Floor => ("floor: /livez", None),
-            Self::Get => ("get", Some((25_000, 2_052))),
-            Self::List => ("list of 4,000", Some((200, 18))),
-            Self::Update => ("update", Some((3_500, 711))),
-            Self::Patch => ("merge patch", Some((3_500, 571))),
-            Self::Apply => ("server-side apply", Some((3_000, 521))),
-            Self::Create => ("create", Some((4_000, 824))),
+            Self::Floor => "floor: /livez",
+            Self::Get => "get",
+            Self::List => "list of 4,000",
+            Self::Update => "update",
+            Self::Patch => "merge patch",
+            Self::Apply => "server-side apply",
+            Self::Create => "create",
+            Self::Quota => "create under a quota",
         }
     }
 
@@ -114,83 +131,90 @@ impl Verb {
             Self::Patch => Call::patch(path, json!({"data": {"serial": serial.to_string()}})),
             Self::Apply => Call::apply(&path, object(&name)),
             Self::Create => Call::post(MAPS, object(&format!("new-{serial}"))),
+            Self::Quota => Call::post(
+                format!("/api/v1/namespaces/{LIMITED}/configmaps"),
+                object(&format!("new-{serial}")),
+            ),
         }
+    }
+}
+
+impl Servers<'_> {
+    /// Sends requests of one kind for a time. All clients share one thread, so none needs a wake-up from another.
+    pub(crate) fn round(&self, verb: Verb, time: Duration) -> Result<Sample> {
+        self.host.run(|| {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build()?;
+            runtime.block_on(self.send(verb, time))
+        })?
+    }
+
+    async fn send(&self, verb: Verb, time: Duration) -> Result<Sample> {
+        let mut wires = Vec::new();
+        for login in self.logins.iter().cycle().take(CLIENTS) {
+            wires.push(Wire::open(login).await?);
+        }
+        let (cpu_before, begun) = (self.cpu_time()?, Instant::now());
+        let mut clients = JoinSet::new();
+        for (client, mut wire) in wires.into_iter().enumerate() {
+            clients.spawn(async move {
+                let mut times = Vec::new();
+                while times.is_empty() || begun.elapsed() < time {
+                    let (call, sent) = (verb.call(client), Instant::now());
+                    wire.send(&call).await?;
+                    times.push(sent.elapsed());
+                }
+                anyhow::Ok(times)
+            });
+        }
+        let mut times = Vec::new();
+        while let Some(ended) = clients.join_next().await {
+            times.extend(ended.context("a client has panicked")??);
+        }
+        Ok(Sample {
+            latencies: times,
+            elapsed: begun.elapsed(),
+            cpu_time: self.cpu_time()? - cpu_before,
+        })
+    }
+
+    fn cpu_time(&self) -> Result<Duration> {
+        self.process_ids.iter().copied().map(cpu_time).sum()
     }
 }
 
 /// Measures each verb on a new member.
-pub(crate) fn measure(pace: Pace) -> Result<Vec<Rate>> {
-    Setting::Plain.run(async |control, login| {
+pub(crate) fn measure(chosen: &[Verb], pace: Pace) -> Result<Vec<Rate>> {
+    let member = Setting::Plain.start()?;
+    member.run(async |_, login| {
         fill(login, MAPS, CLIENTS).await?;
-        fill(login, LISTED.0, LISTED.1).await?;
-        let mut rates = Vec::new();
-        for verb in Verb::ALL {
-            eprintln!("measure: {}", verb.facts().0);
-            let mut rounds = Vec::new();
-            for _ in 0..pace.rounds {
-                rounds.push(round(control, login, verb, pace.time).await?.rate(verb));
-            }
-            rounds.sort_by_key(|rate| rate.per_second);
-            rates.push(rounds.swap_remove(rounds.len() / 2));
-        }
-        Ok(rates)
-    })
+        fill(login, LISTED.0, LISTED.1).await
+    })?;
+    let (servers, mut rates) = (member.servers(), Vec::new());
+    for verb in Verb::among(&Verb::ALL, chosen) {
+        eprintln!("measure: {}", verb.title());
+        let rounds = (0..pace.rounds).map(|_| servers.round(verb, pace.time));
+        rates.push(median(rounds.collect::<Result<_>>()?, verb));
+    }
+    Ok(rates)
 }
 
-pub(crate) async fn round(
-    control: &Control,
-    login: &Login,
-    verb: Verb,
-    time: Duration,
-) -> Result<Sample> {
-    let mut connections = Vec::new();
-    for _ in 0..CLIENTS {
-        connections.push(Connection::open(login).await?);
-    }
-    let (cpu_before, begun) = (control.cpu_time()?, Instant::now());
-    let mut clients = JoinSet::new();
-    for (client, mut connection) in connections.into_iter().enumerate() {
-        clients.spawn(async move {
-            let mut times = Vec::new();
-            while begun.elapsed() < time {
-                let (call, sent) = (verb.call(client), Instant::now());
-                connection.send(call).await?;
-                times.push(sent.elapsed());
-            }
-            anyhow::Ok(times)
-        });
-    }
-    let mut times = Vec::new();
-    while let Some(ended) = clients.join_next().await {
-        times.extend(ended.context("a client has panicked")??);
-    }
-    Ok(Sample {
-        latencies: times,
-        elapsed: begun.elapsed(),
-        cpu_time: control.cpu_time()? - cpu_before,
-    })
+/// The round with the median rate.
+pub(crate) fn median(rounds: Vec<Sample>, verb: Verb) -> Rate {
+    let mut rates = Vec::from_iter(rounds.into_iter().map(|round| round.rate(verb)));
+    rates.sort_by_key(|rate| rate.per_second);
+    rates[rates.len() / 2]
 }
 
 pub(crate) fn table(rates: &[Rate]) -> Table {
-    let columns = [
-        "request",
-        "per s",
-        "p99 ms",
-        "CPU µs",
-        "aim",
-        "Kubernetes 1.36",
-    ];
+    let columns = ["request", "per s", "p99 ms", "CPU µs"];
     let mut table = Table::new("Requests of 16 clients", columns);
     for rate in rates {
-        let (title, figures) = rate.verb.facts();
-        let (aim, peer) = figures.unzip();
         table.add([
-            title.to_owned(),
+            rate.verb.title().to_owned(),
             grouped(rate.per_second),
             format!("{:.1}", rate.p99_ms),
             grouped(rate.cpu_us.round() as u64),
-            aim.map(grouped).unwrap_or_default(),
-            peer.map(grouped).unwrap_or_default(),
         ]);
     }
     table

@@ -7,8 +7,13 @@ use bench_api::{Call, Connection, Control, Login, send_all};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::requests::Servers;
+
 /// The collection that requests go to.
 pub(crate) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+
+/// The namespace that has a ResourceQuota in the comparison.
+pub(crate) const LIMITED: &str = "limited";
 
 /// How many clients send requests at a time.
 pub(crate) const CLIENTS: usize = 16;
@@ -37,6 +42,14 @@ pub(crate) struct Member {
 }
 
 impl Member {
+    pub(crate) fn servers(&self) -> Servers<'_> {
+        Servers {
+            host: self.control.host(),
+            logins: vec![self.login.clone()],
+            process_ids: self.control.process_ids(),
+        }
+    }
+
     pub(crate) fn run<T: Send>(
         &self,
         work: impl AsyncFnOnce(&Control, &Login) -> Result<T> + Send,
