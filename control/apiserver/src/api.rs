@@ -1,4 +1,4 @@
-use std::sync::Arc;
+use std::{cell::Cell, sync::Arc};
 
 use fairlead_access::{Authorizer, audit::AuditLog, token::Tokens};
 use fairlead_admission::Chain;
@@ -13,6 +13,11 @@ use crate::{
     Nodes, access::Oidc, aggregation::Aggregation, discovery::Discovery, metrics::Metrics,
     versions::View,
 };
+
+tokio::task_local! {
+    /// Whether this member has caught up with its cluster since the current request began.
+    static HAS_CAUGHT_UP: Cell<bool>;
+}
 
 /// The state that all requests share.
 pub(crate) struct Api {
@@ -41,9 +46,15 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// A snapshot that contains every write acknowledged before this call, on any member.
+    /// A snapshot that contains every write acknowledged, on any member, before the request began. Within
+    /// [`one_request`], only the first call asks the other members. Elsewhere each does.
     pub(crate) async fn latest(&self) -> Result<Snapshot, Status> {
-        self.store.linearizable().await.map_err(unavailable)
+        if HAS_CAUGHT_UP.try_with(Cell::get).unwrap_or(false) {
+            return Ok(self.store.snapshot());
+        }
+        let snapshot = self.store.linearizable().await.map_err(unavailable)?;
+        let _outside_of_a_request = HAS_CAUGHT_UP.try_with(|it| it.set(true));
+        Ok(snapshot)
     }
 
     /// The store as one version of a kind sees it.
@@ -78,6 +89,11 @@ impl Api {
         };
         Err(Status::unavailable(message))
     }
+}
+
+/// Runs the work of a request whose head has arrived, so that its checks and its handler share one linearizable read.
+pub(crate) fn one_request<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    HAS_CAUGHT_UP.scope(Cell::new(false), work)
 }
 
 /// A commit or a read that found no leader. The write may still be applied.

@@ -16,7 +16,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::{
     access, aggregation,
-    api::Api,
+    api::{Api, one_request},
     audit::Trail,
     body, catalog,
     encoding::{self, Encoding},
@@ -52,7 +52,7 @@ pub(crate) async fn answer(
     let inflight = api.metrics.begin(&method);
     let trail = Trail::begin(&api, &mut request, &audit_id, source);
     let encoding = Encoding::of(&request);
-    let answered = AssertUnwindSafe(try_answer(&api, peer, request)).catch_unwind();
+    let answered = AssertUnwindSafe(one_request(try_answer(&api, peer, request))).catch_unwind();
     let mut response = match answered.await {
         Ok(Ok(response)) => response,
         Ok(Err(status)) => response::failure(&status),
