@@ -2,6 +2,8 @@
 //!
 //! Source of the names and messages: `k8s.io/kubernetes/pkg/serviceaccount`.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use fairlead_api::{
     kinds::{NODE, POD, SECRET, SERVICE_ACCOUNT},
     resource::Resource,
@@ -101,6 +103,10 @@ pub struct Claims {
     /// Of a legacy token: the Secret that must hold it.
     #[serde(skip)]
     held_by: Option<String>,
+    /// For each object that the token depends on, a revision that has the right uid and no `deletionTimestamp`.
+    /// That revision need not be decoded again.
+    #[serde(skip)]
+    sound_revisions: [AtomicU64; 4],
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -193,6 +199,7 @@ impl Claims {
             nbf: now,
             sub: service_account_name(namespace, account),
             held_by: None,
+            sound_revisions: Default::default(),
         })
     }
 
@@ -279,7 +286,7 @@ impl Claims {
         {
             return Err(Rejection::Invalidated);
         }
-        for (kind, reference) in [
+        let references = [
             (&SERVICE_ACCOUNT, Some(&objects.serviceaccount)),
             (&POD, objects.pod.as_ref()),
             (&SECRET, objects.secret.as_ref()),
@@ -287,15 +294,23 @@ impl Claims {
                 &NODE,
                 objects.node.as_ref().filter(|_| objects.pod.is_none()),
             ),
-        ] {
+        ];
+        for ((kind, reference), sound) in references.into_iter().zip(&self.sound_revisions) {
             let Some(Reference { name, uid }) = reference else {
                 continue;
             };
-            let stored = read(snapshot, kind, &objects.namespace, name);
-            if !stored
-                .is_ok_and(|stored| stored.metadata.uid == *uid && stored.metadata.is_live(now))
-            {
+            let entry = snapshot.get(&key(kind, &objects.namespace, name));
+            let entry = entry.ok_or(Rejection::Invalidated)?;
+            if entry.revision.0 == sound.load(Relaxed) {
+                continue;
+            }
+            let Stored { metadata, .. } =
+                serde_json::from_slice(&entry.value).map_err(|_| Rejection::Invalidated)?;
+            if metadata.uid != *uid || !metadata.is_live(now) {
                 return Err(Rejection::Invalidated);
+            }
+            if metadata.deletion_timestamp.is_none() {
+                sound.store(entry.revision.0, Relaxed);
             }
         }
         Ok(())
@@ -358,14 +373,18 @@ impl Metadata {
     }
 }
 
+fn key(kind: &Resource, namespace: &str, name: &str) -> Key {
+    let namespace = kind.is_namespaced().then_some(namespace);
+    Key::object(&kind.group, &kind.plural, namespace, name)
+}
+
 fn read(
     snapshot: &Snapshot,
     kind: &Resource,
     namespace: &str,
     name: &str,
 ) -> Result<Stored, Status> {
-    let namespace = kind.is_namespaced().then_some(namespace);
-    let key = Key::object(&kind.group, &kind.plural, namespace, name);
+    let key = key(kind, namespace, name);
     let entry = snapshot.get(&key).ok_or_else(|| kind.not_found(name))?;
     serde_json::from_slice(&entry.value)
         .map_err(|error| Status::internal(format!("{key} cannot be decoded: {error}")))
