@@ -91,7 +91,7 @@ impl Published {
         }
     }
 
-    /// Publishes the state after the log entry at `index`, and that entry's mutations.
+    /// Publishes the state after the log entry at `index`, and the mutations that led to it.
     pub(crate) fn advance(&self, state: &State, events: Vec<Event>, index: u64) {
         if !events.is_empty() {
             self.write().advance(state, events);

@@ -76,12 +76,23 @@ impl State {
         (outcome, events)
     }
 
-    /// All of the transaction, or nothing: the work is done on a copy that shares the trees.
+    /// All of the transaction, or nothing.
     fn transact(&mut self, transaction: &Transaction) -> Result<(Committed, Vec<Event>), Refusal> {
         for Check { key, expect } in &transaction.checks {
             check(&self.entries, key, *expect)?;
         }
-        let mut entries = self.entries.clone();
+        // A later condition can fail after an earlier write. The copy costs a path of nodes, which one op is spared.
+        let before = (transaction.ops.len() > 1).then(|| self.entries.clone());
+        let outcome = self.perform(transaction);
+        if let (Err(_), Some(before)) = (&outcome, before) {
+            self.entries = before;
+        }
+        outcome
+    }
+
+    /// A refusal leaves the entries with the ops before it, and changes nothing else.
+    fn perform(&mut self, transaction: &Transaction) -> Result<(Committed, Vec<Event>), Refusal> {
+        let entries = &mut self.entries;
         let mut revision = self.revision;
         let mut touched = Vec::with_capacity(transaction.ops.len());
         let mut events = Vec::with_capacity(transaction.ops.len());
@@ -93,7 +104,7 @@ impl State {
                     value,
                     index,
                 } => {
-                    check(&entries, key, *expect)?;
+                    check(entries, key, *expect)?;
                     revision = Revision(revision.0 + 1);
                     let entry = Entry {
                         key: key.clone(),
@@ -110,7 +121,7 @@ impl State {
                     touched.push(Some(entry));
                 }
                 Op::Delete { key, expect } => {
-                    check(&entries, key, *expect)?;
+                    check(entries, key, *expect)?;
                     let previous = entries.remove(key).map(unshare);
                     if previous.is_some() {
                         revision = Revision(revision.0 + 1);
@@ -128,7 +139,6 @@ impl State {
             self.bytes += event.current.as_ref().map_or(0, Entry::bytes);
             self.bytes -= event.previous.as_ref().map_or(0, Entry::bytes);
         }
-        self.entries = entries;
         self.revision = revision;
         let committed = Committed {
             revision,

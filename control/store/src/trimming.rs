@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use openraft::{async_runtime::WatchReceiver, errors::Fatal};
+use openraft::errors::Fatal;
 use tokio::sync::Notify;
 
 use crate::{Limits, log::Log, raft::Raft, raft_types::TypeConfig};
 
 /// Asks for a snapshot whenever `large` is notified, and purges the log after each snapshot. Ends with the consensus.
 pub(crate) async fn trim_log(raft: Raft, log: Log, limits: Limits, large: Arc<Notify>) {
-    let mut metrics = raft.metrics();
+    let mut progress = raft.watch_snapshot_progress();
     let mut trimmed = None;
     loop {
-        let snapshot = metrics.borrow_watched().snapshot.map(|last| last.index);
+        let snapshot = progress.get().map(|last| last.index);
         if let Some(last) = snapshot.filter(|_| snapshot != trimmed) {
             trimmed = snapshot;
             if trim(&raft, &log, &limits, last).await.is_err() {
@@ -20,7 +20,7 @@ pub(crate) async fn trim_log(raft: Raft, log: Log, limits: Limits, large: Arc<No
             }
         }
         let runs = tokio::select! {
-            changed = metrics.changed() => changed.is_ok(),
+            changed = progress.changed() => changed.is_ok(),
             () = large.notified() => raft.trigger().snapshot().await.is_ok(),
         };
         if !runs {

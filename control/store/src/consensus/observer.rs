@@ -1,6 +1,8 @@
 use std::sync::Arc;
 
-use openraft::{RaftMetrics, ServerState, async_runtime::WatchReceiver};
+use openraft::{
+    RaftMetrics, ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
+};
 use tokio::{sync::watch, time::Instant};
 use tracing::{field::display, info};
 
@@ -14,13 +16,16 @@ pub(super) fn spawn(
     names: Names,
     heard: Arc<Heard>,
 ) -> watch::Receiver<Leadership> {
-    let mut metrics = raft.metrics();
+    let (mut metrics, mut roles) = (raft.metrics(), raft.server_metrics());
     let (sender, receiver) = watch::channel(observe(&metrics.borrow_watched(), own));
     tokio::spawn(async move {
         while metrics.changed().await.is_ok() {
-            let (mut now, running) = {
+            let role = roles.borrow_and_update().clone();
+            let (mut now, running, is_settled) = {
                 let metrics = metrics.borrow_watched();
-                (observe(&metrics, own), metrics.running_state.is_ok())
+                let now = observe(&metrics, own);
+                let is_settled = has_settled(&now, &metrics, &role);
+                (now, metrics.running_state.is_ok(), is_settled)
             };
             sender.send_if_modified(|seen| {
                 now.predecessor_heard = match has_ended(seen, &now) {
@@ -35,7 +40,8 @@ pub(super) fn spawn(
                 }
                 changed
             });
-            if !running {
+            // The full metrics change with every message, and each change would wake this task.
+            if !running || (is_settled && roles.changed().await.is_err()) {
                 break;
             }
         }
@@ -48,6 +54,19 @@ pub(super) fn spawn(
 fn has_ended(before: &Leadership, now: &Leadership) -> bool {
     let reign = |of: &Leadership| Some((of.leader.as_ref()?.id, of.term));
     before.term > 0 && reign(before).is_some() && reign(before) != reign(now)
+}
+
+/// Whether the leadership lasts as long as `role`. openraft publishes a role before the full metrics that show it.
+fn has_settled(
+    now: &Leadership,
+    metrics: &RaftMetrics<TypeConfig>,
+    role: &RaftServerMetrics<TypeConfig>,
+) -> bool {
+    now.leader.is_some()
+        && now.is_leader == (role.state == ServerState::Leader)
+        && (metrics.vote, metrics.state) == (role.vote, role.state)
+        && metrics.current_leader == role.current_leader
+        && metrics.membership_config == role.membership_config
 }
 
 fn observe(metrics: &RaftMetrics<TypeConfig>, own: MemberId) -> Leadership {

@@ -1,4 +1,4 @@
-use std::{io, sync::Arc};
+use std::{io, mem, sync::Arc};
 
 use fairlead_types::Revision;
 use futures::{Stream, TryStreamExt};
@@ -21,6 +21,10 @@ use crate::{
     snapshots::{self, Contents, SnapshotFile, Snapshots},
     state::{Outcome, State},
 };
+
+/// The state shares its tree with what was published, so the next write copies a path of nodes. A batch of entries
+/// is therefore published as one, unless it has more mutations than this.
+const PUBLISH_EVENTS: usize = 64;
 
 /// Applies committed entries to the state, and publishes the result.
 #[derive(Debug)]
@@ -88,6 +92,12 @@ impl Machine {
             .expect("nobody panics with the lock held") = Some((meta, file));
     }
 
+    fn publish(&self, events: Vec<Event>) {
+        if let Some(applied) = self.applied {
+            self.published.advance(&self.state, events, applied.index);
+        }
+    }
+
     fn apply_entry(&mut self, entry: &LogEntry) -> (Outcome, Vec<Event>) {
         self.applied = Some(entry.log_id);
         match &entry.payload {
@@ -116,14 +126,19 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let (mut events, mut replies) = (Vec::new(), Vec::new());
         while let Some((entry, responder)) = entries.try_next().await? {
-            let (outcome, events) = self.apply_entry(&entry);
-            // Publish before replying, so that a caller that has the reply can read its write.
-            self.published
-                .advance(&self.state, events, entry.log_id.index);
-            if let Some(responder) = responder {
-                responder.send(outcome);
+            let (outcome, more) = self.apply_entry(&entry);
+            events.extend(more);
+            replies.extend(responder.map(|responder| (responder, outcome)));
+            if events.len() >= PUBLISH_EVENTS {
+                self.publish(mem::take(&mut events));
             }
+        }
+        // Publish before replying, so that a caller that has the reply can read its write.
+        self.publish(events);
+        for (responder, outcome) in replies {
+            responder.send(outcome);
         }
         if self.bytes_since_snapshot > self.snapshot_bytes {
             self.bytes_since_snapshot = 0;

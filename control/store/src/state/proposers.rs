@@ -67,11 +67,7 @@ impl Proposers {
 
     pub(super) fn record(&mut self, command: &Command, outcome: Outcome) {
         self.recorded += 1;
-        let mut record = self
-            .records
-            .get(&command.proposer)
-            .cloned()
-            .unwrap_or_default();
+        let record = self.records.entry(command.proposer).or_default();
         record.last_recorded = self.recorded;
         record.answered_below = record.answered_below.max(command.answered_below);
         while let Some(&(oldest, _)) = record.outcomes.get_min()
@@ -80,7 +76,6 @@ impl Proposers {
             record.outcomes.remove(&oldest);
         }
         record.outcomes.insert(command.sequence, Arc::new(outcome));
-        self.records.insert(command.proposer, record);
         if self.records.len() > PROPOSERS_MAX {
             let silent = self.records.iter().min_by_key(|(_, r)| r.last_recorded);
             let silent = *silent.expect("there are more than the maximum").0;
