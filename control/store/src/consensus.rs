@@ -2,10 +2,12 @@
 //! leader. No code above this module sees a term, a log or an openraft type.
 
 mod handover;
+mod intake;
 mod joining;
 mod membership;
 mod observer;
 mod presence;
+mod reading;
 mod removal;
 mod survey;
 mod vacancy;
@@ -16,25 +18,25 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use openraft::{
-    BasicNode, ReadPolicy,
-    errors::{
-        ClientWriteError, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
-    },
+    BasicNode,
+    errors::{ForwardToLeader, InitializeError, RaftError},
 };
 use tokio::{
     sync::{Mutex, watch},
     time::{Instant, sleep, timeout_at},
 };
 
+use self::intake::Intake;
 pub(crate) use self::membership::members_of;
 use crate::{
     CommitError, Leadership, Member, MemberId, Timing,
+    log::Log,
     names::Names,
     published::Published,
     raft::{
@@ -57,6 +59,8 @@ pub(crate) struct Consensus {
 
 struct Shared {
     raft: Raft,
+    intake: Intake,
+    log: Log,
     network: Network,
     member: MemberId,
     endpoint: String,
@@ -72,6 +76,8 @@ struct Shared {
     changing: Mutex<()>,
     cut_off: watch::Sender<bool>,
     is_stopping: AtomicBool,
+    /// Chooses the voters that confirm a read. It changes when they fail to.
+    witness_turn: AtomicUsize,
     data_dir: PathBuf,
 }
 
@@ -86,6 +92,7 @@ enum Failure {
 /// What a [`Consensus`] is made of.
 pub(crate) struct Parts {
     pub(crate) raft: Raft,
+    pub(crate) log: Log,
     pub(crate) network: Network,
     pub(crate) member: MemberId,
     pub(crate) endpoint: String,
@@ -100,6 +107,7 @@ impl Consensus {
     pub(crate) fn new(parts: Parts) -> Self {
         let Parts {
             raft,
+            log,
             network,
             member,
             endpoint,
@@ -112,7 +120,9 @@ impl Consensus {
         let (names, heard) = (Names(Arc::clone(&published)), Arc::default());
         let leadership = observer::spawn(&raft, member, names, Arc::clone(&heard));
         let shared = Shared {
+            intake: Intake::spawn(raft.clone()),
             raft,
+            log,
             network,
             member,
             endpoint,
@@ -125,6 +135,7 @@ impl Consensus {
             changing: Mutex::new(()),
             cut_off: watch::Sender::new(false),
             is_stopping: AtomicBool::new(false),
+            witness_turn: AtomicUsize::new(0),
             data_dir,
         };
         Self {
@@ -236,57 +247,7 @@ impl Consensus {
         &self,
         command: Command,
     ) -> Result<Result<(LogIndex, Outcome), NotLeader>, String> {
-        match self.shared.raft.client_write(command).await {
-            Ok(response) => Ok(Ok((response.log_id.index, response.data))),
-            Err(RaftError::Fatal(e)) => Err(e.to_string()),
-            Err(RaftError::APIError(
-                ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
-            )) => Ok(Err(not_leader(to))),
-            Err(RaftError::APIError(
-                e @ (ClientWriteError::ChangeMembershipError(_)
-                | ClientWriteError::PreconditionFailed(_)),
-            )) => unreachable!("a command is no membership change and has no precondition: {e}"),
-        }
-    }
-
-    /// Waits until this member has applied everything that was acknowledged before the call.
-    pub(crate) async fn wait_read_index(&self) -> Result<(), CommitError> {
-        let deadline = self.deadline();
-        self.with_leader(deadline, |leader| self.read_index_of(leader, deadline))
-            .await
-    }
-
-    async fn read_index_of(&self, leader: Member, deadline: Instant) -> Result<(), Failure> {
-        let index = if leader.id == self.shared.member {
-            match self.read_index_as_leader().await.map_err(Failure::Again)? {
-                Ok(index) => index,
-                Err(NotLeader { .. }) => {
-                    return Err(Failure::Again("this member no longer leads".to_owned()));
-                }
-            }
-        } else {
-            let peer = self.shared.network.peer(leader.id, &leader.endpoint);
-            forwarded(peer.read_index(remaining(deadline)).await)?
-        };
-        self.wait_applied(index).await;
-        Ok(())
-    }
-
-    /// The index that must be applied before a read that begins now, confirmed by a quorum. Returns `Err` if there
-    /// is no quorum, or if this member has stopped.
-    pub(crate) async fn read_index_as_leader(&self) -> Result<Result<LogIndex, NotLeader>, String> {
-        match self
-            .shared
-            .raft
-            .get_read_linearizer(ReadPolicy::ReadIndex)
-            .await
-        {
-            Ok(linearizer) => Ok(Ok(linearizer.read_log_id().log_id().index)),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                Ok(Err(not_leader(to)))
-            }
-            Err(e) => Err(e.to_string()),
-        }
+        self.shared.intake.propose(command).await
     }
 
     /// Stops taking part.

@@ -1,10 +1,12 @@
+mod exchange;
+
 use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use fairlead_proto::raft::{Payload, SnapshotChunk, raft_server};
+use fairlead_proto::raft::{Call, Payload, SnapshotChunk, raft_server};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status, Streaming};
@@ -109,6 +111,15 @@ impl Service {
 
 #[tonic::async_trait]
 impl raft_server::Raft for Service {
+    type ExchangeStream = exchange::Replies;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<Call>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        Ok(Response::new(self.replies(request.into_inner())))
+    }
+
     async fn append_entries(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let append = self.open(request)?;
         let answer = self.consensus.raft().append_entries(append).await;
@@ -166,7 +177,7 @@ impl raft_server::Raft for Service {
 
     async fn read_index(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let () = self.open(request)?;
-        let answer = self.consensus.read_index_as_leader().await;
+        let answer = self.consensus.read_index_as_leader(None).await;
         Ok(self.answer(&answer.map_err(Status::unavailable)?))
     }
 

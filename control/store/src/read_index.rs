@@ -18,6 +18,9 @@ impl ReadIndex {
         tokio::spawn(async move {
             let mut batch: Vec<oneshot::Sender<Result<(), String>>> = Vec::new();
             while arrivals.recv_many(&mut batch, usize::MAX).await > 0 {
+                // The requests that are ready to run join first. An idle member does not wait.
+                tokio::task::yield_now().await;
+                batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
                 let answer = consensus.wait_read_index().await;
                 let answer = answer.map_err(|e| match e {
                     CommitError::Unavailable(reason) => reason,

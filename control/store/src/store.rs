@@ -114,6 +114,7 @@ impl Store {
             .map_err(|e| OpenError::Consensus(e.to_string()))?;
         let consensus = Consensus::new(Parts {
             raft: raft.clone(),
+            log: disk.log.clone(),
             network,
             member,
             endpoint,
@@ -173,6 +174,11 @@ impl Store {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    /// Whether both are clones of one member's store.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
     /// What this member has applied, in constant time. May be behind the other members.
     pub fn snapshot(&self) -> Snapshot {
         self.shared.published.snapshot()
@@ -198,7 +204,9 @@ impl Store {
     /// # Errors
     /// [`CommitError::Unavailable`] when no leader with a quorum answered in time.
     pub async fn linearizable(&self) -> Result<Snapshot, CommitError> {
-        self.shared.reads.wait().await?;
+        if !self.shared.consensus.is_alone() {
+            self.shared.reads.wait().await?;
+        }
         Ok(self.snapshot())
     }
 

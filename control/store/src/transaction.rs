@@ -69,7 +69,7 @@ pub struct Committed {
 }
 
 /// Why a transaction was not applied.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum CommitError {
     /// A precondition failed; nothing was changed.
     #[error("{key}: expected {expected:?}, found {actual:?}")]

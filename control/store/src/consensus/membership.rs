@@ -65,7 +65,7 @@ impl Consensus {
             network.redirect(new.id, &known.endpoint, &new.endpoint);
         }
         // Only a leader with a quorum knows every voter. Any member can refuse a request, though.
-        let leads = self.read_index_as_leader().await;
+        let leads = self.read_index_as_leader(None).await;
         let (known, name) = (find(), self.name(new.id));
         let votes = known.as_ref().is_some_and(|known| known.voter);
         if votes && new.pristine {

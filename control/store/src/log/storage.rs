@@ -89,6 +89,11 @@ impl Log {
         self.contents().newest_beyond(range, bytes)
     }
 
+    /// The latest vote, which may still be on its way to the disk.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.contents().vote
+    }
+
     /// Whether this member never voted and never had an entry.
     pub(crate) fn is_pristine(&self) -> bool {
         let contents = self.contents();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::raft::{Payload, SnapshotChunk, raft_client::RaftClient};
+use fairlead_proto::raft::{Method, Payload, SnapshotChunk, raft_client::RaftClient};
 use futures::future::{Either, select};
 use hyper_util::client::legacy::connect::HttpConnector;
 use openraft::{
@@ -34,7 +34,8 @@ use tonic::{
 use super::{
     RaftSnapshot,
     contact::Contacts,
-    wire::{AddMember, LogIndex, NotChanged, NotLeader},
+    link::Link,
+    wire::{AddMember, Allegiance, LogIndex, NotChanged, NotLeader},
 };
 use crate::{
     Description, MemberId, codec,
@@ -64,13 +65,16 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// Before a vote is asked for again.
 const VOTE_RETRY_PAUSE: Duration = Duration::from_millis(25);
 
+/// A channel, and the lasting stream on it.
+type Connection = (Channel, Arc<Link>);
+
 /// This member's identity and its connections. There is one connection for each peer, opened on first use.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     cluster_id: Arc<str>,
     member: MemberId,
     tls: Option<ClientTlsConfig>,
-    channels: Arc<Mutex<HashMap<String, Channel>>>,
+    channels: Arc<Mutex<HashMap<String, Connection>>>,
     /// The endpoints of the members that the consensus has asked for.
     endpoints: Arc<Mutex<HashMap<MemberId, String>>>,
     /// Where members are, by their id and the endpoint that the membership still has for them.
@@ -94,7 +98,7 @@ pub(crate) struct Peer {
     sender: MemberId,
     /// 0 when any member at the endpoint will do.
     target: u64,
-    client: Result<RaftClient<Channel>, String>,
+    client: Result<(RaftClient<Channel>, Arc<Link>), String>,
 }
 
 impl Network {
@@ -129,6 +133,18 @@ impl Network {
         self.locate(id, actual);
     }
 
+    /// Whether the consensus has asked for any other member since this one started.
+    pub(crate) fn has_peers(&self) -> bool {
+        !self.endpoints().is_empty()
+    }
+
+    /// Asks a follower of this member. `None` also if it cannot answer. There is no time limit.
+    pub(crate) async fn allegiance_of(&self, id: MemberId) -> Allegiance {
+        let endpoint = self.endpoints().get(&id).cloned()?;
+        let peer = self.peer(id, &endpoint);
+        answer(peer.linked(Method::Allegiance, codec::encode(&())).await?).ok()?
+    }
+
     fn moves(&self) -> MutexGuard<'_, HashMap<(MemberId, String), String>> {
         self.moves.lock().expect("nobody panics with the lock held")
     }
@@ -150,10 +166,11 @@ impl Network {
     }
 
     fn peer_at(&self, target: u64, endpoint: &str) -> Peer {
-        let client = self.channel(endpoint).map(|channel| {
-            RaftClient::new(channel)
+        let client = self.channel(endpoint).map(|(channel, link)| {
+            let client = RaftClient::new(channel)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(MESSAGE_BYTES_MAX);
+            (client, link)
         });
         Peer {
             cluster_id: Arc::clone(&self.cluster_id),
@@ -163,7 +180,7 @@ impl Network {
         }
     }
 
-    fn channel(&self, endpoint: &str) -> Result<Channel, String> {
+    fn channel(&self, endpoint: &str) -> Result<Connection, String> {
         let mut channels = self
             .channels
             .lock()
@@ -172,8 +189,8 @@ impl Network {
             return Ok(channel.clone());
         }
         let channel = connect(endpoint, self.tls.clone()).map_err(|e| e.to_string())?;
-        channels.insert(endpoint.to_owned(), channel.clone());
-        Ok(channel)
+        let connection = channels.entry(endpoint.to_owned());
+        Ok(connection.or_insert((channel, Arc::default())).clone())
     }
 }
 
@@ -201,8 +218,15 @@ impl Peer {
     /// Asks the leader how far a linearizable read must have applied.
     pub(crate) async fn read_index(
         &self,
+        allegiance: Allegiance,
         within: Duration,
     ) -> Result<Result<LogIndex, NotLeader>, Status> {
+        if let Some(outcome) = self
+            .linked(Method::ReadIndex, codec::encode(&allegiance))
+            .await
+        {
+            return answer(outcome);
+        }
         let mut client = self.client()?;
         answer(client.read_index(self.ask(&(), within)).await)
     }
@@ -213,8 +237,27 @@ impl Peer {
         command: &Command,
         within: Duration,
     ) -> Result<Result<LogIndex, NotLeader>, Status> {
-        let mut client = self.client()?;
-        answer(client.forward(self.ask(command, within)).await)
+        let body = codec::encode(command);
+        answer(match self.linked(Method::Forward, body.clone()).await {
+            Some(outcome) => outcome,
+            None => self.client()?.forward(self.request(body, within)).await,
+        })
+    }
+
+    async fn append_entries(
+        &self,
+        rpc: &AppendEntriesRequest<TypeConfig>,
+        within: Duration,
+    ) -> Result<Response<Payload>, Status> {
+        let body = codec::encode(rpc);
+        match self.linked(Method::AppendEntries, body.clone()).await {
+            Some(outcome) => outcome,
+            None => {
+                self.client()?
+                    .append_entries(self.request(body, within))
+                    .await
+            }
+        }
     }
 
     /// Asks how the member is.
@@ -252,18 +295,37 @@ impl Peer {
     }
 
     fn client(&self) -> Result<RaftClient<Channel>, Status> {
-        self.client.clone().map_err(Status::invalid_argument)
+        let client = self.client.as_ref().map(|(client, _)| client.clone());
+        client.map_err(Status::invalid_argument)
+    }
+
+    /// Calls on the lasting stream, if that can carry the call.
+    async fn linked(
+        &self,
+        method: Method,
+        body: Bytes,
+    ) -> Option<Result<Response<Payload>, Status>> {
+        let (client, link) = self.client.as_ref().ok()?;
+        link.call(client, method, self.payload(body)).await
     }
 
     fn ask(&self, body: &impl Serialize, within: Duration) -> Request<Payload> {
-        let mut request = Request::new(Payload {
+        self.request(codec::encode(body), within)
+    }
+
+    fn request(&self, body: Bytes, within: Duration) -> Request<Payload> {
+        let mut request = Request::new(self.payload(body));
+        request.set_timeout(within);
+        request
+    }
+
+    fn payload(&self, body: Bytes) -> Payload {
+        Payload {
             cluster_id: self.cluster_id.to_string(),
             sender: self.sender.0,
             target: self.target,
-            body: codec::encode(body),
-        });
-        request.set_timeout(within);
-        request
+            body,
+        }
     }
 
     async fn send_snapshot(
@@ -384,9 +446,7 @@ impl RaftNetworkV2<TypeConfig> for Follower {
             false => option.soft_ttl().max(APPEND_TIMEOUT),
         };
         let peer = self.peer();
-        let mut client = peer.client().map_err(rpc_error)?;
-        let request = peer.ask(&rpc, within);
-        self.hear(within, client.append_entries(request))
+        self.hear(within, peer.append_entries(&rpc, within))
             .await
             .map_err(rpc_error)
     }
@@ -528,12 +588,15 @@ mod tests {
         let network = Network::new("test", MemberId(2), None, Names(Arc::new(nobody)));
         let peer = network.peer(MemberId(1), &endpoint);
         let patience = Duration::from_secs(5);
-        let answer = peer.read_index(patience).await.expect("it answers");
+        let answer = peer.read_index(None, patience).await.expect("it answers");
         answer.expect("it leads");
         cut.send_replace(true);
         let noticed = timeout(patience, given_up.notified()).await;
         noticed.expect("it is noticed though nobody asks for anything");
-        let answer = peer.read_index(patience).await.expect("it is dialled anew");
+        let answer = peer
+            .read_index(None, patience)
+            .await
+            .expect("it is dialled anew");
         answer.expect("it leads");
     }
 }

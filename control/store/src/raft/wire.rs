@@ -7,6 +7,9 @@ use crate::{Member, MemberId};
 /// The index of a log entry.
 pub(crate) type LogIndex = u64;
 
+/// The term and the candidate of a member's latest vote. Following a leader counts as a vote for it.
+pub(crate) type Allegiance = Option<(u64, MemberId)>;
+
 /// The asked member is not the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NotLeader {

@@ -16,6 +16,32 @@ pub struct Payload {
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Call {
+    /// Unique within its stream.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(enumeration = "Method", tag = "2")]
+    pub method: i32,
+    #[prost(message, optional, tag = "3")]
+    pub payload: ::core::option::Option<Payload>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reply {
+    /// The call's.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Absent if the call failed.
+    #[prost(message, optional, tag = "2")]
+    pub payload: ::core::option::Option<Payload>,
+    /// The gRPC status of a failure.
+    #[prost(int32, tag = "3")]
+    pub code: i32,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotChunk {
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
@@ -29,6 +55,46 @@ pub struct SnapshotChunk {
     /// As in Payload.
     #[prost(uint64, tag = "5")]
     pub target: u64,
+}
+/// A member answers a method that it does not know with the status UNIMPLEMENTED.
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Method {
+    Unknown = 0,
+    /// As the calls of the same names.
+    AppendEntries = 1,
+    Forward = 2,
+    /// As ReadIndex, but the body is the caller's allegiance.
+    ReadIndex = 3,
+    /// Asks for the member's allegiance: the term and the candidate of its latest vote.
+    Allegiance = 4,
+}
+impl Method {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "METHOD_UNKNOWN",
+            Self::AppendEntries => "METHOD_APPEND_ENTRIES",
+            Self::Forward => "METHOD_FORWARD",
+            Self::ReadIndex => "METHOD_READ_INDEX",
+            Self::Allegiance => "METHOD_ALLEGIANCE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "METHOD_UNKNOWN" => Some(Self::Unknown),
+            "METHOD_APPEND_ENTRIES" => Some(Self::AppendEntries),
+            "METHOD_FORWARD" => Some(Self::Forward),
+            "METHOD_READ_INDEX" => Some(Self::ReadIndex),
+            "METHOD_ALLEGIANCE" => Some(Self::Allegiance),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod raft_client {
@@ -271,6 +337,32 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("fairlead.raft.v1.Raft", "Forward"));
             self.inner.unary(req, path, codec).await
         }
+        /// Carries many small calls, which are answered in any order. If a member lacks it, the caller uses
+        /// the calls above.
+        pub async fn exchange(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::Call>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::Reply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/fairlead.raft.v1.Raft/Exchange",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("fairlead.raft.v1.Raft", "Exchange"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// A new member asks to be added.
         pub async fn add_member(
             &mut self,
@@ -405,6 +497,18 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::Payload>,
         ) -> std::result::Result<tonic::Response<super::Payload>, tonic::Status>;
+        /// Server streaming response type for the Exchange method.
+        type ExchangeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::Reply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Carries many small calls, which are answered in any order. If a member lacks it, the caller uses
+        /// the calls above.
+        async fn exchange(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::Call>>,
+        ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
         /// A new member asks to be added.
         async fn add_member(
             &self,
@@ -803,6 +907,50 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/fairlead.raft.v1.Raft/Exchange" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExchangeSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::StreamingService<super::Call>
+                    for ExchangeSvc<T> {
+                        type Response = super::Reply;
+                        type ResponseStream = T::ExchangeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::Call>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::exchange(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExchangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
