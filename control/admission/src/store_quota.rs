@@ -126,7 +126,7 @@ fn deletes(decision: &Decision, stored: &Entry) -> bool {
 }
 
 /// Leaves out the digits of the revision, so a rewritten object of the same content never counts as growth.
-fn added_bytes(op: &Op) -> u64 {
+pub(crate) fn added_bytes(op: &Op) -> u64 {
     match op {
         Op::Put { key, value, .. } => {
             (key.as_str().len() + value.head.len() + value.tail.len()) as u64

@@ -54,7 +54,7 @@ pub fn charge(
             continue;
         };
         let exact_total = || tallies.total(write, history, &quota);
-        let used = charge_one(write, object, &quota, exact_total)
+        let used = charge_one(write, object, &quota, Some(&exact_total))
             .map_err(|why| write.forbidden(object, &why))?;
         if let Some(used) = used {
             quota["status"] = to_status(&quota, &used);
@@ -63,6 +63,34 @@ pub fn charge(
         }
     }
     Ok(charges)
+}
+
+/// As [`charge`], for a write that shares its transaction with others, whose charges are `earlier`. Returns the
+/// charges of all. `None` if the quotas' statuses do not admit the write: it must then be decided after the others,
+/// because a count of the objects would miss them.
+pub fn charge_after(write: &Write<'_>, object: &Value, earlier: &[Charge]) -> Option<Vec<Charge>> {
+    let mut charges = Vec::new();
+    let mut unchanged = 0;
+    for stored in write
+        .state
+        .objects("", "resourcequotas", Some(write.namespace?))
+    {
+        let revision = stored.revision;
+        let known = earlier.iter().find(|charge| charge.revision == revision);
+        unchanged += usize::from(known.is_some());
+        let mut quota = match known {
+            Some(charge) => charge.quota.clone(),
+            None => decode(stored)?,
+        };
+        let used = charge_one(write, object, &quota, None).ok()?;
+        if let Some(used) = &used {
+            quota["status"] = to_status(&quota, used);
+        }
+        if used.is_some() || known.is_some() {
+            charges.push(Charge { quota, revision });
+        }
+    }
+    (unchanged == earlier.len()).then_some(charges)
 }
 
 /// The `status` of a quota, counted from the objects in its namespace.
@@ -75,12 +103,13 @@ pub fn depends_on_content(group: &str, plural: &str) -> bool {
     usage::depends_on_content((group, plural))
 }
 
-/// The usage after the write; `None` if the write takes nothing of this quota.
+/// The usage after the write; `None` if the write takes nothing of this quota. Without `exact_total`, no objects are
+/// counted, and the status alone decides.
 fn charge_one(
     write: &Write<'_>,
     object: &Value,
     quota: &Value,
-    exact_total: impl FnOnce() -> Amounts,
+    exact_total: Option<&dyn Fn() -> Amounts>,
 ) -> Result<Option<Amounts>, String> {
     let (kind, name) = (write.kind(), metadata::name(quota));
     if !scope::matches(quota, kind, object) {
@@ -116,10 +145,13 @@ fn charge_one(
     let is_counted =
         |resource: &String| used.contains_key(resource) || usage::kind_of(resource).is_none();
     let is_current = amounts::read(&quota["status"]["hard"]) == hard && hard.keys().all(is_counted);
-    if !is_current {
-        used = count(write.state, quota, write.now);
-    } else if !exceeded(&used).is_empty() {
-        used.extend(limited(&hard, kind, &exact_total()));
+    match (is_current, exact_total) {
+        (false, None) => return Err(format!("status unknown for quota: {name}")),
+        (false, Some(_)) => used = count(write.state, quota, write.now),
+        (true, Some(total)) if !exceeded(&used).is_empty() => {
+            used.extend(limited(&hard, kind, &total()));
+        }
+        (true, _) => {}
     }
     let over = exceeded(&used);
     if !over.is_empty() {

@@ -35,6 +35,7 @@ pub use create::create;
 pub use decision::{Author, Context, Decision, Effect};
 pub use delete::{Deletion, FOREGROUND, ORPHAN, Propagation, delete};
 pub use draft::Draft;
+pub use quota::Charges;
 pub use registry::Registry;
 pub use storage::{SnapshotState, key_prefix, put_record};
 pub use subject::Subject;

@@ -1,7 +1,7 @@
 //! Turns the quota plugin's charges into operations of a write's transaction.
 
 use fairlead_api::{Revision, kinds::RESOURCE_QUOTA, metadata, object, status::Status};
-use fairlead_plugins::quota::{self, History, Tallies, Visitor};
+use fairlead_plugins::quota::{self, Charge, History, Tallies, Visitor};
 use fairlead_store::{Entry, Expect, Key, Op, Snapshot, Store};
 use serde_json::Value;
 
@@ -36,9 +36,13 @@ impl History for Mutations<'_> {
     }
 }
 
+/// The quotas of one namespace, with the usage of one or more writes added.
+#[derive(Debug, Default)]
+pub struct Charges(Vec<Charge>);
+
 impl Decision {
-    /// The operations that add the write's usage to the quotas of its namespace. `snapshot` may be newer than the
-    /// context's, so a write that loses the race for a quota need not be decided again.
+    /// What the write takes of the quotas of its namespace. `snapshot` may be newer than the context's, so a write
+    /// that loses the race for a quota need not be decided again.
     ///
     /// # Errors
     /// `Forbidden` if the write would exceed a quota.
@@ -47,7 +51,7 @@ impl Decision {
         context: &Context<'_>,
         store: &Store,
         snapshot: &Snapshot,
-    ) -> Result<Vec<Op>, Status> {
+    ) -> Result<Charges, Status> {
         let namespace = context.subject.namespace;
         let has_quota = || {
             let prefix = Key::prefix(&RESOURCE_QUOTA.group, &RESOURCE_QUOTA.plural, namespace);
@@ -58,22 +62,45 @@ impl Decision {
             && namespace.is_some()
             && has_quota())
         {
-            return Ok(Vec::new());
+            return Ok(Charges::default());
         }
-        let old = context.snapshot.get(&context.subject.key());
-        let old = old.map(decode).transpose()?;
-        let state = SnapshotState(snapshot);
+        let (state, old) = (SnapshotState(snapshot), old(context)?);
         let write = context.plugin_input(&state, old.as_ref());
         let history = Mutations {
             store,
             prefix: key_prefix(context.subject.resource, namespace),
             last: snapshot.revision(),
         };
-        let charges = quota::charge(&write, &self.object, &TALLIES, &history)?;
-        let ops = charges.into_iter().map(|charge| {
+        quota::charge(&write, &self.object, &TALLIES, &history).map(Charges)
+    }
+
+    /// The charges of a transaction that has `earlier` writes and this one, which is subject to quotas. `None` if it
+    /// can be decided only after they are committed.
+    pub fn charges_after(
+        &self,
+        context: &Context<'_>,
+        snapshot: &Snapshot,
+        earlier: &Charges,
+    ) -> Option<Charges> {
+        let (state, old) = (SnapshotState(snapshot), old(context).ok()?);
+        let write = context.plugin_input(&state, old.as_ref());
+        quota::charge_after(&write, &self.object, &earlier.0).map(Charges)
+    }
+}
+
+impl Charges {
+    /// Whether no quota is charged.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The operations that write the usage, on condition that the quotas are unchanged. `snapshot` is at least as
+    /// new as the ones that they were read from.
+    pub fn ops(&self, snapshot: &Snapshot) -> Vec<Op> {
+        let op = |charge: &Charge| {
             let subject = Subject {
                 resource: &RESOURCE_QUOTA,
-                namespace,
+                namespace: metadata::text(&charge.quota, "namespace"),
                 name: metadata::name(&charge.quota),
             };
             let key = subject.key();
@@ -87,9 +114,15 @@ impl Decision {
                 value: encoded.bytes,
                 index: encoded.index,
             }
-        });
-        Ok(ops.collect())
+        };
+        self.0.iter().map(op).collect()
     }
+}
+
+/// The object that a write replaces.
+fn old(context: &Context<'_>) -> Result<Option<Value>, Status> {
+    let stored = context.snapshot.get(&context.subject.key());
+    stored.map(decode).transpose()
 }
 
 fn decode(entry: &Entry) -> Result<Value, Status> {

@@ -124,6 +124,38 @@ async fn concurrent_creates_fill_a_quota_exactly() {
 }
 
 #[tokio::test]
+async fn concurrent_creates_share_a_charge_and_names_count_once() {
+    let server = Server::start().await;
+    let client = server.admin();
+    limit(&client, json!({"configmaps": "100"})).await;
+    let revision = |object: &Value| -> u64 {
+        let text = object["metadata"]["resourceVersion"].as_str();
+        text.unwrap().parse().unwrap()
+    };
+    let before = revision(&client.get(QUOTA).await.expect(200));
+    let map = |index| json!({"metadata": {"name": format!("m-{}", index / 2)}});
+    let maps = Vec::from_iter((0..60).map(map));
+    let answers = join_all(maps.iter().map(|map| client.post(MAPS, map))).await;
+    let mut created = 0;
+    for (answer, map) in answers.into_iter().zip(&maps) {
+        if answer.code != 409 {
+            assert_eq!(
+                answer.expect(201)["metadata"]["name"],
+                map["metadata"]["name"]
+            );
+            created += 1;
+        }
+    }
+    let quota = client.get(QUOTA).await.expect(200);
+    assert_eq!(
+        (created, &quota["status"]["used"]["configmaps"]),
+        (30, &json!("30"))
+    );
+    let charges = revision(&quota) - before - created;
+    assert!(charges < created, "each create had its own transaction");
+}
+
+#[tokio::test]
 async fn dry_run_takes_nothing_and_deletion_frees_at_once() {
     let server = Server::start().await;
     let client = server.admin();

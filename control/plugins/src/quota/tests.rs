@@ -354,3 +354,33 @@ fn pod_level_resources_are_charged_for_silent_containers() {
     let refused = charged(&world, &POD, None, &sized("3")).unwrap_err();
     assert!(refused.starts_with("exceeded quota"), "{refused}");
 }
+
+#[test]
+fn write_joins_others_only_while_the_status_admits_it() {
+    let (map, hard) = (json!({}), json!({"configmaps": "3"}));
+    let status = json!({"hard": hard, "used": {"configmaps": "1"}});
+    let stored = json!({"spec": {"hard": hard}, "status": status});
+    let world = World::default().with("resourcequotas", "q", stored);
+    let write = world.write(&CONFIG_MAP, None);
+    let first = charge(&write, &map, &Tallies::new(), &Past(None)).unwrap();
+    let second = charge_after(&write, &map, &first).unwrap();
+    assert_eq!(second.len(), 1);
+    assert_eq!(
+        second[0].quota["status"]["used"],
+        json!({"configmaps": "3"})
+    );
+    // A count would find no ConfigMap, and admit it.
+    assert_eq!(charge_after(&write, &map, &second), None);
+    // A write that takes nothing keeps the others' charges.
+    let other_kind = world.write(&EVENT, None);
+    assert_eq!(charge_after(&other_kind, &map, &first), Some(first.clone()));
+
+    let mut outdated = first;
+    outdated[0].revision.0 += 1;
+    assert_eq!(charge_after(&write, &map, &outdated), None);
+    let uncounted = quota(hard);
+    assert_eq!(
+        charge_after(&uncounted.write(&CONFIG_MAP, None), &map, &[]),
+        None
+    );
+}
