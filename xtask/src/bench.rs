@@ -29,6 +29,13 @@ pub(crate) enum Subject {
     /// take to program; requests and datagrams a second through the test network, against nftables
     /// DNAT in the same topology.
     Dataplane(DataplaneOptions),
+    /// How long writes wait when the leader dies or restarts, beside kube-apiserver with etcd, and during a backup
+    /// of 1 GB.
+    Failover {
+        /// `--part faults`, `--rounds 3`, `--store-mb 200`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Pods to pods on one node and across two, natively and in VXLAN, and to ClusterIPs, against the same
     /// hosts with the kernel's own routing, VXLAN and kube-proxy's nftables rules; what policies cost; how soon
     /// one pod's change is in the maps of fifty nodes.
@@ -111,33 +118,35 @@ impl Part {
 pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress) -> Result<()> {
     let with_control =
         |name, arguments| separate(&[name, "fairlead-control"], workspace, progress, arguments);
+    let with_peer = |name, part, arguments| {
+        // The benchmark runs without its peer too.
+        if compares(arguments, part)
+            && let Err(error) = setup::ensure_kube_apiserver(workspace, progress)
+        {
+            progress.step(format!("{error:#}"));
+        }
+        with_control(name, arguments)
+    };
     match subject {
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
-        Subject::Api { arguments } => {
-            // The benchmark runs without its peer too.
-            if compares(arguments)
-                && let Err(error) = setup::ensure_kube_apiserver(workspace, progress)
-            {
-                progress.step(format!("{error:#}"));
-            }
-            with_control("bench-api", arguments)
-        }
+        Subject::Api { arguments } => with_peer("bench-api", "comparison", arguments),
+        Subject::Failover { arguments } => with_peer("bench-failover", "faults", arguments),
         Subject::Network { arguments } => with_control("bench-network", arguments),
         Subject::Scheduler { arguments } => with_control("bench-scheduler", arguments),
         Subject::Scale { arguments } => with_control("bench-scale", arguments),
     }
 }
 
-/// Whether these arguments of bench-api include its comparison with Kubernetes.
-fn compares(arguments: &[OsString]) -> bool {
+/// Whether these arguments of a benchmark include its `part` that compares with Kubernetes.
+fn compares(arguments: &[OsString], part: &str) -> bool {
     let has = |text| {
         arguments
             .iter()
             .any(|one| one.to_string_lossy().contains(text))
     };
-    !has("--help") && !has("--kubernetes") && (!has("--part") || has("comparison"))
+    !has("--help") && !has("--kubernetes") && (!has("--part") || has(part))
 }
 
 /// Where figures are written as JSON.

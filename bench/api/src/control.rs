@@ -102,11 +102,31 @@ impl Control {
     /// Kills the first member, and starts it again with `arguments` after `run`.
     pub fn restart(&mut self, arguments: &[&OsStr]) -> Result<()> {
         self.kill(0)?;
-        self.members[0]
+        self.run_again(0, arguments)
+    }
+
+    /// Waits for a member's end, and starts it again with `arguments` after `run`.
+    pub fn run_again(&mut self, member: usize, arguments: &[&OsStr]) -> Result<()> {
+        self.members[member]
             .wait()
             .context("wait for the member's end")?;
-        self.members[0] = self.spawn(0, arguments)?;
+        self.members[member] = self.spawn(member, arguments)?;
         Ok(())
+    }
+
+    /// A member's data directory.
+    pub fn data_dir(&self, member: usize) -> PathBuf {
+        data(self.files.path(), member)
+    }
+
+    /// A subcommand of `fairlead-control`, with a member's data directory.
+    pub fn command(&self, member: usize, words: &[&str]) -> Result<Command> {
+        let mut command = self.host.command(&self.program)?;
+        command
+            .args(words)
+            .arg("--data-dir")
+            .arg(self.data_dir(member));
+        Ok(command)
     }
 
     /// Kills a member without warning.

@@ -4,8 +4,10 @@
 
 mod connection;
 mod control;
+mod kubernetes;
 mod wire;
 
 pub use connection::{Call, Connection, Login, send_all};
 pub use control::{Control, cpu_time};
+pub use kubernetes::{Kubernetes, Programs};
 pub use wire::Wire;

@@ -6,14 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bench_api::{Call, Connection, Control, Login};
+use bench_api::{Call, Connection, Control, Kubernetes, Login, Programs};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use testbed::Workspace;
 use testbed::table::{Table, grouped};
 
-use crate::kubernetes::{Kubernetes, Programs};
 use crate::requests::{Pace, Rate, Servers, Verb, median};
 use crate::setting::{CLIENTS, LIMITED, MAPS, fill};
 

@@ -4,7 +4,6 @@
 
 mod comparison;
 mod costs;
-mod kubernetes;
 mod memory;
 mod requests;
 mod setting;

@@ -7,29 +7,33 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use bench_api::{Call, Connection, Control, Login};
 use fairlead_client::Kubeconfig;
 use fairlead_pki::{Authority, Subject, Usage};
+
+use crate::{Call, Connection, Control, Login};
 
 const START_MAX: Duration = Duration::from_secs(120);
 
 /// The two programs.
-pub(crate) struct Programs {
+pub struct Programs {
     etcd: PathBuf,
     api_server: PathBuf,
 }
 
 /// Running members, at 198.18.0.21 and the addresses after it. They are killed when this is dropped.
-pub(crate) struct Kubernetes {
+pub struct Kubernetes {
     /// The administrator's credentials for each member.
-    pub(crate) logins: Vec<Login>,
+    pub logins: Vec<Login>,
+    /// Each member's etcd, and then its API server.
     processes: Vec<Child>,
+    /// The program and the arguments of each member's etcd.
+    etcds: Vec<(PathBuf, String)>,
     files: tempfile::TempDir,
 }
 
 impl Programs {
     /// `None` unless the folder has both.
-    pub(crate) fn find(folder: &Path) -> Option<Self> {
+    pub fn find(folder: &Path) -> Option<Self> {
         let find = |name| folder.join(name).canonicalize().ok();
         Some(Self {
             etcd: find("etcd")?,
@@ -38,7 +42,7 @@ impl Programs {
     }
 
     /// Such as `Kubernetes v1.34.3, etcd Version: 3.4.16`.
-    pub(crate) fn versions(&self) -> Result<String> {
+    pub fn versions(&self) -> Result<String> {
         let version = |program: &Path| {
             let output = Command::new(program).arg("--version").output();
             let output = output.with_context(|| format!("run {}", program.display()))?;
@@ -51,12 +55,13 @@ impl Programs {
 
 impl Kubernetes {
     /// Starts the members in the network namespace of `control`. Returns when all are ready.
-    pub(crate) fn start(programs: &Programs, control: &Control, members: usize) -> Result<Self> {
+    pub fn start(programs: &Programs, control: &Control, members: usize) -> Result<Self> {
         let addresses = Vec::from_iter((0..members).map(|n| format!("198.18.0.{}", 21 + n)));
         let files = tempfile::tempdir().context("make a folder for Kubernetes")?;
         let mut kubernetes = Self {
             logins: write_credentials(files.path(), &addresses)?,
             processes: Vec::new(),
+            etcds: Vec::new(),
             files,
         };
         let peers = addresses.iter().map(|at| format!("{at}=https://{at}:2380"));
@@ -81,13 +86,31 @@ impl Kubernetes {
             );
             kubernetes.spawn(control.host().command(&programs.etcd)?, &etcd)?;
             kubernetes.spawn(control.host().command(&programs.api_server)?, &api_server)?;
+            kubernetes.etcds.push((programs.etcd.clone(), etcd));
         }
         control.run(async || kubernetes.wait_until_ready().await)?;
         Ok(kubernetes)
     }
 
-    pub(crate) fn process_ids(&self) -> Vec<u32> {
+    /// The processes of all members.
+    pub fn process_ids(&self) -> Vec<u32> {
         self.processes.iter().map(Child::id).collect()
+    }
+
+    /// The process of a member's etcd.
+    pub fn etcd_process_id(&self, member: usize) -> u32 {
+        self.processes[2 * member].id()
+    }
+
+    /// Waits for the end of a member's etcd, and starts it again.
+    pub fn run_etcd_again(&mut self, member: usize, control: &Control) -> Result<()> {
+        self.processes[2 * member]
+            .wait()
+            .context("wait for etcd's end")?;
+        let (program, arguments) = self.etcds[member].clone();
+        self.spawn(control.host().command(program)?, &arguments)?;
+        self.processes.swap_remove(2 * member).wait()?;
+        Ok(())
     }
 
     fn spawn(&mut self, mut command: Command, arguments: &str) -> Result<()> {
