@@ -16,7 +16,7 @@ use crate::{cargo, setup};
 const PROFILE: &str = "release-small";
 
 /// The programs of a deployment. The eBPF object is inside the agent.
-const PROGRAMS: [&str; 3] = ["fairlead-control", "fairlead-agent", "netctl"];
+const PROGRAMS: [&str; 4] = ["fairlead", "fairlead-control", "fairlead-agent", "netctl"];
 
 /// Folders and files of the work tree that are copied as they are, and where to.
 const COPIED: [(&str, &str); 5] = [

@@ -5,6 +5,7 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -34,7 +35,9 @@ impl Machine {
     /// It does not boot.
     pub fn boot(system: &Path) -> Result<Self> {
         let folder = tempfile::tempdir().context("make a folder for the machine")?;
-        let name = format!("fairlead-machine-{}", std::process::id());
+        static BOOTED: AtomicU32 = AtomicU32::new(0);
+        let number = BOOTED.fetch_add(1, Ordering::Relaxed);
+        let name = format!("fairlead-machine-{}-{number}", std::process::id());
         let hierarchies = Hierarchies::mounted()?;
         let roots = hierarchies.legacy.iter().chain([&hierarchies.unified]);
         let groups: Vec<PathBuf> = roots.map(|root| root.join(&name)).collect();

@@ -10,6 +10,7 @@ mod dual_stack;
 mod east_west;
 mod images;
 mod inside;
+mod installer;
 mod kubectl;
 mod matrix;
 mod network_policy;

@@ -32,28 +32,20 @@ fn follow_the_guide() -> Result<()> {
     machine.put(&workspace.tools().join("kubectl"), "/usr/local/bin")?;
 
     machine.run(&guide.command("apt install ./")?)?;
-    machine.run(&guide.command("fairlead-control init --name a")?)?;
-    machine.run(&guide.command("systemctl enable --now fairlead-control")?)?;
-    let kubectl = |arguments: &str| {
-        let kubeconfig = guide.command("export KUBECONFIG=")?;
-        machine.run(&format!("{kubeconfig}; kubectl {arguments}"))
-    };
-    let deadline = Deadline::seconds(60);
-    deadline.wait_for("the API answers", || kubectl("get namespaces").map(Some))?;
-    let token = machine.run(&guide.command("fairlead-control token create")?)?;
-    machine.run(&guide.join_a(&token)?)?;
-    machine.run(&guide.command("systemctl enable --now fairlead-agent")?)?;
-    kubectl("wait --for=condition=Ready --timeout=60s node/a").or_else(|_| {
-        // There is no such node before the agent's first session.
-        deadline.wait_for("the node joins", || kubectl("get node a").map(Some))?;
-        kubectl("wait --for=condition=Ready --timeout=60s node/a")
-    })?;
+    machine.run("hostname a")?;
+    machine.run(&guide.command("fairlead init")?)?;
+    let nodes = machine.run(&guide.command("kubectl get nodes")?)?;
+    ensure!(
+        nodes.contains("\na ") && nodes.contains(" Ready "),
+        "{nodes}"
+    );
+    let kubectl = |arguments: &str| machine.run(&format!("kubectl {arguments}"));
 
     machine.put(&workspace.hello_image(), "/var/lib/fairlead/agent/images")?;
     let examples = "/usr/share/doc/fairlead-control/examples";
     kubectl(&format!("apply -f {examples}/hello.yaml"))?;
     kubectl("-n hello rollout status deployment/hello --timeout=90s")?;
-    check_answer(&guide, &router, deadline)?;
+    check_answer(&guide, &router, Deadline::seconds(60))?;
     let status = "netctl --socket /var/lib/fairlead/agent/agent.sock service ls";
     let listed = machine.run(status)?;
     ensure!(listed.contains("hello/hello"), "{listed}");
@@ -90,7 +82,7 @@ fn packages(workspace: &Workspace, folder: &Path) -> Result<Vec<PathBuf>> {
     let packages: Vec<_> = files
         .filter(|file| file.extension().is_some_and(|end| end == "deb"))
         .collect();
-    ensure!(packages.len() == 3, "{packages:?}");
+    ensure!(packages.len() == 4, "{packages:?}");
     Ok(packages)
 }
 

@@ -36,14 +36,4 @@ impl Guide {
         }
         Ok(command)
     }
-
-    /// The command that makes the guide's machine `a` a node. `created` is the output of `token create`.
-    ///
-    /// # Errors
-    /// The guide has no such command.
-    pub fn join_a(&self, created: &str) -> Result<String> {
-        let of_b = self.command("fairlead-agent join --node-name b --address 192.0.2.12 ")?;
-        let of_a = of_b.replace("b --address 192.0.2.12", "a --address 192.0.2.11");
-        Ok(of_a.replace("TOKEN", created.lines().last().unwrap_or_default()))
-    }
 }

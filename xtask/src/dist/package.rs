@@ -20,16 +20,26 @@ struct Package {
     /// Also its program's.
     name: &'static str,
     summary: &'static str,
+    /// Packages of ours that it needs, in its own version or a later one.
+    needs: &'static [&'static str],
     /// Of systemd; they are neither enabled nor started, for they need `init` or `join` first.
     units: &'static [&'static str],
     /// Files of the dist folder, and where they go.
     files: &'static [(&'static str, &'static str)],
 }
 
-const PACKAGES: [Package; 3] = [
+const PACKAGES: [Package; 4] = [
+    Package {
+        name: "fairlead",
+        summary: "sets up a machine of a Fairlead cluster with one command, and resets it",
+        needs: &["fairlead-control", "fairlead-agent"],
+        units: &[],
+        files: &[],
+    },
     Package {
         name: "fairlead-control",
         summary: "control plane of Fairlead clusters: the Kubernetes API on a raft log",
+        needs: &[],
         units: &["fairlead-control.service", "fairlead-control.socket"],
         files: &[
             ("deploy.md", "usr/share/doc/fairlead-control/deploy.md"),
@@ -50,6 +60,7 @@ const PACKAGES: [Package; 3] = [
     Package {
         name: "fairlead-agent",
         summary: "node of a Fairlead cluster, or a load balancer by itself: pods and eBPF packet path",
+        needs: &[],
         units: &[
             "fairlead-agent.service",
             "fairlead-registry.service",
@@ -63,6 +74,7 @@ const PACKAGES: [Package; 3] = [
     Package {
         name: "netctl",
         summary: "looks into the packet path of Fairlead nodes",
+        needs: &[],
         units: &[],
         files: &[],
     },
@@ -163,10 +175,12 @@ fn describe(package: &Package, tree: &Path, version: &str, architecture: &str) -
     let versions = probe("readelf", &["--version-info", &program.to_string_lossy()])
         .context("run readelf, of the package binutils")?;
     let control = tree.join("DEBIAN");
+    let needs = package.needs.iter();
+    let needs = String::from_iter(needs.map(|name| format!(", {name} (>= {version})")));
     let text = format!(
         "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\n\
          Maintainer: Fairlead\nSection: net\nPriority: optional\n\
-         Depends: libc6 (>= 2.{glibc}), libgcc-s1\nDescription: {summary}\n",
+         Depends: libc6 (>= 2.{glibc}), libgcc-s1{needs}\nDescription: {summary}\n",
         name = package.name,
         glibc = glibc(&versions),
         summary = package.summary,

@@ -4,6 +4,7 @@
 
 mod images;
 mod install;
+mod removal;
 mod server;
 mod upkeep;
 mod workloads;
@@ -17,7 +18,7 @@ use crate::setup;
 type Step = fn(&mut Server) -> Result<()>;
 
 /// Each step starts from the state that the last one left.
-const STEPS: [(&str, Step); 10] = [
+const STEPS: [(&str, Step); 12] = [
     ("apt installs the packages", install::packages),
     ("the standalone balancer's unit runs", install::standalone),
     ("the guide leads to an answer at a VIP", install::guide),
@@ -28,6 +29,8 @@ const STEPS: [(&str, Step); 10] = [
     ("memory pressure ends only its cause", upkeep::press),
     ("a reboot stops the pods first", upkeep::reboot),
     ("running pods do not hold up a halt", upkeep::halt),
+    ("reset leaves nothing of the cluster", removal::reset),
+    ("the machine makes a new cluster", removal::start_over),
 ];
 
 /// # Errors

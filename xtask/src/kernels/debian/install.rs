@@ -33,17 +33,15 @@ pub(super) fn standalone(server: &mut Server) -> Result<()> {
 }
 
 pub(super) fn guide(server: &mut Server) -> Result<()> {
-    server.follow("fairlead-control init --name a")?;
-    server.follow("systemctl enable --now fairlead-control")?;
-    let kubeconfig = server.run("cat /var/lib/fairlead/control/admin.kubeconfig")?;
+    let printed = server.follow("fairlead init")?;
+    ensure!(
+        printed.contains("fairlead join --server 192.0.2.11 "),
+        "{printed}"
+    );
+    let kubeconfig = server.run("cat .kube/config")?;
     fs::write(server.file("kubeconfig"), kubeconfig)?;
-    wait_for_api(server)?;
-    server.follow("kubectl get namespaces")?;
-    let token = server.follow("fairlead-control token create")?;
-    let join = server.guide.join_a(&token)?;
-    server.run(&join)?;
-    server.follow("systemctl enable --now fairlead-agent")?;
-    wait_for_node(server)?;
+    let nodes = server.follow("kubectl get nodes")?;
+    ensure!(nodes.contains(" Ready "), "{nodes}");
 
     // The guide routes to three machines, and only the first is here.
     let route = server.guide.command("ip route add 203.0.113.0/24")?;

@@ -103,8 +103,8 @@ impl Server {
 
     /// Runs the guide's command that starts with `start`.
     pub(super) fn follow(&mut self, start: &str) -> Result<String> {
-        let kubeconfig = self.guide.command("export KUBECONFIG=")?;
-        self.run(&format!("{kubeconfig}; {}", self.guide.command(start)?))
+        let command = self.guide.command(start)?;
+        self.run(&command)
     }
 
     /// Adds lines to a file of the machine, which it makes if need be.

@@ -1,0 +1,92 @@
+//! Requests to the members, each at its own address. A shared address may be down while a cluster is set up.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow};
+use fairlead_client::{Client, Kubeconfig};
+use fairlead_config::read;
+use fairlead_pki::Leaf;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::{
+    installed::{ADMIN_KUBECONFIG, NODE_DIR},
+    ports,
+};
+
+pub(crate) const MEMBERS: &str = "/fairlead/v1/members";
+pub(crate) const NODES: &str = "/api/v1/nodes";
+
+/// How long a member has to answer before the next is asked. It waits 2 s for each list of the members.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A user's credentials, and the members to ask.
+pub(crate) struct Api {
+    credentials: Kubeconfig,
+    members: Vec<IpAddr>,
+}
+
+/// A row of `fairlead-control member list`.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub(crate) struct MemberRow {
+    pub(crate) id: u64,
+    pub(crate) endpoint: String,
+    pub(crate) role: String,
+    pub(crate) state: String,
+}
+
+impl Api {
+    pub(crate) fn as_admin(members: &[IpAddr]) -> Result<Self> {
+        Ok(Self {
+            credentials: Kubeconfig::load(Path::new(ADMIN_KUBECONFIG))?,
+            members: members.to_vec(),
+        })
+    }
+
+    /// A node may read its own Node.
+    pub(crate) fn as_node(members: &[IpAddr]) -> Result<Self> {
+        let file = |name: &str| read(&Path::new(NODE_DIR).join("pki").join(name));
+        Ok(Self {
+            credentials: Kubeconfig {
+                server: String::new(),
+                authority_pem: file("ca.pem")?,
+                user: Leaf {
+                    certificate_pem: file("node.pem")?,
+                    key_pem: file("node.key")?,
+                },
+            },
+            members: members.to_vec(),
+        })
+    }
+
+    pub(crate) fn client(&self, member: IpAddr) -> Result<Client> {
+        Ok(Client::new(&Kubeconfig {
+            server: format!("https://{}", SocketAddr::new(member, ports::API)),
+            ..self.credentials.clone()
+        })?)
+    }
+
+    /// The first member's answer that is no error. If there is none, the first error.
+    pub(crate) async fn get(&self, path: &str) -> Result<Value> {
+        let mut failure = None;
+        for member in &self.members {
+            let error = match timeout(PATIENCE, self.client(*member)?.get(path)).await {
+                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Err(error)) => anyhow::Error::new(error),
+                Err(_) => anyhow!("{member} does not answer on port {}", ports::API),
+            };
+            failure.get_or_insert(error);
+        }
+        Err(failure.context("no member is known")?)
+    }
+
+    pub(crate) async fn members(&self) -> Result<Vec<MemberRow>> {
+        let rows = self.get(MEMBERS).await?["members"].take();
+        serde_json::from_value(rows).context("cannot read the list of members")
+    }
+}

@@ -1,0 +1,162 @@
+//! Checks a command against what an earlier one has made of the machine. A second run continues, and never replaces.
+
+use fairlead_pki::JoinToken;
+
+use super::{Check, Finding};
+use crate::{
+    commas,
+    goal::Goal,
+    installed::{Installed, MEMBER_DIR},
+};
+
+const START_OVER: &str = "To start over and lose this machine's data, run `fairlead reset`.";
+
+pub(crate) fn check(goal: Goal, installed: &Installed) -> Vec<Finding> {
+    if let Some(problem) = other_cluster(goal, installed) {
+        return vec![Check::Installation.fault(problem, START_OVER)];
+    }
+    // Each flag with its given value, and the one that the machine has.
+    let mut flags = Vec::new();
+    let machine = goal.machine();
+    let (name, first) = (commas(&machine.name), commas(machine.addresses.first()));
+    if let Some(node) = &installed.node {
+        flags.extend([
+            ("--name", name.clone(), node.name.clone()),
+            (
+                "--address",
+                commas(&machine.addresses),
+                commas(node.addresses()),
+            ),
+            ("--uplink", commas(&machine.uplinks), commas(&node.uplinks)),
+        ]);
+    } else if let Some(member) = &installed.member {
+        flags.extend([
+            ("--name", name, member.own.name.clone()),
+            ("--address", first, member.own.advertise.to_string()),
+        ]);
+    }
+    if let (Goal::Init(init), Some(member)) = (goal, &installed.member) {
+        let cluster = &member.cluster;
+        flags.extend([
+            (
+                "--cluster-cidr",
+                commas(&init.cluster_cidr),
+                commas(&cluster.cluster_cidr),
+            ),
+            (
+                "--service-cidr",
+                commas(&init.service_cidr),
+                commas(&cluster.service_cidr),
+            ),
+            (
+                "--vip-pool",
+                commas(&init.vip_pools),
+                commas(&cluster.vip_pools),
+            ),
+        ]);
+    }
+    flags.retain(|(_, given, has)| !given.is_empty() && given != has);
+    let findings = flags.into_iter().map(|(flag, given, has)| {
+        let has = if has.is_empty() { "none" } else { &has };
+        Check::Flags.fault(
+            format!("{flag} {given}: this machine is set up already, with {has}"),
+            format!("Leave the flag out. {START_OVER}"),
+        )
+    });
+    findings.collect()
+}
+
+/// Why the machine's data is not of the cluster that the command means.
+fn other_cluster(goal: Goal, installed: &Installed) -> Option<String> {
+    let has_joined = match &installed.member {
+        Some(member) => member.own.join_through.is_some(),
+        None => installed.node.is_some(),
+    };
+    match goal {
+        _ if installed.has_store && goal.lacks_member(installed) => Some(format!(
+            "{MEMBER_DIR} has an earlier member's store, but no control.toml"
+        )),
+        Goal::Init(_) if has_joined => {
+            Some("this machine has joined a cluster, so it cannot make one".to_owned())
+        }
+        Goal::Init(_) => None,
+        Goal::Join(join) => {
+            let is_other = !pins(&join.token, installed.authorities.as_ref()?);
+            is_other.then(|| "this machine is in another cluster than the token's".to_owned())
+        }
+    }
+}
+
+/// Whether the token was made for one of the authorities.
+fn pins(token: &JoinToken, authorities: &str) -> bool {
+    let certificates = authorities.split_inclusive("-----END CERTIFICATE-----");
+    let mut tokens = certificates.flat_map(JoinToken::generate);
+    tokens.any(|made| made.authority_hash == token.authority_hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_pki::Authority;
+
+    use super::*;
+    use crate::{
+        checks::assert_findings,
+        goal::tests::{installed, of_line},
+    };
+
+    #[test]
+    fn second_run_continues_or_is_refused() {
+        let same = "init --name a --address 10.0.0.5 --uplink eth1 --cluster-cidr 10.7.0.0/16";
+        let cases: [(&str, &str, &[&str]); 11] = [
+            ("init --name b", "", &[]),
+            ("init", "member node store", &[]),
+            (same, "member node store", &[]),
+            (
+                "init --address 10.0.0.5,fd00::5 --uplink eth7",
+                "member",
+                &[],
+            ),
+            (
+                "init --name b --address 10.0.0.6",
+                "member",
+                &["--name b…with a", "with 10.0.0.5"],
+            ),
+            (
+                "init --uplink eth0 --service-cidr 10.9.0.0/16 --vip-pool 203.0.113.0/24",
+                "member node",
+                &[
+                    "with eth1",
+                    "with 10.8.0.0/16",
+                    "--vip-pool…with none…fairlead reset",
+                ],
+            ),
+            ("init", "node", &["has joined a cluster"]),
+            ("init", "joined member", &["has joined a cluster"]),
+            ("init", "store", &["no control.toml"]),
+            (
+                "join --server 10.0.0.4 --member",
+                "node store",
+                &["no control.toml"],
+            ),
+            ("join --server 10.0.0.4 --member", "node", &[]),
+        ];
+        for (line, parts, expected) in cases {
+            assert_findings(
+                &of_line(line, |goal| check(goal, &installed(parts))),
+                expected,
+            );
+        }
+    }
+
+    #[test]
+    fn token_of_another_cluster_is_refused() {
+        let [old, new] = ["old", "new"].map(|name| Authority::generate(name).unwrap());
+        let both = [old.certificate_pem(), new.certificate_pem()].concat();
+        let token = JoinToken::generate(new.certificate_pem()).unwrap();
+        assert!(pins(&token, &both) && !pins(&token, old.certificate_pem()));
+        let mut node = installed("node");
+        node.authorities = Some(both);
+        let found = of_line("join --server 10.0.0.4", |goal| check(goal, &node));
+        assert_findings(&found, &["another cluster…fairlead reset"]);
+    }
+}

@@ -1,0 +1,118 @@
+//! Gathers the facts and runs all checks. It changes nothing on the machine.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    path::Path,
+};
+
+use anyhow::{Context, Result};
+use fairlead_config::ResolvConf;
+use fairlead_pki::PinError;
+use fairlead_syntax::names;
+
+use crate::{
+    Init, Join,
+    checks::{self, Check, Finding},
+    goal::{Goal, Place},
+    installed::Installed,
+    network::Network,
+    ports::{self, Port},
+    programs,
+    system::System,
+};
+
+/// Returns the machine's place, which has an address, if no fault stops the setup.
+pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<Place> {
+    let network = Network::read().await;
+    let network = network.context("cannot read the machine's addresses and routes")?;
+    let host_name = nix::unistd::gethostname().context("cannot read the host name")?;
+    let place = goal.place(installed, &network, &host_name.to_string_lossy());
+    let address = place.addresses.first().copied();
+
+    // A part that is set up holds its own ports, and has its own addresses in the ranges.
+    let mut ports = Vec::new();
+    if goal.lacks_member(installed) {
+        ports.extend(ports::OF_MEMBER);
+    }
+    if installed.node.is_none() {
+        ports.extend(ports::OF_NODE);
+    }
+    let mut findings = checks::earlier::check(goal, installed);
+    findings.extend(checks::system::check(&System::read()?, &ports));
+    findings.extend(names::dns_1123_subdomain(&place.name).map(|problem| {
+        let problem = format!("the name {:?}: {problem}", place.name);
+        Check::Flags.fault(problem, "Choose one with --name.")
+    }));
+    findings.extend(checks::network::place(
+        &network,
+        &place.addresses,
+        &place.uplinks,
+        &goal.families(installed),
+    ));
+    let listen = address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+    findings.extend(ports.iter().filter_map(|port| taken(*port, listen)));
+    if installed.node.is_none() {
+        findings.extend(ranges(goal, installed, &network));
+    }
+    findings.extend(match goal {
+        Goal::Init(init) if installed.member.is_none() => try_init(init, &place)?,
+        Goal::Join(join) if installed.node.is_none() || goal.lacks_member(installed) => reach(join),
+        Goal::Init(_) | Goal::Join(_) => None,
+    });
+    checks::report(findings, &goal.machine().ignore)?;
+    Ok(place)
+}
+
+fn taken(port: Port, address: IpAddr) -> Option<Finding> {
+    port.is_taken(address).then(|| match port.holder() {
+        Some(holder) => Check::Ports.fault(
+            format!("port {port} is in use by {holder}"),
+            "Stop that program, and keep it from starting at boot.",
+        ),
+        None => Check::Ports.fault(
+            format!("port {port} is in use"),
+            "Find its user with `ss -tulpn` or `ip -d link show type vxlan`, and remove it.",
+        ),
+    })
+}
+
+fn ranges(goal: Goal, installed: &Installed, network: &Network) -> Vec<Finding> {
+    let resolvers = ResolvConf::read(&ResolvConf::for_others(Path::new("/etc/resolv.conf")));
+    let resolvers = resolvers.unwrap_or_default().nameservers.into_iter();
+    let servers = resolvers.map(|ip| ("the DNS server", ip));
+    let servers = Vec::from_iter(servers.chain(goal.server().map(|ip| ("the member", ip))));
+    let vip_pools = match goal {
+        Goal::Init(init) => &init.vip_pools[..],
+        Goal::Join(_) => &[],
+    };
+    checks::network::ranges(network, &goal.ranges(installed), vip_pools, &servers)
+}
+
+/// Lets `fairlead-control` judge the cluster's flags, by making a cluster in a temporary directory.
+fn try_init(init: &Init, place: &Place) -> Result<Option<Finding>> {
+    // Other checks report it if one of these is missing.
+    let (Some(address), Some(_)) = (place.addresses.first(), programs::find(programs::CONTROL))
+    else {
+        return Ok(None);
+    };
+    let directory = tempfile::tempdir().context("cannot make a temporary directory")?;
+    let mut arguments = init.arguments(&place.name, *address);
+    arguments.extend(init.api_address.map(|ip| format!("--api-address={ip}")));
+    arguments.push(format!("--data-dir={}", directory.path().display()));
+    let refusal = programs::run(programs::CONTROL, &arguments).err();
+    Ok(refusal.map(|refusal| Check::Flags.fault(format!("{refusal:#}"), "Correct that flag.")))
+}
+
+/// Recognises the cluster by the token's pin. The token's secret is not sent.
+fn reach(join: &Join) -> Option<Finding> {
+    let error = fairlead_pki::fetch_authority(join.server, &join.token.authority_hash).err()?;
+    let remedy = match error {
+        PinError::Dial { .. } => {
+            "Check --server, that the member runs, and that its firewall lets this machine in."
+        }
+        PinError::Mismatch { .. } => {
+            "Run `fairlead join-command` on a member, and use the command that it prints."
+        }
+    };
+    Some(Check::Server.fault(format!("{:#}", anyhow::Error::new(error)), remedy))
+}

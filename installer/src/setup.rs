@@ -1,0 +1,218 @@
+//! `fairlead init` and `fairlead join`: the steps from a checked machine to a Ready node.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use fairlead_client::Kubeconfig;
+
+use crate::{
+    api::{Api, NODES},
+    commas,
+    goal::{Goal, Place},
+    installed::{ADMIN_KUBECONFIG, Installed, MEMBER_FILE, Member},
+    kubeconfig::Home,
+    ports, preflight,
+    programs::{self, AGENT, CONTROL},
+    systemd, wait,
+};
+
+/// Of the token in a printed command.
+pub(crate) const TOKEN_LIFETIME: &str = "24h";
+/// Of the token by which a member's machine becomes a node.
+const OWN_TOKEN_LIFETIME: &str = "10m";
+/// How long the nodes may take to serve the API's own address.
+const API_ADDRESS_WAIT: Duration = Duration::from_secs(30);
+
+pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<()> {
+    eprintln!("Checking this machine");
+    let place = preflight::run(goal, installed).await?;
+    eprintln!(
+        "  name {}, address {}, uplink {}",
+        place.name,
+        commas(&place.addresses),
+        commas(&place.uplinks)
+    );
+    if goal.machine().check {
+        eprintln!("The machine is fit. Nothing was changed.");
+        return Ok(());
+    }
+    let done = set_up(goal, installed, &place).await;
+    done.inspect_err(|_| {
+        eprintln!(
+            "The setup is incomplete. Mend the error below, and run the same command again: it continues here. \
+             `fairlead reset` undoes it."
+        );
+    })
+}
+
+async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<()> {
+    let limit = Duration::from_secs(goal.machine().timeout.into());
+    if goal.lacks_member(installed) {
+        make_member(goal, place)?;
+    }
+    let member: Option<Member> = fairlead_config::load(Path::new(MEMBER_FILE))?;
+    if let Some(member) = &member {
+        start_member(goal, member, limit).await?;
+    }
+    if installed.node.is_none() {
+        make_node(goal, member.as_ref(), place)?;
+    }
+    eprintln!("Starting the agent");
+    systemd::AGENT.start()?;
+    let api = Api::as_node(&Installed::read()?.known_members)?;
+    wait::for_node(&api, &place.name, limit).await?;
+    println!("Node {} is Ready.", place.name);
+    match &member {
+        Some(member) => welcome(member).await,
+        None => Ok(()),
+    }
+}
+
+fn make_member(goal: Goal, place: &Place) -> Result<()> {
+    let (name, address) = (&place.name, place.addresses[0]);
+    let arguments = match goal {
+        Goal::Init(init) => {
+            eprintln!("Making the cluster");
+            init.arguments(name, address)
+        }
+        Goal::Join(join) => {
+            eprintln!("Joining as a member");
+            vec![
+                "join".to_owned(),
+                format!("--name={name}"),
+                format!("--advertise={address}"),
+                format!("--server={}", join.server),
+                format!("--token={}", join.token),
+            ]
+        }
+    };
+    programs::run(CONTROL, &arguments).map(drop)
+}
+
+async fn start_member(goal: Goal<'_>, member: &Member, limit: Duration) -> Result<()> {
+    eprintln!("Starting the member");
+    systemd::MEMBER.start()?;
+    let count = wait::for_member(&member.own, limit).await?.len();
+    if count.is_multiple_of(2) {
+        eprintln!(
+            "  The cluster has {count} members, and needs {} of them to run. Add one more.",
+            count / 2 + 1
+        );
+    }
+    if let Goal::Init(init) = goal
+        && let Some(wanted) = init.api_address
+    {
+        // `fairlead-control init --api-address` would report a refusal only in the member's log.
+        if api_address().is_none() {
+            programs::run(CONTROL, &["api-address", "set", &wanted.to_string()])?;
+        }
+        ensure!(
+            api_address() == Some(wanted),
+            "--api-address {wanted}: the API has another address. Change it with `fairlead-control api-address set`"
+        );
+    }
+    Ok(())
+}
+
+fn make_node(goal: Goal, member: Option<&Member>, place: &Place) -> Result<()> {
+    eprintln!("Joining as a node");
+    let (server, token) = match (member, goal) {
+        (Some(member), _) => (server(member), token("node", OWN_TOKEN_LIFETIME)?),
+        (None, Goal::Join(join)) => (join.server, join.token.to_string()),
+        (None, Goal::Init(_)) => anyhow::bail!("{MEMBER_FILE} has vanished"),
+    };
+    let mut arguments = vec![
+        "join".to_owned(),
+        format!("--node-name={}", place.name),
+        format!("--address={}", commas(&place.addresses)),
+        format!("--server={server}"),
+        format!("--token={token}"),
+    ];
+    arguments.extend(place.uplinks.iter().map(|name| format!("--uplink={name}")));
+    programs::run(AGENT, &arguments).map(drop)
+}
+
+/// Writes the kubeconfig, and says how to go on.
+async fn welcome(member: &Member) -> Result<()> {
+    let mut kubeconfig = Kubeconfig::load(Path::new(ADMIN_KUBECONFIG))?;
+    if let Some(address) = api_address() {
+        match reach_api(address).await {
+            Ok(()) => {
+                kubeconfig.server = format!("https://{}", SocketAddr::new(address, ports::API))
+            }
+            Err(error) => eprintln!(
+                "warning: the API does not answer at {address}, so the kubeconfig names this member: {error:#}"
+            ),
+        }
+    }
+    let text = kubeconfig.render("fairlead", "admin");
+    let home = Home::of_caller()?;
+    let file = home
+        .write(&member.cluster.id, &text)
+        .unwrap_or_else(|error| {
+            eprintln!("warning: {error:#}. Copy the kubeconfig yourself.");
+            ADMIN_KUBECONFIG.into()
+        });
+    println!(
+        "\nThe kubeconfig is {}. Use the cluster with:",
+        file.display()
+    );
+    if !home.is_default(&file) {
+        println!("    export KUBECONFIG={}", file.display());
+    }
+    println!("    kubectl get nodes");
+    if programs::find("kubectl").is_none() {
+        println!(
+            "This machine has no kubectl. Install it, or copy the kubeconfig to a machine that has it."
+        );
+    }
+    println!(
+        "\nTo add a node, install the packages on it, and run this as root within {TOKEN_LIFETIME}:\n    {}\n\
+         For a new command, or one that adds a member too, run here:\n    fairlead join-command [--member]",
+        join_command(member, false, TOKEN_LIFETIME)?
+    );
+    Ok(())
+}
+
+async fn reach_api(address: IpAddr) -> Result<()> {
+    let (api, began) = (Api::as_admin(&[address])?, Instant::now());
+    loop {
+        match api.get(&format!("{NODES}?limit=1")).await {
+            Err(_) if began.elapsed() < API_ADDRESS_WAIT => tokio::time::sleep(wait::PAUSE).await,
+            answer => return answer.map(drop),
+        }
+    }
+}
+
+/// Makes a token, and returns the command that joins a machine with it.
+pub(crate) fn join_command(member: &Member, as_member: bool, lifetime: &str) -> Result<String> {
+    let (role, flag) = match as_member {
+        true => ("control", " --member"),
+        false => ("node", ""),
+    };
+    Ok(format!(
+        "fairlead join{flag} --server {} --ranges {} --token {}",
+        // Without the port, an IPv6 address needs no brackets, which a shell would take for a pattern.
+        member.own.advertise,
+        commas(member.cluster.ranges()),
+        token(role, lifetime)?
+    ))
+}
+
+fn server(member: &Member) -> SocketAddr {
+    SocketAddr::new(member.own.advertise, ports::AGENTS)
+}
+
+fn token(role: &str, lifetime: &str) -> Result<String> {
+    let arguments = ["token", "create", "--role", role, "--ttl", lifetime];
+    programs::run(CONTROL, &arguments).context("cannot make a token")
+}
+
+fn api_address() -> Option<IpAddr> {
+    let shown = programs::run(CONTROL, &["api-address", "show"]);
+    shown.ok()?.parse().ok()
+}

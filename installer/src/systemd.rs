@@ -1,0 +1,76 @@
+//! The units of `deploy/systemd`.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::programs;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Unit(pub(crate) &'static str);
+
+pub(crate) const MEMBER: Unit = Unit("fairlead-control.service");
+pub(crate) const MEMBER_SOCKET: Unit = Unit("fairlead-control.socket");
+pub(crate) const AGENT: Unit = Unit("fairlead-agent.service");
+pub(crate) const REGISTRY: Unit = Unit("fairlead-registry.service");
+pub(crate) const STANDALONE: Unit = Unit("fairlead-standalone.service");
+
+/// The test of sd_booted(3).
+pub(crate) fn is_running() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
+impl Unit {
+    pub(crate) fn is_installed(self) -> bool {
+        self.property("LoadState").is_some_and(|it| it == "loaded")
+    }
+
+    pub(crate) fn is_active(self) -> bool {
+        self.property("ActiveState")
+            .is_some_and(|state| state == "active")
+    }
+
+    /// Whether systemd will not start it again by itself.
+    pub(crate) fn has_ended(self) -> bool {
+        self.property("ActiveState")
+            .is_some_and(|state| state == "failed" || state == "inactive")
+    }
+
+    pub(crate) fn restarts(self) -> u32 {
+        let count = self.property("NRestarts");
+        count.and_then(|count| count.parse().ok()).unwrap_or(0)
+    }
+
+    /// Starts it now and at each boot. A unit that runs is not restarted.
+    pub(crate) fn start(self) -> Result<()> {
+        self.forget_failures();
+        programs::run("systemctl", &["enable", "--now", self.0]).map(drop)
+    }
+
+    /// Undoes [`Self::start`]. The unit need not exist, and neither need systemd.
+    pub(crate) fn stop(self) -> Result<()> {
+        if self.is_installed() {
+            programs::run("systemctl", &["disable", "--now", self.0])?;
+            self.forget_failures();
+        }
+        Ok(())
+    }
+
+    /// The last lines of its log, indented.
+    pub(crate) fn log(self) -> String {
+        let arguments = ["--unit", self.0, "--lines=15", "--output=cat", "--quiet"];
+        let log = programs::run("journalctl", &arguments).unwrap_or_else(|it| format!("{it:#}"));
+        format!("    {}", log.replace('\n', "\n    "))
+    }
+
+    /// systemd refuses to start a unit that has failed too often. It also refuses this command for a unit that it has
+    /// not loaded, which has no failures either.
+    fn forget_failures(self) {
+        let _not_loaded = programs::run("systemctl", &["reset-failed", self.0]);
+    }
+
+    fn property(self, name: &str) -> Option<String> {
+        let show = || programs::run("systemctl", &["show", "--value", "-p", name, self.0]).ok();
+        is_running().then(show).flatten()
+    }
+}
