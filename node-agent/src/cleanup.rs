@@ -7,6 +7,7 @@ use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
+use fairlead_files::remove_pin;
 use fairlead_pods::{ClusterDns, ClusterService, NetworkError, PodNetwork, Pods};
 
 use crate::config::Layout;
@@ -30,7 +31,8 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The dataplane removes all networks at once, after the pods.
+/// The dataplane removes all networks at once, after the pods. Only a namespace's pin goes earlier, because it is in
+/// the pod's directory.
 struct NoNetwork;
 
 #[async_trait]
@@ -39,8 +41,9 @@ impl PodNetwork for NoNetwork {
         Err(NetworkError("the node is being cleaned".to_owned()))
     }
 
-    async fn detach(&self, _uid: &str, _netns: &Path) -> Result<(), NetworkError> {
-        Ok(())
+    async fn detach(&self, _uid: &str, netns: &Path) -> Result<(), NetworkError> {
+        remove_pin(netns)
+            .map_err(|error| NetworkError(format!("cannot unpin {}: {error}", netns.display())))
     }
 
     fn dns(&self) -> Option<ClusterDns> {
