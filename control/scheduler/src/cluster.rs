@@ -238,11 +238,11 @@ impl Cluster {
         nodes.filter(|(_, count)| *count > 0).collect()
     }
 
-    pub(crate) fn set(&mut self, uid: &str, node: &str, pod_info: PodInfo) {
+    pub(crate) fn set(&mut self, uid: &str, node: &str, mut pod_info: PodInfo) {
         self.remove(uid);
         let id = self.nodes.number(node);
         self.places.insert(uid.to_owned(), id);
-        self.peers.insert(&pod_info.peer, id);
+        pod_info.peer = self.peers.insert(&pod_info.peer, id);
         if let Some(owner) = &pod_info.owner {
             self.owned.entry(owner.clone()).or_default().add(id, 1);
         }

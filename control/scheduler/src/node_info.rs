@@ -60,7 +60,8 @@ pub(crate) struct NodeInfo {
     pub(crate) allocatable: Amounts,
     pub(crate) requested: Amounts,
     pub(crate) scored: Amounts,
-    pod_infos: HashMap<String, PodInfo>,
+    /// Boxed, because up to half of the table is empty.
+    pod_infos: HashMap<String, Box<PodInfo>>,
     /// How many pods have an address of their own, by namespace.
     addressed_pods: HashMap<String, u64>,
 }
@@ -101,7 +102,7 @@ impl NodeInfo {
         if let Some(namespace) = &pod_info.addressed_in {
             *self.addressed_pods.entry(namespace.clone()).or_default() += 1;
         }
-        self.pod_infos.insert(uid.to_owned(), pod_info);
+        self.pod_infos.insert(uid.to_owned(), Box::new(pod_info));
     }
 
     pub(crate) fn remove(&mut self, uid: &str) -> Option<PodInfo> {
@@ -125,11 +126,11 @@ impl NodeInfo {
                 self.addressed_pods.remove(namespace);
             }
         }
-        Some(pod_info)
+        Some(*pod_info)
     }
 
     pub(crate) fn pod_infos(&self) -> impl Iterator<Item = &PodInfo> {
-        self.pod_infos.values()
+        self.pod_infos.values().map(Box::as_ref)
     }
 
     /// How many pods of a namespace have an address of their own here.

@@ -23,7 +23,8 @@ pub(crate) struct Group {
 }
 
 impl Peers {
-    pub(crate) fn insert(&mut self, peer: &Arc<Peer>, node: NodeId) {
+    /// Returns the equal peer of the group, which its pods can share.
+    pub(crate) fn insert(&mut self, peer: &Arc<Peer>, node: NodeId) -> Arc<Peer> {
         let groups = self.groups.entry(peer.namespace.clone()).or_default();
         let group = groups.entry(peer.signature.clone()).or_insert_with(|| {
             if !peer.rules.is_empty() {
@@ -35,6 +36,7 @@ impl Peers {
             }
         });
         group.nodes.add(node, 1);
+        Arc::clone(&group.peer)
     }
 
     pub(crate) fn remove(&mut self, peer: &Peer, node: NodeId) {
