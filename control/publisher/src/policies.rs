@@ -23,7 +23,7 @@ use fairlead_proto::{
     octets,
 };
 use imbl::OrdMap;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Pod;
 
 use group::Group;
 use matched::Matched;
@@ -66,7 +66,6 @@ impl Policies {
 pub(crate) struct Memory {
     /// The cluster as it was then.
     cache: Cache,
-    pods: HashMap<ObjectName, KnownPod>,
     endpoints: OrdMap<(String, String), Arc<node::Endpoint>>,
     /// How many pods of each group each node has.
     on_nodes: HashMap<String, BTreeMap<u64, u32>>,
@@ -77,14 +76,6 @@ pub(crate) struct Memory {
     policies: BTreeMap<(Source, ObjectName), Arc<Matched>>,
     subjects: BTreeMap<u64, Subject>,
     nodes: BTreeMap<String, Arc<node::SubjectPolicy>>,
-}
-
-struct KnownPod {
-    pod: Arc<Pod>,
-    namespace: Option<Arc<Namespace>>,
-    vpc: u32,
-    group: Arc<Group>,
-    endpoint: Arc<node::Endpoint>,
 }
 
 /// A subject, and the combined rules of its policies.
@@ -166,10 +157,11 @@ impl Churn {
 }
 
 impl Memory {
-    /// Counts a pod out.
-    fn forget(&mut self, name: &ObjectName, churn: &mut Churn) -> Option<KnownPod> {
-        let known = self.pods.remove(name)?;
-        let Endpoint { node, identity, .. } = &*known.endpoint;
+    /// Counts a pod out, and returns its endpoint.
+    fn forget(&mut self, name: &ObjectName, churn: &mut Churn) -> Option<Arc<Endpoint>> {
+        let key = (name.namespace.clone(), name.name.clone());
+        let known = self.endpoints.remove(&key)?;
+        let Endpoint { node, identity, .. } = &*known;
         churn.groups.entry(*identity).or_insert(true);
         if count_down(&mut self.members, identity) {
             self.groups.remove(identity);
@@ -183,17 +175,15 @@ impl Memory {
                 churn.nodes.insert(node.clone());
             }
         }
-        let key = (name.namespace.clone(), name.name.clone());
-        self.endpoints.remove(&key);
         Some(known)
     }
 
-    /// Counts a pod, unless it has no addresses of its own. `known` is its previous record.
+    /// Counts a pod, unless it has no addresses of its own. `known` is its previous endpoint.
     fn learn(
         &mut self,
         input: &Input<'_>,
-        pod: &Arc<Pod>,
-        (name, known): (ObjectName, Option<KnownPod>),
+        pod: &Pod,
+        (name, known): (ObjectName, Option<Arc<Endpoint>>),
         churn: &mut Churn,
     ) {
         // A namespace whose VPC does not exist yet has no connected pods.
@@ -201,22 +191,23 @@ impl Memory {
         let (Some(node), Some(vpc)) = (node_of(pod), vpc) else {
             return;
         };
-        let known = know(input, pod, (&name, vpc.0), known);
-        let identity = known.endpoint.identity;
+        let (group, endpoint) = describe(input, pod, &name, vpc.0);
+        let identity = endpoint.identity;
         let members = self.members.entry(identity).or_default();
         churn.groups.entry(identity).or_insert(*members > 0);
         *members += 1;
-        let group = self.groups.entry(identity);
-        group.or_insert_with(|| Arc::clone(&known.group));
+        self.groups
+            .entry(identity)
+            .or_insert_with(|| Arc::new(group));
         let of_node = self.on_nodes.entry(node.to_owned()).or_default();
         let count = of_node.entry(identity).or_default();
         *count += 1;
         if *count == 1 {
             churn.nodes.insert(node.to_owned());
         }
-        let key = (name.namespace.clone(), name.name.clone());
-        self.endpoints.insert(key, Arc::clone(&known.endpoint));
-        self.pods.insert(name, known);
+        let same = known.filter(|known| **known == endpoint);
+        let endpoint = same.unwrap_or_else(|| Arc::new(endpoint));
+        self.endpoints.insert((name.namespace, name.name), endpoint);
     }
 
     /// Builds one node's policies.
@@ -266,24 +257,9 @@ fn node_of(pod: &Pod) -> Option<&str> {
     spec.node_name.as_deref()
 }
 
-fn know(
-    input: &Input<'_>,
-    pod: &Arc<Pod>,
-    (name, vpc): (&ObjectName, u32),
-    before: Option<KnownPod>,
-) -> KnownPod {
+fn describe(input: &Input<'_>, pod: &Pod, name: &ObjectName, vpc: u32) -> (Group, Endpoint) {
     let namespaces = &input.cache.namespaces;
     let namespace = namespaces.get(&ObjectName::cluster(&name.namespace));
-    let is_same = |known: &KnownPod| {
-        let is_same_namespace = match (&known.namespace, namespace) {
-            (Some(known), Some(now)) => Arc::ptr_eq(known, now),
-            (known, now) => known.is_none() && now.is_none(),
-        };
-        Arc::ptr_eq(&known.pod, pod) && is_same_namespace && known.vpc == vpc
-    };
-    if let Some(known) = before.filter(is_same) {
-        return known;
-    }
     let group = Group::of(name, pod, namespace.map(|namespace| &**namespace));
     let addresses = pod_addresses(pod).into_iter().filter(is_usable);
     let endpoint = node::Endpoint {
@@ -296,13 +272,7 @@ fn know(
         node: node_of(pod).unwrap_or_default().to_owned(),
         identity: group.identity(input.seed, vpc),
     };
-    KnownPod {
-        pod: Arc::clone(pod),
-        namespace: namespace.cloned(),
-        vpc,
-        group: Arc::new(group),
-        endpoint: Arc::new(endpoint),
-    }
+    (group, endpoint)
 }
 
 /// Matches the policies against the current groups. Returns whether the result is unchanged.

@@ -3,6 +3,8 @@ use std::net::IpAddr;
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
 
+use k8s_openapi::api::core::v1::Namespace;
+
 use super::*;
 
 const NAMESPACES: [&str; 3] = ["x", "y", "z"];
