@@ -25,7 +25,7 @@ const CURSORS: &str = "/registry/net.fairlead.io/dataplanecursors/cluster";
 /// The largest id of each kind, which the nodes' tables limit.
 const SERVICE_MAX: u32 = (1 << 16) - 1;
 const BACKEND_MAX: u32 = (1 << 18) - 1;
-const NODE_MAX: u32 = (1 << 12) - 1;
+const NODE_MAX: u32 = (1 << 14) - 1;
 
 /// How many records one transaction writes at most.
 const BATCH_MAX: usize = 256;
@@ -421,6 +421,18 @@ mod tests {
             [10, 244, 0, host].into(),
             8080,
         )
+    }
+
+    #[test]
+    fn each_of_5000_nodes_gets_a_number() {
+        let wanted = Wanted {
+            nodes: (0..5_000).map(|number| format!("n{number}")).collect(),
+            ..Wanted::default()
+        };
+        let identities = Identities::default().assign(&wanted);
+        let ids = wanted.nodes.iter().filter_map(|name| identities.node(name));
+        assert_eq!(ids.collect::<BTreeSet<_>>().len(), 5_000);
+        const { assert!(NODE_MAX < fairlead_dataplane_common::maps::NODES_MAX) };
     }
 
     #[test]
