@@ -48,7 +48,8 @@ impl Default for Timing {
 /// Bounds of what is kept in memory and on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Applied entries after which a snapshot is written.
+    /// Applied entries after which a snapshot is written. A large state waits for this many for each two
+    /// `snapshot_bytes` of its size.
     pub snapshot_entries: u64,
     /// Applied bytes after which a snapshot is written even if the entries are fewer.
     pub snapshot_bytes: u64,

@@ -28,7 +28,7 @@ mod segment;
 mod segments;
 mod storage;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod writer;
 
 pub(crate) use storage::Log;

@@ -34,7 +34,7 @@ pub(super) fn id(term: u64, index: u64) -> LogId {
     )
 }
 
-pub(super) fn entry(term: u64, index: u64, bytes: usize) -> LogEntry {
+pub(crate) fn entry(term: u64, index: u64, bytes: usize) -> LogEntry {
     let command = Command {
         proposer: ProposerId(1),
         sequence: index,

@@ -39,6 +39,10 @@ pub(crate) struct Machine {
     snapshot_bytes: u64,
     /// Notified when the log needs a snapshot because of its bytes, not its number of entries.
     large: Arc<Notify>,
+    /// Whether it was, since the last snapshot.
+    is_large: bool,
+    /// How often the number of entries has called for a snapshot since the last one.
+    calls: u64,
 }
 
 type RaftSnapshotParts = (SnapshotMeta, SnapshotFile);
@@ -71,6 +75,8 @@ impl Machine {
             bytes_since_snapshot: 0,
             snapshot_bytes,
             large,
+            is_large: false,
+            calls: 0,
         };
         if let Some((file, contents)) = restored {
             machine.adopt(contents, file);
@@ -142,13 +148,26 @@ impl RaftStateMachine<TypeConfig> for Machine {
         }
         if self.bytes_since_snapshot > self.snapshot_bytes {
             self.bytes_since_snapshot = 0;
+            self.is_large = true;
             self.large.notify_one();
         }
         Ok(())
     }
 
+    /// A snapshot costs as much as the state is large. Small writes, such as a large cluster's Leases, would call for
+    /// one every few seconds, so a large state answers only some of those calls.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotWriter> {
+        self.calls += 1;
+        let calls_needed = self.state.bytes() / 2 / self.snapshot_bytes.max(1);
+        if force || self.is_large || self.calls >= calls_needed {
+            Some(self.get_snapshot_builder().await)
+        } else {
+            None
+        }
+    }
+
     async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
-        self.bytes_since_snapshot = 0;
+        (self.bytes_since_snapshot, self.is_large, self.calls) = (0, false, 0);
         SnapshotWriter {
             meta: SnapshotMeta {
                 last_log_id: self.applied,

@@ -1,9 +1,10 @@
-//! openraft's own suite for storage, over the real log and the real state machine.
+//! openraft's own suite for storage, over the real log and the real state machine; and when the latter takes snapshots.
 
 use std::sync::Arc;
 
 use openraft::{
     StorageError,
+    storage::RaftStateMachine,
     testing::log::{StoreBuilder, Suite},
 };
 use tempfile::TempDir;
@@ -11,9 +12,15 @@ use tokio::sync::Notify;
 
 use super::machine::Machine;
 use crate::{
-    Keys, Limits, log::Log, published::Published, raft_types::TypeConfig, snapshots::Snapshots,
+    Keys, Limits,
+    log::{Log, tests::entry},
+    published::Published,
+    raft_types::TypeConfig,
+    snapshots::Snapshots,
     state::State,
 };
+
+const SNAPSHOT_BYTES: usize = 1_000;
 
 struct Builder;
 
@@ -33,7 +40,7 @@ impl StoreBuilder<TypeConfig, Log, Machine, TempDir> for Builder {
             None,
             Arc::new(snapshots),
             Arc::new(Published::new(&State::default(), &limits)),
-            limits.snapshot_bytes,
+            SNAPSHOT_BYTES as u64,
             Arc::new(Notify::new()),
         );
         Ok((dir, log, machine))
@@ -43,4 +50,20 @@ impl StoreBuilder<TypeConfig, Log, Machine, TempDir> for Builder {
 #[tokio::test]
 async fn openraft_storage_suite_passes() {
     Suite::test_all(Builder).await.expect("every case passes");
+}
+
+#[tokio::test]
+async fn large_state_answers_only_some_calls_for_a_snapshot() {
+    let (_dir, _log, mut machine) = Builder.build().await.expect("a new machine");
+    let mut answers = Vec::new();
+    // The second entry calls for a snapshot by its bytes. The state is then six times `SNAPSHOT_BYTES`.
+    for (index, bytes, calls) in [(1, 10, 2), (2, 6 * SNAPSHOT_BYTES, 4)] {
+        let entries = futures::stream::iter([Ok((entry(1, index, bytes), None))]);
+        machine.apply(entries).await.expect("it applies");
+        for _ in 0..calls {
+            answers.push(machine.try_create_snapshot_builder(false).await.is_some());
+        }
+    }
+    assert_eq!(answers, [true, true, true, false, false, true]);
+    assert!(machine.try_create_snapshot_builder(true).await.is_some());
 }
