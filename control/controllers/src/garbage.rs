@@ -146,6 +146,21 @@ fn plan(
     }]
 }
 
+/// Whether an update changes no plan, like nearly all updates of statuses and Leases. An owner that the graph lacks
+/// may have gone unseen, so its dependents are looked at again.
+fn is_no_news(graph: &Graph, previous: &ObjectMeta, current: &ObjectMeta) -> bool {
+    let is_known = |uid: &String| graph.contains(uid);
+    let mut owners = current.owner_references.iter().flatten();
+    previous.uid == current.uid
+        && previous.owner_references == current.owner_references
+        && previous.finalizers == current.finalizers
+        && [previous, current]
+            .iter()
+            .all(|side| side.deletion_timestamp.is_none())
+        && current.uid.as_ref().is_some_and(is_known)
+        && owners.all(|owner| is_known(&owner.uid))
+}
+
 /// The garbage collector. Its queue holds uids.
 #[derive(Default)]
 pub(crate) struct GarbageCollector {
@@ -162,6 +177,12 @@ impl Controller for GarbageCollector {
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
         let metadata = change.metadata();
         let mut graph = self.graph();
+        if let (Some(previous), Some(current)) = (&metadata.previous, &metadata.current)
+            && change.resource.custom().is_none()
+            && is_no_news(&graph, previous, current)
+        {
+            return Vec::new();
+        }
         let uid = |metadata: &ObjectMeta| metadata.uid.clone().unwrap_or_default();
         let mut affected = HashSet::new();
         if let Some(previous) = &metadata.previous {

@@ -28,7 +28,7 @@ use self::{
 };
 use crate::controller::{Context, Controller, Outcome};
 
-/// How often a node is looked at when nothing changes.
+/// How often a node that is not ready, or whose taints evict, is looked at when nothing changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 /// The controller of nodes' health.
@@ -93,11 +93,11 @@ impl Controller for NodeLifecycle {
             return Ok(Outcome::default());
         };
         let mut outcome = Outcome::default();
-        outcome.again_after(LOOK_AGAIN);
         let age = self.lease_age(&cache, &name.name, now);
         let grace =
             SignedDuration::try_from(context.config.node_grace).unwrap_or(SignedDuration::MAX);
         let health = health::judge(node, age > grace);
+        outcome.again_after(next_look(node, health, grace.saturating_sub(age)));
         let leaving = self.leaving(context, &cache, node, now, &mut outcome);
         let mut judged = Node::clone(node);
         health::apply(&mut judged, health, leaving, now);
@@ -244,6 +244,14 @@ impl NodeLifecycle {
     }
 }
 
+/// Without a change, only the end of its Lease can happen to a healthy node. That is `lease_left` away.
+fn next_look(node: &Node, health: Health, lease_left: SignedDuration) -> Duration {
+    match Duration::try_from(lease_left) {
+        Ok(left) if health == Health::Ready && !eviction::is_due(node) => left,
+        Ok(_) | Err(_) => LOOK_AGAIN,
+    }
+}
+
 async fn evict_pod(
     context: &Context,
     pod: &Pod,
@@ -293,4 +301,27 @@ async fn mark_not_ready(
         .writer
         .update::<Pod>(&pod.object_name(), Some(pod.uid()), change)
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn healthy_node_is_looked_at_when_its_lease_ends() {
+        for (health, effect, left_s, expected_s) in [
+            (Health::Ready, "NoSchedule", 31, 31),
+            (Health::Ready, "NoSchedule", 2, 2),
+            (Health::Ready, "NoExecute", 31, 5),
+            (Health::NotReady, "NoSchedule", 31, 5),
+            (Health::Unreachable, "NoSchedule", -1, 5),
+        ] {
+            let node = json!({"spec": {"taints": [{"key": "a", "effect": effect}]}});
+            let node = serde_json::from_value(node).unwrap();
+            let next = next_look(&node, health, SignedDuration::from_secs(left_s));
+            assert_eq!(next.as_secs(), expected_s, "{health:?} {effect}");
+        }
+    }
 }

@@ -157,3 +157,29 @@ fn reference_that_cannot_be_resolved_keeps_the_object() {
     assert!(matches!(check(&graph, "a")[..], [Action::Postpone { .. }]));
     assert!(matches!(check(&graph, "b")[..], [Action::Warn { .. }]));
 }
+
+#[test]
+fn update_is_looked_at_only_if_it_may_change_a_plan() {
+    let graph = graph(&[("set", &[], None), ("pod", &["set"], None)]);
+    let metadata = |uid: &str, of: &str| ObjectMeta {
+        uid: Some(uid.to_owned()),
+        owner_references: Some(vec![owner(of)]),
+        ..ObjectMeta::default()
+    };
+    let previous = metadata("pod", "set");
+    for (field, value, expected) in [
+        ("labels", r#"{"a": "b"}"#, true),
+        ("uid", r#""set""#, false),
+        ("ownerReferences", "[]", false),
+        ("finalizers", r#"["orphan"]"#, false),
+        ("deletionTimestamp", r#""2026-01-01T00:00:00Z""#, false),
+    ] {
+        let mut current = serde_json::json!(previous);
+        current[field] = serde_json::from_str(value).unwrap();
+        let current = serde_json::from_value(current).unwrap();
+        assert_eq!(is_no_news(&graph, &previous, &current), expected, "{field}");
+    }
+    for unknown in [metadata("pod", "gone"), metadata("new", "set")] {
+        assert!(!is_no_news(&graph, &unknown, &unknown), "{unknown:?}");
+    }
+}
