@@ -13,7 +13,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use fairlead_api::{balancing::ZONE_LABEL, kinds, metadata};
+use fairlead_api::{balancing::ZONE_LABEL, kinds, metadata, object::without_managed_fields};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
 use k8s_openapi::api::{
     core::v1::{Endpoints, Node, Pod, Service},
@@ -42,17 +42,20 @@ impl Controller for EndpointsController {
         let namespace = &change.name.namespace;
         match &change.changed {
             Changed::Service(delta) => {
-                let left = cache
-                    .endpoints
-                    .get(&change.name)
-                    .filter(|_| delta.current.is_none());
-                match left.and_then(|endpoints| endpoints.metadata.resource_version.clone()) {
+                let left = delta
+                    .current
+                    .is_none()
+                    .then(|| endpoints_of(cache, &change.name));
+                match left
+                    .flatten()
+                    .and_then(|endpoints| endpoints.metadata.resource_version)
+                {
                     Some(version) => self.left_behind().insert(change.name.clone(), version),
                     None => self.left_behind().remove(&change.name),
                 };
                 vec![change.name.clone()]
             }
-            Changed::Endpoints(_) => vec![change.name.clone()],
+            Changed::Other(_) if change.resource.is::<Endpoints>() => vec![change.name.clone()],
             Changed::EndpointSlice(delta) => delta
                 .sides()
                 .filter_map(|slice| slices::service(slice))
@@ -103,8 +106,8 @@ impl Controller for EndpointsController {
         if !target::has_selector(service) {
             // Another writer keeps its endpoints, as slices or as Endpoints.
             let present = slices_of(&cache, name, mirror::is_ours);
-            let endpoints = cache.endpoints.get(name).map(|endpoints| &**endpoints);
-            for action in mirror::plan(service, endpoints, &present) {
+            let endpoints = endpoints_of(&cache, name);
+            for action in mirror::plan(service, endpoints.as_ref(), &present) {
                 outcome.wrote(apply(context, action).await?);
             }
             return Ok(outcome);
@@ -167,6 +170,12 @@ impl EndpointsController {
         self.left_behind().remove(name);
         Ok(written)
     }
+}
+
+/// Only this controller reads Endpoints, one at a time, so the cache does not decode them.
+fn endpoints_of(cache: &Cache, name: &ObjectName) -> Option<Endpoints> {
+    let json = cache.others.get(&name.key(&kinds::ENDPOINTS))?;
+    serde_json::from_slice(&without_managed_fields(json)).ok()
 }
 
 /// The zone that a node says it is in.
@@ -235,13 +244,13 @@ async fn write_endpoints(
     let name = service.object_name();
     let wanted = subsets::endpoints(service, pods);
     let writer = context.writer.as_account("endpoint-controller");
-    match cache.endpoints.get(&name) {
+    match endpoints_of(cache, &name) {
         None => match writer.create(wanted).await {
             Ok(written) => Ok(Some(written.revision)),
             Err(WriteError::Exists(_)) => Ok(None),
             Err(cause) => Err(cause),
         },
-        Some(present) if subsets::is_current(present, &wanted) => Ok(None),
+        Some(present) if subsets::is_current(&present, &wanted) => Ok(None),
         Some(_) => {
             let change = |present: &mut Endpoints| subsets::update(present, &wanted);
             writer.update::<Endpoints>(&name, None, change).await

@@ -6,7 +6,6 @@ use fairlead_api::{
     catalog::Catalog,
     network::{FloatingIp, NatGateway, Subnet, Vpc, VpcPeering, VpcRoute},
     node_policy::NodePolicy,
-    object::without_managed_fields,
     resource::Resource,
     storage,
 };
@@ -19,8 +18,8 @@ use k8s_openapi::{
         batch::v1::{CronJob, Job},
         coordination::v1::Lease,
         core::v1::{
-            Endpoints, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod,
-            ReplicationController, ResourceQuota, Service, ServiceAccount,
+            Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, ReplicationController,
+            ResourceQuota, Service, ServiceAccount,
         },
         discovery::v1::EndpointSlice,
         networking::v1::{NetworkPolicy, ServiceCIDR},
@@ -31,7 +30,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-use crate::{Object, ObjectName, Others, Serialized};
+use crate::{Object, ObjectName, Others, Serialized, StoredSpec, abridged};
 
 /// The change of one object.
 #[derive(Clone, Debug)]
@@ -223,6 +222,7 @@ macro_rules! cache {
             /// The objects of all other kinds.
             pub others: Others,
             pods_by_node: Index,
+            stored_specs: OrdMap<ObjectName, StoredSpec>,
             /// Routes whose next hops are pods, by the namespace of those pods.
             routes_by_pods: Index,
             revision: Revision,
@@ -248,12 +248,17 @@ macro_rules! cache {
                 self.revision = self.revision.max(revision);
                 let Some((resource, name)) = parse(catalog, key) else { return Ok(None) };
                 $(if resource.is::<$kind>() {
-                    let decode = |json: &Bytes| serde_json::from_slice(&without_managed_fields(json));
-                    let current: Option<Arc<$kind>> = value.map(decode).transpose()?.map(Arc::new);
+                    let current = value.map(abridged::decode::<$kind>).transpose()?;
                     let previous = self.$table.set(name.clone(), current.clone());
                     let changed = Changed::$kind(Delta { previous, current });
                     match &changed {
-                        Changed::Pod(delta) => self.index_pod(&name, delta),
+                        Changed::Pod(delta) => {
+                            self.index_pod(&name, delta);
+                            match value {
+                                Some(json) => self.stored_specs.insert(name.clone(), StoredSpec(json.clone())),
+                                None => self.stored_specs.remove(&name),
+                            };
+                        }
                         Changed::VpcRoute(delta) => self.index_route(&name, delta),
                         _ => {}
                     }
@@ -299,13 +304,14 @@ macro_rules! cache {
     };
 }
 
-// Only kinds that a controller reads need a line here. The cache keeps the stored bytes of all others.
+// Only kinds that controllers read often need a line here. The cache keeps the stored bytes of all others.
 cache! {
     /// Namespaces.
     namespaces: Namespace,
     /// Nodes.
     nodes: Node,
-    /// Pods.
+    /// Pods, without what only their nodes read: the containers' `command`, `args`, `env` and `envFrom`, and the
+    /// volumes of the types `configMap`, `secret`, `downwardAPI` and `projected`. [`Cache::stored_spec`] has those.
     pods: Pod,
     /// Services.
     services: Service,
@@ -313,8 +319,6 @@ cache! {
     service_cidrs: ServiceCIDR,
     /// EndpointSlices.
     endpoint_slices: EndpointSlice,
-    /// Endpoints.
-    endpoints: Endpoints,
     /// ServiceAccounts.
     service_accounts: ServiceAccount,
     /// ResourceQuotas.
@@ -397,6 +401,11 @@ impl Cache {
         self.pods_by_node
             .names(node)
             .filter_map(|name| self.pods.get(name))
+    }
+
+    /// The whole spec of a pod. `None` if the pod did not come from the store, and so lacks nothing.
+    pub fn stored_spec(&self, pod: &ObjectName) -> Option<&StoredSpec> {
+        self.stored_specs.get(pod)
     }
 
     /// The pods that use a claim.

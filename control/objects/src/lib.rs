@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod abridged;
 pub mod api_address;
 mod cache;
 mod derived;
@@ -20,6 +21,7 @@ pub mod pod_state;
 pub mod volume_matching;
 mod write;
 
+pub use abridged::StoredSpec;
 pub use cache::{Cache, Change, Changed, Delta, Table};
 pub use derived::Derived;
 pub use event::{About, EventType, Recorder};

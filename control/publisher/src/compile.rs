@@ -154,9 +154,9 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         let known = match known {
             Some(known) if is_same(&known) => known,
             known => {
-                let known = known.map(|known| (known.pods, known.references));
-                let (pods, references) = known.unwrap_or_default();
-                let now = compile_node(input, &networks, node, (pods, policies), &mut departures);
+                let known = known.map(|known| (known.workload, known.references));
+                let (then, references) = known.unwrap_or_default();
+                let now = compile_node(input, &networks, node, &then, policies, &mut departures);
                 referrers.replace(&name, &references, &now.references);
                 now
             }

@@ -9,7 +9,8 @@ use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message as _;
 
 use crate::{
-    state::{Dataplane, NodeState, ObjectKey, PodKey, PublishedPod},
+    published_pod::PublishedPod,
+    state::{Dataplane, NodeState, ObjectKey, PodKey},
     update::{Encodings, Update},
 };
 
@@ -229,7 +230,7 @@ fn dns_key((vpc, namespace, name): &(u32, String, String)) -> node::DnsKey {
 
 fn pod(pod: &PublishedPod) -> node::Pod {
     node::Pod {
-        pod_json: pod.json.clone(),
+        pod_json: pod.json(),
         vpc: pod.vpc,
         subnet: pod.subnet.clone(),
     }
@@ -294,13 +295,10 @@ mod tests {
             )
         };
         let pod = |(uid, json): &(&str, &str)| {
+            let pod = Arc::new(serde_json::from_str(json).unwrap());
             (
                 ("shop".to_owned(), "web".to_owned(), (*uid).to_owned()),
-                PublishedPod {
-                    wanted: Bytes::copy_from_slice(json.as_bytes()),
-                    json: Bytes::copy_from_slice(json.as_bytes()),
-                    ..PublishedPod::default()
-                },
+                PublishedPod::new(&pod, None, None),
             )
         };
         NodeState {
@@ -333,7 +331,8 @@ mod tests {
     #[test]
     fn delta_upserts_what_changed_and_removes_what_is_gone() {
         let old = state(3, &[(1, "a"), (2, "b")], &[("u1", "{}"), ("u2", "{}")]);
-        let new = state(5, &[(1, "a"), (2, "c"), (4, "d")], &[("u2", "{ }")]);
+        let labelled = r#"{"metadata":{"labels":{"a":"b"}}}"#;
+        let new = state(5, &[(1, "a"), (2, "c"), (4, "d")], &[("u2", labelled)]);
         let delta = diff(&old, &new).unwrap();
         assert_eq!((delta.base_generation, delta.generation), (3, 5));
         let services: Vec<_> = delta.services.iter().map(|service| service.id).collect();
@@ -395,13 +394,13 @@ mod tests {
     #[test]
     fn what_a_node_reported_is_no_news_to_it_but_a_new_session_is_told() {
         let old = state(3, &[], &[("u1", "{}")]);
-        let mut new = state(5, &[], &[("u1", "{}")]);
-        let workload = Arc::get_mut(&mut new.workload).unwrap();
-        for pod in workload.pods.values_mut() {
-            pod.json = Bytes::from_static(b"{\"status\":{}}");
-        }
+        let reported = r#"{"metadata":{"resourceVersion":"5"},"status":{"phase":"Running"}}"#;
+        let new = state(5, &[], &[("u1", reported)]);
         assert_eq!(diff(&old, &new), None);
-        assert_eq!(&snapshot(&new).pods[0].pod_json[..], b"{\"status\":{}}");
+        assert_eq!(
+            snapshot(&new).pods[0].pod_json,
+            r#"{"apiVersion":"v1","kind":"Pod","metadata":{},"status":{"phase":"Running"}}"#
+        );
     }
 
     #[test]

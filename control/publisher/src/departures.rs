@@ -12,11 +12,9 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use fairlead_api::Generation;
 use fairlead_proto::node::{BackendState, Service};
 use imbl::{OrdMap, ordmap::DiffItem};
-use serde_json::Value;
 use tokio::{sync::watch, time::Instant};
 
 use crate::state::{Compiled, PodAddress, PodKey, Workload};
@@ -162,8 +160,7 @@ impl Departures {
         let mut workload = Workload::clone(workload);
         for pod in concerned {
             if let Some(published) = workload.pods.get_mut(pod) {
-                published.wanted = without_deletion(&published.wanted);
-                published.json = without_deletion(&published.json);
+                *published = published.without_deletion();
             }
         }
         Arc::new(workload)
@@ -174,23 +171,15 @@ impl Departures {
     }
 }
 
-fn without_deletion(pod: &Bytes) -> Bytes {
-    let mut value: Value = serde_json::from_slice(pod).expect("a published pod is JSON");
-    if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.remove("deletionTimestamp");
-        metadata.remove("deletionGracePeriodSeconds");
-    }
-    value.to_string().into()
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use fairlead_proto::node::{Backend, Service};
-    use serde_json::json;
+    use serde_json::{Value, json};
     use tokio::time::advance;
 
     use super::*;
-    use crate::state::{Dataplane, PublishedPod};
+    use crate::{published_pod::PublishedPod, state::Dataplane};
 
     const HOLD_MAX: Duration = Duration::from_secs(2);
     const ACKNOWLEDGEMENT_MAX: Duration = Duration::from_secs(20);
@@ -233,12 +222,8 @@ mod tests {
     }
 
     fn workload(metadata: &Value) -> Arc<Workload> {
-        let json: Bytes = json!({"metadata": metadata}).to_string().into();
-        let pod = PublishedPod {
-            wanted: json.clone(),
-            json,
-            ..PublishedPod::default()
-        };
+        let pod = serde_json::from_value(json!({"metadata": metadata})).unwrap();
+        let pod = PublishedPod::new(&Arc::new(pod), None, None);
         Arc::new(Workload {
             pods: [(key(), pod)].into(),
             ..Workload::default()

@@ -56,16 +56,12 @@ pub(crate) fn of_dataplane(before: &Dataplane, now: &Dataplane) -> u64 {
 
 /// Leaves out the pods' statuses, which come from the node itself.
 pub(crate) fn of_workload(workload: &Workload) -> u64 {
-    let pods = workload
-        .pods
-        .values()
-        .map(|pod| (&pod.wanted, pod.vpc, &pod.subnet));
     let policies = workload
         .policies
         .values()
         .map(|policy| policy.encode_to_vec());
     hash(&(
-        Vec::from_iter(pods),
+        &workload.pods,
         &workload.objects,
         &workload.pod_cidrs,
         &workload.pod_blocks,
@@ -88,7 +84,7 @@ fn growth<K: Ord, V: PartialEq>(
     terms.fold(0, u64::wrapping_add)
 }
 
-fn hash(value: &impl Hash) -> u64 {
+pub(crate) fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()

@@ -29,6 +29,7 @@ mod peer;
 mod policies;
 mod progress;
 mod protocol;
+mod published_pod;
 mod publisher;
 mod references;
 mod reports;

@@ -3,17 +3,14 @@
 use std::collections::BTreeSet;
 
 use fairlead_api::kinds::{CONFIG_MAP, SECRET};
-use fairlead_objects::{Object, ObjectName};
+use fairlead_objects::ObjectName;
 use fairlead_store::Key;
-use k8s_openapi::api::core::v1::{EnvFromSource, EnvVar, Pod, VolumeProjection};
+use k8s_openapi::api::core::v1::{EnvFromSource, EnvVar, PodSpec, VolumeProjection};
 
 use crate::state::ObjectKey;
 
 /// The objects a pod refers to, whether or not they exist.
-pub(crate) fn of_pod(pod: &Pod) -> BTreeSet<ObjectKey> {
-    let Some(spec) = &pod.spec else {
-        return BTreeSet::new();
-    };
+pub(crate) fn of_spec(namespace: &str, spec: &PodSpec) -> BTreeSet<ObjectKey> {
     let mut maps: BTreeSet<String> = BTreeSet::new();
     let mut secrets: BTreeSet<String> = BTreeSet::new();
     for volume in spec.volumes.iter().flatten() {
@@ -57,8 +54,7 @@ pub(crate) fn of_pod(pod: &Pod) -> BTreeSet<ObjectKey> {
             &mut secrets,
         );
     }
-    let namespace = pod.object_name().namespace;
-    let key = |kind: &str, name: String| (kind.to_owned(), namespace.clone(), name);
+    let key = |kind: &str, name: String| (kind.to_owned(), namespace.to_owned(), name);
     let maps = maps.into_iter().map(|name| key("ConfigMap", name));
     maps.chain(secrets.into_iter().map(|name| key("Secret", name)))
         .collect()
@@ -108,6 +104,7 @@ fn of_environment(
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::api::core::v1::Pod;
     use serde_json::json;
 
     use super::*;
@@ -132,7 +129,10 @@ mod tests {
             },
         }))
         .unwrap();
-        let names: Vec<_> = of_pod(&pod).into_iter().map(|(_, _, name)| name).collect();
+        let names: Vec<_> = of_spec("shop", &pod.spec.unwrap())
+            .into_iter()
+            .map(|(_, _, name)| name)
+            .collect();
         assert_eq!(
             names,
             [

@@ -9,7 +9,7 @@ use fairlead_api::Generation;
 use fairlead_proto::node;
 use imbl::OrdMap;
 
-use crate::{announcements::Vip, set_aside::SetAside};
+use crate::{announcements::Vip, published_pod::PublishedPod, set_aside::SetAside};
 
 /// The forwarding state. Every node gets the same one, so all nodes pick the same backends.
 ///
@@ -79,26 +79,6 @@ pub(crate) type PodKey = (String, String, String);
 pub(crate) type PodAddress = (u32, Bytes);
 /// Kind, namespace, name.
 pub(crate) type ObjectKey = (String, String, String);
-
-/// A pod as its node gets it. Two are equal if they require the same of the node. So a node's own report does not
-/// come back to it as a change, but a new session does get it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct PublishedPod {
-    /// The pod as JSON. Of its status it has only the readiness gates that are open.
-    pub(crate) wanted: Bytes,
-    /// With its whole status.
-    pub(crate) json: Bytes,
-    /// The VPC it belongs to.
-    pub(crate) vpc: u32,
-    /// The subnet its addresses come from; in the default VPC none.
-    pub(crate) subnet: String,
-}
-
-impl PartialEq for PublishedPod {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.wanted, self.vpc, &self.subnet) == (&other.wanted, other.vpc, &other.subnet)
-    }
-}
 
 /// What one node should run.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -207,7 +207,8 @@ fn compile_service(
     });
     before.unwrap_or_else(|| {
         let (ports, too_large) = match compile_ports(service, slices, input.identities, &place) {
-            Ok(ports) => (ports.into_iter().map(Arc::new).collect(), None),
+            // They stay for long, and copies have no spare room in their lists.
+            Ok(ports) => (Vec::from_iter(ports.iter().cloned().map(Arc::new)), None),
             Err(problem) => (Vec::new(), Some(problem)),
         };
         let bad_name = names::unusable(service);

@@ -280,7 +280,7 @@ fn only_what_changed_is_compiled_anew() {
         "as if compiled for the first time"
     );
     assert_ne!(changed.dataplane, before.dataplane);
-    let pods = memory.nodes.values().map(|node| node.pods.len());
+    let pods = memory.nodes.values().map(|node| node.workload.pods.len());
     assert_eq!(pods.sum::<usize>(), 1, "what is gone is forgotten");
 }
 

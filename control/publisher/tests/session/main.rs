@@ -17,7 +17,7 @@ use fairlead_api::{
     Generation,
     k8s_openapi::api::{
         coordination::v1::Lease,
-        core::v1::{Event, Node, Pod, Service},
+        core::v1::{ConfigMap, Event, Node, Pod, Service},
     },
     kinds,
 };
@@ -31,6 +31,26 @@ use serde_json::json;
 use tonic::Code;
 
 use crate::fixture::{Agent, Control, DEADLINE, within};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_gets_the_parts_of_a_pod_that_the_cache_lacks() {
+    let control = Control::start().await;
+    let metadata = json!({"name": "web", "namespace": "default"});
+    control
+        .create::<ConfigMap>(json!({"metadata": metadata}))
+        .await;
+    let container =
+        json!({"name": "c", "image": "i", "args": ["a"], "env": [{"name": "B", "value": "b"}]});
+    let volume = json!({"name": "v", "configMap": {"name": "web"}});
+    let spec = json!({"nodeName": "n1", "containers": [container], "volumes": [volume]});
+    let pod: Pod = control
+        .create(json!({"metadata": metadata, "spec": spec}))
+        .await;
+    let snapshot = control.agent("n1").await.snapshot().await;
+    let published: Pod = serde_json::from_slice(&snapshot.pods[0].pod_json).unwrap();
+    assert_eq!(published.spec, pod.spec);
+    assert!(snapshot.objects.iter().any(|object| object.name == "web"));
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_gets_a_snapshot_then_deltas_and_its_acknowledgements_are_known() {
