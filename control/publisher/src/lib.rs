@@ -32,6 +32,7 @@ mod protocol;
 mod published_pod;
 mod publisher;
 mod references;
+mod renewals;
 mod reports;
 mod service;
 mod session;

@@ -111,7 +111,9 @@ impl Heard {
             .known
             .iter()
             .filter(|node| self.nodes.contains_key(*node));
-        if self.most_since.is_none() && back.count() * 2 > self.known.len() {
+        let is_most = |count: usize| count * 2 > self.known.len();
+        // Counting at each arrival would take quadratic time.
+        if self.most_since.is_none() && is_most(self.nodes.len()) && is_most(back.count()) {
             self.most_since = Some(Instant::now());
         }
     }

@@ -6,7 +6,6 @@ use fairlead_proto::node::{
     TokenRequest, TokenResponse, TunnelFrame, agent_message, node_server::Node,
 };
 use futures::Stream;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{peer, reports::Reports, shared::Shared, tokens};
@@ -113,7 +112,7 @@ impl Node for NodeService {
             .shared
             .clone()
             .begin_session(hello, incoming, reports)?;
-        Ok(Response::new(Box::pin(ReceiverStream::new(received))))
+        Ok(Response::new(received))
     }
 
     async fn tunnel(

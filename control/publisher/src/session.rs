@@ -1,44 +1,42 @@
 //! One agent's session: sends its state, and receives its reports.
 
+mod outgoing;
+mod receiving;
 mod sending;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, Hello, Members, OpenTunnel, agent_message, control_message,
+    AgentMessage, ControlMessage, Heartbeat, Hello, Members, OpenTunnel, agent_message,
+    control_message,
 };
 use futures::StreamExt;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
 use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
-use self::sending::Sender;
+pub(crate) use self::outgoing::{Outgoing, Queued};
+use self::{receiving::receive, sending::Sender};
 use crate::{
     abilities::Abilities,
-    liveness::Liveness,
     loads::{Loads, SentLoads, TELL_PERIOD},
-    reports::Reports,
+    reports::{self, Reports},
     shared::{Shared, node_endpoint},
 };
 
-/// How many messages may wait for a slow agent. While the queue is full, no delta is made. The next delta then goes
-/// from the last sent state to the newest.
-pub(crate) const QUEUE: usize = 4;
-
 /// How many reports of an agent wait to be written. Its heartbeats do not wait.
 const REPORTS_MAX: usize = 64;
-
-/// How often an agent counts as heard while its reports wait in the queue.
-const HEARD_PERIOD: Duration = Duration::from_millis(250);
 
 /// How long an agent that refused a state is left alone before it gets the whole state again.
 const REFUSED_WAIT: Duration = Duration::from_secs(5);
 
 /// How long reports wait for a new leader's first state.
 const FIRST_STATE_WAIT: Duration = Duration::from_secs(5);
-
-pub(crate) type Outgoing = mpsc::Sender<Result<ControlMessage, Status>>;
 
 /// What a session works with.
 pub(crate) struct Session {
@@ -54,30 +52,34 @@ impl Session {
         let (refused, refusals) = mpsc::channel(1);
         let (queue, reported) = mpsc::channel(REPORTS_MAX);
         let (shared, node) = (&*self.shared, self.hello.node_name.as_str());
-        let sending = Sender::new(shared, &self.hello, &self.outgoing).run(self.tunnels, refusals);
-        let telling = tell(node, &self.outgoing, &shared.loads);
-        let naming = name_members(shared, &self.outgoing);
-        let receiving = receive(
-            node,
+        // A task of its own, so that a heartbeat polls none of the other futures.
+        let mut receiving = JoinSet::new();
+        receiving.spawn(receive(
+            Arc::clone(&self.shared),
+            node.to_owned(),
             incoming,
             queue,
-            &shared.liveness,
-            &shared.loads,
-            shared.config.idle_max,
-        );
-        let taking = take(node, reported, reports, shared, refused);
-        tokio::pin!(receiving, taking);
-        let reason = tokio::select! {
-            reason = sending => reason,
-            reason = telling => reason,
-            reason = naming, if Abilities::of(&self.hello).follows_members => reason,
-            () = &mut taking => End::Gone,
-            reason = &mut receiving => {
-                // What it said before it went away still counts.
-                taking.await;
-                reason
+        ));
+        let reason = {
+            let sender = Sender::new(shared, &self.hello, &self.outgoing);
+            let mut taking = pin!(take(node, reported, reports, shared, refused));
+            tokio::select! {
+                reason = sender.run(self.tunnels, refusals) => reason,
+                reason = tell(node, &self.outgoing, &shared.loads) => reason,
+                reason = name_members(shared, &self.outgoing), if Abilities::of(&self.hello).follows_members => reason,
+                has_failed = &mut taking => match has_failed {
+                    true => End::Gone,
+                    false => end_of(&mut receiving).await,
+                },
+                reason = end_of(&mut receiving) => {
+                    // What it said before it went away still counts.
+                    taking.await;
+                    reason
+                }
             }
         };
+        // No sign of life may be recorded after the session's end.
+        receiving.shutdown().await;
         info!(node, reason = reason.as_str(), "session ended");
         let status = match reason {
             End::NotLeading => shared.not_leading(),
@@ -85,10 +87,14 @@ impl Session {
             End::Silent => Status::deadline_exceeded("the agent was silent for too long"),
             End::Gone => return true,
         };
-        // An agent that does not read learns it from the closed connection.
-        let _ = self.outgoing.try_send(Err(status));
+        self.outgoing.end(status);
         false
     }
+}
+
+async fn end_of(task: &mut JoinSet<End>) -> End {
+    let ended = task.join_next().await;
+    ended.and_then(Result::ok).unwrap_or(End::Gone)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,64 +169,36 @@ async fn name_members(shared: &Shared, outgoing: &Outgoing) -> End {
     }
 }
 
-/// Reads the agent's messages. Each counts as a sign of life at once, however long its report takes to write.
-async fn receive(
-    node: &str,
-    mut incoming: Streaming<AgentMessage>,
-    queue: mpsc::Sender<agent_message::Message>,
-    liveness: &Liveness,
-    loads: &Loads,
-    idle_max: Duration,
-) -> End {
-    loop {
-        let message = match tokio::time::timeout(idle_max, incoming.message()).await {
-            Err(_) => return End::Silent,
-            Ok(Ok(Some(message))) => message,
-            Ok(Ok(None) | Err(_)) => return End::Gone,
-        };
-        liveness.heard_of(node);
-        match message.message {
-            Some(agent_message::Message::Loads(changed)) => loads.report(node, &changed),
-            // If the queue is full, the queued messages stand in for this heartbeat.
-            Some(heartbeat @ agent_message::Message::Heartbeat(_)) => {
-                let _ = queue.try_send(heartbeat);
-            }
-            Some(agent_message::Message::Hello(_)) | None => {}
-            Some(report) => {
-                let mut alive = tokio::time::interval(HEARD_PERIOD);
-                let sending = queue.send(report);
-                tokio::pin!(sending);
-                loop {
-                    tokio::select! {
-                        sent = &mut sending => match sent {
-                            Ok(()) => break,
-                            Err(_) => return End::Gone,
-                        },
-                        // The agent has sent more than the queue holds, so it is alive.
-                        _ = alive.tick() => liveness.heard_of(node),
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Writes the agent's reports in order. Ends when the reports end or a write fails.
+/// Writes the agent's reports in order. Ends when the reports end, or with `true` when a write fails.
 async fn take(
     node: &str,
-    mut reported: mpsc::Receiver<agent_message::Message>,
+    mut reported: mpsc::Receiver<Box<agent_message::Message>>,
     mut reports: Reports,
     shared: &Shared,
     refused: mpsc::Sender<()>,
-) {
-    let (progress, lease_renewal) = (&shared.progress, shared.config.lease_renewal);
-    // Registration has renewed it.
-    let mut renewed = Instant::now();
+) -> bool {
     // All nodes repeat their reports to a new leader, which must give them sessions and a state first.
     let mut states = shared.states.subscribe();
     let compiled = async { states.wait_for(Option::is_some).await.is_ok() };
     let _compiled = tokio::time::timeout(FIRST_STATE_WAIT, compiled).await;
-    while let Some(message) = reported.recv().await {
+    // When the Lease is to be written, if it is due. Reports do not wait for that.
+    let mut renewal = None;
+    loop {
+        let message = tokio::select! {
+            biased;
+            () = sleep_until(renewal.unwrap_or_else(Instant::now)), if renewal.is_some() => {
+                renewal = None;
+                agent_message::Message::Heartbeat(Heartbeat {})
+            }
+            message = reported.recv() => match message.map(|message| *message) {
+                None => return false,
+                Some(agent_message::Message::Heartbeat(_)) => {
+                    renewal.get_or_insert_with(|| shared.next_renewals());
+                    continue;
+                }
+                Some(message) => message,
+            },
+        };
         let taken = match message {
             agent_message::Message::Acknowledgement(ack) => {
                 if ack.failed_generation != 0 {
@@ -237,24 +215,12 @@ async fn take(
                         let _ = refused.try_send(());
                     });
                 }
-                progress.acknowledged(node, Generation(ack.generation), ack.error);
+                let generation = Generation(ack.generation);
+                shared.progress.acknowledged(node, generation, ack.error);
                 Ok(())
             }
-            agent_message::Message::Heartbeat(_) if renewed.elapsed() < lease_renewal => Ok(()),
-            agent_message::Message::Heartbeat(_) => {
-                renewed = Instant::now();
-                reports.heartbeat().await
-            }
-            agent_message::Message::NodeStatus(status) => {
-                reports.node_status(&status.status_json).await
-            }
-            agent_message::Message::PodStatus(status) => reports.pod_status(&status).await,
-            agent_message::Message::PodGone(gone) => reports.pod_gone(&gone).await,
-            agent_message::Message::VolumeStatus(status) => reports.volume_status(&status).await,
-            agent_message::Message::NodeStorage(storage) => reports.node_storage(&storage).await,
-            agent_message::Message::StaticPods(pods) => reports.static_pods(&pods).await,
-            agent_message::Message::Event(event) => reports.event(&event).await,
-            agent_message::Message::Hello(_) | agent_message::Message::Loads(_) => Ok(()),
+            // A write's future is large, and an idle session must not hold room for it.
+            report => Box::pin(write(&mut reports, report)).await,
         };
         if let Err(cause) = taken {
             // The agent cannot tell whether the report was written, so it repeats it in a new session.
@@ -263,9 +229,27 @@ async fn take(
                 error = &cause as &dyn std::error::Error,
                 "report not taken"
             );
-            if matches!(cause, crate::reports::Error::Write { .. }) {
-                return;
+            if matches!(cause, reports::Error::Write { .. }) {
+                return true;
             }
         }
+    }
+}
+
+async fn write(
+    reports: &mut Reports,
+    report: agent_message::Message,
+) -> Result<(), reports::Error> {
+    use agent_message::Message;
+    match report {
+        Message::Heartbeat(_) => reports.heartbeat().await,
+        Message::NodeStatus(status) => reports.node_status(&status.status_json).await,
+        Message::PodStatus(status) => reports.pod_status(&status).await,
+        Message::PodGone(gone) => reports.pod_gone(&gone).await,
+        Message::VolumeStatus(status) => reports.volume_status(&status).await,
+        Message::NodeStorage(storage) => reports.node_storage(&storage).await,
+        Message::StaticPods(pods) => reports.static_pods(&pods).await,
+        Message::Event(event) => reports.event(&event).await,
+        Message::Acknowledgement(_) | Message::Hello(_) | Message::Loads(_) => Ok(()),
     }
 }

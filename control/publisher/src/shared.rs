@@ -10,10 +10,13 @@ use std::{
 use fairlead_access::token::Tokens;
 use fairlead_api::Generation;
 use fairlead_objects::{Informer, Recorder, Writer};
-use fairlead_proto::node::{AgentMessage, ControlMessage, Hello, OpenTunnel};
+use fairlead_proto::node::{AgentMessage, Hello, OpenTunnel};
 use fairlead_store::Store;
 use fairlead_stream::Stream;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
 use tonic::{Status, Streaming};
 use tracing::info;
 
@@ -23,8 +26,9 @@ use crate::{
     liveness::{Contact, Limits, Liveness},
     loads::Loads,
     progress::Progress,
+    renewals,
     reports::Reports,
-    session::{self, Session},
+    session::{Outgoing, Queued, Session},
     state::Compiled,
     tunnel::Tunnels,
     update::Encodings,
@@ -56,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) encodings: Encodings,
     pub(crate) liveness: Liveness,
     pub(crate) loads: Loads,
+    began: Instant,
 }
 
 /// How a node's session is reached. Dropping it ends the session.
@@ -81,6 +86,7 @@ impl Shared {
             encodings: Encodings::default(),
             liveness: Liveness::new(limits),
             loads: Loads::default(),
+            began: Instant::now(),
             informer,
             config,
             recorder: Recorder::new(writer.clone(), "kubelet"),
@@ -112,6 +118,12 @@ impl Shared {
         self.tunnels
             .open(node, &session, kind, request, self.liveness.silence(node))
             .await
+    }
+
+    /// When the Leases that are due now get written.
+    pub(crate) fn next_renewals(&self) -> Instant {
+        let (nodes, now) = (self.sessions().len(), Instant::now());
+        now + renewals::delay(now - self.began, self.config.lease_renewal, nodes)
     }
 
     /// Ends all sessions; agents look for the leader.
@@ -166,9 +178,9 @@ impl Shared {
         hello: Hello,
         incoming: Streaming<AgentMessage>,
         reports: Reports,
-    ) -> Result<mpsc::Receiver<Result<ControlMessage, Status>>, Status> {
+    ) -> Result<Queued, Status> {
         let (node, held) = (hello.node_name.clone(), Generation(hello.generation));
-        let (outgoing, received) = mpsc::channel(session::QUEUE);
+        let (outgoing, received) = Outgoing::new();
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
         let serial = uuid::Uuid::new_v4();
         self.sessions().insert(

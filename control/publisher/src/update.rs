@@ -10,8 +10,9 @@ use fairlead_proto::node::{ControlMessage, control_message::Message};
 
 use crate::state::Dataplane;
 
-/// A connection buffers a few pieces at most, so a thousand snapshots under way need no thousand copies.
-const PIECE_BYTES: usize = 32 << 10;
+/// A connection buffers a few pieces at most, so a thousand snapshots under way need no thousand copies. A session
+/// keeps a buffer for its largest message, rounded up to a power of two.
+const PIECE_BYTES: usize = 12 << 10;
 /// Slow nodes ask for differences from older states.
 const ENCODINGS_MAX: usize = 16;
 
@@ -120,7 +121,7 @@ mod tests {
         assert_eq!(at_once[0].message.as_ref(), Some(&expected));
 
         let mut pieces = update().messages(9, true);
-        assert_eq!(pieces.len(), 4);
+        assert_eq!(pieces.len(), 9);
         let joined = Vec::from_iter(pieces.iter().flat_map(|piece| piece.shared.to_vec()));
         let last = pieces.pop().unwrap();
         let mut message = last.message.unwrap();

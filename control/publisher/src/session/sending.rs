@@ -66,7 +66,7 @@ impl<'a> Sender<'a> {
                     None => return End::Gone,
                 },
             }
-            if self.outgoing.reserve().await.is_err() {
+            if self.outgoing.room().await.is_err() {
                 return End::Gone;
             }
             // Read the state only now that the queue has room, so that it includes all changes so far.
@@ -108,6 +108,10 @@ impl<'a> Sender<'a> {
         };
         let Some(mut update) = update else {
             progress.compared(self.node, next.generation);
+            // The sent workload is equal, but it would keep earlier versions of its pods in memory.
+            if let Some((sent, _)) = &mut self.sent {
+                (sent.dataplane, sent.workload) = (next.dataplane, next.workload);
+            }
             return Ok(());
         };
         self.abilities.adapt(&mut update.own);

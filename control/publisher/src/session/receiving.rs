@@ -1,0 +1,76 @@
+//! Reads an agent's messages. Nearly all are heartbeats, four a second from each node, and those end here.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use fairlead_proto::node::{AgentMessage, agent_message::Message};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, interval, sleep},
+};
+use tonic::Streaming;
+
+use super::End;
+use crate::{liveness::Liveness, shared::Shared};
+
+/// How often an agent counts as heard while its reports wait in the queue.
+const HEARD_PERIOD: Duration = Duration::from_millis(250);
+
+/// Each message counts as a sign of life at once, however long its report takes to write. A heartbeat enters `queue`
+/// only if the node's Lease is due.
+pub(super) async fn receive(
+    shared: Arc<Shared>,
+    node: String,
+    mut incoming: Streaming<AgentMessage>,
+    queue: mpsc::Sender<Box<Message>>,
+) -> End {
+    let (idle_max, lease_renewal) = (shared.config.idle_max, shared.config.lease_renewal);
+    // Registration has renewed the Lease.
+    let (mut heard, mut renewed) = (Instant::now(), Instant::now());
+    // One timer serves many messages.
+    let mut idle = pin!(sleep(idle_max));
+    loop {
+        let message = tokio::select! {
+            biased;
+            message = incoming.message() => match message {
+                Ok(Some(message)) => message.message,
+                Ok(None) | Err(_) => return End::Gone,
+            },
+            () = &mut idle => {
+                if heard.elapsed() >= idle_max {
+                    return End::Silent;
+                }
+                idle.as_mut().reset(heard + idle_max);
+                continue;
+            }
+        };
+        shared.liveness.heard_of(&node);
+        heard = Instant::now();
+        match message {
+            Some(Message::Loads(changed)) => shared.loads.report(&node, &changed),
+            // If the queue is full, the next heartbeat tries again.
+            Some(heartbeat @ Message::Heartbeat(_)) => {
+                if heard - renewed >= lease_renewal && queue.try_send(Box::new(heartbeat)).is_ok() {
+                    renewed = heard;
+                }
+            }
+            Some(Message::Hello(_)) | None => {}
+            Some(report) => {
+                tokio::select! {
+                    biased;
+                    sent = queue.send(Box::new(report)) => if sent.is_err() { return End::Gone },
+                    // The agent has sent more than the queue holds, so it is alive.
+                    () = keep_hearing(&shared.liveness, &node) => {}
+                }
+                heard = Instant::now();
+            }
+        }
+    }
+}
+
+async fn keep_hearing(liveness: &Liveness, node: &str) {
+    let mut turn = interval(HEARD_PERIOD);
+    loop {
+        turn.tick().await;
+        liveness.heard_of(node);
+    }
+}
