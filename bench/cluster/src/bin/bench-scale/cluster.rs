@@ -1,4 +1,5 @@
-//! Fills a control plane: 30 pods and 5 Services for each node, and 100 Services in each namespace.
+//! Fills a control plane: five groups of six pods for each node, a Service for each group, and 100 groups in each
+//! namespace. Beyond 10,000 groups, the further ones have no Service.
 
 use std::time::{Duration, Instant};
 
@@ -10,14 +11,26 @@ use tokio::time::sleep;
 
 use crate::node::{self, Handle, Node};
 
-pub(crate) const SERVICES_PER_NODE: u32 = 5;
-pub(crate) const PODS_PER_SERVICE: u32 = 6;
+const SERVICES_PER_NODE: u32 = 5;
+const PODS_PER_SERVICE: u32 = 6;
+/// Kubernetes' limit, like 5,000 nodes and 150,000 pods (sig-scalability's "thresholds").
+const SERVICES_MAX: u32 = 10_000;
 const SERVICES_PER_NAMESPACE: u32 = 100;
 const CONNECTIONS: usize = 128;
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The slices of the benchmark's Services.
 pub(crate) const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=bench";
+
+const PENDING_POD: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending&limit=1";
+
+pub(crate) fn pods(nodes: u32) -> u32 {
+    nodes * SERVICES_PER_NODE * PODS_PER_SERVICE
+}
+
+pub(crate) fn services(nodes: u32) -> u32 {
+    SERVICES_MAX.min(nodes * SERVICES_PER_NODE)
+}
 
 pub(crate) fn service_name(service: u32) -> String {
     format!("service-{service}")
@@ -45,8 +58,8 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
     })
     .await?;
 
-    let services = nodes * SERVICES_PER_NODE;
-    let namespaces = (0..services)
+    let (groups, services) = (nodes * SERVICES_PER_NODE, services(nodes));
+    let namespaces = (0..groups)
         .step_by(SERVICES_PER_NAMESPACE as usize)
         .map(|service| {
             vec![Call::post(
@@ -56,7 +69,7 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
         });
     send_all(login, "namespaces", namespaces.collect(), CONNECTIONS).await?;
     // Pods without a Service concern one node each, so this order is the quickest.
-    let pods = (0..services).map(|service| create_pods(service, nodes));
+    let pods = (0..groups).map(|service| create_pods(service, nodes));
     send_all(login, "groups of pods", pods.collect(), CONNECTIONS).await?;
     let creations = (0..services).map(|service| vec![create_service(service)]);
     send_all(login, "Services", creations.collect(), CONNECTIONS).await?;
@@ -79,6 +92,11 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
         eprintln!("prepare: {ready} pods are ready");
         sleep(Duration::from_secs(2)).await;
     };
+    // No slice shows the pods without a Service.
+    while !api.json(Call::get(PENDING_POD)).await?["items"][0].is_null() {
+        ensure!(began.elapsed() < TIMEOUT, "not all pods run");
+        sleep(Duration::from_secs(2)).await;
+    }
     until("all nodes are current", || {
         handles.iter().all(|node| node.reached(newest).is_some())
     })

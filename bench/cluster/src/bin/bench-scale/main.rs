@@ -4,19 +4,20 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
+mod leader;
 mod node;
 mod phases;
 
 use anyhow::{Context, Result, ensure};
 use bench_api::Control;
 use clap::Parser;
-use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::Serialize;
 use serde_json::json;
 use testbed::Output;
 use testbed::table::{Table, grouped};
 
-use self::cluster::{PODS_PER_SERVICE, SERVICES_PER_NODE};
+use self::leader::Leader;
 use self::phases::{Churn, Failover};
 
 /// Measures a control plane with many nodes.
@@ -24,7 +25,7 @@ use self::phases::{Churn, Failover};
 #[command(name = "bench-scale")]
 struct Options {
     /// The sizes of the clusters.
-    #[arg(long, value_delimiter = ',', default_value = "250,1000", value_parser = clap::value_parser!(u32).range(200..=4_000))]
+    #[arg(long, value_delimiter = ',', default_value = "250,1000", value_parser = clap::value_parser!(u32).range(200..=5_000))]
     nodes: Vec<u32>,
     #[command(flatten)]
     output: Output,
@@ -37,6 +38,7 @@ struct Outcome {
     pods: u32,
     services: u32,
     resident_bytes: u64,
+    peak_resident_bytes: u64,
     /// Of one core, as in `churn`.
     idle_cpu_percent: f64,
     churn: Churn,
@@ -50,8 +52,10 @@ fn main() -> Result<()> {
         "a network namespace needs root"
     );
     // During an election each node has a connection to every member.
-    let files = u64::from(options.nodes.iter().copied().max().unwrap_or(0)) * 4 + 1_024;
-    setrlimit(Resource::RLIMIT_NOFILE, files, files).context("allow that many open files")?;
+    let files = u64::from(options.nodes.iter().copied().max().unwrap_or(0)) * 3 + 1_024;
+    let files = files.max(getrlimit(Resource::RLIMIT_NOFILE)?.1);
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)
+        .with_context(|| format!("allow {files} open files"))?;
     let outcomes: Vec<Outcome> = options
         .nodes
         .iter()
@@ -74,16 +78,25 @@ fn measure(nodes: u32) -> Result<Outcome> {
     control.grow()?;
     control.run(async || {
         let handles = cluster::fill(&control, nodes).await?;
-        let idle_cpu_percent = phases::rest(&control, &handles).await?;
-        let churn = phases::churn(&control, &handles).await?;
+        let leader = phases::settle(&control, &handles).await?;
+        let idle_cpu_percent = phases::rest(&leader).await?;
+        // A later phase may fail on a machine that is too small.
+        let megabytes = leader.resident_bytes()? / 1_000_000;
+        eprintln!("result: {idle_cpu_percent:.1} % of a core, {megabytes} MB");
+        let churn = phases::churn(&control, &leader, &handles).await?;
+        ensure!(
+            Leader::of(&control, &handles).is_some_and(|now| now.member == leader.member),
+            "the leader has changed during the measurements"
+        );
         Ok(Outcome {
             nodes,
-            pods: nodes * SERVICES_PER_NODE * PODS_PER_SERVICE,
-            services: nodes * SERVICES_PER_NODE,
-            resident_bytes: control.resident_bytes()?,
+            pods: cluster::pods(nodes),
+            services: cluster::services(nodes),
+            resident_bytes: leader.resident_bytes()?,
+            peak_resident_bytes: leader.peak_resident_bytes()?,
             idle_cpu_percent,
             churn,
-            failover: phases::failover(&control, &handles).await?,
+            failover: phases::failover(&control, &leader, &handles).await?,
         })
     })
 }
@@ -111,6 +124,9 @@ fn table(outcomes: &[Outcome]) -> Table {
     add("Services", "", |one| grouped(one.services.into()));
     add("leader's memory, MB", "", |one| {
         grouped(one.resident_bytes / 1_000_000)
+    });
+    add("its peak, MB", "", |one| {
+        grouped(one.peak_resident_bytes / 1_000_000)
     });
     add("its CPU at rest, % of a core", "", |one| {
         format!("{:.0}", one.idle_cpu_percent)

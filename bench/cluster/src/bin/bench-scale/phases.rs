@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use bench_api::{Call, Connection, Control, Login};
 use http_body_util::BodyExt;
 use serde::Serialize;
@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::time::{interval, sleep, timeout};
 
 use crate::cluster::{self, SLICES, revision, until};
+use crate::leader::Leader;
 use crate::node::Handle;
 
 /// One period of the nodes' Leases.
@@ -40,30 +41,34 @@ pub(crate) struct Failover {
     pub(crate) vips_moved: usize,
 }
 
-/// The leader's share of a core while nothing changes.
-pub(crate) async fn rest(control: &Control, nodes: &[Handle]) -> Result<f64> {
+/// Waits for the effects of the filling to pass. It overloads a small machine, so any member may lead now.
+pub(crate) async fn settle(control: &Control, nodes: &[Handle]) -> Result<Leader> {
     eprintln!("measure: at rest");
-    // Marks of silence from the filling take this long to go.
+    let leader = || Leader::of(control, nodes);
+    until("all nodes have one leader", || leader().is_some()).await?;
+    // Marks of silence take this long to go.
     sleep(REST).await;
-    let leaders = nodes
-        .iter()
-        .filter_map(|node| Some(node.record().sessions.last()?.1));
-    ensure!(
-        leaders.max() == Some(0),
-        "the first member has lost the lead"
-    );
-    let before = control.cpu_time()?;
+    let leader = leader().context("the leader has changed at rest")?;
+    if leader.member != 0 {
+        eprintln!("note: the leader has changed during the filling");
+    }
+    Ok(leader)
+}
+
+/// The leader's share of a core while nothing changes.
+pub(crate) async fn rest(leader: &Leader) -> Result<f64> {
+    let before = leader.cpu_time()?;
     sleep(REST).await;
-    Ok((control.cpu_time()? - before).div_duration_f64(REST) * 100.0)
+    Ok((leader.cpu_time()? - before).div_duration_f64(REST) * 100.0)
 }
 
 /// Each change is a node's report that a pod is not ready any more. No two concern the same Service.
-pub(crate) async fn churn(control: &Control, nodes: &[Handle]) -> Result<Churn> {
+pub(crate) async fn churn(control: &Control, leader: &Leader, nodes: &[Handle]) -> Result<Churn> {
     eprintln!("measure: {CHANGES} changes");
-    let mut api = Connection::open(&control.login).await?;
+    let mut api = Connection::open(&control.login_at(leader.member)).await?;
     let now = revision(&api.json(Call::get(format!("{SLICES}&limit=1"))).await?);
     let slices = tokio::spawn(changed_slices(api, now));
-    let (began, before) = (Instant::now(), control.cpu_time()?);
+    let (began, before) = (Instant::now(), leader.cpu_time()?);
     let (mut turn, mut reported) = (interval(CHANGE_PERIOD), Vec::new());
     for service in 0..CHANGES {
         turn.tick().await;
@@ -71,7 +76,7 @@ pub(crate) async fn churn(control: &Control, nodes: &[Handle]) -> Result<Churn> 
         reported.push((cluster::service_name(service), Instant::now()));
         nodes[node as usize].fail(pod)?;
     }
-    let cpu_percent = (control.cpu_time()? - before).div_duration_f64(began.elapsed()) * 100.0;
+    let cpu_percent = (leader.cpu_time()? - before).div_duration_f64(began.elapsed()) * 100.0;
     let slices = timeout(REST * 6, slices)
         .await
         .context("not all slices have changed")???;
@@ -122,7 +127,11 @@ async fn changed_slices(mut api: Connection, since: u64) -> Result<HashMap<Strin
     Ok(revisions)
 }
 
-pub(crate) async fn failover(control: &Control, nodes: &[Handle]) -> Result<Failover> {
+pub(crate) async fn failover(
+    control: &Control,
+    leader: &Leader,
+    nodes: &[Handle],
+) -> Result<Failover> {
     eprintln!("measure: the leader's death");
     let before = holders(&control.login).await?;
     let snapshots = || {
@@ -132,7 +141,7 @@ pub(crate) async fn failover(control: &Control, nodes: &[Handle]) -> Result<Fail
             .sum::<usize>()
     };
     let (snapshots_before, died) = (snapshots(), Instant::now());
-    control.kill(0)?;
+    control.kill(leader.member)?;
     sleep(AFTERMATH).await;
     let confirmed = |node: &Handle| {
         let record = node.record();
@@ -154,7 +163,7 @@ pub(crate) async fn failover(control: &Control, nodes: &[Handle]) -> Result<Fail
     let (session, current) = times.fold((died, died), |last, one| {
         (last.0.max(one.0), last.1.max(one.1))
     });
-    let after = holders(&control.login_at(1)).await?;
+    let after = holders(&control.login_at((leader.member + 1) % 3)).await?;
     Ok(Failover {
         sessions_ms: milliseconds(session - died),
         current_ms: milliseconds(current - died),
