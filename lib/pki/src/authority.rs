@@ -20,13 +20,15 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(300);
 pub struct Authority {
     leaf_lifetime: Duration,
     certificate_pem: String,
+    /// What follows each leaf.
+    chain_pem: String,
     key_pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 /// A certificate with its private key, both PEM; the certificate is followed by its authority's,
 /// so that a newcomer can check the authority against the hash in its join token.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leaf {
     /// The chain, leaf first.
     pub certificate_pem: String,
@@ -73,13 +75,25 @@ impl Authority {
             source,
         };
         let key = KeyPair::generate().map_err(make)?;
-        let mut params = CertificateParams::new(Vec::new()).map_err(make)?;
-        params.distinguished_name = distinguished_name(common_name, None);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        set_validity(&mut params, AUTHORITY_LIFETIME);
-        let certificate = params.self_signed(&key).map_err(make)?;
-        Self::load(&certificate.pem(), &key.serialize_pem())
+        let certificate = authority_params(common_name).self_signed(&key);
+        Self::load(&certificate.map_err(make)?.pem(), &key.serialize_pem())
+    }
+
+    /// Makes a new authority, and a second certificate for it that this one has signed (RFC 4210 §4.4, "new with
+    /// old"). With that certificate in its chain, a leaf of the new authority is valid for clients of this one.
+    ///
+    /// # Errors
+    /// When the key or a certificate cannot be made.
+    pub fn successor(&self, common_name: &str) -> Result<(Self, String), Error> {
+        let successor = Self::generate(common_name)?;
+        let mut params = authority_params(common_name);
+        params.use_authority_key_identifier_extension = true;
+        let certified = params.signed_by(successor.issuer.key(), &self.issuer);
+        let certified = certified.map_err(|source| Error::Make {
+            subject: common_name.to_owned(),
+            source,
+        })?;
+        Ok((successor, certified.pem()))
     }
 
     /// Reads an authority back from PEM.
@@ -99,6 +113,7 @@ impl Authority {
         Ok(Self {
             leaf_lifetime: LEAF_LIFETIME,
             certificate_pem: certificate_pem.to_owned(),
+            chain_pem: certificate_pem.to_owned(),
             key_pem: key_pem.to_owned(),
             issuer,
         })
@@ -112,6 +127,12 @@ impl Authority {
             leaf_lifetime,
             ..self
         }
+    }
+
+    /// The same authority, whose leaves are followed by these certificates instead of its own.
+    #[must_use]
+    pub fn with_chain(self, chain_pem: String) -> Self {
+        Self { chain_pem, ..self }
     }
 
     /// The authority's certificate, PEM.
@@ -138,7 +159,7 @@ impl Authority {
         self.fill_leaf(&mut params, subject, usage);
         let certificate = params.signed_by(&key, &self.issuer).map_err(make)?;
         Ok(Leaf {
-            certificate_pem: certificate.pem() + &self.certificate_pem,
+            certificate_pem: certificate.pem() + &self.chain_pem,
             key_pem: key.serialize_pem(),
         })
     }
@@ -168,7 +189,7 @@ impl Authority {
         request.params = CertificateParams::new(subject.names).map_err(make)?;
         self.fill_leaf(&mut request.params, subject, usage);
         let certificate = request.signed_by(&self.issuer).map_err(make)?;
-        Ok(certificate.pem() + &self.certificate_pem)
+        Ok(certificate.pem() + &self.chain_pem)
     }
 
     /// Signs a client certificate with the request's own subject, and returns it alone. The caller has approved
@@ -290,6 +311,15 @@ fn request_for(key: &KeyPair, common_name: &str) -> Result<String, rcgen::Error>
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = distinguished_name(common_name, None);
     params.serialize_request(key)?.pem()
+}
+
+fn authority_params(common_name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = distinguished_name(common_name, None);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut params, AUTHORITY_LIFETIME);
+    params
 }
 
 fn distinguished_name(common_name: &str, organization: Option<&str>) -> DistinguishedName {
