@@ -46,6 +46,7 @@ pub struct Store {
 struct Shared {
     published: Arc<Published>,
     consensus: Consensus,
+    network: Network,
     proposals: Proposals,
     reads: ReadIndex,
     log: Log,
@@ -115,7 +116,7 @@ impl Store {
         let consensus = Consensus::new(Parts {
             raft: raft.clone(),
             log: disk.log.clone(),
-            network,
+            network: network.clone(),
             member,
             endpoint,
             cluster_id,
@@ -133,6 +134,7 @@ impl Store {
             published: disk.published,
             reads: ReadIndex::spawn(consensus.clone()),
             consensus,
+            network,
             proposals: Proposals::new(),
             log: disk.log,
             snapshots: disk.snapshots,
@@ -172,6 +174,11 @@ impl Store {
         RaftServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Replaces [`Config::tls`], as after the renewal of a certificate. No request fails for it.
+    pub fn replace_tls(&self, tls: tonic::transport::ClientTlsConfig) {
+        self.shared.network.replace_tls(tls);
     }
 
     /// Whether both are clones of one member's store.

@@ -73,7 +73,7 @@ type Connection = (Channel, Arc<Link>);
 pub(crate) struct Network {
     cluster_id: Arc<str>,
     member: MemberId,
-    tls: Option<ClientTlsConfig>,
+    tls: Arc<Mutex<Option<ClientTlsConfig>>>,
     channels: Arc<Mutex<HashMap<String, Connection>>>,
     /// The endpoints of the members that the consensus has asked for.
     endpoints: Arc<Mutex<HashMap<MemberId, String>>>,
@@ -111,7 +111,7 @@ impl Network {
         Self {
             cluster_id: cluster_id.into(),
             member,
-            tls,
+            tls: Arc::new(Mutex::new(tls)),
             channels: Arc::default(),
             endpoints: Arc::default(),
             moves: Arc::default(),
@@ -131,6 +131,17 @@ impl Network {
         self.moves()
             .insert((id, recorded.to_owned()), actual.to_owned());
         self.locate(id, actual);
+    }
+
+    /// Later requests use new connections with these settings. Those under way end on their old ones.
+    pub(crate) fn replace_tls(&self, tls: ClientTlsConfig) {
+        *self.tls() = Some(tls);
+        let channels = self.channels.lock();
+        channels.expect("nobody panics with the lock held").clear();
+    }
+
+    fn tls(&self) -> MutexGuard<'_, Option<ClientTlsConfig>> {
+        self.tls.lock().expect("nobody panics with the lock held")
     }
 
     /// Whether the consensus has asked for any other member since this one started.
@@ -188,7 +199,7 @@ impl Network {
         if let Some(channel) = channels.get(endpoint) {
             return Ok(channel.clone());
         }
-        let channel = connect(endpoint, self.tls.clone()).map_err(|e| e.to_string())?;
+        let channel = connect(endpoint, self.tls().clone()).map_err(|e| e.to_string())?;
         let connection = channels.entry(endpoint.to_owned());
         Ok(connection.or_insert((channel, Arc::default())).clone())
     }
