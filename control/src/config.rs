@@ -145,7 +145,13 @@ impl Layout {
         self.0.join("pki").join(format!("{name}.pem"))
     }
 
-    /// The key that belongs to it.
+    /// The [`Trust`](fairlead_credentials::Trust), from the first rotation on. `ca` and `peer-ca` are then copies of the
+    /// authorities that sign.
+    pub(crate) fn rotated_authorities(&self) -> PathBuf {
+        self.0.join("pki/authorities.json")
+    }
+
+    /// The key of a [`certificate`](Self::certificate).
     pub(crate) fn key(&self, name: &str) -> PathBuf {
         self.0.join("pki").join(format!("{name}.key"))
     }

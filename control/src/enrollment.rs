@@ -6,18 +6,20 @@ use std::{net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fairlead_access::JOIN_TOKEN_TYPE;
+use fairlead_credentials::{Error, Trust, nodes};
 use fairlead_objects::api_address;
-use fairlead_pki::{JoinToken, Role, Subject, Usage};
+use fairlead_pki::{Authority, JoinToken, Role, Subject, Summary, Usage};
 use fairlead_proto::node::{JoinRequest, JoinResponse, RenewRequest, RenewResponse};
 use fairlead_publisher::Enrollment;
 use fairlead_store::{Key, NamedMember, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::{
-    certificates::Authorities,
     config::{Cluster, NODE_PORT, peer_ip},
+    credentials::Credentials,
 };
 
 /// The namespace of tokens.
@@ -27,10 +29,13 @@ pub(crate) const TOKEN_NAMESPACE: &str = "kube-system";
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MemberBundle {
     pub(crate) cluster: Cluster,
-    pub(crate) ca_pem: String,
-    pub(crate) ca_key: String,
-    pub(crate) peer_ca_pem: String,
-    pub(crate) peer_ca_key: String,
+    ca_pem: String,
+    ca_key: String,
+    peer_ca_pem: String,
+    peer_ca_key: String,
+    /// The encoded [`Trust`], which an earlier version does not send.
+    #[serde(default)]
+    trust: Option<String>,
     /// A member to be added through.
     pub(crate) peer_endpoint: String,
     /// Empty if an earlier version answers.
@@ -38,14 +43,32 @@ pub(crate) struct MemberBundle {
     pub(crate) members: Vec<NamedMember>,
 }
 
+impl MemberBundle {
+    pub(crate) fn trust(&self) -> anyhow::Result<Trust> {
+        Ok(match &self.trust {
+            Some(json) => Trust::decode(json.as_bytes(), "the cluster's answer")?,
+            None => Trust::new(
+                &Authority::load(&self.ca_pem, &self.ca_key)?,
+                &Authority::load(&self.peer_ca_pem, &self.peer_ca_key)?,
+            ),
+        })
+    }
+}
+
 /// The name of a token's Secret.
 pub(crate) fn secret_name(token_id: &str) -> String {
     format!("join-token-{token_id}")
 }
 
-/// The Secret of a token that may be used until `expires` (RFC 3339).
-pub(crate) fn token_secret(token: &JoinToken, role: Role, expires: &str) -> Value {
-    json!({
+/// The Secret of a token that may be used until `expires` (RFC 3339). With a `node`, it is good for that name alone,
+/// even if the Node exists.
+pub(crate) fn token_secret(
+    token: &JoinToken,
+    role: Role,
+    node: Option<&str>,
+    expires: &str,
+) -> Value {
+    let mut secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": secret_name(&token.id), "namespace": TOKEN_NAMESPACE},
@@ -55,13 +78,18 @@ pub(crate) fn token_secret(token: &JoinToken, role: Role, expires: &str) -> Valu
             "role": STANDARD.encode(role.as_str()),
             "expires": STANDARD.encode(expires),
         },
-    })
+    });
+    if let Some(node) = node {
+        secret["data"]["node"] = STANDARD.encode(node).into();
+    }
+    secret
 }
 
 /// A token's Secret, read back.
 struct Record {
     secret_hash: String,
     role: Role,
+    node: Option<String>,
     expires: jiff::Timestamp,
 }
 
@@ -78,6 +106,7 @@ impl Record {
         Some(Self {
             secret_hash: text("secret-hash")?,
             role: text("role")?.parse().ok()?,
+            node: text("node"),
             expires: text("expires")?.parse().ok()?,
         })
     }
@@ -86,15 +115,15 @@ impl Record {
 /// Answers `Node.Join`.
 pub(crate) struct Enroller {
     pub(crate) store: Store,
-    pub(crate) authorities: Arc<Authorities>,
+    pub(crate) credentials: Arc<Credentials>,
     pub(crate) cluster: Cluster,
     pub(crate) peer_endpoint: String,
 }
 
 impl Enroller {
-    /// The role that a token grants, or why it grants none. Every kind of wrong token gets the same message, so a
+    /// What a token grants, or why it grants nothing. Every kind of wrong token gets the same message, so a
     /// guesser cannot learn which half was right.
-    async fn role(&self, token: &str) -> Result<Role, Status> {
+    async fn grant(&self, token: &str) -> Result<Record, Status> {
         let token: JoinToken = token
             .parse()
             .map_err(|error| Status::unauthenticated(format!("token: {error}")))?;
@@ -115,14 +144,16 @@ impl Enroller {
             Some(TOKEN_NAMESPACE),
             &secret_name(&token.id),
         );
+        let retired_at = self.credentials.authorities().trust.retired_at;
         let record = snapshot
             .get(&key)
+            .filter(|entry| entry.revision.0 > retired_at)
             .and_then(|entry| Record::read(&entry.value))
             .ok_or_else(refused)?;
         if !token.matches(&record.secret_hash) || record.expires < jiff::Timestamp::now() {
             return Err(refused());
         }
-        Ok(record.role)
+        Ok(record)
     }
 
     /// A certificate for the key of a request, as the node of this name.
@@ -132,10 +163,31 @@ impl Enroller {
             organization: Some("system:nodes"),
             names: &[],
         };
-        let cluster = &self.authorities.cluster;
-        cluster
+        self.credentials
+            .authorities()
+            .cluster
             .sign(csr_pem, &subject, Usage::Client)
             .map_err(|error| Status::invalid_argument(format!("csr_pem: {error}")))
+    }
+
+    /// Gives the name to the holder of a certificate. `reserved` is the name in the token, if it has one.
+    async fn enrol(
+        &self,
+        name: &str,
+        certificate_pem: &str,
+        reserved: Option<&str>,
+    ) -> Result<(), Status> {
+        if let Some(other) = reserved.filter(|reserved| *reserved != name) {
+            let message = format!("node_name {name:?}: the token is only for the node {other}");
+            return Err(Status::permission_denied(message));
+        }
+        let certificate = Summary::of_pem(certificate_pem);
+        let certificate = certificate.ok_or_else(|| Status::internal("no certificate was made"))?;
+        let enrolled = nodes::enrol(&self.store, name, &certificate, reserved.is_some()).await;
+        enrolled.map_err(|error| match error {
+            Error::Taken(_) => Status::already_exists(error.to_string()),
+            other => Status::unavailable(other.to_string()),
+        })
     }
 
     fn api_endpoint(&self) -> Option<String> {
@@ -155,15 +207,16 @@ impl Enroller {
 #[async_trait]
 impl Enrollment for Enroller {
     async fn join(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
-        let role = self.role(&request.token).await?;
+        let Record { role, node, .. } = self.grant(&request.token).await?;
         let name = request.node_name;
         if let Some(problem) = fairlead_api::names::dns_1123_subdomain(&name) {
             return Err(Status::invalid_argument(format!(
                 "node_name {name:?}: {problem}"
             )));
         }
+        let authorities = self.credentials.authorities();
         let mut response = JoinResponse {
-            ca_pem: self.authorities.cluster.certificate_pem().to_owned(),
+            ca_pem: authorities.trust.cluster.trusted_pem(),
             control_endpoints: self.control_endpoints(),
             api_endpoint: self.api_endpoint().unwrap_or_default(),
             ..JoinResponse::default()
@@ -171,14 +224,17 @@ impl Enrollment for Enroller {
         match role {
             Role::Node => {
                 response.certificate_pem = self.certify(&name, &request.csr_pem)?;
+                self.enrol(&name, &response.certificate_pem, node.as_deref())
+                    .await?;
             }
             Role::Control => {
                 let bundle = MemberBundle {
                     cluster: self.cluster.clone(),
-                    ca_pem: self.authorities.cluster.certificate_pem().to_owned(),
-                    ca_key: self.authorities.cluster.key_pem().to_owned(),
-                    peer_ca_pem: self.authorities.peers.certificate_pem().to_owned(),
-                    peer_ca_key: self.authorities.peers.key_pem().to_owned(),
+                    ca_pem: authorities.cluster.certificate_pem().to_owned(),
+                    ca_key: authorities.cluster.key_pem().to_owned(),
+                    peer_ca_pem: authorities.peers.certificate_pem().to_owned(),
+                    peer_ca_key: authorities.peers.key_pem().to_owned(),
+                    trust: Some(authorities.trust.encode()),
                     peer_endpoint: self.peer_endpoint.clone(),
                     members: self.store.named_members(),
                 };
@@ -196,6 +252,10 @@ impl Enrollment for Enroller {
         tracing::info!(node, "certificate renewed");
         Ok(RenewResponse { certificate_pem })
     }
+
+    fn trust(&self) -> watch::Receiver<Arc<Trust>> {
+        self.credentials.trust()
+    }
 }
 
 #[cfg(test)]
@@ -204,9 +264,9 @@ mod tests {
 
     #[test]
     fn a_tokens_secret_reads_back_and_keeps_no_secret() {
-        let authority = fairlead_pki::Authority::generate("test").unwrap();
+        let authority = Authority::generate("test").unwrap();
         let token = JoinToken::generate(authority.certificate_pem()).unwrap();
-        let secret = token_secret(&token, Role::Control, "2030-01-01T00:00:00Z").to_string();
+        let secret = token_secret(&token, Role::Control, None, "2030-01-01T00:00:00Z").to_string();
         assert!(!secret.contains(&STANDARD.encode(&token.secret)));
         let record = Record::read(secret.as_bytes()).unwrap();
         assert_eq!(record.role, Role::Control);

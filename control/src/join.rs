@@ -1,7 +1,7 @@
 //! `fairlead-control join`: adds a member to a cluster.
 
 use anyhow::{Context, bail, ensure};
-use fairlead_pki::{Authority, JoinToken};
+use fairlead_pki::JoinToken;
 use fairlead_store::{MemberId, NamedMember};
 
 use crate::{
@@ -26,6 +26,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
     }
     let bundle: MemberBundle = serde_json::from_slice(&response.member_bundle_json)
         .context("the answer of the control plane cannot be read: is it of another version?")?;
+    let authorities = Authorities::of(bundle.trust()?)?;
     let config = Config {
         cluster: bundle.cluster,
         member: Member {
@@ -46,10 +47,6 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
             .collect(),
     };
     fairlead_config::save(&layout.joining(), &joining)?;
-    let authorities = Authorities {
-        cluster: Authority::load(&bundle.ca_pem, &bundle.ca_key)?.into(),
-        peers: Authority::load(&bundle.peer_ca_pem, &bundle.peer_ca_key)?,
-    };
     authorities.write(&layout, &config)?;
     let server = format!("https://{}", config.member.listen(API_PORT));
     authorities.write_admin(&layout.admin_kubeconfig(), &server)?;

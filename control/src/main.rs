@@ -4,9 +4,11 @@
 #![forbid(unsafe_code)]
 
 mod api_address;
+mod authority;
 mod backup;
 mod certificates;
 mod config;
+mod credentials;
 mod enrollment;
 mod init;
 mod join;
@@ -74,6 +76,9 @@ struct Run {
 
 #[derive(Subcommand)]
 enum Rotate {
+    /// Replace the cluster's certificate authorities.
+    #[command(subcommand)]
+    Authority(authority::Command),
     /// Replace the key that signs service-account tokens, in the whole cluster.
     SigningKey {
         #[command(flatten)]
@@ -160,6 +165,9 @@ struct TokenCreate {
     /// The role that the token allows a machine to join in: node or control.
     #[arg(long, default_value = "node", value_parser = parse_role)]
     role: fairlead_pki::Role,
+    /// Make the token good for this node's name alone, even if the node exists. The join ends its earlier certificates.
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
 }
 
 fn parse_role(text: &str) -> Result<fairlead_pki::Role, fairlead_pki::TokenError> {
@@ -195,6 +203,7 @@ async fn main() -> anyhow::Result<()> {
         Command::Run(run) => run::run(&run.data_dir.data_dir, run.options)
             .await
             .inspect_err(membership::exit_if_final),
+        Command::Rotate(Rotate::Authority(command)) => authority::run(command).await,
         Command::Member(command) => member::run(command).await,
         Command::Rotate(Rotate::SigningKey { data_dir, revoke }) => {
             rotate::signing_key(&data_dir.data_dir, revoke).await

@@ -15,8 +15,8 @@ use tokio::{
 
 use crate::{
     DataDir,
-    certificates::Authorities,
     config::{Layout, PEER_PORT, peer_ip},
+    credentials::Credentials,
     init::new_member_id,
     membership::{consume, explain_open},
     run::store_config,
@@ -124,10 +124,14 @@ async fn force_new_cluster(layout: &Layout, key_file: Option<PathBuf>) -> anyhow
         .clone()
         .with_key_file(key_file)
         .encryption_keys(&layout.store())?;
-    let store = store_config(layout, &config, &Authorities::load(layout)?)?;
+    let store = store_config(
+        layout,
+        &config,
+        &*Credentials::load(layout, config.clone())?,
+    );
     let survivor = Survivor::open(store, &keys).await;
     let survivor = survivor.map_err(|error| explain_open(error, layout))?;
-    // If the address has changed, the next run must still find that out, and renew the certificates.
+    // If the address has changed, the next run must still find that out, and mend its kubeconfig.
     let mut endpoint = config.member.peer_endpoint();
     for member in survivor.members() {
         if member.id.0 == config.member.id {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::JoinHandle};
 
 use crate::{
-    certificates::Authorities,
     config::{API_PORT, Config, Layout, peer_ip},
+    credentials::Credentials,
     withdrawal::withdraw,
 };
 
@@ -107,7 +107,7 @@ pub(crate) async fn enter(
     store: &Store,
     layout: &Layout,
     config: &Config,
-    authorities: &Authorities,
+    credentials: &Credentials,
 ) -> anyhow::Result<()> {
     let id = MemberId(config.member.id);
     let own = store.members().into_iter().find(|member| member.id == id);
@@ -115,7 +115,7 @@ pub(crate) async fn enter(
         .as_ref()
         .filter(|own| own.endpoint != config.member.peer_endpoint())
     {
-        readdress(layout, config, authorities, own)?;
+        readdress(layout, config, credentials, own)?;
     }
     let joining: Option<Joining> = fairlead_config::load(&layout.joining())?;
     anyhow::ensure!(
@@ -232,21 +232,17 @@ fn explain_join(error: JoinError, layout: &Layout) -> anyhow::Error {
     }
 }
 
-/// Puts a moved member's address into its certificates, and into its kubeconfig if that names the `old` one.
+/// Puts a moved member's address into its kubeconfig, if that names the `old` one.
 fn readdress(
     layout: &Layout,
     config: &Config,
-    authorities: &Authorities,
+    credentials: &Credentials,
     old: &fairlead_store::Member,
 ) -> anyhow::Result<()> {
-    authorities.write(layout, config)?;
     let path = layout.admin_kubeconfig();
     let old = peer_ip(old).map(|ip| format!("https://{}", SocketAddr::new(ip, API_PORT)));
     if path.exists() && Some(Kubeconfig::load(&path)?.server) == old {
-        authorities.write_admin(
-            &path,
-            &format!("https://{}", config.member.listen(API_PORT)),
-        )?;
+        credentials.write_admin(&format!("https://{}", config.member.listen(API_PORT)))?;
     }
     Ok(())
 }

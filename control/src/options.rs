@@ -2,6 +2,7 @@
 
 use std::{
     io::ErrorKind,
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
@@ -11,6 +12,7 @@ use fairlead_access::{
     audit::{AuditLog, Policy, Rotation},
     oidc::{ALGORITHMS, Provider},
 };
+use fairlead_api::names::dns_1123_subdomain;
 use fairlead_config::read;
 use fairlead_outbound::{Target, Trust};
 use fairlead_scheduler::Profiles;
@@ -40,6 +42,9 @@ macro_rules! options {
 
 options! {
     struct Options {
+        /// A further DNS name or IP address for the API's certificate; may be given several times.
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        tls_san: Option<Vec<String>>,
         /// Write an audit log to this file.
         #[arg(long, value_name = "FILE")]
         audit_log_path: Option<PathBuf>,
@@ -131,6 +136,24 @@ impl Options {
 
     pub(crate) fn has_kind_in_list_items(&self) -> bool {
         self.kind_in_list_items.unwrap_or(false)
+    }
+
+    /// The further names of the API's certificate.
+    pub(crate) fn tls_names(&self) -> anyhow::Result<Vec<String>> {
+        let names = self.tls_san.iter().flatten();
+        let checked = names.map(|name| {
+            let lower = name.to_ascii_lowercase();
+            let host = lower.strip_prefix("*.").unwrap_or(&lower);
+            // A last label of digits is a mistyped address.
+            let is_name = dns_1123_subdomain(host).is_none()
+                && host.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_err());
+            ensure!(
+                is_name || lower.parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified()),
+                "--tls-san {name:?}: must be a DNS name or a host's IP address, without a scheme or a port"
+            );
+            Ok(lower)
+        });
+        checked.collect()
     }
 
     /// Opens the audit log, if there is one.
@@ -282,6 +305,27 @@ mod tests {
             ["https://id.example", "flag"]
         );
         assert_eq!(provider.username_prefix.as_deref(), Some(""));
+    }
+
+    #[test]
+    fn further_names_are_hosts_or_addresses() {
+        let given = flags("--tls-san API.example.com,*.example.org --tls-san 2001:db8::1");
+        let expected = ["api.example.com", "*.example.org", "2001:db8::1"];
+        assert_eq!(given.tls_names().unwrap(), expected);
+        for wrong in [
+            "https://a",
+            "a:6443",
+            "192.0.2.256",
+            "0.0.0.0",
+            "*",
+            "a..b",
+            "a,",
+        ] {
+            let error = flags(&format!("--tls-san {wrong}"))
+                .tls_names()
+                .unwrap_err();
+            assert!(error.to_string().starts_with("--tls-san"), "{wrong}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `fairlead-control run`: starts the parts of a member and connects them.
 
 use std::{
-    net::{IpAddr, SocketAddr, TcpListener},
+    net::{IpAddr, TcpListener},
     path::Path,
     pin::Pin,
     sync::Arc,
@@ -11,9 +11,9 @@ use std::{
 use anyhow::Context;
 use fairlead_api::cluster_dns;
 use fairlead_apiserver::Nodes;
+use fairlead_credentials::{Caller, Trust};
 use fairlead_objects::Informer;
-use fairlead_outbound::{FrontProxy, Outbound};
-use fairlead_pki::Clients;
+use fairlead_outbound::Outbound;
 use fairlead_proto::node::{ClusterDns, Parameters};
 use fairlead_registry::Registry;
 use fairlead_scheduler::SchedulerMetrics;
@@ -24,14 +24,12 @@ use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
 };
-use tonic::transport::{
-    Certificate, ClientTlsConfig, Identity, Server, ServerTlsConfig, server::TcpIncoming,
-};
+use tonic::transport::Server;
 
 use crate::{
     api_address, backup,
-    certificates::{Authorities, load_leaf},
-    config::{API_PORT, Cluster, Config, Layout, NODE_PORT, PEER_PORT, peer_ip},
+    config::{API_PORT, Cluster, Config, Layout, NODE_PORT, PEER_PORT},
+    credentials::{Credentials, revocation},
     enrollment::Enroller,
     membership,
     nodes::ConnectedNodes,
@@ -58,32 +56,30 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let profiles = options.scheduler_profiles()?;
     let keys = options.encryption_keys(&layout.store())?;
     let backup_settings = backup::Settings::of(&options, &config.member, data_dir)?;
-    let authorities = Arc::new(Authorities::load(&layout)?);
-    authorities
-        .renew(&layout, &config)
-        .context("cannot renew this member's certificates")?;
+    let mut in_force = config.clone();
+    in_force.options = options.clone();
+    let credentials = Credentials::load(&layout, in_force.clone())?;
     // Bind every port before anything starts, so that a port in use is the first error.
     let api = api_listeners(&config)?;
     let nodes = bind(&config, NODE_PORT)?;
     let peers = bind(&config, PEER_PORT)?;
     let signal = stop_signal()?;
 
-    let mut store = store_config(&layout, &config, &authorities)?;
+    let mut store = store_config(&layout, &config, &credentials);
     store.limits = options.store_limits()?;
     let store = Store::open_with(store, keys)
         .await
         .map_err(|error| membership::explain_open(error, &layout))?;
-    let peer_tls = ServerTlsConfig::new()
-        .identity(tonic_identity(&layout, "peer")?)
-        .client_ca_root(Certificate::from_pem(authorities.peers.certificate_pem()));
+    let mut keeper = tokio::spawn(Arc::clone(&credentials).keep(store.clone()));
+    let is_member = |caller: &Caller| caller.holder().is_some();
+    let peers = credentials.peer_gate.incoming(adopt(peers)?, is_member);
     let mut peer_server = tokio::spawn(
         server()
-            .tls_config(peer_tls)?
             .add_service(store.raft_service())
-            .serve_with_incoming(incoming(peers)?),
+            .serve_with_incoming(peers),
     );
     tokio::select! {
-        entered = membership::enter(&store, &layout, &config, &authorities) => entered?,
+        entered = membership::enter(&store, &layout, &config, &credentials) => entered?,
         () = stopped(signal.clone()) => {
             store.shutdown().await;
             return Ok(());
@@ -92,13 +88,11 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let (stop, staying) = membership::stay(store.clone(), &config, signal);
 
     let api_addresses = api_address::follow(store.clone());
-    let mut in_force = config.clone();
-    in_force.options = options.clone();
     let backups = backup::Service::start(
         backup_settings,
         data_dir,
         in_force,
-        &authorities,
+        &credentials.authorities(),
         store.clone(),
     )?;
     let registry = Registry::default();
@@ -107,7 +101,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let mut informer_task = tokio::spawn(async move { following.run().await });
     let enroller = Enroller {
         store: store.clone(),
-        authorities: Arc::clone(&authorities),
+        credentials: Arc::clone(&credentials),
         cluster: config.cluster.clone(),
         peer_endpoint: config.member.peer_endpoint(),
     };
@@ -117,17 +111,15 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         publisher_config(&config, api_addresses)?,
         Arc::new(enroller),
     );
-    let node_tls = ServerTlsConfig::new()
-        .identity(tonic_identity(&layout, "api")?)
-        .client_ca_root(Certificate::from_pem(authorities.cluster.certificate_pem()))
-        // A newcomer has no certificate yet; sessions require one.
-        .client_auth_optional(true);
+    let gate = credentials.api_gate.clone();
+    let mut revoker = tokio::spawn(revocation::run(gate.clone(), store.clone()));
+    // A newcomer has no certificate yet; sessions require one.
+    let nodes = gate.incoming(adopt(nodes)?, |_| true);
     let mut node_server = tokio::spawn(
         server()
             .initial_connection_window_size(tunnel::CONNECTION_WINDOW_BYTES)
-            .tls_config(node_tls)?
             .add_service(publisher.node_service())
-            .serve_with_incoming_shutdown(incoming(nodes)?, stopped(stop.clone())),
+            .serve_with_incoming_shutdown(nodes, stopped(stop.clone())),
     );
     let publishing = publisher.clone();
     let until_stopped = stopped(stop.clone());
@@ -137,8 +129,8 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         store.clone(),
         fairlead_outbound::Config {
             nodes: Some(Arc::clone(&connected)),
-            front_proxy: Some(front_proxy(&authorities)?),
-            aggregator: Some(authorities.aggregator()?),
+            front_proxy: Some(credentials.front_proxy()),
+            aggregator: Some(credentials.aggregator()),
         },
     );
     let scheduler_metrics = Arc::new(SchedulerMetrics::default());
@@ -152,28 +144,26 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         },
         stopped(stop.clone()),
     ));
-    let mut controllers = workers.spawn(fairlead_controllers::run(
+    let mut controllers = workers.spawn(run_controllers(
         store.clone(),
         registry.clone(),
         informer,
         outbound.clone(),
-        controllers_config(&config, &authorities),
-        stopped(stop.clone()),
+        config.cluster.clone(),
+        credentials.trust(),
+        stop.clone(),
     ));
-    let clients = Arc::new(Clients::of_authority(
-        authorities.cluster.certificate_pem(),
-    )?);
-    let api_tls = fairlead_pki::server_config(&load_leaf(&layout, "api")?, Arc::clone(&clients))?;
     let api_config = fairlead_apiserver::Config {
         listeners: api,
-        tls: Arc::new(api_tls),
-        clients,
+        gate,
+        trust: Some(Arc::clone(&credentials.authorities().trust)),
         registry,
         service_cidr: config.cluster.service_cidr,
         version: API_VERSION.to_owned(),
         write_metrics: Box::new(move |page| {
             scheduler_metrics.write(page);
             backups.write_metrics(page);
+            credentials.write_metrics(page);
         }),
         kind_in_list_items: options.has_kind_in_list_items(),
         audit,
@@ -196,6 +186,8 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         ended = &mut api_server => ended?.context("the API server ended")?,
         ended = &mut node_server => ended?.context("the agents' server ended")?,
         ended = &mut peer_server => ended?.context("the members' server ended")?,
+        Err(error) = &mut keeper => return Err(error).context("the renewal of certificates ended"),
+        Err(error) = &mut revoker => return Err(error).context("the watch for deleted nodes ended"),
         ended = &mut informer_task => ended.context("the informer ended")?,
         ended = &mut publisher_task => ended.context("the publisher ended")?,
         ended = &mut controllers => ended.context("the controllers ended")?,
@@ -216,14 +208,31 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     staying.await?
 }
 
-/// How this member asks the leader while it is not the leader itself.
-fn front_proxy(authorities: &Authorities) -> anyhow::Result<FrontProxy> {
-    let leaf = authorities.front_proxy()?;
-    let tls = fairlead_pki::client_config(Some(&leaf), authorities.cluster.certificate_pem())?;
-    Ok(FrontProxy {
-        tls: Arc::new(tls),
-        api_address: |member| Some(SocketAddr::new(peer_ip(member)?, API_PORT)),
-    })
+/// Runs the controllers, and starts them again at each step of a rotation: they publish the authorities.
+async fn run_controllers(
+    store: Store,
+    registry: Registry,
+    informer: Informer,
+    outbound: Outbound,
+    cluster: Cluster,
+    mut trust: watch::Receiver<Arc<Trust>>,
+    stop: watch::Receiver<bool>,
+) {
+    loop {
+        let config = controllers_config(cluster.clone(), &trust.borrow_and_update());
+        let running = fairlead_controllers::run(
+            store.clone(),
+            registry.clone(),
+            informer.clone(),
+            outbound.clone(),
+            config,
+            stopped(stop.clone()),
+        );
+        tokio::select! {
+            () = running => return,
+            Ok(()) = trust.changed() => {}
+        }
+    }
 }
 
 /// The API's own port, and any sockets from the service manager (`sd_listen_fds(3)`). Such a socket can serve the
@@ -262,9 +271,8 @@ fn bind(config: &Config, port: u16) -> anyhow::Result<TcpListener> {
     })
 }
 
-fn incoming(listener: TcpListener) -> anyhow::Result<TcpIncoming> {
-    // Small answers must not wait for the peer's delayed acknowledgement.
-    Ok(TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?).with_nodelay(Some(true)))
+fn adopt(listener: TcpListener) -> anyhow::Result<tokio::net::TcpListener> {
+    Ok(tokio::net::TcpListener::from_std(listener)?)
 }
 
 /// A server that gives up connections whose other end is gone.
@@ -274,29 +282,20 @@ fn server() -> Server {
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
 }
 
-fn tonic_identity(layout: &Layout, name: &str) -> anyhow::Result<Identity> {
-    let leaf = load_leaf(layout, name)?;
-    Ok(Identity::from_pem(leaf.certificate_pem, leaf.key_pem))
-}
-
 pub(crate) fn store_config(
     layout: &Layout,
     config: &Config,
-    authorities: &Authorities,
-) -> anyhow::Result<fairlead_store::Config> {
-    let tls = ClientTlsConfig::new()
-        .identity(tonic_identity(layout, "peer")?)
-        .ca_certificate(Certificate::from_pem(authorities.peers.certificate_pem()))
-        .domain_name(fairlead_pki::CONTROL_SERVER_NAME);
-    Ok(fairlead_store::Config {
+    credentials: &Credentials,
+) -> fairlead_store::Config {
+    fairlead_store::Config {
         data_dir: layout.store(),
         member: MemberId(config.member.id),
         cluster_id: config.cluster.id.clone(),
         endpoint: config.member.peer_endpoint(),
-        tls: Some(tls),
+        tls: Some(credentials.peer_tls()),
         timing: Timing::default(),
         limits: Limits::default(),
-    })
+    }
 }
 
 fn publisher_config(
@@ -331,18 +330,19 @@ fn cluster_dns(config: &Config) -> ClusterDns {
     }
 }
 
-fn controllers_config(config: &Config, authorities: &Authorities) -> fairlead_controllers::Config {
+fn controllers_config(cluster: Cluster, trust: &Trust) -> fairlead_controllers::Config {
     let Cluster {
         cluster_cidr,
         service_cidr,
         vip_pools,
         ..
-    } = config.cluster.clone();
-    let root_ca = authorities.cluster.certificate_pem().to_owned();
+    } = cluster;
+    let root_ca = trust.cluster.trusted_pem();
     fairlead_controllers::Config {
         api_port: API_PORT,
-        aggregator_ca_pem: Some(authorities.peers.certificate_pem().to_owned()),
-        client_authority: Some(Arc::clone(&authorities.cluster)),
+        aggregator_ca_pem: Some(trust.peers.trusted_pem()),
+        // The member has loaded it before.
+        client_authority: trust.cluster.signer().ok().map(Arc::new),
         ..fairlead_controllers::Config::new(cluster_cidr, service_cidr, vip_pools, root_ca)
     }
 }

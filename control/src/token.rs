@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use fairlead_client::{Client, Error, Kubeconfig};
 use fairlead_config::read;
-use fairlead_pki::JoinToken;
+use fairlead_pki::{JoinToken, Role};
 
 use crate::{
     TokenCreate,
@@ -18,6 +18,12 @@ pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const RETRY_PERIOD: Duration = Duration::from_millis(200);
 
 pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
+    if let Some(node) = &create.node {
+        ensure!(create.role == Role::Node, "--node is only for --role node");
+        if let Some(problem) = fairlead_api::names::dns_1123_subdomain(node) {
+            bail!("--node {node:?}: {problem}");
+        }
+    }
     let layout = Layout::new(&create.data_dir.data_dir);
     let authority_pem = read(&layout.certificate("ca"))
         .context("tokens are made on a member of the control plane")?;
@@ -25,7 +31,12 @@ pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
     let expires = jiff::Timestamp::now()
         .checked_add(create.ttl)
         .context("--ttl ends after the end of time")?;
-    let secret = token_secret(&token, create.role, &expires.to_string());
+    let secret = token_secret(
+        &token,
+        create.role,
+        create.node.as_deref(),
+        &expires.to_string(),
+    );
     let kubeconfig = Kubeconfig::load(&layout.admin_kubeconfig())?;
     let client = Client::new(&kubeconfig)?;
     let path = format!("/api/v1/namespaces/{TOKEN_NAMESPACE}/secrets");

@@ -29,7 +29,7 @@ use tokio::{
     sync::Semaphore,
     time::{sleep, timeout},
 };
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, rustls::pki_types::CertificateDer};
 
 use self::{
     access::{Access, Refusal},
@@ -169,7 +169,7 @@ impl Server {
     async fn converse(self: Arc<Self>, stream: TcpStream) -> anyhow::Result<()> {
         let (leaf, authority) = credentials(&self.layout)?;
         let clients = Arc::new(Clients::of_authority(&authority)?);
-        let mut tls = fairlead_pki::server_config(&leaf, Arc::clone(&clients))?;
+        let mut tls = fairlead_pki::server_config(&leaf, clients)?;
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let handshake = TlsAcceptor::from(Arc::new(tls)).accept(stream);
         let stream = timeout(HANDSHAKE_MAX, handshake)
@@ -182,8 +182,8 @@ impl Server {
             .unwrap_or_default()
             .to_vec();
         let service = service_fn(move |request: Request<Incoming>| {
-            // For each request, because a connection may outlive its certificate.
-            let (server, peer) = (Arc::clone(&self), clients.identity(&chain));
+            // For each request, because a connection may outlive its certificate, or its authority.
+            let (server, peer) = (Arc::clone(&self), self.identify(&chain));
             let head = request.into_parts().0;
             async move { Ok::<_, Infallible>(server.answer(peer, &head).await) }
         });
@@ -193,6 +193,12 @@ impl Server {
             .max_buf_size(HEAD_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service);
         Ok(connection.await?)
+    }
+
+    fn identify(&self, chain: &[CertificateDer<'_>]) -> Option<Identity> {
+        chain.first()?;
+        let authorities = read(&self.layout.authority()).ok()?;
+        Clients::of_authority(&authorities).ok()?.identity(chain)
     }
 
     async fn answer(&self, peer: Option<Identity>, head: &Parts) -> Response<Body> {

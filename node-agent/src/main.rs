@@ -21,6 +21,7 @@ mod node_logs;
 mod outbox;
 mod pod_traits;
 mod renewal;
+mod rotation;
 mod run;
 mod session;
 mod shutdown;

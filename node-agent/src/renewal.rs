@@ -60,7 +60,7 @@ pub(crate) async fn keep(
 }
 
 /// Puts a new certificate in the present one's place.
-async fn renew(
+pub(crate) async fn renew(
     client: &mut NodeClient<Channel>,
     layout: &Layout,
     node: &str,

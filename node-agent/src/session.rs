@@ -8,8 +8,8 @@ use fairlead_api::{BackendId, Generation};
 use fairlead_client::Line;
 use fairlead_config::read;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, Heartbeat, Hello, agent_message, control_message::Message,
-    node_client::NodeClient,
+    AgentMessage, Authorities, ControlMessage, Heartbeat, Hello, agent_message,
+    control_message::Message, node_client::NodeClient,
 };
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{
@@ -24,8 +24,8 @@ use tonic::{
 };
 
 use crate::{
-    config::Layout, desired::Update, loads::SentLoads, members::Members, node, renewal, tunnel,
-    work::Node,
+    config::Layout, desired::Update, loads::SentLoads, members::Members, node, renewal, rotation,
+    tunnel, work::Node,
 };
 
 /// The addresses that a node announces find another one when it has been silent for a second and a
@@ -54,6 +54,8 @@ pub(crate) struct Session {
     layout: Layout,
     members: Arc<Members>,
     received: Received,
+    /// What the leader has last said about the authorities.
+    rotation: watch::Sender<Authorities>,
 }
 
 /// The last state that a session has passed on. If it is still current, the next session needs no snapshot.
@@ -104,6 +106,7 @@ impl Session {
             connection,
             layout,
             received: Received::default(),
+            rotation: watch::Sender::default(),
         })
     }
 
@@ -114,11 +117,17 @@ impl Session {
             let (endpoint, begun) = (opened.endpoint, Instant::now());
             self.connection.send_replace(Some(opened.channel.clone()));
             let mut received = self.received;
-            let Err(error) = self.hold(opened, &mut received).await;
+            let ended = self.hold(opened, &mut received).await;
             self.received = received;
             self.connection.send_replace(None);
             self.node.dataplane.set_in_session(false);
-            tracing::warn!(%endpoint, error = format!("{error:#}"), "no session any more");
+            match ended {
+                // They show the old certificate.
+                Ok(()) => self.members.lines().iter().for_each(|line| line.forget()),
+                Err(error) => {
+                    tracing::warn!(%endpoint, error = format!("{error:#}"), "no session any more");
+                }
+            }
             if begun.elapsed() < RETRY_PAUSE {
                 sleep(RETRY_PAUSE).await;
             }
@@ -191,12 +200,8 @@ impl Session {
         })
     }
 
-    /// One session; ends only by failing.
-    async fn hold(
-        &self,
-        opened: Opened,
-        received: &mut Received,
-    ) -> anyhow::Result<std::convert::Infallible> {
+    /// One session; ends by failing, or when the node has followed a rotation of the authorities.
+    async fn hold(&self, opened: Opened, received: &mut Received) -> anyhow::Result<()> {
         tracing::info!(endpoint = %opened.endpoint, "session begun");
         self.node.dataplane.set_in_session(true);
         self.with_outbox(|outbox| outbox.begin_session());
@@ -208,8 +213,10 @@ impl Session {
             stream,
         } = opened;
         let own = self.node.config.node_name.as_str();
+        let rotation = self.rotation.subscribe();
         tokio::select! {
-            ended = self.converse(channel, sender, stream, received) => ended,
+            Err(error) = self.converse(channel, sender, stream, received) => Err(error),
+            () = rotation::follow(rotation, client.clone(), &self.layout, own) => Ok(()),
             never = renewal::keep(client, &self.layout, own) => match never {},
             never = self.keep_spares(endpoint) => match never {},
         }
@@ -325,6 +332,9 @@ impl Session {
                 spawn_blocking(move || members.learn(&named.endpoints, &named.api_endpoint))
                     .await?;
             }
+            Some(Message::Authorities(authorities)) => {
+                self.rotation.send_replace(authorities);
+            }
             None if !message.shared.is_empty() => {}
             None => {
                 bail!("a message of an unknown kind: the control plane is newer than the agent")
@@ -351,6 +361,9 @@ impl Session {
             confines_pods: true,
             reads_shared: true,
             follows_members: true,
+            authorities: fairlead_pki::subjects(
+                &read(&self.layout.authority()).unwrap_or_default(),
+            ),
             received_generation: received.generation.0,
             received_digest: received.digest,
         };

@@ -10,8 +10,9 @@ use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_api::{NodeName, status::Status};
 use fairlead_apiserver::{Config, Nodes, serve};
+use fairlead_credentials::Gate;
 use fairlead_outbound::Outbound;
-use fairlead_pki::{Authority, Clients, Subject, Usage};
+use fairlead_pki::{Authority, Subject, Usage};
 use fairlead_store::{Limits, MemberId, Store, Timing};
 use fairlead_stream::Stream;
 use fairlead_views::status::NodeProgress;
@@ -78,11 +79,10 @@ async fn main() -> anyhow::Result<()> {
     )?;
     println!("export KUBECONFIG={}", kubeconfig.display());
 
-    let clients = Arc::new(Clients::of_authority(authority.certificate_pem())?);
     let config = Config {
         listeners: vec![listener],
-        tls: Arc::new(fairlead_pki::server_config(&server, Arc::clone(&clients))?),
-        clients,
+        gate: Gate::new(&server, authority.certificate_pem())?,
+        trust: None,
         registry: fairlead_registry::Registry::default(),
         service_cidr: "10.96.0.0/16".parse()?,
         write_metrics: Box::new(|_| {}),

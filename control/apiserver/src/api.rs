@@ -26,6 +26,8 @@ pub(crate) struct Api {
     pub(crate) authorizer: Authorizer,
     pub(crate) admission: Chain,
     pub(crate) tokens: Tokens,
+    /// See [`Config::trust`](crate::Config::trust).
+    pub(crate) trust: Option<Arc<fairlead_credentials::Trust>>,
     pub(crate) oidc: Option<Arc<Oidc>>,
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) nodes: Arc<dyn Nodes>,

@@ -2,6 +2,7 @@ use std::{net::TcpListener, sync::Arc};
 
 use fairlead_access::{audit::AuditLog, oidc::Provider};
 use fairlead_api::FamilyRanges;
+use fairlead_credentials::{Gate, Trust};
 use fairlead_metrics::Page;
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
@@ -10,10 +11,10 @@ use fairlead_registry::Registry;
 pub struct Config {
     /// Where to accept connections; each speaks TLS.
     pub listeners: Vec<TcpListener>,
-    /// Asks for a client certificate, but does not require one. A client without one is anonymous.
-    pub tls: Arc<rustls::ServerConfig>,
-    /// Identifies a client by its certificate. A foreign certificate makes it anonymous.
-    pub clients: Arc<fairlead_pki::Clients>,
+    /// Identifies a client by its certificate. Without one, or with a foreign one, the client is anonymous.
+    pub gate: Gate,
+    /// The authorities that the first rotation starts from. Without them, they cannot be rotated.
+    pub trust: Option<Arc<Trust>>,
     /// The kinds to serve. Changes take effect while the server runs.
     pub registry: Registry,
     /// What ClusterIPs are allocated from.

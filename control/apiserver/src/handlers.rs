@@ -1,6 +1,7 @@
 //! One file for each verb or subresource. No handler asks which kind it serves.
 
 pub(crate) mod apply;
+pub(crate) mod authorities;
 pub(crate) mod bind;
 pub(crate) mod connect;
 pub(crate) mod create;

@@ -37,6 +37,7 @@ mod write;
 pub use config::Config;
 pub use fairlead_outbound::Nodes;
 pub use front_proxy::FRONT_PROXY_USER;
+pub use handlers::authorities::AUTHORITIES_PATH;
 pub use handlers::members::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
 pub use handlers::token::ROTATION_PATH;
 pub use server::{Error, serve};

@@ -23,8 +23,8 @@ use crate::{
     fairness,
     front_proxy::{self, Sender},
     handlers::{
-        bind, connect, create, delete, delete_collection, evict, get, health, list, log, members,
-        nodes, patch, proxy, review, root, scale, token, update, usage, watch,
+        authorities, bind, connect, create, delete, delete_collection, evict, get, health, list,
+        log, members, nodes, patch, proxy, review, root, scale, token, update, usage, watch,
     },
     metrics,
     query::Query,
@@ -185,6 +185,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if request.method == Method::POST && path == members::HAND_OVER_PATH {
         return members::hand_over(api, request).await;
+    }
+    if path == authorities::AUTHORITIES_PATH {
+        return authorities::answer(api, request).await;
     }
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Err(Status::method_not_allowed());

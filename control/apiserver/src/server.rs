@@ -7,6 +7,7 @@ use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 use fairlead_access::{Authorizer, User, token::Tokens};
 use fairlead_admission::Chain;
 use fairlead_aggregator::Aggregator;
+use fairlead_credentials::{Gate, Holder, nodes};
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
 use futures::{FutureExt, future::BoxFuture};
@@ -19,7 +20,6 @@ use tokio::{
     net::{TcpListener, TcpStream},
     time::timeout,
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::farewell::{Farewell, LINGER};
@@ -28,9 +28,7 @@ use crate::{
     metrics::Metrics, router,
 };
 
-/// A client that does not finish its handshake by then is cut off.
-const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
-/// The same for the head of a request, and for an idle connection.
+/// A client that sends no head of a request by then is cut off.
 const HEADER_WAIT: Duration = Duration::from_secs(90);
 /// How often a silent HTTP/2 connection is probed.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -92,6 +90,7 @@ async fn run(
         write_metrics: config.write_metrics,
         oidc: config.oidc.map(Oidc::new).map(Arc::new),
         audit: config.audit.map(Arc::new),
+        trust: config.trust,
         store,
         nodes,
         service_cidr: config.service_cidr,
@@ -101,11 +100,6 @@ async fn run(
         outbound: config.outbound,
         stopping: stopping.clone(),
     });
-    let mut tls = (*config.tls).clone();
-    if tls.alpn_protocols.is_empty() {
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    }
-    let acceptor = TlsAcceptor::from(Arc::new(tls));
 
     let (tasks, connections) = (TaskTracker::new(), TaskTracker::new());
     let draining = stopping.child_token();
@@ -117,8 +111,7 @@ async fn run(
         tracing::info!(%address, "serving the API");
         let endpoint = Endpoint {
             api: Arc::clone(&api),
-            acceptor: acceptor.clone(),
-            clients: Arc::clone(&config.clients),
+            gate: config.gate.clone(),
             tasks: connections.clone(),
             draining: draining.clone(),
         };
@@ -154,12 +147,16 @@ fn adopt(listener: std::net::TcpListener) -> Result<(TcpListener, SocketAddr), E
     })
 }
 
+fn is_revoked(holder: &Holder, store: &Store) -> bool {
+    let node = holder.node();
+    node.is_some_and(|node| nodes::check(&store.snapshot(), node, &holder.certificate).is_err())
+}
+
 /// What every connection is given.
 #[derive(Clone)]
 struct Endpoint {
     api: Arc<Api>,
-    acceptor: TlsAcceptor,
-    clients: Arc<fairlead_pki::Clients>,
+    gate: Gate,
     tasks: TaskTracker,
     /// Cancelled when the shutdown begins.
     draining: CancellationToken,
@@ -199,30 +196,19 @@ impl Endpoint {
 
     async fn converse(self, stream: TcpStream, peer: SocketAddr) {
         let stopping = self.api.stopping.clone();
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%peer, %error, "cannot turn off Nagle's algorithm");
-        }
-        let handshake = timeout(HANDSHAKE_WAIT, self.acceptor.accept(stream));
-        let stream = tokio::select! {
-            handshake = handshake => match handshake {
-                Ok(Ok(stream)) => stream,
-                Ok(Err(error)) => {
-                    tracing::debug!(%peer, %error, "the TLS handshake failed");
-                    return;
-                }
-                Err(_elapsed) => {
-                    tracing::debug!(%peer, "the TLS handshake took too long");
-                    return;
-                }
-            },
-            () = stopping.cancelled() => return,
+        let stream = match stopping.run_until_cancelled(self.gate.accept(stream)).await {
+            Some(Ok(stream)) => stream,
+            Some(Err(error)) => {
+                tracing::debug!(%peer, %error, "the TLS handshake failed");
+                return;
+            }
+            None => return,
         };
-        let identity: Option<Arc<User>> = stream
-            .get_ref()
-            .1
-            .peer_certificates()
-            .and_then(|chain| self.clients.identity(chain))
-            .map(|identity| Arc::new(User::new(identity.user, identity.groups)));
+        let holder = stream.caller().holder().cloned();
+        let identity = holder.as_ref().map(|holder| {
+            let identity = holder.identity.clone();
+            Arc::new(User::new(identity.user, identity.groups))
+        });
 
         // A client behind a balancer, such as the Service `kubernetes`, finds another member only on a new connection.
         let mut cut_off = self.api.store.cut_off();
@@ -238,7 +224,9 @@ impl Endpoint {
         let service = service_fn(move |request: http::Request<_>| {
             let (farewell, version) = (Arc::clone(&of_requests), request.version());
             farewell.see(version);
-            let answer = router::answer(Arc::clone(&api), identity.clone(), peer.ip(), request);
+            let is_revoked = holder.as_ref().is_some_and(|it| is_revoked(it, &api.store));
+            let identity = identity.clone().filter(|_| !is_revoked);
+            let answer = router::answer(Arc::clone(&api), identity, peer.ip(), request);
             answer.map(move |mut response| {
                 farewell.mark(version, &mut response);
                 Ok::<_, Infallible>(response)

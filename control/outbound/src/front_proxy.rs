@@ -6,7 +6,7 @@ use fairlead_pki::CONTROL_SERVER_NAME;
 use fairlead_store::Member;
 use http::HeaderName;
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{net::TcpStream, sync::watch, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// The header in which a front proxy names the user.
@@ -21,7 +21,7 @@ const DIAL_WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct FrontProxy {
     /// Trusts the cluster's authority and shows a certificate that may speak for other users.
-    pub tls: Arc<ClientConfig>,
+    pub tls: watch::Receiver<Arc<ClientConfig>>,
     /// Where a member serves the API; `None` when its endpoint does not tell.
     pub api_address: fn(&Member) -> Option<SocketAddr>,
 }
@@ -32,7 +32,7 @@ impl FrontProxy {
     /// # Errors
     /// If the member refuses, is silent, or has no certificate of the cluster.
     pub async fn dial(&self, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
-        let mut tls = (*self.tls).clone();
+        let mut tls = ClientConfig::clone(&self.tls.borrow());
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let name = ServerName::try_from(CONTROL_SERVER_NAME).expect("the constant is a DNS name");
         let dialling = async {

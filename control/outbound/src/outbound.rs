@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use serde_json::json;
 use tokio::{
     net::TcpStream,
+    sync::watch,
     time::{sleep, timeout},
 };
 
@@ -51,7 +52,7 @@ pub struct Config {
     /// The path to the leader, used while this member does not lead.
     pub front_proxy: Option<FrontProxy>,
     /// The client certificate for aggregated API servers.
-    pub aggregator: Option<Leaf>,
+    pub aggregator: Option<watch::Receiver<Arc<Leaf>>>,
 }
 
 /// A member's HTTP client. Clones share its connections.
@@ -211,8 +212,11 @@ impl Outbound {
     ) -> Result<Response<Incoming>, Cause> {
         let mut request = addressed(request, target)?;
         let (endpoints, mut failure) = self.endpoints(target)?;
+        let is_shown = target.tls.as_ref().is_some_and(|tls| tls.as_aggregator);
+        let own = self.config.aggregator.as_ref().filter(|_| is_shown);
+        let own = own.map(|leaf| Arc::clone(&leaf.borrow()));
         for endpoint in endpoints {
-            let key = (endpoint, target.tls.clone());
+            let key = (endpoint, target.tls.clone(), own.clone());
             if let Some(mut sender) = self.pool.take(&key) {
                 match sender.try_send_request(request).await {
                     Ok(answer) => {
@@ -258,7 +262,7 @@ impl Outbound {
         Ok((endpoints, Cause::NoEndpoints(name)))
     }
 
-    async fn connect(&self, (endpoint, tls): &Key) -> io::Result<Sender<Body>> {
+    async fn connect(&self, (endpoint, tls, own): &Key) -> io::Result<Sender<Body>> {
         let mut socket: Box<dyn Socket> = match endpoint {
             Endpoint::Direct { host, port } => {
                 let socket = TcpStream::connect((host.as_str(), *port)).await?;
@@ -268,7 +272,7 @@ impl Outbound {
             Endpoint::Pod(port) => socket::over(self.open(port).await?),
         };
         if let Some(tls) = tls {
-            socket = tls.secure(socket, self.config.aggregator.as_ref()).await?;
+            socket = tls.secure(socket, own.as_deref()).await?;
         }
         fairlead_http::connect(socket)
             .await

@@ -7,6 +7,7 @@ use std::{
 };
 
 use fairlead_http::Sender;
+use fairlead_pki::Leaf;
 use tokio::time::Instant;
 
 use crate::{Body, Endpoint, Tls};
@@ -17,7 +18,7 @@ const IDLE_WAIT: Duration = Duration::from_secs(30);
 const IDLE_MAX: usize = 32;
 
 /// Only requests that trust the same servers and show the same certificate share a connection.
-pub(crate) type Key = (Endpoint, Option<Tls>);
+pub(crate) type Key = (Endpoint, Option<Tls>, Option<Arc<Leaf>>);
 
 struct Idle {
     sender: Sender<Body>,

@@ -54,13 +54,13 @@ impl Tls {
         }
     }
 
-    /// Performs the handshake on `socket`.
+    /// Performs the handshake on `socket`, and shows `own` if there is one.
     pub(crate) async fn secure(
         &self,
         socket: Box<dyn Socket>,
-        aggregator: Option<&Leaf>,
+        own: Option<&Leaf>,
     ) -> io::Result<Box<dyn Socket>> {
-        let config = self.config(aggregator.filter(|_| self.as_aggregator))?;
+        let config = self.config(own)?;
         let name = ServerName::try_from(self.server_name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(config));
         Ok(Box::new(connector.connect(name, socket).await?))

@@ -28,7 +28,10 @@ impl Abilities {
         let pods = match message {
             Message::Snapshot(snapshot) => &mut snapshot.pods,
             Message::Delta(delta) => &mut delta.pods,
-            Message::OpenTunnel(_) | Message::Loads(_) | Message::Members(_) => return,
+            Message::OpenTunnel(_)
+            | Message::Loads(_)
+            | Message::Members(_)
+            | Message::Authorities(_) => return,
         };
         if !self.confines_pods {
             // Pod Security allows root in a user namespace, and such an agent would make it the node's root.

@@ -13,6 +13,7 @@
 mod abilities;
 mod addresses;
 mod announcements;
+mod authorities;
 mod balancing;
 mod compile;
 mod config;

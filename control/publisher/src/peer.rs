@@ -1,33 +1,41 @@
 //! Identifies the calling node by its client certificate.
 
-use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
-use tonic::{Extensions, Request, Status};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use std::sync::Arc;
 
-const PREFIX: &str = "system:node:";
+use fairlead_credentials::{Caller, Error, Holder, nodes};
+use fairlead_store::Store;
+use tonic::{Request, Status};
 
-/// The node name in the peer's certificate. The TLS handshake has already verified the certificate.
+/// The node's name, and its certificate.
 ///
 /// # Errors
-/// `UNAUTHENTICATED` without a certificate, and `PERMISSION_DENIED` if it is not a node's.
-pub(crate) fn node_name<T>(request: &Request<T>) -> Result<String, Status> {
-    let name = common_name(request.extensions())
-        .ok_or_else(|| Status::unauthenticated("a client certificate is required"))?;
-    name.strip_prefix(PREFIX)
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .ok_or_else(|| Status::permission_denied(format!("{name:?} is not a node")))
+/// `UNAUTHENTICATED` without a certificate that counts, and `PERMISSION_DENIED` if it is not a node's.
+pub(crate) fn node<T>(
+    request: &Request<T>,
+    store: &Store,
+) -> Result<(String, Arc<Holder>), Status> {
+    let holder = match request.extensions().get::<Caller>() {
+        Some(Caller::Known(holder)) => holder,
+        Some(Caller::Stranger) => {
+            return Err(Status::unauthenticated(
+                "the node's certificate has expired, or its authority was retired: join again, with a token from \
+                 `fairlead-control token create --node NAME`",
+            ));
+        }
+        Some(Caller::Anonymous) | None => {
+            return Err(Status::unauthenticated("a client certificate is required"));
+        }
+    };
+    let user = &holder.identity.user;
+    let name = holder.node();
+    let name = name.ok_or_else(|| Status::permission_denied(format!("{user:?} is not a node")))?;
+    nodes::check(&store.snapshot(), name, &holder.certificate).map_err(refusal)?;
+    Ok((name.to_owned(), Arc::clone(holder)))
 }
 
-fn common_name(extensions: &Extensions) -> Option<String> {
-    let info = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?;
-    let certificates = info.peer_certs()?;
-    let (_, certificate) = X509Certificate::from_der(certificates.first()?.as_ref()).ok()?;
-    certificate
-        .subject()
-        .iter_common_name()
-        .next()?
-        .as_str()
-        .ok()
-        .map(str::to_owned)
+pub(crate) fn refusal(error: Error) -> Status {
+    match error {
+        Error::Deleted(_) | Error::Replaced(_) => Status::unauthenticated(error.to_string()),
+        other => Status::unavailable(other.to_string()),
+    }
 }

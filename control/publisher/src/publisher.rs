@@ -47,7 +47,7 @@ impl Publisher {
         }
     }
 
-    /// The service that agents dial; served with TLS that asks for client certificates.
+    /// The service that agents dial; served behind a [`Gate`](fairlead_credentials::Gate).
     pub fn node_service(&self) -> NodeServer<NodeService> {
         NodeServer::new(NodeService::new(
             self.shared.clone(),

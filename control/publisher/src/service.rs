@@ -1,14 +1,16 @@
 use std::{pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
+use fairlead_credentials::{Trust, nodes};
 use fairlead_proto::node::{
     AgentMessage, ControlMessage, JoinRequest, JoinResponse, RenewRequest, RenewResponse,
     TokenRequest, TokenResponse, TunnelFrame, agent_message, node_server::Node,
 };
 use futures::Stream;
+use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{peer, reports::Reports, shared::Shared, tokens};
+use crate::{authorities, peer, reports::Reports, shared::Shared, tokens};
 
 /// Decides who may join the cluster as a node, and stay in it.
 #[async_trait]
@@ -18,6 +20,9 @@ pub trait Enrollment: Send + Sync {
 
     /// Certifies a key for a node that has shown a certificate of its own.
     async fn renew(&self, node: &str, request: RenewRequest) -> Result<RenewResponse, Status>;
+
+    /// The authorities that nodes must follow.
+    fn trust(&self) -> watch::Receiver<Arc<Trust>>;
 }
 
 /// The gRPC service that agents dial.
@@ -50,7 +55,10 @@ impl Node for NodeService {
         &self,
         request: Request<RenewRequest>,
     ) -> Result<Response<RenewResponse>, Status> {
-        let node = peer::node_name(&request)?;
+        // A member that lags must not certify a deleted node.
+        let latest = self.shared.store.linearizable().await;
+        latest.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (node, _) = peer::node(&request, &self.shared.store)?;
         self.enrollment
             .renew(&node, request.into_inner())
             .await
@@ -61,7 +69,7 @@ impl Node for NodeService {
         &self,
         request: Request<TokenRequest>,
     ) -> Result<Response<TokenResponse>, Status> {
-        let node = peer::node_name(&request)?;
+        let (node, _) = peer::node(&request, &self.shared.store)?;
         let (shared, request) = (&self.shared, request.into_inner());
         let token = tokens::issue(&shared.writer, &shared.tokens, &node, &request).await?;
         Ok(Response::new(TokenResponse { token }))
@@ -71,7 +79,7 @@ impl Node for NodeService {
         &self,
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let node = peer::node_name(&request)?;
+        let (node, holder) = peer::node(&request, &self.shared.store)?;
         self.shared.await_lead().await?;
         let mut incoming = request.into_inner();
         let hello = tokio::time::timeout(self.shared.config.idle_max, incoming.message())
@@ -95,6 +103,9 @@ impl Node for NodeService {
             &self.shared.recorder,
             lease_seconds,
         );
+        // The Node may have been deleted during the wait, and must not come back.
+        let (store, certificate) = (&self.shared.store, &holder.certificate);
+        nodes::check(&store.snapshot(), &node, certificate).map_err(peer::refusal)?;
         // Before the Node exists: a known node that was never heard counts as silent.
         self.shared.liveness.heard_of(&node);
         reports
@@ -108,18 +119,23 @@ impl Node for NodeService {
                     Status::unavailable(format!("{cause}: {source}"))
                 }
             })?;
+        let trusted = hello.authorities.clone();
+        let noted = nodes::note_session(store, &node, certificate, &trusted).await;
+        noted.map_err(peer::refusal)?;
         let received = self
             .shared
             .clone()
             .begin_session(hello, incoming, reports)?;
-        Ok(Response::new(received))
+        let (trust, issuer) = (self.enrollment.trust(), certificate.issuer.clone());
+        let sent = authorities::announced_in(received, trust, trusted, issuer);
+        Ok(Response::new(Box::pin(sent)))
     }
 
     async fn tunnel(
         &self,
         request: Request<Streaming<TunnelFrame>>,
     ) -> Result<Response<Self::TunnelStream>, Status> {
-        let node = peer::node_name(&request)?;
+        let (node, _) = peer::node(&request, &self.shared.store)?;
         let sent = self
             .shared
             .tunnels

@@ -8,6 +8,7 @@ use std::{
 use anyhow::Context;
 use fairlead_backup::Head;
 use fairlead_config::{read, write_private};
+use fairlead_credentials::Trust;
 use fairlead_pki::Authority;
 use serde::{Deserialize, Serialize};
 
@@ -55,11 +56,12 @@ impl Kit {
         Ok(kit)
     }
 
+    /// They count unless the backup has the record of a rotation.
     pub(super) fn authorities(&self) -> anyhow::Result<Authorities> {
-        Ok(Authorities {
-            cluster: Authority::load(&self.ca_pem, &self.ca_key)?.into(),
-            peers: Authority::load(&self.peer_ca_pem, &self.peer_ca_key)?,
-        })
+        Authorities::of(Trust::new(
+            &Authority::load(&self.ca_pem, &self.ca_key)?,
+            &Authority::load(&self.peer_ca_pem, &self.peer_ca_key)?,
+        ))
     }
 
     /// If this machine lacks a file that an option names, writes the backup's copy into `directory`, and makes the

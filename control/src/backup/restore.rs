@@ -6,12 +6,14 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use fairlead_credentials::Trust;
 use fairlead_store::{Limits, MemberId, Timing};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{Restore, Settings, Verified};
 use crate::{
+    certificates::Authorities,
     config::{API_PORT, Config, Layout, Member},
     init::new_member_id,
 };
@@ -24,6 +26,10 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
     let mut entries = Vec::new();
     let Verified { head, mut kit, .. } = restore.source.read(|entry| entries.push(entry))?;
+    let authorities = match entries.iter().find(|it| it.key.as_str() == Trust::KEY) {
+        Some(rotated) => Authorities::of(Trust::decode(&rotated.value, Trust::KEY)?)?,
+        None => kit.authorities()?,
+    };
     let is_occupied = check_place(&layout, data_dir, &kit.config, restore.replace)?;
     let keys = kit.config.options.encryption_keys(&layout.store());
     let keys = keys.context("the member encrypted its store: supply its key file, or a new one")?;
@@ -64,7 +70,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
     layout.create()?;
     rename(&staged, &layout.store())?;
     kit.supply_documents(data_dir)?;
-    let (config, authorities) = (&kit.config, kit.authorities()?);
+    let config = &kit.config;
     authorities.write(&layout, config)?;
     let server = format!("https://{}", config.member.listen(API_PORT));
     authorities.write_admin(&layout.admin_kubeconfig(), &server)?;

@@ -50,6 +50,11 @@ impl Line {
         *self.spare() = dialled.ok();
     }
 
+    /// Closes the spare connection.
+    pub fn forget(&self) {
+        *self.spare() = None;
+    }
+
     async fn dial(&self, tls: ClientTlsConfig) -> Result<Channel, Error> {
         let mut connector = HttpConnector::new();
         // The endpoint's own settings add TLS.

@@ -58,7 +58,9 @@ impl node::control_message::Message {
         match self {
             Self::Snapshot(snapshot) => snapshot.merge(shared),
             Self::Delta(delta) => delta.merge(shared),
-            Self::OpenTunnel(_) | Self::Loads(_) | Self::Members(_) => Ok(()),
+            Self::OpenTunnel(_) | Self::Loads(_) | Self::Members(_) | Self::Authorities(_) => {
+                Ok(())
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use fairlead_access::{audit::AuditLog, oidc::Provider};
 use fairlead_api::{NodeName, status::Status};
 use fairlead_apiserver::{Config, FRONT_PROXY_USER, Nodes, serve};
+use fairlead_credentials::Gate;
 use fairlead_outbound::{FrontProxy, Outbound};
 use fairlead_pki::{Authority, CONTROL_SERVER_NAME, Clients, Leaf, Subject, Usage};
 use fairlead_registry::Registry;
@@ -201,7 +202,8 @@ impl Server {
         };
         let leaf = authority.issue(&subject, Usage::Server).unwrap();
         let clients = Arc::new(Clients::of_authority(authority.certificate_pem()).unwrap());
-        let tls = fairlead_pki::server_config(&leaf, Arc::clone(&clients)).unwrap();
+        let tls = fairlead_pki::server_config(&leaf, clients).unwrap();
+        let gate = Gate::new(&leaf, authority.certificate_pem()).unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let mut addresses = API_ADDRESSES.lock().unwrap();
@@ -212,10 +214,10 @@ impl Server {
             ..Subject::default()
         };
         let leaf = authority.issue(&subject, Usage::Client).unwrap();
+        let as_proxy = fairlead_pki::client_config(Some(&leaf), authority.certificate_pem());
+        let aggregator = realm.members.issue(&subject, Usage::Client).unwrap();
         let front_proxy = FrontProxy {
-            tls: fairlead_pki::client_config(Some(&leaf), authority.certificate_pem())
-                .unwrap()
-                .into(),
+            tls: tokio::sync::watch::channel(Arc::new(as_proxy.unwrap())).1,
             api_address: |member| {
                 let addresses = API_ADDRESSES.lock().unwrap();
                 addresses.get(&member.endpoint).copied()
@@ -228,14 +230,14 @@ impl Server {
             fairlead_outbound::Config {
                 nodes: Some(nodes.clone()),
                 front_proxy: Some(front_proxy),
-                aggregator: Some(realm.members.issue(&subject, Usage::Client).unwrap()),
+                aggregator: Some(tokio::sync::watch::channel(Arc::new(aggregator)).1),
             },
         );
         let config = Config {
             registry: registry.clone(),
             listeners: vec![listener],
-            tls: Arc::new(tls.clone()),
-            clients,
+            gate,
+            trust: None,
             service_cidr: setting.service_cidr.parse().unwrap(),
             write_metrics: Box::new(|_| {}),
             version: "1.37.0+fairlead-test".to_owned(),

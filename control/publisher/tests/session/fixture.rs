@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use fairlead_api::k8s_openapi::api::core::v1::{Namespace, Pod};
+use fairlead_credentials::{Gate, Trust};
 use fairlead_objects::{Informer, Object, Writer};
+use fairlead_pki::{Authority, Leaf, Subject, Usage};
 use fairlead_proto::node::{
     Acknowledgement, AgentMessage, ControlMessage, Delta, Hello, JoinRequest, JoinResponse,
     RenewRequest, RenewResponse, Snapshot, agent_message::Message as ToControl,
@@ -13,22 +15,19 @@ use fairlead_proto::node::{
 use fairlead_publisher::{Config, Enrollment, Publisher};
 use fairlead_store::{MemberId, Store};
 use fairlead_stream::tunnel;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Status, Streaming,
-    transport::{
-        Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig,
-    },
+    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server},
 };
 
 /// How long anything may take on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Refuses every join. A renewal returns the name of the authenticated node.
-struct NoEnrollment;
+struct NoEnrollment(Arc<Trust>);
 
 #[async_trait]
 impl Enrollment for NoEnrollment {
@@ -41,35 +40,19 @@ impl Enrollment for NoEnrollment {
             certificate_pem: node.to_owned(),
         })
     }
+
+    fn trust(&self) -> watch::Receiver<Arc<Trust>> {
+        watch::channel(Arc::clone(&self.0)).1
+    }
 }
 
-/// A certificate authority and what it signs.
-pub(crate) struct Authority {
-    pem: String,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-impl Authority {
-    fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        let pem = params.self_signed(&key).unwrap().pem();
-        Self {
-            pem,
-            issuer: Issuer::new(params, key),
-        }
-    }
-
-    pub(crate) fn identity(&self, common_name: &str) -> Identity {
-        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, common_name);
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        Identity::from_pem(certificate.pem(), key.serialize_pem())
-    }
+fn leaf(authority: &Authority, common_name: &str) -> Leaf {
+    let subject = Subject {
+        common_name,
+        organization: None,
+        names: &["localhost".to_owned()],
+    };
+    authority.issue(&subject, Usage::Peer).unwrap()
 }
 
 pub(crate) struct Control {
@@ -115,29 +98,25 @@ impl Control {
             })
         };
         let informer = Informer::new(store.clone(), fairlead_registry::Registry::default());
+        fairlead_pki::install_crypto_provider();
+        let authority = Authority::generate("test").unwrap();
         let publisher = Publisher::new(
             store.clone(),
             informer.clone(),
             config,
-            Arc::new(NoEnrollment),
+            Arc::new(NoEnrollment(Trust::new(&authority, &authority).into())),
         );
-        let authority = Authority::new();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let tls = ServerTlsConfig::new()
-            .identity(authority.identity("control"))
-            .client_ca_root(Certificate::from_pem(&authority.pem))
-            .client_auth_optional(true);
+        let gate = Gate::new(&leaf(&authority, "control"), authority.certificate_pem()).unwrap();
         let mut tasks = tokio::task::JoinSet::new();
         tasks.spawn(async move { informer.run().await });
         let server = Server::builder()
             .initial_connection_window_size(tunnel::CONNECTION_WINDOW_BYTES)
-            .tls_config(tls)
-            .unwrap()
             .add_service(publisher.node_service());
         tasks.spawn(async move {
             server
-                .serve_with_incoming(TcpListenerStream::new(listener))
+                .serve_with_incoming(gate.incoming(listener, |_| true))
                 .await
                 .unwrap();
         });
@@ -172,10 +151,11 @@ impl Control {
 
     pub(crate) async fn channel(&self, common_name: Option<&str>) -> Channel {
         let mut tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&self.authority.pem))
+            .ca_certificate(Certificate::from_pem(self.authority.certificate_pem()))
             .domain_name("localhost");
         if let Some(name) = common_name {
-            tls = tls.identity(self.authority.identity(name));
+            let leaf = leaf(&self.authority, name);
+            tls = tls.identity(Identity::from_pem(leaf.certificate_pem, leaf.key_pem));
         }
         let endpoint = Endpoint::from_shared(format!("https://127.0.0.1:{}", self.port)).unwrap();
         endpoint.tls_config(tls).unwrap().connect().await.unwrap()

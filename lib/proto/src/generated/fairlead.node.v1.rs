@@ -136,6 +136,9 @@ pub struct Hello {
     /// Whether the agent knows the message `Members`. If not, it gets none.
     #[prost(bool, tag = "9")]
     pub follows_members: bool,
+    /// The common names of the authorities that the node trusts. An agent that names none gets no `Authorities`.
+    #[prost(string, repeated, tag = "12")]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -288,7 +291,7 @@ pub struct ControlMessage {
     /// With a Snapshot or Delta: a hash of the state that it leads to. Only the control plane interprets it.
     #[prost(fixed64, tag = "6")]
     pub digest: u64,
-    #[prost(oneof = "control_message::Message", tags = "1, 2, 3, 4, 7")]
+    #[prost(oneof = "control_message::Message", tags = "1, 2, 3, 4, 7, 12")]
     pub message: ::core::option::Option<control_message::Message>,
 }
 /// Nested message and enum types in `ControlMessage`.
@@ -306,6 +309,8 @@ pub mod control_message {
         Loads(super::Loads),
         #[prost(message, tag = "7")]
         Members(super::Members),
+        #[prost(message, tag = "12")]
+        Authorities(super::Authorities),
     }
 }
 /// All members of the control plane, when a session begins and whenever they change.
@@ -318,6 +323,18 @@ pub struct Members {
     /// Where nodes pass agents on to any member, "198.18.0.10:6444". Empty if the API has no address of its own.
     #[prost(string, tag = "2")]
     pub api_endpoint: ::prost::alloc::string::String,
+}
+/// Sent once in a session, if the node is behind a rotation of the authorities. The agent catches up, and
+/// shows that by a new session.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Authorities {
+    /// The certificates of all authorities that the node must trust.
+    #[prost(string, tag = "1")]
+    pub trusted_pem: ::prost::alloc::string::String,
+    /// The common name of the authority that the node's certificate must be from.
+    #[prost(string, tag = "2")]
+    pub issuer: ::prost::alloc::string::String,
 }
 /// The whole desired state of the node; replaces all that came before.
 #[allow(clippy::all)]

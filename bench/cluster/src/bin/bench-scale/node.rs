@@ -181,6 +181,7 @@ impl Node {
             received_generation: self.received.0,
             received_digest: self.received.1,
             follows_members: false,
+            authorities: Vec::new(),
         };
         let (sender, receiver) = mpsc::channel(64);
         sender.send(message(ToControl::Hello(hello))).await?;

@@ -1,0 +1,266 @@
+//! The TLS side of a member's port.
+
+mod connection;
+
+use std::{
+    collections::HashMap,
+    convert::Infallible,
+    io,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use fairlead_pki::{Clients, Identity, Leaf, Summary, TlsError};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use rustls::{ServerConfig, pki_types::CertificateDer};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+
+pub use self::connection::Connection;
+use self::connection::Pass;
+
+/// A client that does not finish its handshake by then is cut off.
+const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
+/// The pause after a failed accept, which most likely ran out of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Identifies clients by their certificates, and can end their connections later. Its own certificate and the
+/// authorities can be replaced at any time. Clones share all of it.
+#[derive(Clone)]
+pub struct Gate(Arc<Mutex<State>>);
+
+struct State {
+    settings: Arc<Settings>,
+    /// The open connections that have a [`Holder`], by their numbers.
+    open: HashMap<u64, Arc<Pass>>,
+    count: u64,
+}
+
+struct Settings {
+    tls: Arc<ServerConfig>,
+    clients: Arc<Clients>,
+    authorities_pem: String,
+}
+
+/// Who is at the other end of a connection. A gRPC request has it among its extensions.
+#[derive(Clone, Debug)]
+pub enum Caller {
+    /// It has shown no certificate.
+    Anonymous,
+    /// Its certificate has expired, or is not from a trusted authority.
+    Stranger,
+    /// Its certificate is verified.
+    Known(Arc<Holder>),
+}
+
+/// The holder of a verified client certificate.
+#[derive(Debug)]
+pub struct Holder {
+    /// Its user and groups.
+    pub identity: Identity,
+    /// The rest of the certificate.
+    pub certificate: Summary,
+    der: CertificateDer<'static>,
+}
+
+impl Gate {
+    /// Shows `leaf`, and knows the clients of these authorities.
+    ///
+    /// # Errors
+    /// A PEM text is malformed, or the key does not belong to the certificate.
+    pub fn new(leaf: &Leaf, authorities_pem: &str) -> Result<Self, TlsError> {
+        Ok(Self(Arc::new(Mutex::new(State {
+            settings: Settings::new(leaf, authorities_pem)?,
+            open: HashMap::new(),
+            count: 0,
+        }))))
+    }
+
+    /// Replaces what [`new`](Self::new) was given. If the authorities have changed, it verifies the certificate of
+    /// every open connection again, which takes long, and cuts those that fail.
+    ///
+    /// # Errors
+    /// As `new`. Nothing has changed then.
+    pub fn replace(&self, leaf: &Leaf, authorities_pem: &str) -> Result<(), TlsError> {
+        let new = Settings::new(leaf, authorities_pem)?;
+        let old = std::mem::replace(&mut self.state().settings, Arc::clone(&new));
+        if old.authorities_pem != new.authorities_pem {
+            self.cut(|holder| {
+                let alone = std::slice::from_ref(&holder.der);
+                new.clients.identity(alone).is_none()
+            });
+        }
+        Ok(())
+    }
+
+    /// Ends the open connections of these holders, whatever protocol they have been upgraded to.
+    pub fn cut(&self, is_over: impl Fn(&Holder) -> bool) {
+        let open: Vec<_> = self.state().open.values().cloned().collect();
+        for pass in open.iter().filter(|pass| is_over(&pass.holder)) {
+            pass.cut();
+        }
+    }
+
+    /// Performs the handshake. It lets every client in: [`Connection::caller`] tells who it is.
+    ///
+    /// # Errors
+    /// The handshake has failed, or took too long.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<Connection> {
+        // Small answers must not wait for the peer's delayed acknowledgement.
+        stream.set_nodelay(true)?;
+        let mut settings = Arc::clone(&self.state().settings);
+        let handshake = TlsAcceptor::from(Arc::clone(&settings.tls)).accept(stream);
+        let tls = timeout(HANDSHAKE_WAIT, handshake).await??;
+        loop {
+            let Some(chain) = tls.get_ref().1.peer_certificates() else {
+                return Ok(Connection::new(tls, Caller::Anonymous));
+            };
+            let Some(holder) = Holder::of(chain, &settings.clients) else {
+                return Ok(Connection::new(tls, Caller::Stranger));
+            };
+            let mut state = self.state();
+            // Otherwise `replace` has run meanwhile, and has not seen this connection.
+            if Arc::ptr_eq(&settings, &state.settings) {
+                state.count += 1;
+                let pass = Arc::new(Pass::new(state.count, holder));
+                state.open.insert(pass.number, Arc::clone(&pass));
+                return Ok(Connection::with_pass(tls, self.clone(), pass));
+            }
+            settings = Arc::clone(&state.settings);
+        }
+    }
+
+    /// The connections at `listener` whose callers `admits`, for a gRPC server.
+    pub fn incoming(
+        &self,
+        listener: TcpListener,
+        admits: fn(&Caller) -> bool,
+    ) -> BoxStream<'static, Result<Connection, Infallible>> {
+        let accepted = stream::unfold(listener, |listener| async move {
+            loop {
+                match listener.accept().await {
+                    Ok((stream, _)) => return Some((stream, listener)),
+                    Err(error) => tracing::warn!(%error, "cannot accept a connection"),
+                }
+                sleep(ACCEPT_PAUSE).await;
+            }
+        });
+        let gate = self.clone();
+        let handshakes = accepted.map(move |stream| {
+            let gate = gate.clone();
+            tokio::spawn(async move { gate.accept(stream).await })
+        });
+        let finished = handshakes.buffer_unordered(usize::MAX);
+        let admitted = finished.filter_map(move |finished| {
+            let connection = finished.ok().and_then(|handshake| {
+                let failed =
+                    |error: &io::Error| tracing::debug!(%error, "the TLS handshake failed");
+                handshake.inspect_err(failed).ok()
+            });
+            std::future::ready(connection.filter(|it| admits(it.caller())).map(Ok))
+        });
+        admitted.boxed()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Settings {
+    fn new(leaf: &Leaf, authorities_pem: &str) -> Result<Arc<Self>, TlsError> {
+        let clients = Arc::new(Clients::of_authority(authorities_pem)?);
+        Ok(Arc::new(Self {
+            tls: Arc::new(fairlead_pki::server_config(leaf, Arc::clone(&clients))?),
+            clients,
+            authorities_pem: authorities_pem.to_owned(),
+        }))
+    }
+}
+
+impl Caller {
+    /// The holder of a verified certificate.
+    pub fn holder(&self) -> Option<&Arc<Holder>> {
+        match self {
+            Self::Known(holder) => Some(holder),
+            Self::Anonymous | Self::Stranger => None,
+        }
+    }
+}
+
+impl Holder {
+    /// The node that the certificate names. Whether it still counts, [`nodes::check`](crate::nodes::check) tells.
+    pub fn node(&self) -> Option<&str> {
+        let name = self.identity.user.strip_prefix("system:node:");
+        name.filter(|name| !name.is_empty())
+    }
+
+    fn of(chain: &[CertificateDer<'static>], clients: &Clients) -> Option<Self> {
+        let der = chain.first()?.clone();
+        Some(Self {
+            identity: clients.identity(chain)?,
+            certificate: Summary::of_der(&der)?,
+            der,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_pki::{Subject, Usage};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio_rustls::TlsConnector;
+
+    use super::*;
+    use crate::{Trust, trust::tests::steps};
+
+    fn leaf(trust: &Trust) -> Leaf {
+        let subject = Subject {
+            common_name: "jane",
+            organization: None,
+            names: &["localhost".to_owned()],
+        };
+        let signer = trust.cluster.signer().unwrap();
+        signer.issue(&subject, Usage::Peer).unwrap()
+    }
+
+    #[tokio::test]
+    async fn retiring_an_authority_cuts_only_its_connections() {
+        let steps = steps(3);
+        let gate = Gate::new(&leaf(&steps[2]), &steps[2].cluster.trusted_pem()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut incoming = gate.incoming(listener, |_| true);
+        let mut connect = async |issuer: &Trust| {
+            // The client has never heard of the new authority.
+            let trusted = steps[0].cluster.trusted_pem();
+            let tls = fairlead_pki::client_config(Some(&leaf(issuer)), &trusted).unwrap();
+            let stream = TcpStream::connect(address).await.unwrap();
+            let name = "localhost".try_into().unwrap();
+            let client = TlsConnector::from(Arc::new(tls)).connect(name, stream);
+            let (client, server) = tokio::join!(client, incoming.next());
+            (client.unwrap(), server.unwrap().unwrap())
+        };
+        let (_old_client, mut old) = connect(&steps[0]).await;
+        let (mut new_client, mut new) = connect(&steps[2]).await;
+        assert!(old.caller().holder().is_some());
+
+        let retire = async { gate.replace(&leaf(&steps[3]), &steps[3].cluster.trusted_pem()) };
+        let (read, retired) = tokio::join!(biased; old.read_u8(), retire);
+        retired.unwrap();
+        assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+        assert!(old.write_u8(1).await.is_err());
+        new_client.write_u8(7).await.unwrap();
+        assert_eq!(new.read_u8().await.unwrap(), 7);
+        let (_client, late) = connect(&steps[0]).await;
+        assert!(matches!(late.caller(), Caller::Stranger));
+        drop((old, new));
+        assert!(gate.state().open.is_empty());
+    }
+}
