@@ -12,6 +12,7 @@ mod credentials;
 mod enrollment;
 mod init;
 mod join;
+mod kubeconfig;
 mod member;
 mod membership;
 mod nodes;
@@ -58,6 +59,9 @@ enum Command {
     /// Manage the tokens with which machines join.
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Give people access to the API.
+    #[command(subcommand)]
+    Kubeconfig(kubeconfig::Command),
     /// Replace a key.
     #[command(subcommand)]
     Rotate(Rotate),
@@ -203,6 +207,7 @@ async fn main() -> anyhow::Result<()> {
         Command::Run(run) => run::run(&run.data_dir.data_dir, run.options)
             .await
             .inspect_err(membership::exit_if_final),
+        Command::Kubeconfig(command) => kubeconfig::run(command).await,
         Command::Rotate(Rotate::Authority(command)) => authority::run(command).await,
         Command::Member(command) => member::run(command).await,
         Command::Rotate(Rotate::SigningKey { data_dir, revoke }) => {

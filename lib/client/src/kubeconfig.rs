@@ -78,6 +78,13 @@ impl Kubeconfig {
 
     /// The file's text, with everything in it: it can be copied to another machine.
     pub fn render(&self, cluster: &str, user: &str) -> String {
+        self.render_in(cluster, user, None)
+    }
+
+    /// As [`render`](Self::render), with a default namespace.
+    pub fn render_in(&self, cluster: &str, user: &str, namespace: Option<&str>) -> String {
+        let namespace = namespace.map(|name| format!("\n    namespace: {name:?}"));
+        let namespace = namespace.unwrap_or_default();
         let Self {
             server,
             authority_pem,
@@ -96,7 +103,7 @@ contexts:
 - name: {cluster}
   context:
     cluster: {cluster}
-    user: {user}
+    user: {user}{namespace}
 users:
 - name: {user}
   user:
