@@ -50,7 +50,7 @@ const NETWORK_TOOLS: &[&str] = &[
 ];
 
 /// In the order of installing: later ones are installed with the help of earlier ones.
-const NEEDS: [Need; 6] = [
+const NEEDS: [Need; 7] = [
     Need {
         name: "BPF compiler",
         purpose: "a rustc with the sources of core, to compile the packet path",
@@ -80,6 +80,12 @@ const NEEDS: [Need; 6] = [
         purpose: "mkfs.ext4, resize2fs, mount, losetup: the agent's local volumes",
         find: |_| packages::find(&["e2fsprogs", "mount"]),
         install: |_| packages::install(&["e2fsprogs", "mount"]),
+    },
+    Need {
+        name: "libfaketime",
+        purpose: "sets a member's clock, so that its certificates age",
+        find: |_| packages::find(&["libfaketime"]),
+        install: |_| packages::install(&["libfaketime"]),
     },
     Need {
         name: "kubectl",

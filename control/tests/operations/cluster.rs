@@ -121,9 +121,14 @@ impl Cluster {
     }
 
     pub(crate) fn run(&mut self, name: &str) {
+        self.run_with(name, &[]);
+    }
+
+    pub(crate) fn run_with(&mut self, name: &str, environment: &[(&str, &str)]) {
         let log = fs::File::create(self.data(name).with_extension("log")).unwrap();
         let mut command = Command::new(PROGRAM);
         command.args(["run", "--data-dir"]).arg(self.data(name));
+        command.envs(environment.iter().copied());
         let child = command.stdin(Stdio::null()).stderr(log).spawn().unwrap();
         assert!(self.running.insert(name.to_owned(), child).is_none());
     }
@@ -149,7 +154,7 @@ impl Cluster {
         Client::new(&self.kubeconfig(name)).unwrap()
     }
 
-    fn kubeconfig(&self, name: &str) -> Kubeconfig {
+    pub(crate) fn kubeconfig(&self, name: &str) -> Kubeconfig {
         Kubeconfig::load(&self.data(name).join("admin.kubeconfig")).unwrap()
     }
 

@@ -1,6 +1,7 @@
 //! The procedures for members in docs/operations.md, with the real program.
 
 mod cluster;
+mod credentials;
 mod data;
 mod restart;
 

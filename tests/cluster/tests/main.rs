@@ -4,6 +4,7 @@ mod api_address;
 mod backups;
 mod bad_input;
 mod clients;
+mod credentials;
 mod datagrams;
 mod dns;
 mod dual_stack;
