@@ -184,6 +184,8 @@ fn end_the_cluster(a: &Machine) -> Result<()> {
     a.run(&format!(
         "for disk in {disks}; do mkdir -p $disk; mount -t tmpfs none $disk; truncate -s 16M $disk/data.img; done"
     ))?;
+    let foreign_logs = "/var/log/pods/of_kubelet_1";
+    a.run(&format!("mkdir {foreign_logs}"))?;
     let running = traces(a)?;
     has(&running, &["/run/fairlead/pods/"])?;
     let losses = [
@@ -203,7 +205,7 @@ fn end_the_cluster(a: &Machine) -> Result<()> {
     let kept = a.run("find /var/lib/fairlead -type f")?;
     assert_eq!(kept, "/var/lib/fairlead/control/backups/data.img");
     a.run(&format!(
-        "umount {disks}; rmdir {disks} /var/lib/fairlead/*"
+        "umount {disks}; rmdir {disks} /var/lib/fairlead/* {foreign_logs} /var/log/pods"
     ))?;
     assert_eq!(a.run("cat /home/ann/.kube/*")?, "mine");
     Ok(())

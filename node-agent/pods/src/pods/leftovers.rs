@@ -25,6 +25,7 @@ impl Pods {
         let config = Arc::new(config.clone());
         let storage = open_storage(&config)?;
         let runtimes = Runtimes::new(&config, &open_images(&config)?)?;
+        let links_dir = config.log_links_dir();
         for (uid, pod) in find(&config, &storage)? {
             let (runtime, _) = runtimes.of(&pod);
             runtime.stop_sandbox(&uid).await?;
@@ -44,14 +45,21 @@ impl Pods {
             if let Err(why) = storage.release(&uid, true).await {
                 return Err(Error::Volume { uid, why });
             }
+            // A kubelet may keep its pods' logs in the same directory.
+            if let (Some(namespace), Some(name)) = (&pod.metadata.namespace, &pod.metadata.name) {
+                let logs = config.pod_log_dir(namespace, name, &uid);
+                links::set(&links_dir, &logs, &Links::new()).map_err(unusable(&links_dir))?;
+                remove_tree_if_any(&logs).map_err(unusable(&logs))?;
+            }
             let path = config.pod_data_dir(&uid);
             remove_tree_if_any(&path).map_err(unusable(&path))?;
         }
         // Last, because a runtime calls the plugin when it removes a pod.
         cni::server::uninstall(&config).map_err(Error::CniRemoval)?;
-        let links_dir = config.log_links_dir();
-        links::set(&links_dir, &config.log_dir, &Links::new()).map_err(unusable(&links_dir))?;
-        remove_tree_if_any(&config.log_dir).map_err(unusable(&config.log_dir))?;
+        if names(&config.log_dir)?.is_empty() {
+            links::set(&links_dir, &config.log_dir, &Links::new()).map_err(unusable(&links_dir))?;
+            remove_tree_if_any(&config.log_dir).map_err(unusable(&config.log_dir))?;
+        }
         Mounts::discover()
             .and_then(|mounts| mounts.remove_node(&config.cgroup_prefix, &config.cgroup_v2))
             .map_err(Error::Cgroups)
