@@ -138,8 +138,8 @@ fn node_losses(installed: &Installed, directory: &Directory) -> Vec<String> {
     );
     if !directory.is_empty() {
         losses.push(format!(
-            "delete the node's images, static pods and settings in {NODE_DIR}{}",
-            directory.exceptions()
+            "delete the node's images, static pods and settings in {}",
+            directory.extent()
         ));
     }
     losses
@@ -149,8 +149,8 @@ fn member_losses(directory: &Directory) -> Option<String> {
     let backups = directory.files_in("backups").len();
     (!directory.is_empty()).then(|| {
         format!(
-            "delete the member's store, keys, settings and {backups} backups in {MEMBER_DIR}{}",
-            directory.exceptions()
+            "delete the member's store, keys, settings and {backups} backups in {}",
+            directory.extent()
         )
     })
 }

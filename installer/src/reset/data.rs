@@ -15,6 +15,8 @@ const OWN_DISKS: [&str; 3] = ["store", "volumes", "images"];
 pub(super) struct Directory {
     /// Without links.
     path: PathBuf,
+    /// Its usual name is a link, which would dangle without the directory.
+    is_linked: bool,
     mount_points: Vec<PathBuf>,
 }
 
@@ -26,6 +28,7 @@ impl Directory {
         let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
         Ok(Self {
             path: fs::canonicalize(path).unwrap_or_else(|_| path.into()),
+            is_linked: Path::new(path).is_symlink(),
             mount_points: points.map(|point| unescape(point).into()).collect(),
         })
     }
@@ -48,14 +51,14 @@ impl Directory {
         files.collect()
     }
 
-    /// Names the disks that keep their files, as the end of a sentence.
-    pub(super) fn exceptions(&self) -> String {
+    /// Names the real path, and the disks that keep their files, as the end of a sentence.
+    pub(super) fn extent(&self) -> String {
         let mut kept = entries(&self.path);
         kept.retain(|entry| self.is_foreign(entry));
-        String::from_iter(
-            kept.iter()
-                .map(|disk| format!(", but not the disk at {}", disk.display())),
-        )
+        let kept = kept
+            .iter()
+            .map(|disk| format!(", but not the disk at {}", disk.display()));
+        format!("{}{}", self.path.display(), String::from_iter(kept))
     }
 
     /// Disks stay mounted.
@@ -63,6 +66,9 @@ impl Directory {
         let failed = |path: &Path| format!("cannot delete {}", path.display());
         for entry in self.doomed(&self.path) {
             remove_tree_if_any(&entry).with_context(|| failed(&entry))?;
+        }
+        if self.is_linked {
+            return Ok(());
         }
         match fs::remove_dir(&self.path) {
             Err(error) if !is_kept_or_gone(&error) => Err(error).context(failed(&self.path)),
@@ -111,4 +117,21 @@ fn unescape(path: &str) -> String {
         ("\\134", "\\"),
     ];
     (escapes.iter()).fold(path.to_owned(), |path, (from, to)| path.replace(from, to))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn linked_directory_is_named_and_emptied_and_stays() {
+        let root = tempfile::tempdir().unwrap();
+        let (link, real) = (root.path().join("agent"), root.path().join("disk"));
+        fs::create_dir_all(real.join("images")).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        let directory = Directory::open(link.to_str().unwrap()).unwrap();
+        assert!(directory.extent().ends_with("/disk"));
+        directory.clear().unwrap();
+        assert!(link.is_dir() && directory.is_empty());
+    }
 }
