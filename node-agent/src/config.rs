@@ -393,8 +393,8 @@ impl Layout {
         let config = self.config();
         if config.exists() {
             bail!(
-                "{} exists: this host is a node already (to start over, run `fairlead-agent \
-                 cleanup` and remove {})",
+                "{} exists: this host is a node already (for a new certificate, run `fairlead-agent \
+                 rejoin`; to start over, run `fairlead-agent cleanup` and remove {})",
                 config.display(),
                 self.0.display()
             );

@@ -1,4 +1,4 @@
-//! `fairlead-agent join`.
+//! `fairlead-agent join` and `rejoin`.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -6,9 +6,10 @@ use anyhow::{Context, bail};
 use fairlead_api::NodeName;
 use fairlead_config::write_private;
 use fairlead_pki::JoinToken;
+use fairlead_proto::node::JoinResponse;
 
 use crate::{
-    Join,
+    Join, Rejoin,
     config::{Config, Flows, Layout, default_kubelet_port, default_node_logs_dir, default_xdp},
     members::Members,
 };
@@ -21,16 +22,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
     }
     let (address, other_address) = addresses(&join.addresses)?;
     layout.create()?;
-    let common_name = format!("system:node:{}", join.node_name);
-    let (csr_pem, key_pem) = fairlead_pki::certificate_request(&common_name)?;
-    let response = fairlead_client::join(&join.server, &token, &join.node_name, &csr_pem).await?;
-    if response.certificate_pem.is_empty() {
-        bail!("the token is for a member of the control plane: make one of the role node");
-    }
-    write_private(&layout.key(), &key_pem)?;
-    write_private(&layout.certificate(), &response.certificate_pem)?;
-    write_private(&layout.authority(), &response.ca_pem)?;
-    Members::load(&[], layout.members()).learn(&response.control_endpoints, &response.api_endpoint);
+    let response = enrol(&layout, &join.node_name, &token, &join.server).await?;
     // The API's own address may change, so only the file of the members holds it.
     let mut named = join.server;
     named.retain(|server| response.api_endpoint.parse().ok() != Some(*server));
@@ -69,6 +61,35 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         layout.root().display(),
     );
     Ok(())
+}
+
+pub(crate) async fn rejoin(rejoin: Rejoin) -> anyhow::Result<()> {
+    let layout = Layout::new(&rejoin.data_dir.data_dir);
+    let token: JoinToken = rejoin.token.parse().context("--token")?;
+    let name = layout.load_config()?.node_name;
+    enrol(&layout, name.as_str(), &token, &rejoin.server).await?;
+    eprintln!("Node {name} has a new certificate. Restart its agent.");
+    Ok(())
+}
+
+/// Exchanges the token for a certificate, and saves it with the members' addresses.
+async fn enrol(
+    layout: &Layout,
+    name: &str,
+    token: &JoinToken,
+    servers: &[SocketAddr],
+) -> anyhow::Result<JoinResponse> {
+    let common_name = format!("system:node:{name}");
+    let (csr_pem, key_pem) = fairlead_pki::certificate_request(&common_name)?;
+    let response = fairlead_client::join(servers, token, name, &csr_pem).await?;
+    if response.certificate_pem.is_empty() {
+        bail!("the token is for a member of the control plane: make one of the role node");
+    }
+    write_private(&layout.key(), &key_pem)?;
+    write_private(&layout.certificate(), &response.certificate_pem)?;
+    write_private(&layout.authority(), &response.ca_pem)?;
+    Members::load(&[], layout.members()).learn(&response.control_endpoints, &response.api_endpoint);
+    Ok(response)
 }
 
 /// The address a node is reached at first, and that of the other family.

@@ -71,6 +71,9 @@ impl Cli {
 enum Command {
     /// Make this host a node of a cluster.
     Join(Box<Join>),
+    /// Get a new certificate for a node that was deleted, was off for too long, or has missed a
+    /// rotation. Its settings, images and volumes stay.
+    Rejoin(Rejoin),
     /// Run the agent until it is told to stop. Pods and traffic outlive it.
     Run(DataDir),
     /// Balance the services in a file, without a control plane. Changes to the file take effect at
@@ -167,6 +170,18 @@ struct Join {
     allow_images: Option<Vec<String>>,
 }
 
+#[derive(Args)]
+struct Rejoin {
+    #[command(flatten)]
+    data_dir: DataDir,
+    /// A token from `fairlead-control token create --node NAME`.
+    #[arg(long)]
+    token: String,
+    /// Members of the control plane, as IP:6444.
+    #[arg(long, value_name = "IP:PORT", value_delimiter = ',', required = true)]
+    server: Vec<SocketAddr>,
+}
+
 fn main() -> ExitCode {
     // The shim of a pod is this binary run again: it must stay single-threaded, so it comes before
     // anything that could start a thread.
@@ -220,6 +235,7 @@ fn main() -> ExitCode {
 async fn serve(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Join(join) => join::join(*join).await,
+        Command::Rejoin(rejoin) => join::rejoin(rejoin).await,
         Command::Run(DataDir { data_dir }) => run::run(&data_dir).await,
         Command::Registry(Registry { data_dir, listen }) => {
             images::serve_registry(&data_dir.data_dir, listen).await

@@ -34,8 +34,8 @@ pub enum Error {
     Taken(String),
     /// The certificate is of a deleted Node.
     #[error(
-        "node {0} was deleted, which has ended its certificate: to bring the machine back, join it again with a new \
-         token"
+        "node {0} was deleted, which has ended its certificate: to bring the machine back, run `fairlead-agent \
+         rejoin` with a new token"
     )]
     Deleted(String),
     /// The certificate is of an earlier holder of the name.

@@ -18,8 +18,8 @@ pub(crate) fn node<T>(
         Some(Caller::Known(holder)) => holder,
         Some(Caller::Stranger) => {
             return Err(Status::unauthenticated(
-                "the node's certificate has expired, or its authority was retired: join again, with a token from \
-                 `fairlead-control token create --node NAME`",
+                "the node's certificate has expired, or its authority was retired: run `fairlead-agent rejoin`, with \
+                 a token from `fairlead-control token create --node NAME`",
             ));
         }
         Some(Caller::Anonymous) | None => {

@@ -101,13 +101,21 @@ fn wait_for_log(cluster: &Cluster, text: &str) -> Result<()> {
 
 /// Joins the node again with its old settings, and waits for its session.
 fn rejoin(cluster: &mut Cluster, token_command: &str) -> Result<()> {
-    cluster.kill(NODE)?;
-    let settings = cluster.layout().data(NODE).join("agent.toml");
-    let aside = settings.with_extension("toml.old");
-    fs::rename(&settings, &aside)?;
+    let data = cluster.layout().data(NODE);
+    let data = data.to_string_lossy();
     let server = format!("{}:6444", address(MEMBER).context("it has an address")?);
-    cluster.join_node(NODE, control(cluster, token_command)?.trim(), &server)?;
-    fs::rename(aside, settings)?;
+    let token = control(cluster, token_command)?;
+    let words = [
+        "rejoin",
+        "--data-dir",
+        &data,
+        "--server",
+        &server,
+        "--token",
+        token.trim(),
+    ];
+    cluster.exec(NODE, cluster.workspace().binary("fairlead-agent")?, &words)?;
+    cluster.kill(NODE)?;
     cluster.restart(NODE)?;
     cluster.wait_for(Deadline::seconds(60), "a session", || {
         cluster.node_view(NODE, "nodes").map(Some)
