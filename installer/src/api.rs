@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow};
-use fairlead_client::{Client, Kubeconfig};
+use fairlead_client::{Client, Error, Kubeconfig};
 use fairlead_config::read;
 use fairlead_pki::Leaf;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::{
-    installed::{ADMIN_KUBECONFIG, NODE_DIR},
+    installed::{ADMIN_KUBECONFIG, Installed, NODE_DIR},
     ports,
 };
 
@@ -89,4 +89,14 @@ impl Api {
         let rows = self.get(MEMBERS).await?["members"].take();
         serde_json::from_value(rows).context("cannot read the list of members")
     }
+}
+
+/// Whether the cluster refuses this node's certificate, as after the Node's deletion or a replacement of the machine.
+pub(crate) async fn is_disowned(installed: &Installed) -> bool {
+    let (Some(node), Ok(api)) = (&installed.node, Api::as_node(&installed.known_members)) else {
+        return false;
+    };
+    let failure = api.get(&format!("{NODES}/{}", node.name)).await.err();
+    let refusal = failure.as_ref().and_then(|error| error.downcast_ref());
+    matches!(refusal, Some(Error::Refused { code, .. }) if *code == 401)
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use fairlead_client::Kubeconfig;
 
 use crate::{
-    api::{Api, NODES},
+    api::{Api, NODES, is_disowned},
     commas,
     goal::{Goal, Place},
     installed::{ADMIN_KUBECONFIG, Installed, MEMBER_FILE, Member},
@@ -58,8 +58,8 @@ async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<
     if let Some(member) = &member {
         start_member(goal, member, limit).await?;
     }
-    if installed.node.is_none() {
-        make_node(goal, member.as_ref(), place)?;
+    if installed.node.is_none() || is_disowned(installed).await {
+        make_node(goal, installed, member.as_ref(), place).await?;
     }
     eprintln!("Starting the agent");
     systemd::AGENT.start()?;
@@ -118,22 +118,46 @@ async fn start_member(goal: Goal<'_>, member: &Member, limit: Duration) -> Resul
     Ok(())
 }
 
-fn make_node(goal: Goal, member: Option<&Member>, place: &Place) -> Result<()> {
+async fn make_node(
+    goal: Goal<'_>,
+    installed: &Installed,
+    member: Option<&Member>,
+    place: &Place,
+) -> Result<()> {
     eprintln!("Joining as a node");
     let (server, token) = match (member, goal) {
-        (Some(member), _) => (server(member), token("node", OWN_TOKEN_LIFETIME)?),
+        (Some(member), _) => (server(member), own_token(member, place).await?),
         (None, Goal::Join(join)) => (join.server, join.token.to_string()),
         (None, Goal::Init(_)) => anyhow::bail!("{MEMBER_FILE} has vanished"),
     };
-    let mut arguments = vec![
-        "join".to_owned(),
-        format!("--node-name={}", place.name),
-        format!("--address={}", commas(&place.addresses)),
-        format!("--server={server}"),
-        format!("--token={token}"),
-    ];
-    arguments.extend(place.uplinks.iter().map(|name| format!("--uplink={name}")));
+    let mut arguments = match installed.node {
+        Some(_) => {
+            systemd::AGENT.stop()?;
+            vec!["rejoin".to_owned()]
+        }
+        None => {
+            let mut arguments = vec![
+                "join".to_owned(),
+                format!("--node-name={}", place.name),
+                format!("--address={}", commas(&place.addresses)),
+            ];
+            arguments.extend(place.uplinks.iter().map(|name| format!("--uplink={name}")));
+            arguments
+        }
+    };
+    arguments.extend([format!("--server={server}"), format!("--token={token}")]);
     programs::run(AGENT, &arguments).map(drop)
+}
+
+/// The token by which a member's machine becomes a node. It takes over a Node of that name, as after a restore or a new
+/// installation, unless that Node is Ready.
+async fn own_token(member: &Member, place: &Place) -> Result<String> {
+    let api = Api::as_admin(&[member.own.advertise])?;
+    let node = api.get(&format!("{NODES}/{}", place.name)).await;
+    match node.is_ok_and(|node| wait::check_ready(&node).is_err()) {
+        true => token(["--node", &place.name], OWN_TOKEN_LIFETIME),
+        false => token(["--role", "node"], OWN_TOKEN_LIFETIME),
+    }
 }
 
 /// Writes the kubeconfig, and says how to go on.
@@ -199,7 +223,7 @@ pub(crate) fn join_command(member: &Member, as_member: bool, lifetime: &str) -> 
         // Without the port, an IPv6 address needs no brackets, which a shell would take for a pattern.
         member.own.advertise,
         commas(member.cluster.ranges()),
-        token(role, lifetime)?
+        token(["--role", role], lifetime)?
     ))
 }
 
@@ -207,8 +231,8 @@ fn server(member: &Member) -> SocketAddr {
     SocketAddr::new(member.own.advertise, ports::AGENTS)
 }
 
-fn token(role: &str, lifetime: &str) -> Result<String> {
-    let arguments = ["token", "create", "--role", role, "--ttl", lifetime];
+fn token([flag, value]: [&str; 2], lifetime: &str) -> Result<String> {
+    let arguments = ["token", "create", flag, value, "--ttl", lifetime];
     programs::run(CONTROL, &arguments).context("cannot make a token")
 }
 

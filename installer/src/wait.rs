@@ -47,7 +47,7 @@ pub(crate) fn agent_answers() -> bool {
     UnixStream::connect(Path::new(NODE_DIR).join("agent.sock")).is_ok()
 }
 
-fn check_ready(node: &Value) -> Result<()> {
+pub(crate) fn check_ready(node: &Value) -> Result<()> {
     let conditions = node["status"]["conditions"].as_array();
     let mut conditions = conditions.into_iter().flatten();
     let ready = conditions.find(|condition| condition["type"] == "Ready");

@@ -82,7 +82,11 @@ fn other_cluster(goal: Goal, installed: &Installed) -> Option<String> {
         Goal::Init(_) => None,
         Goal::Join(join) => {
             let is_other = !pins(&join.token, installed.authorities.as_ref()?);
-            is_other.then(|| "this machine is in another cluster than the token's".to_owned())
+            is_other.then(|| {
+                "this machine is in another cluster than the token's. If it has only missed a rotation of the \
+                 authorities, run `fairlead-agent rejoin`, which keeps its data"
+                    .to_owned()
+            })
         }
     }
 }

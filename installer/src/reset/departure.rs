@@ -10,7 +10,7 @@ use fairlead_client::Error;
 use serde_json::json;
 
 use crate::{
-    api::{Api, MEMBERS, MemberRow, NODES},
+    api::{Api, MEMBERS, MemberRow, NODES, is_disowned},
     installed::{Installed, ip_of_url},
     wait,
 };
@@ -24,6 +24,8 @@ pub(super) struct Departure {
     api: Option<Api>,
     /// The cluster's other nodes, as far as a member has named them.
     other_nodes: Vec<String>,
+    /// A Node of this name, if there is one, may be another machine's.
+    is_disowned: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -102,6 +104,7 @@ impl Departure {
             standing,
             api,
             other_nodes,
+            is_disowned: is_disowned(installed).await,
         })
     }
 
@@ -174,6 +177,7 @@ impl Departure {
     pub(super) async fn delete_node<'a>(&self, installed: &'a Installed) -> Option<&'a str> {
         let name = installed.node.as_ref()?.name.as_str();
         match (&self.standing, &self.api) {
+            _ if self.is_disowned => None,
             (Standing::Last, _) => None,
             (Standing::OneOfSeveral { through, .. }, Some(api)) => {
                 let Ok(client) = api.client(*through) else {

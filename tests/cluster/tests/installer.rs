@@ -146,6 +146,8 @@ fn come_and_go_as_a_node(a: &Machine, b: &Machine, join: &str) -> Result<()> {
         &[" Ready ", "192.0.2.12"],
     )?;
     refused(b, "fairlead init", &["has joined a cluster"])?;
+    a.run(&format!("{KUBECTL} delete node b"))?;
+    has(&b.run(join)?, &["Node b is Ready"])?;
     has(&b.run("fairlead reset --yes")?, &["kubectl delete node b"])?;
     a.run(&format!("{KUBECTL} delete node b")).map(drop)
 }
