@@ -48,6 +48,16 @@ pub fn check(snapshot: &Snapshot, name: &str, certificate: &Summary) -> Result<(
     }
 }
 
+/// Checks that the Node `name` exists.
+///
+/// # Errors
+/// [`Error::Deleted`].
+pub fn check_registered(snapshot: &Snapshot, name: &str) -> Result<(), Error> {
+    let node = snapshot.get(&object_key(name));
+    node.map(drop)
+        .ok_or_else(|| Error::Deleted(name.to_owned()))
+}
+
 /// Gives a name to the holder of a new certificate, and ends all earlier certificates for it.
 ///
 /// # Errors

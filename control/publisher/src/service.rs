@@ -57,8 +57,10 @@ impl Node for NodeService {
     ) -> Result<Response<RenewResponse>, Status> {
         // A member that lags must not certify a deleted node.
         let latest = self.shared.store.linearizable().await;
-        latest.map_err(|error| Status::unavailable(error.to_string()))?;
+        let latest = latest.map_err(|error| Status::unavailable(error.to_string()))?;
         let (node, _) = peer::node(&request, &self.shared.store)?;
+        // Otherwise a certificate could follow a rotation unseen.
+        nodes::check_registered(&latest, &node).map_err(peer::refusal)?;
         self.enrollment
             .renew(&node, request.into_inner())
             .await

@@ -264,8 +264,11 @@ async fn reports_are_written_only_about_the_nodes_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_is_renewed_for_the_node_whose_certificate_is_shown() {
     let control = Control::start().await;
+    let mut agent = control.agent("n1").await;
+    agent.snapshot().await;
     for (common_name, expected) in [
         (Some("system:node:n1"), Ok("n1".to_owned())),
+        (Some("system:node:absent"), Err(Code::Unauthenticated)),
         (Some("kubernetes-admin"), Err(Code::PermissionDenied)),
         (None, Err(Code::Unauthenticated)),
     ] {
