@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use anyhow::Context;
 use fairlead_api::{cluster_dns, kinds::api_service::AGGREGATOR_USER};
 use fairlead_apiserver::FRONT_PROXY_USER;
 use fairlead_client::Kubeconfig;
@@ -87,6 +88,12 @@ impl Authorities {
 
     /// Writes both authorities and this member's own certificates.
     pub(crate) fn write(&self, layout: &Layout, config: &Config) -> anyhow::Result<()> {
+        // That of an earlier cluster in this directory would take precedence.
+        let rotated = layout.rotated_authorities();
+        if self.trust.step == 0 && rotated.exists() {
+            let removed = std::fs::remove_file(&rotated);
+            removed.with_context(|| format!("cannot delete {}", rotated.display()))?;
+        }
         self.save(layout)?;
         for own in Own::SAVED {
             save_leaf(layout, own, &self.current(own, config, &[], None)?)?;

@@ -92,7 +92,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         backup_settings,
         data_dir,
         in_force,
-        &credentials.authorities(),
+        Arc::clone(&credentials),
         store.clone(),
     )?;
     let registry = Registry::default();

@@ -16,7 +16,7 @@ use crate::{certificates::Authorities, config::Config, options::Options};
 
 /// All that makes an empty machine a member of the cluster. Its JSON is part of the backups' format. It holds no key
 /// that protects the store or the backups.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Kit {
     /// Its options are those in force, whether from the file or from flags.
     pub(super) config: Config,
@@ -44,6 +44,17 @@ impl Kit {
             peer_ca_key: authorities.peers.key_pem().to_owned(),
             documents,
         })
+    }
+
+    /// The same kit with the authorities of today. After a rotation, a backup must not hold the retired keys.
+    pub(super) fn with(&self, authorities: &Authorities) -> Self {
+        Self {
+            ca_pem: authorities.cluster.certificate_pem().to_owned(),
+            ca_key: authorities.cluster.key_pem().to_owned(),
+            peer_ca_pem: authorities.peers.certificate_pem().to_owned(),
+            peer_ca_key: authorities.peers.key_pem().to_owned(),
+            ..self.clone()
+        }
     }
 
     /// The kit of a backup, if this version can use it.

@@ -11,17 +11,17 @@ use fairlead_metrics::Page;
 use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot, Store};
 use jiff::Timestamp;
-use serde_json::Value;
 
 use super::{Kit, Settings, schedule, socket};
-use crate::{certificates::Authorities, config::Config};
+use crate::{config::Config, credentials::Credentials};
 
 /// Writes backups on the schedule, and for `backup create`.
 pub(crate) struct Service {
     pub(super) store: Store,
     pub(super) settings: Settings,
     pub(super) successes: schedule::Successes,
-    kit: Value,
+    kit: Kit,
+    credentials: Arc<Credentials>,
 }
 
 impl Service {
@@ -30,7 +30,7 @@ impl Service {
         settings: Settings,
         data_dir: &Path,
         config: Config,
-        authorities: &Authorities,
+        credentials: Arc<Credentials>,
         store: Store,
     ) -> anyhow::Result<Arc<Self>> {
         let listener = socket::bind(data_dir)?;
@@ -39,7 +39,8 @@ impl Service {
             store,
             settings,
             successes: schedule::Successes::default(),
-            kit: serde_json::to_value(Kit::gather(config, authorities)?)?,
+            kit: Kit::gather(config, &credentials.authorities())?,
+            credentials,
         });
         tokio::spawn(socket::serve(listener, Arc::clone(&service)));
         tokio::spawn(schedule::run(Arc::clone(&service), outbound));
@@ -64,7 +65,7 @@ impl Service {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             revision: snapshot.revision(),
             objects: snapshot.count("", None) as u64,
-            member: self.kit.clone(),
+            member: serde_json::to_value(self.kit.with(&self.credentials.authorities()))?,
         };
         let mut writer = Writer::begin(output, &head, keys)?;
         for entry in snapshot.range("", None) {

@@ -250,7 +250,13 @@ async fn rotation_fails_no_write_and_retires_a_leaked_kubeconfig() {
         }
         Ok::<_, Error>(())
     });
+    let key_line = || {
+        let key = fs::read_to_string(cluster.data("a").join("pki/ca.key")).unwrap();
+        key.lines().nth(1).unwrap().to_owned()
+    };
+    let retired_key = key_line();
     cluster.ok("b", "rotate authority start --without ghost");
+    let new_key = key_line();
     assert_eq!(subjects(&cluster.kubeconfig("a").authority_pem).len(), 2);
     publishes_authorities(&cluster).await;
     join_node(&cluster, &first_token, "early").await.unwrap();
@@ -285,6 +291,8 @@ async fn rotation_fails_no_write_and_retires_a_leaked_kubeconfig() {
     // The member has started before the rotation, and the backup must still have the new authorities.
     let (backup, admin) = (cluster.data("backup"), cluster.kubeconfig("a"));
     cluster.ok("a", &format!("backup create {}", backup.display()));
+    let saved = String::from_utf8_lossy(&fs::read(&backup).unwrap()).into_owned();
+    assert!(saved.contains(&new_key) && !saved.contains(&retired_key));
     for name in ["a", "b", "c"] {
         cluster.stop(name, SIGKILL);
     }
