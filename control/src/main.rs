@@ -194,8 +194,10 @@ async fn main() -> anyhow::Result<()> {
         .with_env_filter(
             EnvFilter::try_from_default_env()
                 // openraft warns about every failed attempt to reach a member. The store logs once when a member is
-                // lost.
-                .unwrap_or_else(|_| EnvFilter::new("info,openraft=error")),
+                // lost. `raft_inner` reports each message that arrives while the member stops.
+                .unwrap_or_else(|_| {
+                    EnvFilter::new("info,openraft=error,openraft::raft::raft_inner=off")
+                }),
         )
         .init();
     fairlead_pki::install_crypto_provider();
