@@ -3,7 +3,7 @@
 //! Each kubeconfig has a group of its own, and one binding gives that group the role. Deleting the binding thus
 //! revokes one file for good, even if the same user gets another later.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
@@ -14,7 +14,12 @@ use jiff::Timestamp;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::{DataDir, certificates::Authorities, config::Layout, parse_lifetime};
+use crate::{
+    DataDir, api_address,
+    certificates::Authorities,
+    config::{API_PORT, Layout},
+    parse_lifetime,
+};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 /// Marks the bindings. Its value is the day on which the certificate expires.
@@ -43,7 +48,7 @@ pub(crate) struct Create {
     /// How long the kubeconfig works, as 30m, 24h or 7d.
     #[arg(long, default_value = "30d", value_parser = parse_lifetime)]
     ttl: Duration,
-    /// Where the user reaches the API [default: the server in admin.kubeconfig].
+    /// Where the user reaches the API [default: the API's own address, or else the server in admin.kubeconfig].
     #[arg(long, value_name = "URL")]
     server: Option<String>,
 }
@@ -69,10 +74,15 @@ pub(crate) async fn run(Command::Create(create): Command) -> anyhow::Result<()> 
         organization: Some(&group),
         names: &[],
     };
+    let server = match (&create.server, api_address::current(&client).await?) {
+        (Some(given), _) => given.clone(),
+        (None, Some(address)) => format!("https://{}", SocketAddr::new(address, API_PORT)),
+        (None, None) => admin.server,
+    };
     let trust = Authorities::load(&layout)?.trust;
     let signer = trust.cluster.signer()?.with_leaf_lifetime(create.ttl);
     let kubeconfig = Kubeconfig {
-        server: create.server.clone().unwrap_or(admin.server),
+        server: server,
         authority_pem: trust.cluster.trusted_pem(),
         user: signer.issue(&subject, Usage::Client)?,
     };

@@ -30,11 +30,13 @@ fn address_of_the_api_follows_a_healthy_member() {
     passed("init gives the address, and the first node serves it");
     nodes_join(&mut cluster).unwrap();
     passed("nodes join through it, and one that knows no member finds the leader");
-    let members = members_join(&cluster).unwrap();
+    let mut members = members_join(&cluster).unwrap();
     passed("members join through it, and every kind of machine reaches them");
     leaders_machine_dies(&cluster).unwrap();
     passed("it outlives the machine that announces it and leads");
     if testbed::by_suite(false, true) {
+        members[1] = member_restarts(&cluster, WITH_BOTH[1], members[1]).unwrap();
+        passed("a leader's clean restart fails no connection");
         all_machines_restart(&mut cluster, &members).unwrap();
         passed("it returns after a cold start");
     }
@@ -56,7 +58,10 @@ fn data(cluster: &Cluster, host: Host) -> PathBuf {
 }
 
 fn run(cluster: &Cluster, host: Host, program: PathBuf, line: &str) -> Result<String> {
-    let launch = cluster.launch(host, program)?.environment("NO_PROXY", "*");
+    let launch = cluster
+        .launch(host, program)?
+        .environment("NO_PROXY", "*")
+        .environment("no_proxy", "*");
     let output = launch
         .arguments(line.split_whitespace())
         .command()?
@@ -142,10 +147,15 @@ fn starts(cluster: &mut Cluster) -> Result<()> {
         &format!("{own}:6444"),
     )?;
     cluster.restart(Host::Node(1))?;
-    kubectl(cluster, ANNOUNCED, "create configmap precious")?;
+    cluster.kubectl()?.ok("create configmap precious")?;
+    kubectl(cluster, ANNOUNCED, "get configmap precious")?;
     let shown = control(cluster, FIRST, "api-address show")?;
     ensure!(shown.trim() == ANNOUNCED, "{shown}");
-    Ok(())
+    let of_colleague = control(cluster, FIRST, "kubeconfig create jane --role view")?;
+    check_contains(
+        &of_colleague,
+        &[&format!("server: https://{ANNOUNCED}:6443")],
+    )
 }
 
 fn nodes_join(cluster: &mut Cluster) -> Result<()> {
@@ -236,6 +246,21 @@ fn leaders_machine_dies(cluster: &Cluster) -> Result<()> {
     switch.ip(&format!("link set {victim} up"))?;
     lists(cluster, &[FIRST, victim, Host::Node(2)])?;
     all_connect(cluster, Host::Client, ANNOUNCED)
+}
+
+/// A member gives the nodes a fixed time, so this holds only on an idle machine.
+fn member_restarts(cluster: &Cluster, host: Host, member: ProcessId) -> Result<ProcessId> {
+    control(cluster, FIRST, &format!("member hand-over {host}"))?;
+    member.signal(Signal::SIGTERM)?;
+    let deadline = Deadline::seconds(60);
+    deadline.wait_for("the member's end", || {
+        let has_ended = !member.is_running();
+        let connected = connect(cluster, Host::Client, ANNOUNCED);
+        Ok((has_ended || connected.is_err()).then_some(connected))
+    })??;
+    let member = start_member(cluster, host)?;
+    lists(cluster, &[FIRST, Host::Node(1), Host::Node(2)])?;
+    Ok(member)
 }
 
 /// No program runs and no map is left, as after a loss of power.
