@@ -140,6 +140,11 @@ impl Layout {
         self.0.join("joining.toml")
     }
 
+    /// An empty file, from the time when a joined member first voted. It outlives a lost store.
+    pub(crate) fn has_voted(&self) -> PathBuf {
+        self.0.join("has-voted")
+    }
+
     /// A certificate or key: `ca`, `peer-ca`, `api`, `peer`.
     pub(crate) fn certificate(&self, name: &str) -> PathBuf {
         self.0.join("pki").join(format!("{name}.pem"))

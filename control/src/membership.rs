@@ -66,6 +66,8 @@ struct Found {
     was_joined: bool,
     /// No run has finished that join yet.
     is_joining: bool,
+    /// A run has finished it. An earlier version left no mark of that, nor of an unfinished join.
+    has_voted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +89,11 @@ impl Start {
                 is_joining: true, ..
             } => Self::Join,
             Found { votes: true, .. } => Self::Resume,
+            Found {
+                is_empty: true,
+                has_voted: true,
+                ..
+            } => Self::Lost,
             Found {
                 is_empty: false, ..
             }
@@ -125,12 +132,14 @@ pub(crate) async fn enter(
         "{}: version: run the program that ran `join`",
         layout.joining().display()
     );
+    let was_joined = config.member.join_through.is_some();
     let found = Found {
         is_first_start: layout.first_start().exists(),
         is_empty: store.is_empty(),
         votes: own.is_some_and(|own| own.voter),
-        was_joined: config.member.join_through.is_some(),
+        was_joined,
         is_joining: joining.is_some(),
+        has_voted: was_joined && layout.has_voted().exists(),
     };
     match Start::plan(found) {
         Start::Found => store
@@ -152,6 +161,11 @@ pub(crate) async fn enter(
             joined.map_err(|error| explain_join(error, layout))?;
         }
         Start::Resume => {}
+        Start::Lost if found.has_voted => {
+            let store = layout.store();
+            let lost = anyhow::anyhow!("{} is empty, but this member has voted", store.display());
+            return Err(lost.context(Remedy::replace(layout)));
+        }
         Start::Lost => {
             let lost = anyhow::anyhow!(
                 "{} is empty, and only the first run after `init` founds a cluster (if this member has never run, \
@@ -161,6 +175,9 @@ pub(crate) async fn enter(
             );
             return Err(lost.context(Remedy::replace(layout)));
         }
+    }
+    if was_joined && !found.has_voted {
+        fairlead_config::write_private(&layout.has_voted(), "")?;
     }
     consume(&layout.first_start())?;
     consume(&layout.joining())
@@ -283,7 +300,12 @@ mod tests {
                 votes,
                 was_joined,
                 is_joining: false,
+                has_voted: false,
             };
+            assert_eq!(Start::plan(found), expected, "{found:?}");
+            found.has_voted = was_joined;
+            let is_lost = was_joined && is_empty;
+            let expected = if is_lost { Start::Lost } else { expected };
             assert_eq!(Start::plan(found), expected, "{found:?}");
             // A replacement may have been interrupted at any point.
             found.is_joining = true;

@@ -64,6 +64,19 @@ async fn members_that_lost_their_data_refuse_to_run_and_are_replaced() {
 }
 
 #[tokio::test]
+async fn joined_member_knows_by_itself_that_its_store_is_lost() {
+    let mut cluster = Cluster::start(&["a", "b"]).await;
+    for name in ["a", "b"] {
+        cluster.stop(name, SIGKILL);
+    }
+    fs::remove_dir_all(cluster.data("b").join("store")).unwrap();
+    cluster.run("b");
+    assert_eq!(cluster.ends("b"), NEEDS_OPERATOR);
+    let log = cluster.log("b");
+    assert!(log.contains("but this member has voted"), "{log}");
+}
+
+#[tokio::test]
 async fn members_hand_over_move_and_are_removed() {
     let mut cluster = Cluster::start(&["a", "b", "c"]).await;
     for to in ["b", "a"] {
