@@ -222,6 +222,13 @@ impl Enrollment for Enroller {
             ..JoinResponse::default()
         };
         match role {
+            // Only a member asks without a certificate request.
+            Role::Node if request.csr_pem.is_empty() => {
+                return Err(Status::permission_denied(
+                    "the token is for a node: make one with `fairlead join-command --member`, or `fairlead-control \
+                     token create --role control`",
+                ));
+            }
             Role::Node => {
                 response.certificate_pem = self.certify(&name, &request.csr_pem)?;
                 self.enrol(&name, &response.certificate_pem, node.as_deref())

@@ -1,6 +1,6 @@
 //! `fairlead-control join`: adds a member to a cluster.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use fairlead_pki::JoinToken;
 use fairlead_store::{MemberId, NamedMember};
 
@@ -19,11 +19,6 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
     layout.create()?;
     let token: JoinToken = join.token.parse().context("--token")?;
     let response = fairlead_client::join(&join.server, &token, &join.member.name, "").await?;
-    if response.member_bundle_json.is_empty() {
-        bail!(
-            "the token is for a node: make one with `fairlead-control token create --role control`"
-        );
-    }
     let bundle: MemberBundle = serde_json::from_slice(&response.member_bundle_json)
         .context("the answer of the control plane cannot be read: is it of another version?")?;
     let authorities = Authorities::of(bundle.trust()?)?;
