@@ -19,6 +19,7 @@ pub(crate) fn init(init: Init) -> anyhow::Result<()> {
         service_cidr,
         vip_pools,
         api_address,
+        tls_san,
     } = init;
     check_ranges(cluster_cidr, service_cidr, &vip_pools)?;
     let layout = Layout::new(&member.data_dir.data_dir);
@@ -36,7 +37,7 @@ pub(crate) fn init(init: Init) -> anyhow::Result<()> {
             advertise: member.advertise,
             join_through: None,
         },
-        options: Options::default(),
+        options: Options::with_tls_san(tls_san)?,
     };
     if let Some(address) = api_address {
         api_address::check(address, &config).with_context(|| format!("--api-address {address}"))?;

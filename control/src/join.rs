@@ -15,6 +15,7 @@ use crate::{
 };
 
 pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
+    let options = Options::with_tls_san(join.tls_san)?;
     let layout = Layout::new(&join.member.data_dir.data_dir);
     layout.create()?;
     let token: JoinToken = join.token.parse().context("--token")?;
@@ -30,7 +31,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
             advertise: join.member.advertise,
             join_through: Some(bundle.peer_endpoint),
         },
-        options: Options::default(),
+        options,
     };
     let joining = Joining {
         version: Joining::VERSION,

@@ -135,6 +135,9 @@ struct Init {
     /// segment, or one that is routed to the nodes.
     #[arg(long, value_name = "IP")]
     api_address: Option<IpAddr>,
+    /// A further DNS name or IP address for this member's API certificate; may be given several times.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    tls_san: Option<Vec<String>>,
 }
 
 #[derive(Args)]
@@ -151,6 +154,9 @@ struct Join {
     /// is always replaced.
     #[arg(long, value_name = "MEMBER")]
     replace: Option<String>,
+    /// A further DNS name or IP address for this member's API certificate; may be given several times.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    tls_san: Option<Vec<String>>,
 }
 
 #[derive(Subcommand)]

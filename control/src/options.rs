@@ -138,6 +138,16 @@ impl Options {
         self.kind_in_list_items.unwrap_or(false)
     }
 
+    /// The options of a new member.
+    pub(crate) fn with_tls_san(tls_san: Option<Vec<String>>) -> anyhow::Result<Self> {
+        let options = Self {
+            tls_san,
+            ..Self::default()
+        };
+        options.tls_names()?;
+        Ok(options)
+    }
+
     /// The further names of the API's certificate.
     pub(crate) fn tls_names(&self) -> anyhow::Result<Vec<String>> {
         let names = self.tls_san.iter().flatten();

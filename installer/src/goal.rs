@@ -42,6 +42,13 @@ impl<'a> Goal<'a> {
         installed.member.is_none() && !matches!(self, Self::Join(Join { member: false, .. }))
     }
 
+    pub(crate) fn tls_sans(self) -> &'a [String] {
+        match self {
+            Self::Init(init) => &init.tls_sans,
+            Self::Join(join) => &join.tls_sans,
+        }
+    }
+
     pub(crate) fn server(self) -> Option<IpAddr> {
         match self {
             Self::Init(_) => None,
@@ -136,6 +143,7 @@ impl Init {
                 .iter()
                 .map(|pool| format!("--vip-pool={pool}")),
         );
+        arguments.extend(self.tls_sans.iter().map(|name| format!("--tls-san={name}")));
         arguments
     }
 }

@@ -40,6 +40,14 @@ pub(crate) struct Member {
     pub(crate) cluster: Cluster,
     #[serde(rename = "member")]
     pub(crate) own: Identity,
+    #[serde(default)]
+    pub(crate) options: Options,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Options {
+    pub(crate) tls_san: Vec<String>,
 }
 
 #[derive(Deserialize)]

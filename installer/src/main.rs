@@ -71,6 +71,9 @@ struct Init {
     /// routed to the nodes.
     #[arg(long, value_name = "IP")]
     api_address: Option<IpAddr>,
+    /// A further DNS name or IP address for this member's API certificate; may be given several times.
+    #[arg(long = "tls-san", value_name = "NAME", value_delimiter = ',')]
+    tls_sans: Vec<String>,
     #[command(flatten)]
     machine: Machine,
 }
@@ -90,6 +93,14 @@ struct Join {
     /// Also make this machine a member of the control plane. The token must be from `fairlead join-command --member`.
     #[arg(long)]
     member: bool,
+    /// A further DNS name or IP address for this member's API certificate; may be given several times.
+    #[arg(
+        long = "tls-san",
+        value_name = "NAME",
+        value_delimiter = ',',
+        requires = "member"
+    )]
+    tls_sans: Vec<String>,
     #[command(flatten)]
     machine: Machine,
 }

@@ -81,13 +81,15 @@ fn make_member(goal: Goal, place: &Place) -> Result<()> {
         }
         Goal::Join(join) => {
             eprintln!("Joining as a member");
-            vec![
+            let mut arguments = vec![
                 "join".to_owned(),
                 format!("--name={name}"),
                 format!("--advertise={address}"),
                 format!("--server={}", join.server),
                 format!("--token={}", join.token),
-            ]
+            ];
+            arguments.extend(join.tls_sans.iter().map(|name| format!("--tls-san={name}")));
+            arguments
         }
     };
     programs::run(CONTROL, &arguments).map(drop)
@@ -214,12 +216,17 @@ async fn reach_api(address: IpAddr) -> Result<()> {
 
 /// Makes a token, and returns the command that joins a machine with it.
 pub(crate) fn join_command(member: &Member, as_member: bool, lifetime: &str) -> Result<String> {
-    let (role, flag) = match as_member {
-        true => ("control", " --member"),
-        false => ("node", ""),
+    let (role, flags) = match (as_member, &member.options.tls_san[..]) {
+        (false, _) => ("node", String::new()),
+        (true, []) => ("control", " --member".to_owned()),
+        // Clients that use these names may reach any member.
+        (true, names) => (
+            "control",
+            format!(" --member --tls-san '{}'", commas(names)),
+        ),
     };
     Ok(format!(
-        "fairlead join{flag} --server {} --ranges {} --token {}",
+        "fairlead join{flags} --server {} --ranges {} --token {}",
         // Without the port, an IPv6 address needs no brackets, which a shell would take for a pattern.
         member.own.advertise,
         commas(member.cluster.ranges()),

@@ -6,7 +6,7 @@ use super::{Check, Finding};
 use crate::{
     commas,
     goal::Goal,
-    installed::{Installed, MEMBER_DIR},
+    installed::{Installed, MEMBER_DIR, MEMBER_FILE},
 };
 
 const START_OVER: &str = "To start over and lose this machine's data, run `fairlead reset`.";
@@ -55,12 +55,25 @@ pub(crate) fn check(goal: Goal, installed: &Installed) -> Vec<Finding> {
             ),
         ]);
     }
+    if let Some(member) = &installed.member {
+        flags.push((
+            "--tls-san",
+            commas(goal.tls_sans()),
+            commas(&member.options.tls_san),
+        ));
+    }
     flags.retain(|(_, given, has)| !given.is_empty() && given != has);
     let findings = flags.into_iter().map(|(flag, given, has)| {
         let has = if has.is_empty() { "none" } else { &has };
+        let remedy = match flag {
+            "--tls-san" | "--vip-pool" => {
+                format!("Change that in {MEMBER_FILE} on each member, and restart them in turn.")
+            }
+            _ => format!("Leave the flag out. {START_OVER}"),
+        };
         Check::Flags.fault(
             format!("{flag} {given}: this machine is set up already, with {has}"),
-            format!("Leave the flag out. {START_OVER}"),
+            remedy,
         )
     });
     findings.collect()
@@ -111,7 +124,7 @@ mod tests {
     #[test]
     fn second_run_continues_or_is_refused() {
         let same = "init --name a --address 10.0.0.5 --uplink eth1 --cluster-cidr 10.7.0.0/16";
-        let cases: [(&str, &str, &[&str]); 11] = [
+        let cases: [(&str, &str, &[&str]); 12] = [
             ("init --name b", "", &[]),
             ("init", "member node store", &[]),
             (same, "member node store", &[]),
@@ -129,10 +142,15 @@ mod tests {
                 "init --uplink eth0 --service-cidr 10.9.0.0/16 --vip-pool 203.0.113.0/24",
                 "member node",
                 &[
-                    "with eth1",
+                    "with eth1…fairlead reset",
                     "with 10.8.0.0/16",
-                    "--vip-pool…with none…fairlead reset",
+                    "--vip-pool…with none…control.toml",
                 ],
+            ),
+            (
+                "init --tls-san api.example",
+                "member",
+                &["--tls-san…with none"],
             ),
             ("init", "node", &["has joined a cluster"]),
             ("init", "joined member", &["has joined a cluster"]),

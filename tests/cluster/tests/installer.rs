@@ -94,7 +94,9 @@ fn refuse_an_unfit_machine(a: &Machine) -> Result<()> {
 
 /// Returns the printed command that joins a node.
 fn init_after_a_failure(a: &Machine) -> Result<String> {
-    let init = format!("{SUDO} fairlead init --vip-pool 203.0.113.0/24 --api-address 192.0.2.10");
+    let init = format!(
+        "{SUDO} fairlead init --vip-pool 203.0.113.0/24 --api-address 192.0.2.10 --tls-san api.example"
+    );
     let folder = "/etc/systemd/system/fairlead-agent.service.d";
     a.run(&format!(
         "mkdir {folder}; printf '[Service]\\nExecStart=\\nExecStart=/bin/ls /missing\\n' >{folder}/a.conf
@@ -164,6 +166,11 @@ fn come_and_go_as_a_member(a: &Machine, b: &Machine, guide: &Guide) -> Result<()
     let members = || a.run("fairlead-control member list | cut -d' ' -f1");
     assert_eq!(members()?.lines().count(), 3);
     b.run("test -s .kube/config")?;
+    for member in ["192.0.2.11", "192.0.2.12"] {
+        a.run(&format!(
+            "{KUBECTL} --server https://{member}:6443 --tls-server-name api.example get node b"
+        ))?;
+    }
 
     // If nobody hears of its end, the other member never has a quorum again.
     b.run("systemctl stop fairlead-control")?;
