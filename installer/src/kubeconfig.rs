@@ -16,7 +16,6 @@ use nix::unistd::{Gid, Uid, User, getegid, geteuid, setegid, seteuid};
 use tempfile::NamedTempFile;
 
 /// A user's `~/.kube`.
-#[derive(PartialEq)]
 pub(crate) struct Home {
     directory: PathBuf,
     uid: Uid,
@@ -24,20 +23,17 @@ pub(crate) struct Home {
 }
 
 impl Home {
-    /// Of the user who ran sudo, or else of root.
-    pub(crate) fn of_caller() -> Result<Self> {
-        let uid = env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
-        Self::of(uid.map_or_else(geteuid, Uid::from_raw))
-    }
-
-    pub(crate) fn of(uid: Uid) -> Result<Self> {
-        let user = User::from_uid(uid).ok().flatten();
-        let user = user.with_context(|| format!("cannot find the home of user {uid}"))?;
-        Ok(Self {
+    /// Of the user who ran sudo, and then of root: after `sudo -i`, kubectl looks in the latter.
+    pub(crate) fn of_callers() -> Vec<Self> {
+        let caller = env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
+        let caller = caller.map(Uid::from_raw).filter(|uid| *uid != geteuid());
+        let uids = caller.into_iter().chain([geteuid()]);
+        let users = uids.filter_map(|uid| User::from_uid(uid).ok().flatten());
+        Vec::from_iter(users.map(|user| Self {
             directory: user.dir.join(".kube"),
-            uid,
+            uid: user.uid,
             gid: user.gid,
-        })
+        }))
     }
 
     /// Whether kubectl reads `file` without being told.

@@ -13,7 +13,6 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use fairlead_files::remove_file_if_any;
-use nix::unistd::geteuid;
 
 use self::{data::Directory, departure::Departure};
 use crate::{
@@ -35,12 +34,7 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
     refuse_other_supervisors(installed)?;
     let departure = Departure::survey(installed, reset.force).await?;
     let cluster = installed.member.as_ref().map(|member| &member.cluster.id);
-    let mut homes = Vec::from_iter(
-        [Home::of_caller(), Home::of(geteuid())]
-            .into_iter()
-            .flatten(),
-    );
-    homes.dedup();
+    let homes = Home::of_callers();
 
     let mut losses = departure.consequences();
     losses.extend(node_losses(installed, &node_dir));

@@ -176,18 +176,20 @@ async fn welcome(member: &Member) -> Result<()> {
         }
     }
     let text = kubeconfig.render("fairlead", "admin");
-    let home = Home::of_caller()?;
-    let file = home
-        .write(&member.cluster.id, &text)
-        .unwrap_or_else(|error| {
-            eprintln!("warning: {error:#}. Copy the kubeconfig yourself.");
-            ADMIN_KUBECONFIG.into()
-        });
+    let mut written = Vec::new();
+    for home in Home::of_callers() {
+        match home.write(&member.cluster.id, &text) {
+            Ok(file) => written.push((home.is_default(&file), file)),
+            Err(error) => eprintln!("warning: {error:#}"),
+        }
+    }
+    let first = written.into_iter().next();
+    let (is_default, file) = first.unwrap_or((false, ADMIN_KUBECONFIG.into()));
     println!(
         "\nThe kubeconfig is {}. Use the cluster with:",
         file.display()
     );
-    if !home.is_default(&file) {
+    if !is_default {
         println!("    export KUBECONFIG={}", file.display());
     }
     println!("    kubectl get nodes");

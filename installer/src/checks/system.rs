@@ -27,7 +27,8 @@ pub(crate) fn check(system: &System, ports: &[Port]) -> Vec<Finding> {
     findings.extend(kernel(system));
     findings.extend(cgroups(system));
     findings.extend(disk(system));
-    findings.extend(system.firewall.map(|firewall| {
+    let firewall = system.firewall.filter(|_| !ports.is_empty());
+    findings.extend(firewall.map(|firewall| {
         Check::Ports.warning(
             format!("the firewall {firewall} is on"),
             format!(

@@ -130,6 +130,7 @@ fn init_after_a_failure(a: &Machine) -> Result<String> {
         &files,
         &["mine\nfairlead.yaml ann 600\n ", "https://192.0.2.10:6443"],
     )?;
+    a.run("kubectl get node a")?;
     let join = printed.lines().find(|line| line.contains("--token"));
     Ok(join.context("init prints no command")?.to_owned())
 }
