@@ -83,7 +83,11 @@ impl Machine {
     /// # Errors
     /// It failed; the error has what it said.
     pub fn run(&self, script: &str) -> Result<String> {
-        let done = Command::new("nsenter")
+        // nsenter joins no cgroup, and only the sockets of the machine's cgroups reach its Services.
+        let unified = self.groups.last().expect("version 2 is the last hierarchy");
+        let done = Command::new("sh")
+            .args(["-ec", "echo $$ >\"$0\"; exec nsenter \"$@\""])
+            .arg(unified.join("init.scope/cgroup.procs"))
             .args(["--all", "--target", &self.init])
             .args([
                 "env",
