@@ -82,7 +82,7 @@ pub(crate) async fn run(Command::Create(create): Command) -> anyhow::Result<()> 
     let trust = Authorities::load(&layout)?.trust;
     let signer = trust.cluster.signer()?.with_leaf_lifetime(create.ttl);
     let kubeconfig = Kubeconfig {
-        server: server,
+        server,
         authority_pem: trust.cluster.trusted_pem(),
         user: signer.issue(&subject, Usage::Client)?,
     };
