@@ -34,8 +34,8 @@ impl Wire {
         })
     }
 
-    /// Sends a request, and reads its whole answer.
-    pub async fn send(&mut self, call: &Call) -> Result<()> {
+    /// Sends a request, and reads its whole answer. Returns the status code.
+    pub async fn send(&mut self, call: &Call) -> Result<u16> {
         let Call {
             method,
             path,
@@ -57,9 +57,9 @@ impl Wire {
     }
 
     /// RFC 9112 §6.3 and §7.1, without trailers.
-    async fn read_answer(&mut self) -> Result<()> {
-        let status = self.read_line().await?;
-        ensure!(status.starts_with("HTTP/1.1 2"), "{status}");
+    async fn read_answer(&mut self) -> Result<u16> {
+        let code = self.read_line().await?.split(' ').nth(1);
+        let code = code.context("the answer has no status")?.parse()?;
         let mut length = None;
         while let Some((name, value)) = self.read_line().await?.split_once(':') {
             if name.eq_ignore_ascii_case("content-length") {
@@ -67,13 +67,13 @@ impl Wire {
             }
         }
         if let Some(length) = length {
-            return self.skip(length).await;
+            return self.skip(length).await.map(|()| code);
         }
         loop {
             let length = usize::from_str_radix(self.read_line().await?, 16)?;
             self.skip(length + "\r\n".len()).await?;
             if length == 0 {
-                return Ok(());
+                return Ok(code);
             }
         }
     }

@@ -86,8 +86,9 @@ fn compare(
         host: control.host(),
         logins: Vec::from_iter((0..members.into()).map(|member| control.login_at(member))),
         process_ids: control.process_ids(),
+        may_conflict: false,
     };
-    let with_token = |logins: &[Login], process_ids| {
+    let with_token = |logins: &[Login], process_ids, may_conflict| {
         let token = control.run(async || prepare(&logins[0]).await)?;
         let login = |admin: &Login| Login {
             token: Some(token.clone()),
@@ -97,11 +98,12 @@ fn compare(
             host: control.host(),
             logins: logins.iter().map(login).collect(),
             process_ids,
+            may_conflict,
         })
     };
-    let ours = with_token(&floor.logins, control.process_ids())?;
+    let ours = with_token(&floor.logins, control.process_ids(), false)?;
     let peer = kubernetes.as_ref();
-    let peer = peer.map(|peer| with_token(&peer.logins, peer.process_ids()));
+    let peer = peer.map(|peer| with_token(&peer.logins, peer.process_ids(), true));
     let peer = peer.transpose()?;
     std::thread::sleep(SETTLING);
 

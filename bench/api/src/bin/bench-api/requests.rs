@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bench_api::{Call, Login, Wire, cpu_time};
 use clap::ValueEnum;
 use serde::Serialize;
@@ -58,6 +58,8 @@ pub(crate) struct Servers<'a> {
     pub(crate) host: &'a NetNs,
     pub(crate) logins: Vec<Login>,
     pub(crate) process_ids: Vec<u32>,
+    /// Several kube-apiservers answer 409 when they compete for a quota. Their clients then repeat the request.
+    pub(crate) may_conflict: bool,
 }
 
 /// What the clients did in one or more rounds.
@@ -155,13 +157,22 @@ impl Servers<'_> {
             wires.push(Wire::open(login).await?);
         }
         let (cpu_before, begun) = (self.cpu_time()?, Instant::now());
-        let mut clients = JoinSet::new();
+        let (mut clients, may_conflict) =
+            (JoinSet::new(), self.may_conflict && verb == Verb::Quota);
         for (client, mut wire) in wires.into_iter().enumerate() {
             clients.spawn(async move {
                 let mut times = Vec::new();
                 while times.is_empty() || begun.elapsed() < time {
                     let (call, sent) = (verb.call(client), Instant::now());
-                    wire.send(&call).await?;
+                    let mut code = wire.send(&call).await?;
+                    while may_conflict && code == 409 {
+                        code = wire.send(&call).await?;
+                    }
+                    ensure!(
+                        (200..300).contains(&code),
+                        "{}: status {code}",
+                        verb.title()
+                    );
                     times.push(sent.elapsed());
                 }
                 anyhow::Ok(times)

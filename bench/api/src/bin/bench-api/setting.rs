@@ -47,6 +47,7 @@ impl Member {
             host: self.control.host(),
             logins: vec![self.login.clone()],
             process_ids: self.control.process_ids(),
+            may_conflict: false,
         }
     }
 
