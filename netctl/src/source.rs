@@ -16,7 +16,7 @@ pub(crate) enum Source {
     Cluster {
         client: Client,
         node: Option<String>,
-        /// That of the kubeconfig's context.
+        /// The namespace of the kubeconfig's context.
         namespace: Option<String>,
     },
     /// One agent's socket.

@@ -54,7 +54,7 @@ pub(crate) struct Session {
     layout: Layout,
     members: Arc<Members>,
     received: Received,
-    /// What the leader has last said about the authorities.
+    /// The leader's last message about the authorities.
     rotation: watch::Sender<Authorities>,
 }
 

@@ -50,7 +50,7 @@ impl Kind {
         Violation { kind, key, text }
     }
 
-    /// What a read shows if it lacks a write.
+    /// The violation by a read that lacks a write.
     fn behind(read: &Operation) -> Self {
         match read.call {
             Call::LastList | Call::Backup => Self::Lost,

@@ -1,4 +1,4 @@
-//! What the clients asked and what they were told.
+//! The clients' requests and their answers.
 //!
 //! Every write has a number of its own, and stores it together with the number of the write that it replaces.
 

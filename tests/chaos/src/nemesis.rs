@@ -37,7 +37,7 @@ pub(crate) struct Nemesis {
     full_disk: Option<usize>,
     /// From each lone kill of a leader to the next acknowledged write.
     pub(crate) failovers: Vec<Duration>,
-    /// What was done, with the history's time and the logs' time.
+    /// Each fault, with the history's time and the logs' time.
     pub(crate) journal: Vec<String>,
 }
 

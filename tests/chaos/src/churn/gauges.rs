@@ -1,4 +1,4 @@
-//! What the programs use over time, and whether that is flat.
+//! Measures the programs' memory, disk and open files, and checks that they stay flat.
 //!
 //! Memory and disk rise and fall with each snapshot. So the peak of the run's last third is compared with the peak of
 //! its middle third.

@@ -1,4 +1,4 @@
-//! What comes and goes.
+//! The objects and pods that come and go.
 
 use std::time::Duration;
 

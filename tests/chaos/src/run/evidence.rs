@@ -1,4 +1,4 @@
-//! What a failed run leaves behind.
+//! The files that a failed run leaves behind.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -21,11 +21,11 @@ const TICK: Duration = Duration::from_millis(250);
 /// So many keys are in use at a time.
 const KEYS: u64 = 3;
 
-/// After so many calls, the clients move on to new keys. That bounds the search for a key's order. Lists go on
+/// After this many calls, the clients move on to new keys. That bounds the search for a key's order. Lists go on
 /// showing the old keys.
 const CALLS_PER_KEYS: u64 = 400;
 
-/// What all clients share.
+/// The state that all clients share.
 pub(super) struct Clients {
     pub(super) maps: Maps,
     pub(super) began: Instant,
