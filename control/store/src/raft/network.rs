@@ -144,9 +144,10 @@ impl Network {
         self.tls.lock().expect("nobody panics with the lock held")
     }
 
-    /// Whether the consensus has asked for any other member since this one started.
+    /// Whether the consensus has asked for any other member since this one started. A member that confirms its own
+    /// endpoint is no peer.
     pub(crate) fn has_peers(&self) -> bool {
-        !self.endpoints().is_empty()
+        self.endpoints().keys().any(|id| *id != self.member)
     }
 
     /// Asks a follower of this member. `None` also if it cannot answer. There is no time limit.
@@ -568,6 +569,16 @@ mod tests {
                 given_up.notify_one();
             });
         }
+    }
+
+    #[test]
+    fn member_is_not_its_own_peer() {
+        let nobody = Published::new(&State::default(), &Limits::default());
+        let network = Network::new("test", MemberId(1), None, Names(Arc::new(nobody)));
+        network.redirect(MemberId(1), "http://a", "http://a");
+        assert!(!network.has_peers());
+        network.locate(MemberId(2), "http://b");
+        assert!(network.has_peers());
     }
 
     #[tokio::test]
