@@ -50,7 +50,7 @@ pub(crate) async fn check_request(
             checks.bearer(headers).await.map(Sender::direct)
         }
         None if is_public && !Impersonation::is_requested(headers) => {
-            Ok(Sender::direct(User::anonymous()))
+            Ok(Sender::direct(Arc::new(User::anonymous())))
         }
         None => Err(Status::unauthorized()),
     };
@@ -102,12 +102,12 @@ pub(crate) async fn identify<'a>(
     token: &str,
     audiences: &[&'a str],
     snapshot: &Snapshot,
-) -> Result<(User, Vec<&'a str>), String> {
+) -> Result<(Arc<User>, Vec<&'a str>), String> {
     let now = jiff::Timestamp::now();
     let rejection = match api.tokens.verify(token, audiences, snapshot, now) {
         Ok(claims) => {
             let own = audiences.iter().filter(|one| claims.has_audience(one));
-            return Ok((claims.user(), own.copied().collect()));
+            return Ok((claims.shared_user(), own.copied().collect()));
         }
         Err(rejection) => rejection,
     };
@@ -117,7 +117,7 @@ pub(crate) async fn identify<'a>(
         && audiences.contains(&ISSUER)
         && let Some(user) = Box::pin(oidc.user(&api.outbound, token)).await
     {
-        return Ok((user.map_err(|why| why.to_string())?, vec![ISSUER]));
+        return Ok((Arc::new(user.map_err(|why| why.to_string())?), vec![ISSUER]));
     }
     Err(rejection.to_string())
 }
@@ -201,7 +201,7 @@ struct Checks<'a> {
 }
 
 impl Checks<'_> {
-    async fn bearer(&mut self, headers: &HeaderMap) -> Result<User, Status> {
+    async fn bearer(&mut self, headers: &HeaderMap) -> Result<Arc<User>, Status> {
         let token = bearer_token(headers).ok_or_else(Status::unauthorized)?;
         let snapshot = self.latest.insert(self.api.latest().await?);
         match identify(self.api, token, &[ISSUER], snapshot).await {

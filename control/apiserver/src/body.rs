@@ -25,6 +25,9 @@ pub(crate) async fn read(
     body: impl Body<Error: Into<Box<dyn Error + Send + Sync>>>,
     timeout: Option<Duration>,
 ) -> Result<Bytes, Status> {
+    if body.is_end_stream() {
+        return Ok(Bytes::new());
+    }
     let wait = timeout.map_or(WAIT_MAX, |timeout| timeout.min(WAIT_MAX));
     let whole = Limited::new(body, SIZE_BYTES_MAX).collect();
     let Ok(collected) = tokio::time::timeout(wait, whole).await else {

@@ -79,9 +79,9 @@ pub(crate) struct Sender {
 
 impl Sender {
     /// A user whose request no member has forwarded.
-    pub(crate) fn direct(user: User) -> Self {
+    pub(crate) fn direct(user: Arc<User>) -> Self {
         Self {
-            user: Arc::new(user),
+            user,
             passed_on: false,
         }
     }

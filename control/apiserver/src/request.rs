@@ -75,7 +75,8 @@ impl<'a> Target<'a> {
             },
             _ => return Self::Path(path),
         };
-        let mut rest: Vec<&str> = segments.collect();
+        let mut rest: Vec<&str> = Vec::with_capacity(8);
+        rest.extend(segments);
         let has_watch_prefix = matches!(rest[..], ["watch", _, ..]);
         if has_watch_prefix {
             rest.remove(0);

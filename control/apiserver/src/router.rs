@@ -43,16 +43,23 @@ pub(crate) async fn answer(
     mut request: http::Request<Incoming>,
 ) -> Response {
     let begun = Instant::now();
-    let audit_id = uuid::Uuid::new_v4().to_string();
-    let method = request.method().clone();
-    let path = request.uri().path().to_owned();
-    let user = peer.as_ref().map(|identity| identity.name.clone());
+    // `Uuid::new_v4` would make a system call.
+    let audit_id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
+    let mut text = [0; uuid::fmt::Hyphenated::LENGTH];
+    let audit_id: &str = audit_id.hyphenated().encode_lower(&mut text);
+    let (method, uri, holder) = (
+        request.method().clone(),
+        request.uri().clone(),
+        peer.clone(),
+    );
+    let (path, user) = (uri.path(), holder.as_ref().map(|it| it.name.as_str()));
 
     let labels = metrics::describe(&api.registry.catalog(), &request);
     let inflight = api.metrics.begin(&method);
-    let trail = Trail::begin(&api, &mut request, &audit_id, source);
+    let trail = Trail::begin(&api, &mut request, audit_id, source);
     let encoding = Encoding::of(&request);
-    let answered = AssertUnwindSafe(one_request(try_answer(&api, peer, request))).catch_unwind();
+    let answering = pin!(try_answer(&api, peer, path, request));
+    let answered = AssertUnwindSafe(one_request(answering)).catch_unwind();
     let mut response = match answered.await {
         Ok(Ok(response)) => response,
         Ok(Err(status)) => response::failure(&status),
@@ -83,15 +90,16 @@ pub(crate) async fn answer(
     response
 }
 
+/// Each request's future is as large as its largest step, and is copied a few times. All but a get's steps are
+/// therefore boxed, here and below.
 async fn try_answer(
     api: &Api,
     peer: Option<Arc<User>>,
+    raw_path: &str,
     request: http::Request<Incoming>,
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
-    let path = percent_decode_str(parts.uri.path())
-        .decode_utf8_lossy()
-        .into_owned();
+    let path = percent_decode_str(raw_path).decode_utf8_lossy();
     let query = Query::parse(parts.uri.query());
     let target = Target::parse(&path);
     let Sender { user, passed_on } =
@@ -105,7 +113,9 @@ async fn try_answer(
     {
         let request = http::Request::from_parts(parts, incoming);
         let (name, stopping) = (api.store.member_name(leader.id), api.stopping.clone());
-        return front_proxy::forward(front_proxy, &leader, &name, &user, request, stopping).await;
+        let forwarding =
+            front_proxy::forward(front_proxy, &leader, &name, &user, request, stopping);
+        return Box::pin(forwarding).await;
     }
     let watch = matches!(target, Target::Object(object) if object.is_watch(&query)?);
     let flow = fairness::classify(api, &user, &parts.method, target, watch);
@@ -144,7 +154,7 @@ async fn try_answer(
                 Box::pin(usage::answer(api, &request, object, watch)).await
             }
             Target::Object(object) => objects(api, &request, object, watch).await,
-            Target::Path(path) => own_paths(api, &request, path).await,
+            Target::Path(path) => Box::pin(own_paths(api, &request, path)).await,
         }
     });
     let seated = pin!(fairness::seated(api, &flow, &request, target, work));
@@ -242,7 +252,7 @@ async fn of_resource(
         return Err(Status::method_not_allowed());
     }
     if let Some(kind) = resource.review {
-        return review::review(api, request, resource, kind, path).await;
+        return Box::pin(review::review(api, request, resource, kind, path)).await;
     }
     if resource.read_only && (watch || !matches!(request.method, Method::GET | Method::HEAD)) {
         return Err(Status::method_not_allowed());
@@ -251,7 +261,7 @@ async fn of_resource(
         return Err(Status::unknown_path());
     }
     let Some(name) = path.name else {
-        return collection(api, request, resource, path.namespace, watch).await;
+        return Box::pin(collection(api, request, resource, path.namespace, watch)).await;
     };
     if resource.scope == Scope::Namespaced && path.namespace.is_none() {
         return Err(Status::unknown_path());
@@ -265,7 +275,7 @@ async fn of_resource(
         None => object(api, request, subject, watch).await,
         Some(name) => {
             let verb = path.verb(&request.method, false);
-            subresource(api, request, subject, name, verb).await
+            Box::pin(subresource(api, request, subject, name, verb)).await
         }
     }
 }
@@ -302,12 +312,19 @@ async fn object(
     match request.method {
         Method::GET | Method::HEAD if watch => {
             let (resource, namespace) = (subject.resource, subject.namespace);
-            watch::watch(api, request, resource, namespace, Some(subject.name)).await
+            Box::pin(watch::watch(
+                api,
+                request,
+                resource,
+                namespace,
+                Some(subject.name),
+            ))
+            .await
         }
         Method::GET | Method::HEAD => get::get(api, request, subject).await,
-        Method::PUT => update::update(api, request, subject, Part::Main).await,
-        Method::PATCH => patch::patch(api, request, subject, Part::Main).await,
-        Method::DELETE => delete::delete(api, request, subject).await,
+        Method::PUT => Box::pin(update::update(api, request, subject, Part::Main)).await,
+        Method::PATCH => Box::pin(patch::patch(api, request, subject, Part::Main)).await,
+        Method::DELETE => Box::pin(delete::delete(api, request, subject)).await,
         _ => Err(Status::method_not_allowed()),
     }
 }

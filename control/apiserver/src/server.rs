@@ -10,7 +10,7 @@ use fairlead_aggregator::Aggregator;
 use fairlead_credentials::{Gate, Holder, nodes};
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use hyper::service::service_fn;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -244,9 +244,11 @@ impl Endpoint {
             .max_concurrent_streams(STREAMS_MAX);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
         tokio::pin!(connection);
+        // This polls `closing` only when it is woken. Each poll takes locks that all connections share.
+        let mut closing = FuturesUnordered::from_iter([closing]);
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
-            () = closing => {
+            _ = closing.next() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }

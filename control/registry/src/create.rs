@@ -153,7 +153,9 @@ pub(crate) fn decide(
         // Some defaults depend on the name.
         (resource.default)(&mut object);
     }
-    let uid = uuid::Uuid::new_v4().to_string();
+    // `Uuid::new_v4` would make a system call.
+    let uid = uuid::Builder::from_random_bytes(rand::random());
+    let uid = uid.into_uuid().to_string();
     metadata::set(&mut object, "uid", Some(uid.into()));
     let now = metadata::timestamp(context.now);
     metadata::set(&mut object, "creationTimestamp", Some(now.into()));

@@ -11,18 +11,12 @@ pub struct Key(Arc<str>);
 impl Key {
     /// The key of one object.
     pub fn object(group: &str, plural: &str, namespace: Option<&str>, name: &str) -> Self {
-        let mut path = Self::prefix(group, plural, namespace);
-        path.push_str(name);
-        Self(path.into())
+        Self(path(group, plural, namespace, name).into())
     }
 
     /// What the keys of a resource (in one namespace, or in all) begin with; ends in `/`.
     pub fn prefix(group: &str, plural: &str, namespace: Option<&str>) -> String {
-        let group = if group.is_empty() { "core" } else { group };
-        match namespace {
-            Some(namespace) => format!("/registry/{group}/{plural}/{namespace}/"),
-            None => format!("/registry/{group}/{plural}/"),
-        }
+        path(group, plural, namespace, "")
     }
 
     /// A key read back from a continue token, the log or a snapshot.
@@ -44,6 +38,15 @@ impl Key {
     /// The last segment.
     pub fn name(&self) -> &str {
         self.0.rsplit('/').next().unwrap_or_default()
+    }
+}
+
+/// Allocates once: every request builds several keys.
+fn path(group: &str, plural: &str, namespace: Option<&str>, name: &str) -> String {
+    let group = if group.is_empty() { "core" } else { group };
+    match namespace {
+        Some(namespace) => ["/registry/", group, "/", plural, "/", namespace, "/", name].concat(),
+        None => ["/registry/", group, "/", plural, "/", name].concat(),
     }
 }
 

@@ -16,6 +16,8 @@ pub struct Watch {
     prefix: String,
     /// The newest mutation that the cursor has passed.
     passed: Revision,
+    /// Whether the cursor was at the ring's end after the last wake-up that it has seen.
+    is_drained: bool,
 }
 
 impl Watch {
@@ -29,6 +31,7 @@ impl Watch {
             published,
             prefix: prefix.to_owned(),
             passed: after,
+            is_drained: false,
         })
     }
 
@@ -38,12 +41,11 @@ impl Watch {
     /// Once it has failed it fails for ever.
     pub async fn next(&mut self) -> Result<Event, WatchError> {
         loop {
-            // Mark before reading, so that any later mutation wakes this task.
-            self.cursor.woken.borrow_and_update();
             if let Some(event) = self.try_next()? {
                 return Ok(event);
             }
             let woken = self.cursor.woken.changed().await;
+            self.is_drained = false;
             woken.expect("rings live as long as the view that this watch shares");
         }
     }
@@ -61,6 +63,14 @@ impl Watch {
 
     /// As [`next`](Self::next), but returns `None` instead of waiting.
     pub fn try_next(&mut self) -> Result<Option<Event>, WatchError> {
+        // Every request asks several watches, so this takes no lock. A ring wakes its readers before a mutation is
+        // published.
+        if self.is_drained && matches!(self.cursor.woken.has_changed(), Ok(false)) {
+            return Ok(None);
+        }
+        self.is_drained = false;
+        // Mark before reading, so that any later mutation is noticed.
+        self.cursor.woken.mark_unchanged();
         let view = self.published.read();
         if view.closed() {
             return Err(WatchError::Closed);
@@ -73,6 +83,7 @@ impl Watch {
                 return Ok(Some((**event).clone()));
             }
         }
+        self.is_drained = true;
         Ok(None)
     }
 }

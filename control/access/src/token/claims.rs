@@ -2,7 +2,10 @@
 //!
 //! Source of the names and messages: `k8s.io/kubernetes/pkg/serviceaccount`.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use fairlead_api::{
     kinds::{NODE, POD, SECRET, SERVICE_ACCOUNT},
@@ -107,6 +110,8 @@ pub struct Claims {
     /// That revision need not be decoded again.
     #[serde(skip)]
     sound_revisions: [AtomicU64; 4],
+    #[serde(skip)]
+    user: OnceLock<Arc<User>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -200,6 +205,7 @@ impl Claims {
             sub: service_account_name(namespace, account),
             held_by: None,
             sound_revisions: Default::default(),
+            user: OnceLock::new(),
         })
     }
 
@@ -258,6 +264,11 @@ impl Claims {
             add("node-uid", &node.uid);
         }
         user
+    }
+
+    /// As [`user`](Self::user), but all requests with this token share it.
+    pub fn shared_user(&self) -> Arc<User> {
+        Arc::clone(self.user.get_or_init(|| Arc::new(self.user())))
     }
 
     pub(super) fn check_terms(&self, audiences: &[&str], now: Timestamp) -> Result<(), Rejection> {

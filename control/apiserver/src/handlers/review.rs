@@ -167,7 +167,7 @@ async fn token(api: &Api, spec: &Value) -> Result<Value, Status> {
     let snapshot = api.latest().await?;
     Ok(match identify(api, token, &audiences, &snapshot).await {
         Ok((user, audiences)) => {
-            json!({"authenticated": true, "user": user, "audiences": audiences})
+            json!({"authenticated": true, "user": *user, "audiences": audiences})
         }
         Err(rejection) => json!({"user": {}, "error": rejection}),
     })
