@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairlead_access::Authorizer;
 use fairlead_api::{catalog::Catalog, metadata, status::Status};
 use fairlead_outbound::Outbound;
-use fairlead_registry::{Context, Decision, Deletion, Draft, Registry, Subject};
+use fairlead_registry::{Charges, Context, Decision, Deletion, Draft, Registry, Subject};
 use fairlead_store::{Snapshot, Store};
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -29,8 +29,9 @@ struct Steps {
 }
 
 impl Chain {
-    /// A chain that calls webhooks through `outbound`.
+    /// A chain that calls webhooks through `outbound`. It also teaches the store to merge the charges of quotas.
     pub fn new(store: Store, registry: Registry, outbound: Outbound) -> Self {
+        store.merge_with(Charges::merge);
         Self(Arc::new(Steps {
             registry,
             authorizer: Authorizer::new(store),

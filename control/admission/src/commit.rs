@@ -1,8 +1,8 @@
 //! Commits a decision together with the quotas that it charges.
 //!
 //! Of the transactions that charge the same revision of a quota, only one can succeed. This process's writes to a
-//! namespace therefore take turns, and those that have queued up meanwhile share one transaction. The turns only save
-//! attempts: the transaction's conditions alone keep a quota correct.
+//! namespace therefore take turns, and those that have queued up meanwhile share one transaction. The leader merges the
+//! charges of different members. Both only save attempts: the transaction's conditions keep a quota correct.
 
 mod group;
 
@@ -112,7 +112,10 @@ async fn close(turn: &Turn, store: Store, namespace: String) {
         .extract_if(.., |it| it.is_of(&store, &namespace))
         .next();
     let open = open.expect("only this task removes it");
-    let transaction = open.group.transaction(open.charges.ops(&store.snapshot()));
+    let mut transaction = open.group.transaction(open.charges.ops(&store.snapshot()));
+    for quota in open.charges.additive() {
+        transaction.allow_merge(quota);
+    }
     let result = store.commit(transaction).await;
     for (reply, verdict) in open.replies.into_iter().zip(open.group.verdicts(result)) {
         // The client may have gone.

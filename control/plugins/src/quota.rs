@@ -30,6 +30,9 @@ pub struct Charge {
     pub quota: Value,
     /// The revision that the quota must still have when the write is committed.
     pub revision: Revision,
+    /// Whether the usage is that of the stored status plus the writes', and no new count. Only then may it be
+    /// [merged](merge).
+    pub is_additive: bool,
 }
 
 /// Returns the quotas that a write takes more of.
@@ -56,10 +59,13 @@ pub fn charge(
         let exact_total = || tallies.total(write, history, &quota);
         let used = charge_one(write, object, &quota, Some(&exact_total))
             .map_err(|why| write.forbidden(object, &why))?;
-        if let Some(used) = used {
+        if let Some((used, is_additive)) = used {
             quota["status"] = to_status(&quota, &used);
-            let revision = stored.revision;
-            charges.push(Charge { quota, revision });
+            charges.push(Charge {
+                quota,
+                revision: stored.revision,
+                is_additive,
+            });
         }
     }
     Ok(charges)
@@ -83,14 +89,43 @@ pub fn charge_after(write: &Write<'_>, object: &Value, earlier: &[Charge]) -> Op
             None => decode(stored)?,
         };
         let used = charge_one(write, object, &quota, None).ok()?;
-        if let Some(used) = &used {
+        if let Some((used, _)) = &used {
             quota["status"] = to_status(&quota, used);
         }
         if used.is_some() || known.is_some() {
-            charges.push(Charge { quota, revision });
+            charges.push(Charge {
+                quota,
+                revision,
+                is_additive: known.is_none_or(|charge| charge.is_additive),
+            });
         }
     }
     (unchanged == earlier.len()).then_some(charges)
+}
+
+/// Repeats an additive charge, which turned `base` into `charged`, on the quota as it is now. `None` if its limits
+/// have changed, or if its status does not admit the charge: the write must then be decided again.
+pub fn merge(base: &Value, charged: &Value, mut current: Value) -> Option<Value> {
+    let is_same = |path: &&str| base.pointer(path) == current.pointer(path);
+    if !["/metadata/uid", "/spec", "/status/hard"]
+        .iter()
+        .all(is_same)
+    {
+        return None;
+    }
+    let used_of = |quota: &Value| amounts::read(&quota["status"]["used"]);
+    let (mut added, mut used) = (used_of(charged), used_of(&current));
+    amounts::subtract(&mut added, &used_of(base));
+    added.retain(|_, amount| *amount > Quantity::ZERO);
+    let hard = amounts::read(&current["spec"]["hard"]);
+    for (resource, amount) in &added {
+        if *used.get(resource)? + *amount > amounts::of(&hard, resource) {
+            return None;
+        }
+    }
+    amounts::add(&mut used, &added);
+    current["status"] = to_status(&current, &used);
+    Some(current)
 }
 
 /// The `status` of a quota, counted from the objects in its namespace.
@@ -103,14 +138,14 @@ pub fn depends_on_content(group: &str, plural: &str) -> bool {
     usage::depends_on_content((group, plural))
 }
 
-/// The usage after the write; `None` if the write takes nothing of this quota. Without `exact_total`, no objects are
-/// counted, and the status alone decides.
+/// The usage after the write, and whether the status alone gave it; `None` if the write takes nothing of this quota.
+/// Without `exact_total`, no objects are counted.
 fn charge_one(
     write: &Write<'_>,
     object: &Value,
     quota: &Value,
     exact_total: Option<&dyn Fn() -> Amounts>,
-) -> Result<Option<Amounts>, String> {
+) -> Result<Option<(Amounts, bool)>, String> {
     let (kind, name) = (write.kind(), metadata::name(quota));
     if !scope::matches(quota, kind, object) {
         return Ok(None);
@@ -145,10 +180,11 @@ fn charge_one(
     let is_counted =
         |resource: &String| used.contains_key(resource) || usage::kind_of(resource).is_none();
     let is_current = amounts::read(&quota["status"]["hard"]) == hard && hard.keys().all(is_counted);
+    let is_additive = is_current && exceeded(&used).is_empty();
     match (is_current, exact_total) {
         (false, None) => return Err(format!("status unknown for quota: {name}")),
         (false, Some(_)) => used = count(write.state, quota, write.now),
-        (true, Some(total)) if !exceeded(&used).is_empty() => {
+        (true, Some(total)) if !is_additive => {
             used.extend(limited(&hard, kind, &total()));
         }
         (true, _) => {}
@@ -166,7 +202,7 @@ fn charge_one(
         ));
     }
     amounts::add(&mut used, &requested);
-    Ok(Some(used))
+    Ok(Some((used, is_additive)))
 }
 
 /// The usage of each limited resource that some kind of object can use.

@@ -2,7 +2,7 @@
 
 use fairlead_api::{Revision, kinds::RESOURCE_QUOTA, metadata, object, status::Status};
 use fairlead_plugins::quota::{self, Charge, History, Tallies, Visitor};
-use fairlead_store::{Entry, Expect, Key, Op, Snapshot, Store};
+use fairlead_store::{Entry, Expect, Key, Op, RevisionedBytes, Snapshot, Store};
 use serde_json::Value;
 
 use crate::{Context, Decision, Effect, SnapshotState, Subject, key_prefix, storage::stored};
@@ -98,12 +98,7 @@ impl Charges {
     /// new as the ones that they were read from.
     pub fn ops(&self, snapshot: &Snapshot) -> Vec<Op> {
         let op = |charge: &Charge| {
-            let subject = Subject {
-                resource: &RESOURCE_QUOTA,
-                namespace: metadata::text(&charge.quota, "namespace"),
-                name: metadata::name(&charge.quota),
-            };
-            let key = subject.key();
+            let key = key_of(charge);
             let owners = snapshot
                 .get(&key)
                 .map_or("", |entry| object::managed_fields(&entry.value));
@@ -117,6 +112,36 @@ impl Charges {
         };
         self.0.iter().map(op).collect()
     }
+
+    /// The keys of the quotas whose operations the leader may [merge](Self::merge).
+    pub fn additive(&self) -> impl Iterator<Item = Key> {
+        self.0.iter().filter(|it| it.is_additive).map(key_of)
+    }
+
+    /// The store's [`Merge`](fairlead_store::Merge) for a quota that another member has charged meanwhile.
+    pub fn merge(
+        base: &Entry,
+        charged: &RevisionedBytes,
+        current: &Entry,
+    ) -> Option<RevisionedBytes> {
+        let quotas = key_prefix(&RESOURCE_QUOTA, None);
+        current.key.as_str().strip_prefix(&quotas)?;
+        let charged = charged.stamp(base.revision);
+        let charged: Value =
+            serde_json::from_slice(&object::without_managed_fields(&charged)).ok()?;
+        let quota = quota::merge(&decode(base).ok()?, &charged, decode(current).ok()?)?;
+        let owners = object::managed_fields(&current.value);
+        Some(object::encode(&RESOURCE_QUOTA, &quota, owners).bytes)
+    }
+}
+
+fn key_of(charge: &Charge) -> Key {
+    let subject = Subject {
+        resource: &RESOURCE_QUOTA,
+        namespace: metadata::text(&charge.quota, "namespace"),
+        name: metadata::name(&charge.quota),
+    };
+    subject.key()
 }
 
 /// The object that a write replaces.

@@ -35,7 +35,7 @@ use tokio::{
 use self::intake::Intake;
 pub(crate) use self::membership::members_of;
 use crate::{
-    CommitError, Leadership, Member, MemberId, Timing,
+    CommitError, Leadership, Member, MemberId, Merge, Timing,
     log::Log,
     names::Names,
     published::Published,
@@ -120,7 +120,7 @@ impl Consensus {
         let (names, heard) = (Names(Arc::clone(&published)), Arc::default());
         let leadership = observer::spawn(&raft, member, names, Arc::clone(&heard));
         let shared = Shared {
-            intake: Intake::spawn(raft.clone()),
+            intake: Intake::spawn(raft.clone(), Arc::clone(&published)),
             raft,
             log,
             network,
@@ -248,6 +248,11 @@ impl Consensus {
         command: Command,
     ) -> Result<Result<(LogIndex, Outcome), NotLeader>, String> {
         self.shared.intake.propose(command).await
+    }
+
+    /// See [`Store::merge_with`](crate::Store::merge_with).
+    pub(crate) fn merge_with(&self, merge: Merge) {
+        self.shared.intake.merge_with(merge);
     }
 
     /// Stops taking part.

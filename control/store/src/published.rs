@@ -11,7 +11,7 @@ use fairlead_types::Revision;
 use tokio::sync::watch;
 
 use crate::{
-    Event, Limits, RevisionError, Snapshot,
+    Entry, Event, Limits, RevisionError, Snapshot,
     namespace_sizes::NamespaceSizes,
     ring::{Ring, RingLimits},
     state::{Known, ProposerId, State},
@@ -122,6 +122,19 @@ impl Published {
     /// The state as it is now.
     pub(crate) fn snapshot(&self) -> Snapshot {
         self.read().current.clone()
+    }
+
+    /// The state with its proposers, for trying commands out.
+    pub(crate) fn state(&self) -> State {
+        self.read().state.clone()
+    }
+
+    /// The entry that the mutation with this revision wrote, if it is not forgotten.
+    pub(crate) fn written_at(&self, revision: Revision) -> Option<Entry> {
+        let view = self.read();
+        let before = Revision(revision.0.checked_sub(1)?);
+        let event = view.history.back_to(before, revision).next();
+        event?.current.clone()
     }
 
     /// The size of all objects.

@@ -51,6 +51,11 @@ impl State {
         Snapshot::new(self.entries.clone(), self.revision)
     }
 
+    /// The object at a key.
+    pub(crate) fn get(&self, key: &Key) -> Option<&Entry> {
+        self.entries.get(key).map(|entry| &**entry)
+    }
+
     /// The size of all objects.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes

@@ -15,7 +15,7 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
-    CommitError, Committed, Config, JoinError, Keys, Leadership, Limits, Member, MemberId,
+    CommitError, Committed, Config, JoinError, Keys, Leadership, Limits, Member, MemberId, Merge,
     OpenError, RevisionError, Snapshot, Timing, Transaction, Watch,
     consensus::{Consensus, Parts},
     data_dir::DataDir,
@@ -246,6 +246,12 @@ impl Store {
                 )),
             }
         })
+    }
+
+    /// Sets how this member, while it leads, merges the puts that [allow it](Transaction::allow_merge). Only the first
+    /// call counts. A merge is never certain, so a proposer must still expect conflicts.
+    pub fn merge_with(&self, merge: Merge) {
+        self.shared.consensus.merge_with(merge);
     }
 
     /// Watches all keys that begin with `prefix` for mutations after a revision.

@@ -384,3 +384,49 @@ fn write_joins_others_only_while_the_status_admits_it() {
         None
     );
 }
+
+fn with_status(hard: &str, used: &str) -> Value {
+    let hard = json!({"configmaps": hard});
+    json!({"spec": {"hard": hard}, "status": {"hard": hard, "used": {"configmaps": used}}})
+}
+
+#[test]
+fn charge_is_additive_unless_it_has_counted() {
+    for (stored, is_additive) in [
+        (with_status("5", "4"), true),
+        (with_status("5", "5"), false),
+        (json!({"spec": {"hard": {"configmaps": "5"}}}), false),
+    ] {
+        let world = World::default().with("resourcequotas", "q", stored.clone());
+        let (write, object) = (world.write(&CONFIG_MAP, None), json!({}));
+        let charges = charge(&write, &object, &Tallies::new(), &Past(None)).unwrap();
+        assert_eq!(charges[0].is_additive, is_additive, "{stored}");
+        if !is_additive {
+            let shared = charge_after(&write, &object, &charges).unwrap();
+            assert!(!shared[0].is_additive, "{stored}");
+        }
+    }
+}
+
+#[test]
+fn merge_adds_only_within_unchanged_limits() {
+    let (base, charged) = (with_status("5", "1"), with_status("5", "3"));
+    let mut replaced = with_status("5", "0");
+    replaced["metadata"] = json!({"uid": "another"});
+    let mut uncounted = with_status("5", "0");
+    uncounted["status"]["used"] = json!({});
+    for (current, expected) in [
+        (with_status("5", "3"), Some(with_status("5", "5"))),
+        (with_status("5", "0"), Some(with_status("5", "2"))),
+        (with_status("5", "4"), None),
+        (with_status("9", "1"), None),
+        (replaced, None),
+        (uncounted, None),
+    ] {
+        assert_eq!(
+            merge(&base, &charged, current.clone()),
+            expected,
+            "{current}"
+        );
+    }
+}

@@ -4,6 +4,7 @@ mod cluster;
 mod elections;
 mod encryption;
 mod joining;
+mod merging;
 mod reading;
 mod restoring;
 mod sizes;
