@@ -1,11 +1,16 @@
 //! The one connection to the control plane: dialled, kept, dialled again. Everything that reaches
 //! the node comes through it, and everything the node has to tell leaves by it.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context, bail, ensure};
 use fairlead_api::{BackendId, Generation};
-use fairlead_client::Line;
+use fairlead_client::{Line, heartbeat_pause};
 use fairlead_config::read;
 use fairlead_proto::node::{
     AgentMessage, Authorities, ControlMessage, Heartbeat, Hello, agent_message,
@@ -28,9 +33,6 @@ use crate::{
     tunnel, work::Node,
 };
 
-/// The addresses that a node announces find another one when it has been silent for a second and a
-/// half: this leaves room for five that are lost or late. A heartbeat is some 90 bytes on the wire.
-const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// How often the control plane is told how busy backends are, at most.
 const LOADS_PERIOD: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -243,9 +245,9 @@ impl Session {
         mut stream: Streaming<ControlMessage>,
         received: &mut Received,
     ) -> anyhow::Result<std::convert::Infallible> {
-        let mut heartbeat = interval(HEARTBEAT_PERIOD);
+        let mut heartbeat = pin!(sleep(Duration::ZERO));
+        let mut nodes = 0;
         let mut shared = Vec::new();
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut loads = interval(LOADS_PERIOD);
         loads.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut told = SentLoads::default();
@@ -255,11 +257,13 @@ impl Session {
             }
             tokio::select! {
                 () = self.node.told.notified() => {}
-                _ = heartbeat.tick() => {
+                () = &mut heartbeat => {
+                    heartbeat.set(sleep(heartbeat_pause(nodes, SystemTime::now())));
                     let message = Some(agent_message::Message::Heartbeat(Heartbeat {}));
                     sender.send(AgentMessage { message }).await.context("the session ended")?;
                 }
                 _ = loads.tick() => {
+                    nodes = self.node.dataplane.node_count();
                     if let Some(loads) = told.tell(&self.node.dataplane.loads()) {
                         let message = Some(agent_message::Message::Loads(loads));
                         sender.send(AgentMessage { message }).await.context("the session ended")?;

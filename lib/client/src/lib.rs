@@ -1,11 +1,12 @@
 //! Small clients: JSON over HTTP to the API server or to an agent's socket, the request that joins a cluster, and a
-//! node's connections to the members.
+//! node's connections and heartbeats to the members.
 //!
 //! They do not interpret the documents. For watches, retries or types, use a Kubernetes client.
 
 #![forbid(unsafe_code)]
 
 mod api;
+mod heartbeat;
 mod join;
 mod kubeconfig;
 mod line;
@@ -27,6 +28,7 @@ use tokio::{
     time::timeout,
 };
 
+pub use heartbeat::heartbeat_pause;
 pub use join::{JoinError, join};
 pub use kubeconfig::{Kubeconfig, KubeconfigError};
 pub use line::Line;

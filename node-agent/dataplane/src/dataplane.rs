@@ -378,6 +378,11 @@ impl Dataplane {
         self.state().connections().clone()
     }
 
+    /// The number of nodes that the maps hold.
+    pub fn node_count(&self) -> usize {
+        self.state().observed.node_ids.len()
+    }
+
     /// Gives the schedulers each backend's connection count on other nodes. Backends missing from
     /// `loads` keep their previous count.
     pub async fn set_loads_elsewhere(&self, loads: Vec<(BackendId, u32)>) -> Result<(), Error> {

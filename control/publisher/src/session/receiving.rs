@@ -1,4 +1,4 @@
-//! Reads an agent's messages. Nearly all are heartbeats, four a second from each node, and those end here.
+//! Reads an agent's messages. Nearly all are heartbeats, up to four a second from each node, and those end here.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 

@@ -46,8 +46,8 @@ pub(crate) fn pod(service: u32, replica: u32, nodes: u32) -> (String, u32) {
 pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
     eprintln!("prepare: {nodes} nodes");
     let (token, login) = (control.token()?.parse()?, &control.login);
-    let joining =
-        stream::iter(0..nodes).map(|number| Node::join(number, control.node_endpoints(), &token));
+    let join = |number| Node::join(number, nodes as usize, control.node_endpoints(), &token);
+    let joining = stream::iter(0..nodes).map(join);
     let started = joining.buffered(CONNECTIONS).map_ok(|(node, handle)| {
         tokio::spawn(node.live());
         handle

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
-use fairlead_client::Line;
+use fairlead_client::{Line, heartbeat_pause};
 use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken};
 use fairlead_proto::node::{
     Acknowledgement, AgentMessage, ControlMessage, Heartbeat, Hello, Pod, PodStatus,
@@ -18,13 +19,12 @@ use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
-/// These four are the agents'.
-const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
+/// These three are the agents'.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const SPARE_DELAY: Duration = Duration::from_secs(10);
@@ -48,6 +48,8 @@ pub(crate) struct Record {
 pub(crate) struct Node {
     name: String,
     address: Ipv4Addr,
+    /// The size of the cluster. An agent reads it from the shared part of its state.
+    nodes: usize,
     lines: Arc<[Line]>,
     tls: ClientTlsConfig,
     record: Arc<Mutex<Record>>,
@@ -96,6 +98,7 @@ impl Handle {
 impl Node {
     pub(crate) async fn join(
         number: u32,
+        nodes: usize,
         members: Vec<SocketAddr>,
         token: &JoinToken,
     ) -> Result<(Self, Handle)> {
@@ -117,6 +120,7 @@ impl Node {
             Self {
                 name,
                 address,
+                nodes,
                 lines: members.into_iter().map(Line::new).collect(),
                 tls,
                 record,
@@ -195,8 +199,7 @@ impl Node {
     }
 
     async fn converse(&mut self, (sender, mut stream): Session) -> Result<()> {
-        let mut heartbeat = interval(HEARTBEAT_PERIOD);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heartbeat = pin!(sleep(Duration::ZERO));
         // An agent cannot know which of its reports the last leader has written.
         let mut outbox = Vec::from_iter(self.pods.values().map(|pod| pod.2.clone()));
         loop {
@@ -204,7 +207,10 @@ impl Node {
                 sender.send(message(next)).await?;
             }
             tokio::select! {
-                _ = heartbeat.tick() => outbox.push(ToControl::Heartbeat(Heartbeat {})),
+                () = &mut heartbeat => {
+                    heartbeat.set(sleep(heartbeat_pause(self.nodes, SystemTime::now())));
+                    outbox.push(ToControl::Heartbeat(Heartbeat {}));
+                }
                 Some(name) = self.failures.recv() => {
                     let pod = self.pods.get_mut(&name).context("the pod is on another node")?;
                     pod.2 = status(&pod.0, pod.1, false);
