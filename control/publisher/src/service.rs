@@ -88,7 +88,7 @@ impl Node for NodeService {
             .await
             .map_err(|_| Status::deadline_exceeded("the session's first message did not come"))??
             .and_then(|message| message.message);
-        let Some(agent_message::Message::Hello(hello)) = hello else {
+        let Some(agent_message::Message::Hello(mut hello)) = hello else {
             return Err(Status::invalid_argument("a session begins with Hello"));
         };
         if hello.node_name != node {
@@ -110,8 +110,10 @@ impl Node for NodeService {
         nodes::check(&store.snapshot(), &node, certificate).map_err(peer::refusal)?;
         // Before the Node exists: a known node that was never heard counts as silent.
         self.shared.liveness.heard_of(&node);
+        // The session keeps `hello`, and these bytes would keep the buffer that they arrived in.
+        let node_json = std::mem::take(&mut hello.node_json);
         reports
-            .register(&hello.node_json)
+            .register(&node_json)
             .await
             .map_err(|cause| match &cause {
                 crate::reports::Error::Decode { source, .. } => {
