@@ -263,11 +263,13 @@ impl Decision {
         let mut ops = vec![match self.effect {
             Effect::Remove => Op::Delete { key, expect },
             Effect::Put | Effect::Unchanged => {
-                let encoded = object::encode(
+                let mut encoded = object::encode(
                     context.subject.resource,
                     &self.as_stored(),
                     self.managed_fields(context),
                 );
+                // The log keeps tens of thousands of values, and up to half of an encoder's buffer is unused.
+                encoded.bytes.tail = encoded.bytes.tail.to_vec().into();
                 Op::Put {
                     key,
                     expect,
