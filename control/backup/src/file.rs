@@ -3,6 +3,8 @@ use std::{
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::{self, Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
 };
 
 use fairlead_store::{BulkFile, discard};
@@ -10,8 +12,13 @@ use fairlead_store::{BulkFile, discard};
 /// The end of the name of a file that is not finished.
 pub(crate) const UNFINISHED: &str = ".partial";
 
+/// The longest pause after a write.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// A file that only its owner may read. It gets its name when it is complete and durable, and is removed if it is
 /// dropped before.
+///
+/// Each write is followed by a pause of its own length, so that the store's log has the disk for half of the time.
 #[derive(Debug)]
 pub struct NewFile {
     file: BulkFile,
@@ -65,7 +72,10 @@ impl NewFile {
 
 impl Write for NewFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes)
+        let began = Instant::now();
+        let written = self.file.write(bytes)?;
+        thread::sleep(began.elapsed().min(PAUSE_MAX));
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -11,11 +11,14 @@ use std::{
     thread,
 };
 
+use rustix::fs::{Advice, fadvise};
+
 /// 20 ms of a disk that writes 100 MB/s.
 const WRITE_STEP_BYTES: usize = 2 << 20;
 const FREE_STEP_BYTES: u64 = 4 << 20;
 
-/// A file that syncs itself while it is written. The caller must still sync its end.
+/// A file that syncs itself while it is written, and does not stay in the page cache. The caller must still sync its
+/// end.
 #[derive(Debug)]
 pub struct BulkFile {
     file: File,
@@ -50,7 +53,11 @@ impl Write for BulkFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.unsynced_bytes = 0;
-        self.file.sync_data()
+        self.file.sync_data()?;
+        // The next step then reuses these pages. A gigabyte of others would have to be reclaimed, or fetched from a
+        // virtual machine's host. If the advice fails, the file is only cached.
+        let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        Ok(())
     }
 }
 
