@@ -1,5 +1,6 @@
 //! Messages and services between the parts: `node` (control plane ↔ agent), `raft` (member ↔
-//! member), `device_plugin` (agent ↔ plugin), and `csi` and `plugin_registration` (agent → storage driver).
+//! member), `proxy` (agent ↔ proxy), `device_plugin` (agent ↔ plugin), and `csi` and `plugin_registration`
+//! (agent → storage driver).
 //!
 //! The Rust code under `generated/` is made from `proto/*.proto` and kept in the repository, so
 //! that a plain build needs no `protoc`; a test regenerates it and fails on a difference
@@ -7,7 +8,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::net::IpAddr;
+use std::{net::IpAddr, ops::RangeInclusive};
 
 use prost::{DecodeError, Message as _, bytes::Bytes};
 
@@ -15,6 +16,12 @@ use prost::{DecodeError, Message as _, bytes::Bytes};
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in node.proto
 pub mod node {
     include!("generated/fairlead.node.v1.rs");
+}
+
+/// The state of a node's proxy, and agent ↔ proxy.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in proxy.proto
+pub mod proxy {
+    include!("generated/fairlead.proxy.v1.rs");
 }
 
 /// Agent ↔ device plugin.
@@ -40,6 +47,10 @@ pub mod plugin_registration {
 pub mod raft {
     include!("generated/fairlead.raft.v1.rs");
 }
+
+/// The node ports of proxies' listeners. They need no privilege, and lie below the ports of masquerading, nat, Services
+/// and the kernel's ephemeral range.
+pub const LISTENER_PORTS: RangeInclusive<u16> = 1_025..=2_047;
 
 /// Encodes an address for a message: 4 bytes for IPv4, 16 for IPv6, in network order.
 pub fn octets(address: IpAddr) -> Bytes {

@@ -19,10 +19,9 @@ fn generated_code_is_current() {
             .compile_protos(&files, &[root.join("proto")])
             .expect("protoc accepts the files (Debian: protobuf-compiler)");
     };
-    generate(
-        tonic_prost_build::configure(),
-        &["node", "raft", "device_plugin"],
-    );
+    let servers = tonic_prost_build::configure().extern_path(".fairlead.proxy.v1", "crate::proxy");
+    generate(servers, &["node", "raft", "device_plugin"]);
+    generate(tonic_prost_build::configure(), &["proxy"]);
     let clients = tonic_prost_build::configure()
         .build_server(false)
         .btree_map(".");
