@@ -1,0 +1,169 @@
+//! Cross-origin requests (the Fetch standard, §3.2).
+
+use fairlead_proto::proxy as proto;
+use http::{HeaderMap, HeaderValue, Method, header};
+
+use crate::{
+    Request,
+    peer::remove_where,
+    request::joined,
+    unusable::{self, Unusable},
+};
+
+/// Which other origins may read a route's answers. It replaces whatever the pod says about that.
+pub struct Cors {
+    origins: Vec<Origin>,
+    methods: List,
+    headers: List,
+    exposed_headers: List,
+    credentials: bool,
+    max_age_seconds: u32,
+}
+
+enum Origin {
+    Any,
+    Exact(String),
+    /// What comes before the `*`, and after it.
+    Wildcard(String, String),
+}
+
+enum List {
+    Empty,
+    Any,
+    These(HeaderValue),
+}
+
+impl Cors {
+    pub(crate) fn new(spec: &proto::Cors) -> Result<Self, Unusable> {
+        Ok(Self {
+            origins: spec.origins.iter().map(|text| Origin::new(text)).collect(),
+            methods: List::new(&spec.methods)?,
+            headers: List::new(&spec.headers)?,
+            exposed_headers: List::new(&spec.exposed_headers)?,
+            credentials: spec.credentials,
+            max_age_seconds: spec.max_age_seconds,
+        })
+    }
+
+    /// The headers of the answer, if `request` is a preflight. They allow nothing to an unknown origin.
+    pub fn preflight(&self, request: &Request<'_>) -> Option<HeaderMap> {
+        if request.method != Method::OPTIONS {
+            return None;
+        }
+        let origin = request.headers.get(header::ORIGIN)?;
+        let method = request.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD)?;
+        let mut answer = HeaderMap::new();
+        let vary = "Origin, Access-Control-Request-Method, Access-Control-Request-Headers";
+        answer.insert(header::VARY, HeaderValue::from_static(vary));
+        if !self.allow(origin, &mut answer) {
+            return Some(answer);
+        }
+        // A browser takes `*` literally if the request has credentials, so the answer repeats the question.
+        let asked = joined(
+            request.headers,
+            &header::ACCESS_CONTROL_REQUEST_HEADERS,
+            b", ",
+        );
+        let asked = asked.and_then(|names| HeaderValue::from_bytes(&names).ok());
+        if let Some(methods) = self.methods.or(|| Some(method.clone())) {
+            answer.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
+        }
+        if let Some(names) = self.headers.or(|| asked) {
+            answer.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+        }
+        if let Some(names) = self.exposed_headers.or(|| None) {
+            answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+        }
+        if self.max_age_seconds > 0 {
+            answer.insert(header::ACCESS_CONTROL_MAX_AGE, self.max_age_seconds.into());
+        }
+        Some(answer)
+    }
+
+    /// Marks the answer to any other request. `origin` is that request's `Origin` header.
+    pub fn mark(&self, origin: Option<&HeaderValue>, answer: &mut HeaderMap) {
+        remove_where(answer, |name| name.starts_with("access-control-"));
+        let exposed = self.exposed_headers.or(|| {
+            if !self.credentials {
+                return Some(HeaderValue::from_static("*"));
+            }
+            let names: Vec<&str> = answer.keys().map(|name| name.as_str()).collect();
+            names.join(", ").try_into().ok()
+        });
+        // Also without an origin: a cache must not give this answer to a request that has one.
+        answer.append(header::VARY, HeaderValue::from_static("Origin"));
+        if origin.is_some_and(|origin| self.allow(origin, answer))
+            && let Some(names) = exposed
+        {
+            answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+        }
+    }
+
+    fn allow(&self, origin: &HeaderValue, answer: &mut HeaderMap) -> bool {
+        let is_allowed = origin.to_str().is_ok_and(|text| {
+            let text = canonical(text);
+            self.origins.iter().any(|allowed| allowed.covers(&text))
+        });
+        if is_allowed {
+            answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+        }
+        if is_allowed && self.credentials {
+            let yes = HeaderValue::from_static("true");
+            answer.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, yes);
+        }
+        is_allowed
+    }
+}
+
+impl Origin {
+    fn new(text: &str) -> Self {
+        let text = canonical(text);
+        match text.split_once('*') {
+            Some(("", "")) => Self::Any,
+            Some((before, after)) => Self::Wildcard(before.to_owned(), after.to_owned()),
+            None => Self::Exact(text),
+        }
+    }
+
+    fn covers(&self, origin: &str) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Exact(text) => text == origin,
+            Self::Wildcard(before, after) => {
+                let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+                (origin.strip_prefix(before.as_str()))
+                    .and_then(|rest| rest.strip_suffix(after.as_str()))
+                    .is_some_and(|labels| !labels.is_empty() && labels.bytes().all(is_name))
+            }
+        }
+    }
+}
+
+impl List {
+    fn new(names: &[String]) -> Result<Self, Unusable> {
+        Ok(match names {
+            [] => Self::Empty,
+            _ if names.iter().any(|name| name == "*") => Self::Any,
+            _ => Self::These(unusable::header_value(&names.join(", "))?),
+        })
+    }
+
+    /// The list, or `any` in place of `*`.
+    fn or(&self, any: impl FnOnce() -> Option<HeaderValue>) -> Option<HeaderValue> {
+        match self {
+            Self::Empty => None,
+            Self::Any => any(),
+            Self::These(names) => Some(names.clone()),
+        }
+    }
+}
+
+/// In lower case, and without the scheme's usual port.
+fn canonical(origin: &str) -> String {
+    let origin = origin.to_ascii_lowercase();
+    let is_https = origin.starts_with("https:");
+    match origin.strip_suffix(if is_https { ":443" } else { ":80" }) {
+        Some(shorter) => shorter.to_owned(),
+        None => origin,
+    }
+}

@@ -1,0 +1,47 @@
+//! A route's requests, by status and duration.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use fairlead_proto::proxy::RouteTraffic;
+use http::StatusCode;
+
+/// Counts that all threads add to without a lock.
+#[derive(Default)]
+pub struct Counters {
+    statuses: [AtomicU64; 5],
+    durations: [AtomicU64; Self::BOUNDS_US.len() + 1],
+    duration_sum_us: AtomicU64,
+}
+
+impl Counters {
+    /// The inclusive upper bounds of the durations' buckets.
+    pub const BOUNDS_US: [u64; 14] = [
+        500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
+        2_500_000, 5_000_000, 10_000_000,
+    ];
+
+    /// Counts an answer whose head was ready after `duration`. A status above 599 counts as 5xx.
+    pub fn record(&self, status: StatusCode, duration: Duration) {
+        let duration_us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let class = usize::from(status.as_u16() / 100).min(5) - 1;
+        let bucket = Self::BOUNDS_US.partition_point(|&bound| bound < duration_us);
+        self.statuses[class].fetch_add(1, Relaxed);
+        self.durations[bucket].fetch_add(1, Relaxed);
+        self.duration_sum_us.fetch_add(duration_us, Relaxed);
+    }
+
+    /// `None` before the first request.
+    pub(crate) fn read(&self, key: &str) -> Option<RouteTraffic> {
+        let load = |count: &AtomicU64| count.load(Relaxed);
+        let is_used = self.statuses.iter().any(|count| load(count) > 0);
+        is_used.then(|| RouteTraffic {
+            key: key.to_owned(),
+            statuses: self.statuses.iter().map(load).collect(),
+            durations: self.durations.iter().map(load).collect(),
+            duration_sum_us: load(&self.duration_sum_us),
+        })
+    }
+}

@@ -1,0 +1,246 @@
+//! Changes to a request and to its answer.
+
+use fairlead_proto::proxy::{self as proto, path_change::Change};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, uri::PathAndQuery};
+
+use crate::{
+    Client, Cors, Found, Refusal, Request, path,
+    peer::usual_port,
+    request::host_of,
+    rule::PathRule,
+    template,
+    unusable::{self, Unusable},
+};
+
+/// The filters of a route or of a target.
+pub struct Filters {
+    /// For the request. They include a rewritten `Host`.
+    pub request_headers: HeaderChanges,
+    /// For the answer.
+    pub response_headers: HeaderChanges,
+    /// Answers the request in place of a target.
+    pub redirect: Option<Redirect>,
+    /// Where copies of the request go.
+    pub mirrors: Vec<Mirror>,
+    /// Answers preflights, and marks other answers.
+    pub cors: Option<Cors>,
+    path: Option<Change>,
+}
+
+/// Sets, then adds, then removes header fields.
+#[derive(Default)]
+pub struct HeaderChanges {
+    set: Vec<(HeaderName, HeaderValue)>,
+    add: Vec<(HeaderName, HeaderValue)>,
+    remove: Vec<HeaderName>,
+}
+
+/// Sends the client elsewhere.
+pub struct Redirect {
+    /// The answer's status.
+    pub status: StatusCode,
+    is_https: Option<bool>,
+    host: Option<String>,
+    port: Option<u16>,
+    path: Option<Change>,
+    url: Option<String>,
+}
+
+/// Gets copies of a share of the requests.
+pub struct Mirror {
+    /// The upstream's key.
+    pub upstream: String,
+    numerator: u32,
+    denominator: u32,
+}
+
+impl Filters {
+    /// `None` if they change nothing.
+    pub(crate) fn new(spec: Option<&proto::Filters>) -> Result<Option<Box<Self>>, Unusable> {
+        let Some(spec) = spec.filter(|spec| **spec != Default::default()) else {
+            return Ok(None);
+        };
+        let rewrite = spec.rewrite.clone().unwrap_or_default();
+        let mut request_headers = HeaderChanges::new(spec.request_headers.as_ref())?;
+        if let Some(host) = hostname(&rewrite.hostname)? {
+            let host = unusable::header_value(&host)?;
+            request_headers.set.push((header::HOST, host));
+        }
+        if (request_headers.add.iter().map(|added| &added.0))
+            .chain(&request_headers.remove)
+            .any(|name| name == header::HOST)
+        {
+            return Err(Unusable::Host);
+        }
+        let mirror = |spec: &proto::Mirror| Mirror {
+            upstream: spec.upstream.clone(),
+            numerator: spec.numerator,
+            denominator: spec.denominator,
+        };
+        Ok(Some(Box::new(Self {
+            request_headers,
+            response_headers: HeaderChanges::new(spec.response_headers.as_ref())?,
+            redirect: spec.redirect.as_ref().map(Redirect::new).transpose()?,
+            mirrors: spec.mirrors.iter().map(mirror).collect(),
+            cors: spec.cors.as_ref().map(Cors::new).transpose()?,
+            path: path_change(rewrite.path.as_ref())?,
+        })))
+    }
+
+    /// The new path with the query, if the filters rewrite it.
+    ///
+    /// # Errors
+    /// The client's part of the new path forms a dot segment, which would lead out of the rewritten prefix.
+    pub fn rewrite(
+        &self,
+        found: Found<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Result<Option<String>, Refusal> {
+        let Some(change) = &self.path else {
+            return Ok(None);
+        };
+        let target = changed_target(change, found, client, request);
+        if path::can_climb(target.split_once('?').map_or(&target, |parts| parts.0)) {
+            return Err(Refusal::AmbiguousPath);
+        }
+        Ok(Some(target))
+    }
+}
+
+impl HeaderChanges {
+    fn new(spec: Option<&proto::HeaderChanges>) -> Result<Self, Unusable> {
+        let Some(spec) = spec else {
+            return Ok(Self::default());
+        };
+        let field = |field: &proto::Header| {
+            let name = unusable::changeable_name(&field.name)?;
+            Ok::<_, Unusable>((name, unusable::header_value(&field.value)?))
+        };
+        let removed = spec.remove.iter().map(|name| unusable::header_name(name));
+        Ok(Self {
+            set: spec.set.iter().map(field).collect::<Result<_, _>>()?,
+            add: spec.add.iter().map(field).collect::<Result<_, _>>()?,
+            remove: removed.collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Changes `headers`.
+    pub fn apply(&self, headers: &mut HeaderMap) {
+        for (name, value) in &self.set {
+            headers.insert(name, value.clone());
+        }
+        for (name, value) in &self.add {
+            headers.append(name, value.clone());
+        }
+        for name in &self.remove {
+            headers.remove(name);
+        }
+    }
+}
+
+impl Redirect {
+    fn new(spec: &proto::Redirect) -> Result<Self, Unusable> {
+        unusable::header_value(&spec.url)?;
+        Ok(Self {
+            status: unusable::status(spec.status)?.unwrap_or(StatusCode::FOUND),
+            is_https: match spec.scheme.as_str() {
+                "" => None,
+                "http" => Some(false),
+                "https" => Some(true),
+                other => return Err(Unusable::value("scheme", other)),
+            },
+            host: hostname(&spec.hostname)?,
+            port: unusable::port(spec.port)?,
+            path: path_change(spec.path.as_ref())?,
+            url: (!spec.url.is_empty()).then(|| spec.url.clone()),
+        })
+    }
+
+    /// The answer's `Location`.
+    pub fn location(&self, found: Found<'_>, client: &Client, request: &Request<'_>) -> String {
+        if let Some(url) = &self.url {
+            return template::expand(url, found, client, request);
+        }
+        let target = match &self.path {
+            Some(change) => changed_target(change, found, client, request),
+            None => request.target(),
+        };
+        let port = self.port.or(self.is_https.map(usual_port));
+        url(
+            self.is_https.unwrap_or(client.is_https),
+            self.host.as_deref().unwrap_or(request.host),
+            port.unwrap_or(client.port),
+            &target,
+        )
+    }
+}
+
+impl Mirror {
+    /// Whether a request that drew the number `random` is copied. A denominator of 0 copies all.
+    pub fn takes(&self, random: u64) -> bool {
+        let point = random.checked_rem(self.denominator.into());
+        point.is_none_or(|point| point < self.numerator.into())
+    }
+}
+
+/// Leaves out the scheme's usual port.
+pub(crate) fn url(is_https: bool, host: &str, port: u16, target: &str) -> String {
+    let scheme = if is_https { "https" } else { "http" };
+    if port == usual_port(is_https) {
+        format!("{scheme}://{host}{target}")
+    } else {
+        format!("{scheme}://{host}:{port}{target}")
+    }
+}
+
+fn hostname(text: &str) -> Result<Option<String>, Unusable> {
+    host_of(text).ok_or_else(|| Unusable::value("host name", text))?;
+    Ok((!text.is_empty()).then(|| text.to_owned()))
+}
+
+fn path_change(spec: Option<&proto::PathChange>) -> Result<Option<Change>, Unusable> {
+    let change = spec.and_then(|spec| spec.change.clone());
+    if let Some(Change::Whole(text) | Change::Prefix(text) | Change::Template(text)) = &change
+        && PathAndQuery::try_from(format!("/{text}")).is_err()
+    {
+        return Err(Unusable::value("path", text));
+    }
+    Ok(change)
+}
+
+/// The changed path, with the request's query after the change's own.
+fn changed_target(
+    change: &Change,
+    found: Found<'_>,
+    client: &Client,
+    request: &Request<'_>,
+) -> String {
+    let mut target = match change {
+        Change::Whole(path) => path.clone(),
+        Change::Template(template) => template::expand(template, found, client, request),
+        Change::Prefix(new) => {
+            let rest = match found.rule.map(|rule| &rule.path) {
+                Some(PathRule::Prefix(old) | PathRule::TextPrefix(old)) => {
+                    &request.path[old.len()..]
+                }
+                Some(PathRule::Exact(_) | PathRule::Pattern(_)) => "",
+                None => request.path,
+            };
+            let is_joined_by_slash = rest.is_empty() || rest.starts_with('/');
+            let new = match new.strip_suffix('/') {
+                Some(shorter) if is_joined_by_slash => shorter,
+                _ => new,
+            };
+            [new, rest].concat()
+        }
+    };
+    if !target.starts_with('/') {
+        target.insert(0, '/');
+    }
+    if let Some(query) = request.query {
+        target.push(if target.contains('?') { '&' } else { '?' });
+        target.push_str(query);
+    }
+    target
+}

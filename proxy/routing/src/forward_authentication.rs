@@ -1,0 +1,122 @@
+//! The question to an authentication server, and the use of its answer.
+
+use fairlead_proto::proxy as proto;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+
+use crate::{
+    Client, Found, Request, path,
+    peer::{is_like, remove_where},
+    template,
+    unusable::{self, Unusable},
+};
+
+/// A server that decides whether a request may pass.
+pub struct ForwardAuthentication {
+    /// The key of its upstream.
+    pub upstream: String,
+    host: HeaderValue,
+    path: String,
+    method: Method,
+    response_headers: Vec<HeaderName>,
+    sign_in: String,
+}
+
+impl ForwardAuthentication {
+    pub(crate) fn new(spec: &proto::ForwardAuthentication) -> Result<Self, Unusable> {
+        let method = match spec.method.as_str() {
+            "" => Method::GET,
+            other => (other.try_into().ok().filter(|m| *m != Method::CONNECT))
+                .ok_or_else(|| Unusable::value("method", other))?,
+        };
+        let path = match spec.path.starts_with(['/', '$']) {
+            true => spec.path.clone(),
+            false => format!("/{}", spec.path),
+        };
+        unusable::header_value(&spec.sign_in)?;
+        let copied = spec.response_headers.iter();
+        let copied = copied.map(|name| unusable::changeable_name(name));
+        Ok(Self {
+            upstream: spec.upstream.clone(),
+            host: unusable::header_value(&spec.host)?,
+            path,
+            method,
+            response_headers: copied.collect::<Result<_, _>>()?,
+            sign_in: spec.sign_in.clone(),
+        })
+    }
+
+    /// The question about `request`: its headers without its body, and its method and URL in the headers that servers
+    /// made for ingress-nginx or for Traefik read. `None` if the path does not expand to a valid one.
+    pub fn question(
+        &self,
+        found: Found<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Option<http::Request<()>> {
+        let uri = Uri::try_from(template::expand(&self.path, found, client, request)).ok()?;
+        let method = request.method.as_str();
+        let about = [
+            ("x-original-url", &*original_url(client, request)),
+            ("x-original-uri", &*request.target()),
+            ("x-original-method", method),
+            ("x-forwarded-uri", &*request.target()),
+            ("x-forwarded-method", method),
+            ("x-auth-request-redirect", &*request.target()),
+        ]
+        .map(|(name, value)| (name, HeaderValue::from_bytes(value.as_bytes())));
+        let mut headers = request.headers.clone();
+        remove_where(&mut headers, |name| {
+            matches!(name, "content-length" | "expect" | "te" | "upgrade")
+                || about.iter().any(|field| is_like(name, field.0))
+        });
+        for (name, value) in about {
+            headers.insert(name, value.ok()?);
+        }
+        if !self.host.is_empty() {
+            headers.insert(header::HOST, self.host.clone());
+        }
+        let mut question = http::Request::new(());
+        *question.method_mut() = self.method.clone();
+        *question.uri_mut() = uri;
+        *question.headers_mut() = headers;
+        Some(question)
+    }
+
+    /// Replaces the client's own values of the chosen headers by those in the server's `answer`.
+    pub fn copy(&self, answer: &HeaderMap, request: &mut HeaderMap) {
+        let chosen = &self.response_headers;
+        remove_where(request, |name| {
+            chosen.iter().any(|other| is_like(name, other.as_str()))
+        });
+        for name in chosen {
+            if request.contains_key(name) {
+                continue;
+            }
+            for value in answer.get_all(name) {
+                request.append(name, value.clone());
+            }
+        }
+    }
+
+    /// Where a client goes that the server does not know, if there is such a page.
+    pub fn sign_in(
+        &self,
+        found: Found<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Option<String> {
+        if self.sign_in.is_empty() {
+            return None;
+        }
+        let mut url = template::expand(&self.sign_in, found, client, request);
+        if !self.sign_in.contains("?rd=") && !self.sign_in.contains("&rd=") {
+            url.push(if url.contains('?') { '&' } else { '?' });
+            url.extend(["rd=", &path::escape(&original_url(client, request))]);
+        }
+        Some(url)
+    }
+}
+
+fn original_url(client: &Client, request: &Request<'_>) -> String {
+    [client.scheme(), "://", request.authority, &request.target()].concat()
+}

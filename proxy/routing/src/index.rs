@@ -1,0 +1,176 @@
+//! Finds the best rule for a request, in a time that does not grow with the number of hosts and paths.
+//!
+//! Each rule has a stem: text that all its paths begin with, in either case. Rules lie in buckets by their host name and
+//! the hash of their stem. A search hashes the path once, and opens a bucket at each length that some stem has.
+
+use std::{cmp::Ordering, sync::Arc};
+
+use crate::{Map, Request, Route, names::Names, rule::Rule};
+
+#[derive(Clone, Default)]
+pub(crate) struct Index {
+    /// By the site's key and the attachment's host name.
+    groups: Names<Group>,
+    /// By the group's id and the stem's hash. The best entry is first. Stems may collide: a rule checks its own path.
+    buckets: Map<(u64, u64), Arc<Vec<Entry>>>,
+    last_id: u64,
+}
+
+/// The rules for one host name of a site.
+#[derive(Clone)]
+struct Group {
+    id: u64,
+    /// Ascending.
+    stems: Vec<Stems>,
+}
+
+/// Counts the rules whose stems have one length.
+#[derive(Clone)]
+struct Stems {
+    length: usize,
+    rules: usize,
+    /// Those whose stem may end inside a segment.
+    open_rules: usize,
+}
+
+#[derive(Clone)]
+struct Entry {
+    route: Arc<Route>,
+    rule_index: usize,
+}
+
+impl Index {
+    pub(crate) fn insert(&mut self, route: &Arc<Route>) {
+        for (site, hostname) in &route.places {
+            for (rule_index, rule) in route.rules.iter().enumerate() {
+                let group = self.groups.get_or_insert(site, hostname, || {
+                    self.last_id += 1;
+                    let (id, stems) = (self.last_id, Vec::new());
+                    Group { id, stems }
+                });
+                group.add(rule);
+                let key = (group.id, hash(HASH_START, rule.stem()));
+                let bucket = Arc::make_mut(self.buckets.entry(key).or_default());
+                let route = route.clone();
+                let entry = Entry { route, rule_index };
+                let at = bucket.partition_point(|other| other.precedence(&entry).is_lt());
+                bucket.insert(at, entry);
+            }
+        }
+    }
+
+    /// Undoes the [`Self::insert`] of `route`.
+    pub(crate) fn remove(&mut self, route: &Arc<Route>) {
+        for (site, hostname) in &route.places {
+            for rule in &route.rules {
+                let group = self.groups.get_mut(site, hostname);
+                let group = group.expect("an inserted rule has a group");
+                group.subtract(rule);
+                let key = (group.id, hash(HASH_START, rule.stem()));
+                if group.stems.is_empty() {
+                    self.groups.remove(site, hostname);
+                }
+                // An earlier rule of the route may have had the same stem.
+                let Some(bucket) = self.buckets.get_mut(&key) else {
+                    continue;
+                };
+                Arc::make_mut(bucket).retain(|entry| !Arc::ptr_eq(&entry.route, route));
+                if bucket.is_empty() {
+                    self.buckets.remove(&key);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn find(
+        &self,
+        site: &str,
+        single_label: bool,
+        request: &Request<'_>,
+    ) -> Option<(&Arc<Route>, &Rule)> {
+        let mut groups = self.groups.covering(site, request.host, single_label);
+        let entry = groups.find_map(|group| self.best_of(group, request))?;
+        Some((&entry.route, entry.rule()))
+    }
+
+    fn best_of(&self, group: &Group, request: &Request<'_>) -> Option<&Entry> {
+        let path = request.path.as_bytes();
+        let (mut state, mut hashed) = (HASH_START, 0);
+        let mut best: Option<&Entry> = None;
+        for stems in group.stems.iter().take_while(|s| s.length <= path.len()) {
+            let ends_segment = path.get(stems.length).is_none_or(|&byte| byte == b'/');
+            if !ends_segment && stems.open_rules == 0 {
+                continue;
+            }
+            state = hash(state, &path[hashed..stems.length]);
+            hashed = stems.length;
+            let Some(bucket) = self.buckets.get(&(group.id, state)) else {
+                continue;
+            };
+            let better = bucket
+                .iter()
+                .take_while(|entry| best.is_none_or(|best| entry.precedence(best).is_lt()))
+                .find(|entry| entry.rule().holds(request));
+            best = better.or(best);
+        }
+        best
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.groups.is_empty() && self.buckets.is_empty()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn largest_bucket(&self) -> usize {
+        self.buckets.values().map(|b| b.len()).max().unwrap_or(0)
+    }
+}
+
+impl Group {
+    fn add(&mut self, rule: &Rule) {
+        let length = rule.stem().len();
+        let at = self.stems.partition_point(|stems| stems.length < length);
+        if self.stems.get(at).is_none_or(|s| s.length != length) {
+            let none = Stems {
+                length,
+                rules: 0,
+                open_rules: 0,
+            };
+            self.stems.insert(at, none);
+        }
+        self.stems[at].rules += 1;
+        self.stems[at].open_rules += usize::from(rule.is_open());
+    }
+
+    fn subtract(&mut self, rule: &Rule) {
+        let at = self.stems.partition_point(|s| s.length < rule.stem().len());
+        self.stems[at].rules -= 1;
+        self.stems[at].open_rules -= usize::from(rule.is_open());
+        if self.stems[at].rules == 0 {
+            self.stems.remove(at);
+        }
+    }
+}
+
+impl Entry {
+    fn rule(&self) -> &Rule {
+        &self.route.rules[self.rule_index]
+    }
+
+    /// `Less` if `self` wins. No two entries tie, so the order of updates does not matter.
+    fn precedence(&self, other: &Self) -> Ordering {
+        (other.rule().specificity.cmp(&self.rule().specificity))
+            .then_with(|| self.route.seniority().cmp(&other.route.seniority()))
+            .then(self.rule_index.cmp(&other.rule_index))
+    }
+}
+
+pub(crate) const HASH_START: u64 = 0xcbf2_9ce4_8422_2325;
+
+/// Continues FNV-1a over `bytes` in lower case.
+pub(crate) fn hash(state: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(state, |state, byte| {
+        (state ^ u64::from(byte.to_ascii_lowercase())).wrapping_mul(0x0100_0000_01b3)
+    })
+}

@@ -1,0 +1,54 @@
+//! The proxy's decisions about a request: which route it meets, whether it may pass, and how it is changed.
+//!
+//! [`Table`] is the state. [`Table::apply`] changes it by an `Update`, and a clone is a cheap snapshot. A request goes
+//! through [`Peer::introduce`], [`Location::of`], [`Table::find`], its route's [`Guards`] and its [`Filters`].
+//! [`explain`] tells a person the same.
+//!
+//! The crate has no I/O, clock or source of chance: times and random numbers are arguments. It knows an upstream only by
+//! its key.
+
+#![forbid(unsafe_code)]
+
+mod affinity;
+mod cors;
+mod counters;
+mod explain;
+mod filters;
+mod forward_authentication;
+mod guards;
+mod index;
+mod limiter;
+mod names;
+mod networks;
+mod path;
+mod pattern;
+mod peer;
+mod request;
+mod route;
+mod rule;
+mod table;
+mod template;
+#[cfg(test)]
+mod tests;
+mod unusable;
+mod users;
+
+pub use affinity::Affinity;
+pub use cors::Cors;
+pub use counters::Counters;
+pub use explain::{Explanation, Question, QuestionError, Step, TargetAccount, explain};
+pub use filters::{Filters, HeaderChanges, Mirror, Redirect};
+pub use forward_authentication::ForwardAuthentication;
+pub use guards::{Guards, Stop};
+pub use limiter::{Limiter, Permit, RateLimit};
+pub use networks::Networks;
+pub use pattern::{Pattern, PatternError};
+pub use peer::{Client, Peer, remove_lookalikes};
+pub use request::{Location, Refusal, Request};
+pub use route::{Route, Target};
+pub use table::{Found, Listener, Site, Table};
+pub use users::{Login, PasswordCheck, Users};
+
+/// A map whose clone is cheap, and shares all that neither copy changes.
+type Map<K, V> =
+    imbl::GenericHashMap<K, V, foldhash::quality::RandomState, imbl::shared_ptr::DefaultSharedPtr>;

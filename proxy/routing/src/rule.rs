@@ -1,0 +1,155 @@
+//! One match of a route.
+
+use fairlead_proto::proxy::{self as proto, r#match};
+use http::{HeaderName, Method};
+
+use crate::{
+    Pattern, Request, path,
+    unusable::{self, Unusable},
+};
+
+pub(crate) struct Rule {
+    /// Its place in the item's `matches`.
+    pub(crate) position: usize,
+    pub(crate) path: PathRule,
+    pub(crate) specificity: Specificity,
+    method: Option<Method>,
+    headers: Box<[(HeaderName, Expected)]>,
+    query: Box<[(String, Expected)]>,
+    cookies: Box<[(String, Expected)]>,
+}
+
+pub(crate) enum PathRule {
+    Exact(String),
+    /// Without a slash at its end, so the root is empty.
+    Prefix(String),
+    TextPrefix(String),
+    Pattern(Pattern),
+}
+
+/// The greatest wins.
+#[derive(Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) struct Specificity {
+    is_exact: bool,
+    path_length: usize,
+    has_method: bool,
+    headers_and_cookies: usize,
+    parameters: usize,
+}
+
+enum Expected {
+    Text(String),
+    Pattern(Pattern),
+}
+
+impl Rule {
+    pub(crate) fn new(position: usize, spec: &proto::Match) -> Result<Self, Unusable> {
+        let spelled = |text: &str| path::respell(text).ok_or_else(|| Unusable::value("path", text));
+        let (path, path_length) = match &spec.path {
+            None => (PathRule::Prefix(String::new()), 1),
+            Some(r#match::Path::Exact(text)) => (PathRule::Exact(spelled(text)?), 0),
+            Some(r#match::Path::Prefix(text)) => {
+                let prefix = spelled(text.trim_end_matches('/'))?;
+                (PathRule::Prefix(prefix), text.len().max(1))
+            }
+            Some(r#match::Path::TextPrefix(text)) => {
+                (PathRule::TextPrefix(spelled(text)?), text.len())
+            }
+            Some(r#match::Path::Pattern(text)) => {
+                let length = match spec.pattern_length {
+                    0 => text.len(),
+                    stated => stated as usize,
+                };
+                (PathRule::Pattern(Pattern::new(text)?), length)
+            }
+        };
+        let method = (!spec.method.is_empty())
+            .then(|| Method::try_from(&*spec.method))
+            .transpose()
+            .map_err(|_| Unusable::value("method", &spec.method))?;
+        Ok(Self {
+            position,
+            specificity: Specificity {
+                is_exact: matches!(path, PathRule::Exact(_)),
+                path_length,
+                has_method: method.is_some(),
+                headers_and_cookies: spec.headers.len() + spec.cookies.len(),
+                parameters: spec.query.len(),
+            },
+            path,
+            method,
+            headers: fields(&spec.headers, unusable::header_name)?,
+            query: fields(&spec.query, |name| Ok(name.to_owned()))?,
+            cookies: fields(&spec.cookies, |name| Ok(name.to_owned()))?,
+        })
+    }
+
+    /// Text that every matching path begins with, if case is ignored.
+    pub(crate) fn stem(&self) -> &[u8] {
+        match &self.path {
+            PathRule::Exact(text) | PathRule::Prefix(text) | PathRule::TextPrefix(text) => {
+                text.as_bytes()
+            }
+            PathRule::Pattern(pattern) => pattern.stem(),
+        }
+    }
+
+    /// Whether the stem may end inside a segment of a matching path.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.path, PathRule::TextPrefix(_) | PathRule::Pattern(_))
+    }
+
+    pub(crate) fn holds(&self, request: &Request<'_>) -> bool {
+        let header = |(name, expected): &(HeaderName, Expected)| {
+            request.header(name).is_some_and(|v| expected.is(&v))
+        };
+        let parameter = |(name, expected): &(String, Expected)| {
+            let value = request.parameter(name);
+            value.is_some_and(|value| expected.is(value.as_bytes()))
+        };
+        let cookie = |(name, expected): &(String, Expected)| {
+            request.cookie(name).is_some_and(|v| expected.is(v))
+        };
+        self.method.as_ref().is_none_or(|m| m == request.method)
+            && self.path.holds(request.path)
+            && self.headers.iter().all(header)
+            && self.query.iter().all(parameter)
+            && self.cookies.iter().all(cookie)
+    }
+}
+
+impl PathRule {
+    fn holds(&self, path: &str) -> bool {
+        match self {
+            Self::Exact(text) => path == text,
+            Self::Prefix(text) => (path.strip_prefix(text.as_str()))
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
+            Self::TextPrefix(text) => path.starts_with(text.as_str()),
+            Self::Pattern(pattern) => pattern.matches(path.as_bytes()),
+        }
+    }
+}
+
+impl Expected {
+    fn is(&self, value: &[u8]) -> bool {
+        match self {
+            Self::Text(text) => text.as_bytes() == value,
+            Self::Pattern(pattern) => pattern.matches(value),
+        }
+    }
+}
+
+fn fields<Name>(
+    specs: &[proto::Field],
+    name: impl Fn(&str) -> Result<Name, Unusable>,
+) -> Result<Box<[(Name, Expected)]>, Unusable> {
+    let field = |spec: &proto::Field| {
+        let expected = if spec.is_pattern {
+            Expected::Pattern(Pattern::new(&spec.value)?)
+        } else {
+            Expected::Text(spec.value.clone())
+        };
+        Ok((name(&spec.name)?, expected))
+    };
+    specs.iter().map(field).collect()
+}

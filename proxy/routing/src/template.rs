@@ -1,0 +1,52 @@
+//! Text with nginx's variables.
+
+use crate::{Client, Found, Request, path, rule::PathRule};
+
+/// Replaces `$scheme`, `$host`, `$http_host`, `$request_uri`, `$escaped_request_uri`, and `$1` to `$9` by the groups of
+/// the pattern that matched. Any other `$` stays. What is put in is not searched again.
+pub(crate) fn expand(
+    template: &str,
+    found: Found<'_>,
+    client: &Client,
+    request: &Request<'_>,
+) -> String {
+    let mut groups = None;
+    let mut parts = template.split('$');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (name, rest) = split_name(part);
+        match (name, name.as_bytes()) {
+            ("scheme", _) => text.push_str(client.scheme()),
+            ("host", _) => text.push_str(request.host),
+            ("http_host", _) => text.push_str(request.authority),
+            ("request_uri", _) => text.push_str(&request.target()),
+            ("escaped_request_uri", _) => text.push_str(&path::escape(&request.target())),
+            (_, [digit @ b'1'..=b'9']) => {
+                if let Some(PathRule::Pattern(pattern)) = found.rule.map(|rule| &rule.path) {
+                    let groups = groups.get_or_insert_with(|| pattern.captures(request.path));
+                    let span = groups.get_group(usize::from(digit - b'0'));
+                    // A normalised path is ASCII.
+                    text.push_str(span.map_or("", |span| &request.path[span.range()]));
+                }
+            }
+            _ => {
+                text.extend(["$", part]);
+                continue;
+            }
+        }
+        text.push_str(rest);
+    }
+    text
+}
+
+/// Splits what follows a `$` into a variable's name and the rest.
+fn split_name(part: &str) -> (&str, &str) {
+    if let Some(braced) = part.strip_prefix('{').and_then(|p| p.split_once('}')) {
+        return braced;
+    }
+    if part.starts_with(|c: char| c.is_ascii_digit()) {
+        return part.split_at(1);
+    }
+    let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    part.split_at(end.unwrap_or(part.len()))
+}

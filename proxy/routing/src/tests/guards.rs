@@ -1,0 +1,234 @@
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+use super::*;
+use crate::{ForwardAuthentication, Limiter, Login, RateLimit, Stop, Users};
+
+#[test]
+fn scheme_is_checked_before_the_address() {
+    let table = table([route("r", prefix("/"), |route| {
+        route.guards = Some(proto::Guards {
+            https_port: 8443,
+            allowed_networks: strings(&["10.0.0.0/8"]),
+            denied_networks: strings(&["10.9.0.0/16"]),
+            ..Default::default()
+        });
+    })]);
+    for (is_https, address, expected) in [
+        (
+            false,
+            "192.0.2.1",
+            Err(Stop::NeedsHttps("https://shop:8443/a?q".into())),
+        ),
+        (true, "192.0.2.1", Err(Stop::Forbidden)),
+        (true, "10.9.0.1", Err(Stop::Forbidden)),
+        (true, "10.8.0.1", Ok(())),
+    ] {
+        let client = Client {
+            address: address.parse().unwrap(),
+            is_https,
+            port: 1,
+        };
+        let verdict = ask(&table, "shop:80/a?q", |found, request| {
+            found
+                .route
+                .guards
+                .as_ref()
+                .unwrap()
+                .screen(&client, request)
+        });
+        assert_eq!(verdict, Ok(expected));
+    }
+}
+
+fn limit(origin: &str, change: impl FnOnce(&mut proto::RateLimit)) -> RateLimit {
+    let mut spec = proto::RateLimit::default();
+    change(&mut spec);
+    let origin = proto::Origin {
+        name: origin.into(),
+        ..Default::default()
+    };
+    RateLimit::new(&spec, &origin).unwrap()
+}
+
+/// How many of 100 requests at one moment pass.
+fn passed(limiter: &Arc<Limiter>, limit: &RateLimit, client: &str, at_ms: u64) -> usize {
+    let (client, now) = (client.parse().unwrap(), Duration::from_millis(at_ms));
+    let admitted = (0..100).map(|_| limiter.admit(limit, client, now));
+    admitted.flatten().count()
+}
+
+#[test]
+fn client_gets_its_burst_and_then_its_rate() {
+    let limiter = Arc::default();
+    let three = |origin| {
+        limit(origin, |l| {
+            (l.per_second, l.exempt_networks) = (3, strings(&["10.0.0.0/8"]))
+        })
+    };
+    for (origin, client, at_ms, expected) in [
+        ("a", "192.0.2.1", 0, 15),
+        ("a", "192.0.2.1", 300, 0),
+        ("a", "192.0.2.1", 1000, 3),
+        ("b", "192.0.2.1", 1000, 15),
+        ("a", "192.0.2.2", 1000, 15),
+        ("a", "10.0.0.1", 1000, 100),
+        ("a", "2001:db8::1", 1000, 15),
+        ("a", "2001:db8::2", 1000, 0),
+        ("a", "2001:db8:0:1::1", 1000, 15),
+        ("a", "192.0.2.1", 60_000, 15),
+    ] {
+        let count = passed(&limiter, &three(origin), client, at_ms);
+        assert_eq!(count, expected, "{origin} {client} {at_ms}");
+    }
+}
+
+#[test]
+fn both_rates_must_admit_a_request() {
+    let limit = limit("a", |l| {
+        (l.per_second, l.per_minute, l.burst_multiplier) = (4, 6, 1)
+    });
+    let limiter = Arc::default();
+    let counts = [0, 1000, 2000, 10_000].map(|at_ms| passed(&limiter, &limit, "::1", at_ms));
+    assert_eq!(counts, [4, 2, 0, 1]);
+    let wait = limiter.admit(&limit, "::1".parse().unwrap(), Duration::from_secs(12));
+    assert_eq!(wait.err(), Some(Duration::from_secs(8)));
+}
+
+#[test]
+fn running_requests_count_until_they_end() {
+    let (limiter, limit) = (Arc::<Limiter>::default(), limit("a", |l| l.concurrent = 2));
+    let admit = || limiter.admit(&limit, CLIENT.address, Duration::ZERO);
+    let (first, _second) = (admit().unwrap(), admit().unwrap());
+    assert!(admit().is_err());
+    drop(first);
+    assert!(admit().is_ok());
+}
+
+#[test]
+fn flood_of_addresses_neither_grows_nor_frees_a_client() {
+    let (limiter, limit) = (Arc::default(), limit("a", |l| l.per_minute = 1));
+    assert_eq!(passed(&limiter, &limit, "192.0.2.1", 0), 5);
+    for number in 0..150_000 {
+        let client = IpAddr::V4(Ipv4Addr::from_bits(number));
+        assert!(limiter.admit(&limit, client, Duration::ZERO).is_ok());
+    }
+    assert!(limiter.capacity() <= 114_688, "{}", limiter.capacity());
+    assert_eq!(passed(&limiter, &limit, "192.0.2.1", 0), 0);
+}
+
+/// Also returns the faults.
+fn users(lines: &[&str]) -> (Users, Vec<String>) {
+    let spec = proto::BasicAuthentication {
+        realm: "the \"shop\"".into(),
+        users: strings(lines),
+    };
+    let mut faults = Vec::new();
+    let users = Users::new(&spec, &mut faults).unwrap();
+    (users, faults.iter().map(ToString::to_string).collect())
+}
+
+fn login(users: &Users, credentials: &str) -> &'static str {
+    let field = format!("authorization: basic {}", STANDARD.encode(credentials));
+    match users.login(&headers(&field)) {
+        Login::Refused => "refused",
+        Login::Known => "known",
+        Login::Unchecked(check) => ["wrong", "right"][usize::from(check.run())],
+    }
+}
+
+/// The hashes are from `openssl passwd` and libxcrypt.
+#[test]
+fn htpasswds_hashes_are_checked_once() {
+    for (hash, password) in [
+        (
+            "$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy",
+            "open sesame",
+        ),
+        ("$apr1$r31abcde$d8RsIe2Ue0JdIKEmsSwqv/", "open sesame"),
+        (
+            "$apr1$x$Cl6ClcbBqn8SCg6.fk8NB/",
+            "a password that is longer than two digests",
+        ),
+        ("$1$abc$n6H250boi0sp0yw9RWhqY0", "open sesame"),
+        ("{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=", "open sesame"),
+        (
+            "$5$saltsalt$yrhPKxCqiWcCE9h0g86j6Ugz7SDFdFm.BjU.d8RaQnC",
+            "open sesame",
+        ),
+        (
+            "$6$rounds=1000$saltsalt$/IiX/CoEcxCZ9SksEXnbjfCT1LGvD4z5OpJkaFYl/T37OAwuKZ8I8BixDhruhPLkw6lS7dw/6wQWgQnGo7lLg/",
+            "open sesame",
+        ),
+    ] {
+        let (users, faults) = users(&["# staff", "", &format!("ali:{hash}:a comment\r")]);
+        assert_eq!(faults, [""; 0]);
+        for (name, password, expected) in [
+            ("nobody", password, "wrong"),
+            ("ali", password, "right"),
+            ("ali", password, "known"),
+            ("ali", "", "wrong"),
+            ("ali", &"x".repeat(256), "refused"),
+        ] {
+            let verdict = login(&users, &format!("{name}:{password}"));
+            assert_eq!(verdict, expected, "{hash} {name}:{password}");
+        }
+    }
+}
+
+#[test]
+fn weak_or_endless_hashes_admit_nobody() {
+    let (users, faults) = users(&[
+        "plain:secret",
+        "secret",
+        "slow:$2y$31$secret",
+        "slower:$6$rounds=999999999$salt$secret",
+    ]);
+    assert_eq!(faults.len(), 4);
+    assert!(!faults.concat().contains("secret"), "{faults:?}");
+    assert_eq!(login(&users, "plain:secret"), "refused");
+    assert_eq!(users.challenge, r#"Basic realm="the \"shop\"""#);
+}
+
+#[test]
+fn authentication_server_learns_the_request_and_names_the_user() {
+    let mut spec = proto::ForwardAuthentication {
+        host: "login".into(),
+        path: "/check?for=$escaped_request_uri".into(),
+        response_headers: strings(&["X-User", "X-Groups"]),
+        ..Default::default()
+    };
+    let table = table([route("r", prefix("/"), |_| {})]);
+    let sent = "POST shop/a?b&c\ncontent-length: 5\ncookie: s=1\nx_original_url: forged";
+    let server = ForwardAuthentication::new(&spec).unwrap();
+    let question = ask(&table, sent, |found, r| server.question(found, &CLIENT, r));
+    let question = question.unwrap().unwrap();
+    assert_eq!(question.uri(), "/check?for=%2Fa%3Fb%26c");
+    let expected = "cookie: s=1\nhost: login\nx-auth-request-redirect: /a?b&c\n\
+                    x-forwarded-method: POST\nx-forwarded-uri: /a?b&c\nx-original-method: POST\n\
+                    x-original-uri: /a?b&c\nx-original-url: http://shop/a?b&c";
+    assert_eq!(lines(question.headers()), expected);
+
+    let mut fields = headers("x-user: root\nx_user: root\nx-groups: admins\nx-users: kept");
+    server.copy(&headers("x-user: ali\nx-other: 1"), &mut fields);
+    assert_eq!(lines(&fields), "x-user: ali\nx-users: kept");
+
+    for (page, expected) in [
+        ("", None),
+        ("/in", Some("/in?rd=http%3A%2F%2Fshop%2Fa%3Fb%26c")),
+        (
+            "//$host/in?x&rd=$escaped_request_uri",
+            Some("//shop/in?x&rd=%2Fa%3Fb%26c"),
+        ),
+    ] {
+        spec.sign_in = page.into();
+        let server = ForwardAuthentication::new(&spec).unwrap();
+        let url = ask(&table, sent, |found, r| server.sign_in(found, &CLIENT, r));
+        assert_eq!(url.unwrap().as_deref(), expected);
+    }
+}
