@@ -4,10 +4,18 @@ use std::{io, path::Path, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
+use nix::{
+    errno::Errno,
+    sys::signal::{self, Signal},
+    unistd::Pid,
+};
 use prost::Message;
 use tokio::{net::UnixStream, time::timeout};
 
-use crate::protocol::{self, Control, Frames, Hello};
+use crate::{
+    life,
+    protocol::{self, Control, Frames, Hello},
+};
 
 /// How long a daemon may take to greet, or to end.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -18,27 +26,79 @@ pub struct Connection {
     frames: Frames,
     /// The id of the daemon's program file.
     pub(crate) program: String,
+    /// Empty if the daemon is of a release that does not tell them.
+    pub(crate) arguments: Vec<String>,
 }
 
-/// Ends the daemon at `socket`, if there is one, and waits until it has ended.
+/// Ends the daemon at `socket`, if there is one, and waits until it has ended. One that does not greet is killed.
 ///
 /// # Errors
 /// It does not end.
 pub async fn stop(socket: &Path) -> io::Result<()> {
-    match Connection::open(socket).await {
-        Ok(connection) => connection.stop().await,
+    match Connection::find(socket).await? {
+        Some(connection) => connection.stop().await,
+        None => Ok(()),
+    }
+}
+
+/// As [`stop`], but gives the daemon no time to finish its work. Also kills its predecessors that have left a
+/// [mark](crate::mark_life).
+///
+/// # Errors
+/// One does not end.
+pub async fn kill(socket: &Path) -> io::Result<()> {
+    kill_listener(socket).await?;
+    for (mark, _) in life::marks(socket) {
+        kill_listener(&mark).await?;
+        let _may_be_absent = std::fs::remove_file(mark);
+    }
+    Ok(())
+}
+
+async fn kill_listener(socket: &Path) -> io::Result<()> {
+    match Connection::dial(socket).await {
+        Ok(connection) => connection.kill().await,
         Err(_nobody_there) => Ok(()),
     }
 }
 
 impl Connection {
     pub(crate) async fn open(socket: &Path) -> io::Result<Self> {
-        let mut frames = protocol::frames(UnixStream::connect(socket).await?);
-        let hello = Hello::decode(timeout(WAIT_MAX, next(&mut frames)).await??)?;
+        let mut connection = Self::dial(socket).await?;
+        connection.await_greeting().await?;
+        Ok(connection)
+    }
+
+    /// The daemon at `socket`, if one works there. One that hangs is killed, because it holds its successor's ports.
+    pub(crate) async fn find(socket: &Path) -> io::Result<Option<Self>> {
+        let Ok(mut connection) = Self::dial(socket).await else {
+            return Ok(None);
+        };
+        match connection.await_greeting().await {
+            Ok(()) => Ok(Some(connection)),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                tracing::warn!(socket = %socket.display(), "a daemon does not answer; killing it");
+                connection.kill().await?;
+                Ok(None)
+            }
+            Err(_ended) => Ok(None),
+        }
+    }
+
+    /// The kernel completes this even for a daemon that hangs.
+    async fn dial(socket: &Path) -> io::Result<Self> {
         Ok(Self {
-            frames,
-            program: hello.program,
+            frames: protocol::frames(UnixStream::connect(socket).await?),
+            program: String::new(),
+            arguments: Vec::new(),
         })
+    }
+
+    async fn await_greeting(&mut self) -> io::Result<()> {
+        let hello = Hello::decode(timeout(WAIT_MAX, next(&mut self.frames)).await??)?;
+        self.program = hello.program;
+        self.arguments = hello.arguments;
+        Ok(())
     }
 
     /// Sends a request, and waits for its reply. If the wait is cancelled, the connection must be dropped.
@@ -59,9 +119,28 @@ impl Connection {
         }
     }
 
+    /// Kills the daemon, and waits until it has ended.
+    ///
+    /// # Errors
+    /// It runs in another PID namespace, or does not end.
+    pub async fn kill(mut self) -> io::Result<()> {
+        let pid = self.frames.get_ref().peer_cred()?.pid();
+        // 0 would stand for this process's own group.
+        let pid = pid.filter(|pid| *pid > 0);
+        let pid = pid.ok_or_else(|| io::Error::other("its process id is unknown"))?;
+        match signal::kill(Pid::from_raw(pid), Signal::SIGKILL) {
+            Ok(()) | Err(Errno::ESRCH) => {}
+            Err(error) => return Err(error.into()),
+        }
+        // A greeting or a reply may still be on its way.
+        let ended = async { while next(&mut self.frames).await.is_ok() {} };
+        timeout(WAIT_MAX, ended).await?;
+        Ok(())
+    }
+
     pub(crate) async fn stop(mut self) -> io::Result<()> {
         self.request::<()>(&Control { stop: true }).await?;
-        // The daemon holds the connection until it ends.
+        // The daemon holds the connection until it ends, or takes no new work.
         timeout(WAIT_MAX, self.closed()).await?;
         Ok(())
     }

@@ -12,10 +12,12 @@
 #![forbid(unsafe_code)]
 
 mod connection;
+mod life;
 mod listener;
 mod protocol;
 mod supervisor;
 
-pub use connection::{Connection, stop};
-pub use listener::{Listener, detach};
+pub use connection::{Connection, kill, stop};
+pub use life::mark_life;
+pub use listener::{DAEMON_USER, Listener, detach};
 pub use supervisor::{Daemon, Supervisor};

@@ -9,6 +9,10 @@ use tokio::{net::UnixListener, sync::Notify};
 
 use crate::protocol::{self, Control, Frames, Hello, program_id};
 
+/// The user and group for a daemon that gives up root. Pods share `nobody`, images use 65532 and 65533, and neither
+/// distributions nor systemd hand this number out.
+pub const DAEMON_USER: u32 = 65_521;
+
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
@@ -68,7 +72,12 @@ async fn converse<F: Future<Output: Message>>(
     stopped: Arc<Notify>,
 ) -> io::Result<()> {
     let program = program_id(Path::new("/proc/self/exe")).unwrap_or_default();
-    let hello = Hello { program }.encode_to_vec();
+    let arguments = Vec::from_iter(
+        std::env::args_os()
+            .skip(1)
+            .map(|word| word.to_string_lossy().into_owned()),
+    );
+    let hello = Hello { program, arguments }.encode_to_vec();
     frames.send(Bytes::from(hello)).await?;
     while let Some(request) = frames.next().await {
         let request = request?.freeze();

@@ -1,7 +1,7 @@
 //! The messages on a daemon's socket. Each follows its length in four bytes.
 //!
 //! The daemon begins with a [`Hello`], and then sends one reply to each request. An agent must be able to replace the
-//! daemon of an earlier release, so none of this may change.
+//! daemon of an earlier release, so fields may be added, but nothing else may change.
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
@@ -19,6 +19,9 @@ pub(crate) struct Hello {
     /// The daemon's [`program_id`].
     #[prost(string, tag = "1")]
     pub(crate) program: String,
+    /// Its arguments. Earlier releases send none.
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) arguments: Vec<String>,
 }
 
 /// The supervisor's part of a request.

@@ -1,6 +1,12 @@
 //! Adopts, starts, restarts and replaces a daemon.
 
-use std::{ffi::OsString, io, path::PathBuf, process::Stdio, time::Duration};
+use std::{
+    ffi::{OsStr, OsString},
+    io,
+    path::PathBuf,
+    process::Stdio,
+    time::Duration,
+};
 
 use tokio::{
     process::Command,
@@ -41,7 +47,9 @@ pub struct Daemon {
 #[derive(Debug)]
 pub struct Supervisor {
     daemon: Daemon,
-    /// A daemon of another program file. It serves until its successor is ready.
+    /// A daemon that was started with other values of this flag is replaced.
+    minded_flag: Option<&'static str>,
+    /// A daemon that was not adopted. It serves until its successor is ready.
     predecessor: Option<Connection>,
     /// When `connect` was last called.
     began: Instant,
@@ -54,26 +62,36 @@ impl Supervisor {
     pub fn new(daemon: Daemon) -> Self {
         Self {
             daemon,
+            minded_flag: None,
             predecessor: None,
             began: Instant::now(),
             pause: Duration::ZERO,
         }
     }
 
-    /// Adopts the running daemon if it runs our program file, and starts one otherwise.
+    /// Also replaces a daemon that was started with other values after `flag`.
+    #[must_use]
+    pub fn minding(mut self, flag: &'static str) -> Self {
+        self.minded_flag = Some(flag);
+        self
+    }
+
+    /// Adopts the running daemon if it runs our program file, and starts one otherwise. Kills one that does not greet
+    /// within 10 s.
     ///
     /// # Errors
     /// The daemon cannot be started, ends at once, or does not listen within 10 s.
     pub async fn connect(&mut self) -> io::Result<Connection> {
         self.began = Instant::now();
         let ours = program_id(&self.daemon.program)?;
-        match Connection::open(&self.daemon.socket).await {
-            Ok(connection) if connection.program == ours => {
+        match Connection::find(&self.daemon.socket).await {
+            Ok(Some(connection)) if self.suits(&connection, &ours) => {
                 tracing::info!("adopted {}", self.daemon.name);
                 return Ok(connection);
             }
-            Ok(other) => self.predecessor = Some(other),
-            Err(_nobody_there) => {}
+            Ok(Some(other)) => self.predecessor = Some(other),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "{} hangs: end its process", self.daemon.name),
         }
         self.start(&ours).await
     }
@@ -97,6 +115,12 @@ impl Supervisor {
         sleep(self.pause).await;
     }
 
+    fn suits(&self, running: &Connection, ours: &str) -> bool {
+        let agrees =
+            |flag: &str| values(&running.arguments, flag) == values(&self.daemon.arguments, flag);
+        running.program == ours && self.minded_flag.is_none_or(agrees)
+    }
+
     async fn start(&self, ours: &str) -> io::Result<Connection> {
         let mut child = Command::new(&self.daemon.program)
             .args(&self.daemon.arguments)
@@ -107,7 +131,7 @@ impl Supervisor {
         loop {
             // The predecessor has the socket until the new daemon binds it.
             if let Ok(connection) = Connection::open(&self.daemon.socket).await
-                && connection.program == ours
+                && self.suits(&connection, ours)
             {
                 // Only reaps it: the connection reports its end.
                 tokio::spawn(async move { child.wait().await });
@@ -123,6 +147,15 @@ impl Supervisor {
             sleep(START_POLL).await;
         }
     }
+}
+
+/// The arguments that follow `flag`.
+fn values<T: AsRef<OsStr>>(arguments: &[T], flag: &str) -> Vec<OsString> {
+    let pairs = arguments.windows(2);
+    let flagged = pairs.filter(|pair| pair[0].as_ref() == OsStr::new(flag));
+    flagged
+        .map(|pair| pair[1].as_ref().to_os_string())
+        .collect()
 }
 
 fn next_pause(last: Duration, lived: Duration, max: Duration) -> Duration {

@@ -13,7 +13,10 @@ use nix::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::UnixListener,
+    time::timeout,
 };
+
+const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A folder for one daemon. Dropping it kills the daemon.
 struct Site {
@@ -63,6 +66,51 @@ async fn daemon_outlives_its_supervisor_and_is_adopted() {
     assert_eq!(getsid(Some(first)), Ok(first));
     let mut adopted = site.supervisor().connect().await.unwrap();
     assert_eq!(pid(&mut adopted).await, first);
+}
+
+#[tokio::test]
+async fn kill_ends_the_daemon_at_a_socket() {
+    let site = Site::new();
+    let mut connection = site.supervisor().connect().await.unwrap();
+    fairlead_supervisor::kill(&site.daemon.socket)
+        .await
+        .unwrap();
+    assert!(connection.request::<u32>(&()).await.is_err());
+}
+
+#[tokio::test]
+async fn hung_daemon_is_killed_and_replaced() {
+    let site = Site::new();
+    let mut hung = site.supervisor().connect().await.unwrap();
+    let first = pid(&mut hung).await;
+    kill(first, Signal::SIGSTOP).unwrap();
+    let mut new = site.supervisor().connect().await.unwrap();
+    assert_ne!(pid(&mut new).await, first);
+    timeout(DEADLINE, hung.closed()).await.unwrap();
+}
+
+#[tokio::test]
+async fn other_values_of_a_minded_flag_call_for_a_successor_and_kill_ends_both() {
+    let site = Site::new();
+    let supervisor = |address: &str| {
+        let mut daemon = site.daemon.clone();
+        daemon.arguments.push("--address".into());
+        daemon.arguments.push(address.into());
+        Supervisor::new(daemon).minding("--address")
+    };
+    let mut old = supervisor("a").connect().await.unwrap();
+    let first = pid(&mut old).await;
+    let mut adopted = supervisor("a").connect().await.unwrap();
+    assert_eq!(pid(&mut adopted).await, first);
+    let mut new = supervisor("b").connect().await.unwrap();
+    let second = pid(&mut new).await;
+    assert_ne!(second, first);
+    kill(second, Signal::SIGSTOP).unwrap();
+    fairlead_supervisor::kill(&site.daemon.socket)
+        .await
+        .unwrap();
+    timeout(DEADLINE, old.closed()).await.unwrap();
+    timeout(DEADLINE, new.closed()).await.unwrap();
 }
 
 #[tokio::test]
