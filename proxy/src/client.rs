@@ -1,0 +1,54 @@
+//! The facts of a client's connection, which all its requests share.
+//!
+//! `connection` calls `serve::serve` for each request. By then:
+//!
+//! - the request has exactly one `Host` header. That of HTTP/2's `:authority` or of an absolute URI wins, and
+//!   HTTP/1.0 without one has an empty one. The method is not CONNECT;
+//! - hop-by-hop headers are gone, but for `TE: trailers` and the `Upgrade` of a proper upgrade. HTTP/2's cookies are joined;
+//! - a request without a body has `Body::Empty`.
+//!
+//! Futures and bodies need not be `Send`. `tokio::task::spawn_local` works.
+
+use std::{
+    cell::{Cell, RefCell},
+    net::SocketAddr,
+    rc::Rc,
+    sync::Arc,
+};
+
+use rustls::pki_types::CertificateDer;
+
+use crate::{port::Port, serve, tls::ClientAuthority, upstream::Tunnel, worker::Worker};
+
+/// A client's connection.
+pub(crate) struct Client {
+    pub(crate) worker: Rc<Worker>,
+    /// `port.listener` is the listener's key.
+    pub(crate) port: Rc<Port>,
+    /// The socket's peer, or the source in a trusted peer's PROXY header. Never an IPv4-mapped address.
+    pub(crate) peer: SocketAddr,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) serving: serve::Memo,
+    /// The endpoint's connection after it has answered 101. `connection` joins the two.
+    pub(crate) upgraded: Cell<Option<Box<Tunnel>>>,
+}
+
+/// What the TLS handshake showed.
+pub(crate) struct Tls {
+    /// In lower case. Empty if the client sent none.
+    pub(crate) server_name: String,
+    pub(crate) certificate: Option<Box<ClientCertificate>>,
+    /// The demands on clients' certificates that this client was last found to meet.
+    pub(crate) authority: RefCell<Option<Arc<ClientAuthority>>>,
+}
+
+/// The certificate that a client presented.
+pub(crate) struct ClientCertificate {
+    /// Why it is invalid. Only a site with `accepts_invalid` serves such a client.
+    pub(crate) problem: Option<String>,
+    /// Distinguished names as RFC 2253 writes them, in printable ASCII.
+    pub(crate) subject: String,
+    pub(crate) issuer: String,
+    pub(crate) der: Vec<u8>,
+    pub(crate) intermediates: Vec<CertificateDer<'static>>,
+}

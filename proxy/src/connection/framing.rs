@@ -1,0 +1,228 @@
+//! Follows HTTP/1 requests on the wire, to refuse those that could be read in two ways.
+//!
+//! hyper accepts bare line feeds, and silently drops a `Content-Length` beside a `Transfer-Encoding`, so its parsed
+//! requests show neither. A balancer in front of the proxy may read such a request differently (RFC 9112 §11.2).
+
+/// Of a line, only so many bytes are kept. A longer `Content-Length` or `Transfer-Encoding` is refused.
+const LINE_BYTES_KEPT: usize = 48;
+
+pub(super) struct Framing {
+    part: Part,
+    /// The start of the current line.
+    line: [u8; LINE_BYTES_KEPT],
+    line_length: usize,
+    /// Whether the current line ends with a carriage return so far.
+    is_after_return: bool,
+    /// The complete heads so far.
+    heads: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    RequestLine,
+    /// With the body that the fields so far announce.
+    Fields(Option<Length>),
+    /// With the bytes that are left.
+    Body(u64),
+    ChunkSize,
+    Chunk(u64),
+    ChunkEnd,
+    Trailers,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Length {
+    Exact(u64),
+    Chunked,
+}
+
+/// The offset of the line feed that ends the offending line.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Refused(pub(super) usize);
+
+impl Framing {
+    pub(super) fn new() -> Self {
+        Self {
+            part: Part::RequestLine,
+            line: [0; LINE_BYTES_KEPT],
+            line_length: 0,
+            is_after_return: false,
+            heads: 0,
+        }
+    }
+
+    pub(super) fn heads(&self) -> u64 {
+        self.heads
+    }
+
+    /// Whether the bytes so far are whole requests.
+    pub(super) fn is_between_requests(&self) -> bool {
+        self.part == Part::RequestLine && self.line_length == 0
+    }
+
+    pub(super) fn is_in_head(&self) -> bool {
+        matches!(self.part, Part::RequestLine | Part::Fields(_)) && !self.is_between_requests()
+    }
+
+    /// Takes the connection's next bytes. It must not be called after a refusal.
+    pub(super) fn scan(&mut self, bytes: &[u8]) -> Result<(), Refused> {
+        let mut at = 0;
+        while let rest @ [_, ..] = &bytes[at..] {
+            if let Part::Body(left) | Part::Chunk(left) = &mut self.part {
+                let taken = (*left).min(rest.len() as u64);
+                *left -= taken;
+                at += taken as usize;
+                self.part = match self.part {
+                    Part::Body(0) => Part::RequestLine,
+                    Part::Chunk(0) => Part::ChunkEnd,
+                    unfinished => unfinished,
+                };
+                continue;
+            }
+            let Some(end) = memchr::memchr(b'\n', rest) else {
+                self.extend_line(rest);
+                break;
+            };
+            self.extend_line(&rest[..end]);
+            self.part = self.after_line().ok_or(Refused(at + end))?;
+            (self.line_length, self.is_after_return) = (0, false);
+            at += end + 1;
+        }
+        Ok(())
+    }
+
+    fn extend_line(&mut self, bytes: &[u8]) {
+        if let Some(space) = self.line.get_mut(self.line_length..) {
+            let count = space.len().min(bytes.len());
+            space[..count].copy_from_slice(&bytes[..count]);
+        }
+        self.line_length += bytes.len();
+        if let Some(&last) = bytes.last() {
+            self.is_after_return = last == b'\r';
+        }
+    }
+
+    /// The part that follows the current line, unless the line is refused.
+    fn after_line(&mut self) -> Option<Part> {
+        if !self.is_after_return {
+            return None;
+        }
+        let is_whole = self.line_length <= LINE_BYTES_KEPT;
+        let line = &self.line[..(self.line_length - 1).min(LINE_BYTES_KEPT)];
+        Some(match (self.part, line) {
+            // RFC 9112 §2.2 lets an empty line precede a request.
+            (Part::RequestLine | Part::Trailers, []) => Part::RequestLine,
+            (Part::RequestLine, _) => Part::Fields(None),
+            (Part::Fields(length), []) => {
+                self.heads += 1;
+                match length {
+                    None | Some(Length::Exact(0)) => Part::RequestLine,
+                    Some(Length::Exact(bytes)) => Part::Body(bytes),
+                    Some(Length::Chunked) => Part::ChunkSize,
+                }
+            }
+            // A folded line.
+            (Part::Fields(_) | Part::Trailers, [b' ' | b'\t', ..]) => return None,
+            (Part::Fields(earlier), _) => {
+                let length = if let Some(value) = value_of(line, b"content-length:") {
+                    Length::Exact(number(value, 10)?)
+                } else if let Some(value) = value_of(line, b"transfer-encoding:") {
+                    (value.eq_ignore_ascii_case(b"chunked")).then_some(Length::Chunked)?
+                } else {
+                    return Some(self.part);
+                };
+                (is_whole && earlier.is_none()).then_some(Part::Fields(Some(length)))?
+            }
+            (Part::ChunkSize, _) => {
+                let extension = memchr::memchr(b';', line);
+                let size = &line[..extension.or(is_whole.then_some(line.len()))?];
+                match number(size.trim_ascii_end(), 16)? {
+                    0 => Part::Trailers,
+                    bytes => Part::Chunk(bytes),
+                }
+            }
+            (Part::ChunkEnd, []) => Part::ChunkSize,
+            (Part::Trailers, _) => Part::Trailers,
+            (Part::ChunkEnd | Part::Body(_) | Part::Chunk(_), _) => return None,
+        })
+    }
+}
+
+fn value_of<'a>(line: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    let (start, value) = line.split_at_checked(name.len())?;
+    start.eq_ignore_ascii_case(name).then(|| value.trim_ascii())
+}
+
+/// Unlike `from_str_radix`, it takes no sign.
+fn number(digits: &[u8], radix: u32) -> Option<u64> {
+    digits.first()?;
+    digits.iter().try_fold(0_u64, |sum, &digit| {
+        let digit = char::from(digit).to_digit(radix)?;
+        sum.checked_mul(radix.into())?.checked_add(digit.into())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CHUNKED: &str = "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
+
+    /// The number of requests, or the text from the refused byte on. It is the same however the text is cut.
+    fn scan(text: &str) -> Result<u64, &str> {
+        let in_pieces = |size: usize| {
+            let mut framing = Framing::new();
+            for (index, piece) in text.as_bytes().chunks(size).enumerate() {
+                (framing.scan(piece)).map_err(|Refused(at)| &text[index * size + at..])?;
+            }
+            assert!(framing.is_between_requests(), "{text:?}");
+            Ok(framing.heads())
+        };
+        let whole = in_pieces(text.len());
+        (1..text.len()).for_each(|size| assert_eq!(in_pieces(size), whole, "{size}: {text:?}"));
+        whole
+    }
+
+    #[test]
+    fn unambiguous_requests_are_counted() {
+        let long = "x".repeat(100);
+        for text in [
+            "\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n",
+            &format!("GET /{long} HTTP/1.1\r\nContent-Length-{long}: {long}\r\n\r\n"),
+            "POST / HTTP/1.1\r\ncontent-LENGTH:\t5 \r\n\r\n\n\n \n\n",
+            "POST / HTTP/1.1\r\nContent-Length: 0\r\n\r\n",
+            &format!("{CHUNKED}A;{long}\r\n\n23456789\n\r\n1 \r\n\r\r\n0\r\nSum: 1\r\n\r\n"),
+        ] {
+            assert_eq!(scan(&text.repeat(2)), Ok(2), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_line_is_refused_at_its_end() {
+        let post = |fields: &str| format!("POST / HTTP/1.1\r\n{fields}");
+        for start in [
+            String::new(),
+            "GET / HTTP/1.1".to_owned(),
+            post("Host: a"),
+            post("Host: a\r\n"),
+            post("Host: a\r\n b\r"),
+            post("Content-Length: 1\r\nTransfer-Encoding: chunked\r"),
+            post("Transfer-Encoding: chunked\r\nContent-Length: 1\r"),
+            post("Content-Length: 1\r\nContent-Length: 1\r"),
+            post("Content-Length: 1, 1\r"),
+            post("Content-Length: +1\r"),
+            post("Content-Length:\r"),
+            post("Content-Length: 18446744073709551616\r"),
+            post(&format!("Content-Length: {:0>40}\r", 1)),
+            post("Transfer-Encoding: gzip, chunked\r"),
+            format!("{CHUNKED}1"),
+            format!("{CHUNKED}1;a"),
+            format!("{CHUNKED}0x1\r"),
+            format!("{CHUNKED}{:0>60}\r", 1),
+            format!("{CHUNKED}1\r\nab\r"),
+            format!("{CHUNKED}0\r\nSum: 1"),
+        ] {
+            assert_eq!(scan(&format!("{start}\nrest")), Err("\nrest"), "{start:?}");
+        }
+    }
+}

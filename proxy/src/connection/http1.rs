@@ -1,0 +1,104 @@
+//! HTTP/1 towards a client.
+
+use std::{future::poll_fn, pin::Pin, rc::Rc, task::Poll, time::Duration};
+
+use hyper::{server::conn::http1::Builder, service::service_fn};
+use hyper_util::rt::TokioIo;
+use tokio::{io::AsyncWriteExt, time::timeout};
+
+use super::{
+    framing::Framing,
+    request,
+    session::{Session, Watch},
+    wire::Wire,
+};
+use crate::stream::Stream;
+
+/// After this silence a connection gives up hyper's buffers, which are most of its memory.
+const PARK_AFTER: Duration = Duration::from_secs(1);
+/// How long the rest of a refused request is read. Closing earlier could reset the connection, and lose the answer.
+const LINGER_MAX: Duration = Duration::from_secs(5);
+
+/// Why hyper is no longer polled.
+enum Pause {
+    Idle,
+    Finished,
+    Failed,
+    Expired,
+}
+
+pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stream) {
+    let mut wire = Wire::new(stream, session, Some(Framing::new()));
+    let is_clean = loop {
+        if wire.stream.ahead().is_empty() && !wait_for_bytes(&mut wire.stream, watch).await {
+            break true;
+        }
+        let is_first = session.requests_begun.get() == 0;
+        let service = service_fn(|request| request::answer(session, request));
+        let mut connection = Box::new(
+            Builder::new()
+                .header_read_timeout(None)
+                .max_header_size(session.limits.header_bytes_max)
+                .max_buf_size(session.limits.buffer_bytes())
+                .serve_connection(TokioIo::new(wire), service),
+        );
+        let pause = poll_fn(|cx| {
+            if let Poll::Ready(result) = Pin::new(&mut *connection).poll(cx) {
+                return Poll::Ready(result.map_or(Pause::Failed, |()| Pause::Finished));
+            }
+            let is_idle = session.requests_open.get() == 0
+                && session.is_flushed.get()
+                && session.has_no_input();
+            // Many clients never send a second request.
+            if is_idle && is_first {
+                return Poll::Ready(Pause::Idle);
+            }
+            let silence = if is_idle { PARK_AFTER } else { Duration::MAX };
+            (watch.poll_silent(cx, silence)).map(|is_expired| match is_expired {
+                true => Pause::Expired,
+                false => Pause::Idle,
+            })
+        })
+        .await;
+        let unparsed;
+        (wire, unparsed) = {
+            let parts = connection.into_parts();
+            (parts.io.into_inner(), parts.read_buf)
+        };
+        match pause {
+            // Anything but empty lines would be the rest of a body, which must not be taken for a request.
+            Pause::Idle if unparsed.trim_ascii().is_empty() => {}
+            Pause::Idle | Pause::Failed => break false,
+            Pause::Finished => match session.client.upgraded.take() {
+                // The endpoint's 101 is the last that hyper wrote.
+                Some(tunnel) if wire.is_intact() => {
+                    wire.stream.put_back(unparsed);
+                    return Box::pin(tunnel.join(&mut wire.stream)).await;
+                }
+                Some(_) | None => break session.has_no_input(),
+            },
+            Pause::Expired => return,
+        }
+    };
+    if !is_clean || session.client.tls.is_some() || session.is_last.get() {
+        let closing = close(&mut wire.stream, is_clean);
+        let _client_is_slow = Box::pin(timeout(LINGER_MAX, closing)).await;
+    }
+}
+
+/// Returns whether some came in time.
+async fn wait_for_bytes(stream: &mut Stream, watch: &mut Watch) -> bool {
+    poll_fn(|cx| match stream.poll_read_ahead(cx) {
+        Poll::Ready(result) => Poll::Ready(result.is_ok()),
+        Poll::Pending => watch.poll_expired(cx).map(|()| false),
+    })
+    .await
+}
+
+async fn close(stream: &mut Stream, is_clean: bool) {
+    if stream.shutdown().await.is_ok() && !is_clean {
+        while stream.read_ahead().await.is_ok() {
+            stream.skip(stream.ahead().len());
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! A request between hyper and `serve`: the form that all versions of HTTP share, and its accounting.
+
+use std::{
+    convert::Infallible,
+    pin::Pin,
+    rc::Rc,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use fairlead_proto::proxy::SiteMode;
+use http::{
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
+    header::{CONNECTION, COOKIE, HOST, UPGRADE},
+};
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+
+use super::session::Session;
+use crate::{
+    body::{Body, BodyError, Lingering},
+    client::{Client, Tls},
+    hop, serve,
+    state::State,
+};
+
+/// An answer's body, which keeps its request open.
+pub(super) struct Reply {
+    body: Body,
+    open: Open,
+}
+
+/// Counts a request in its session.
+struct Open {
+    session: Rc<Session>,
+    is_answered: bool,
+    is_waiting: bool,
+}
+
+/// The request counts from this call on, even before its future is polled.
+pub(super) fn answer(
+    session: &Rc<Session>,
+    mut request: Request<Incoming>,
+) -> impl Future<Output = Result<Response<Reply>, Infallible>> + use<> {
+    let mut open = Open::new(session);
+    let connection = request.headers().get(CONNECTION);
+    let is_last = connection.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"));
+    session.is_last.set(is_last);
+    let normalised = normalise(&mut request);
+    let is_http1 = request.version() < Version::HTTP_2;
+    let is_head = request.method() == Method::HEAD;
+    // The steps borrow them. Each one that owned them would enlarge this future, which hyper copies.
+    let (mut head, body) = request.into_parts();
+    let (mut body, arrival) = match body.is_end_stream() {
+        true => (Body::Empty, None),
+        false if is_http1 => (Body::Http1(body), None),
+        false => {
+            let (body, arrival) = Lingering::new(body);
+            (Body::Http2(body), arrival)
+        }
+    };
+    async move {
+        let session = &open.session;
+        let client = &session.client;
+        let state = client.worker.state_of(&client.port);
+        let mut response = match normalised {
+            Err(status) => refusal(status),
+            Ok(()) if is_outdated(session, &state) => refusal(StatusCode::MISDIRECTED_REQUEST),
+            Ok(()) => serve::serve(client, &state, &mut head, &mut body).await,
+        };
+        if is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            client.upgraded.take();
+            if normalised.is_err() || session.should_end() {
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(CONNECTION, close);
+            }
+        }
+        // hyper leaves the body out only for HTTP/1.
+        if is_head && !is_http1 {
+            *response.body_mut() = Body::Empty;
+        }
+        if let Some(arrival) = arrival
+            && response.status().is_success()
+        {
+            arrival.hold(response.body_mut());
+        }
+        open.is_answered = true;
+        Ok(response.map(|body| Reply { body, open }))
+    }
+}
+
+/// Establishes what the module `client` promises.
+fn normalise(request: &mut Request<Incoming>) -> Result<(), StatusCode> {
+    if request.method() == Method::CONNECT {
+        return Err(StatusCode::METHOD_NOT_ALLOWED);
+    }
+    let version = request.version();
+    if let Some(protocol) = hop::strip(request.headers_mut())
+        && version == Version::HTTP_11
+        && request.body().is_end_stream()
+    {
+        request.headers_mut().insert(UPGRADE, protocol);
+    }
+    let mut hosts = request.headers().get_all(HOST).iter();
+    let host = match (request.uri().authority(), hosts.next(), hosts.next()) {
+        (None, Some(_), None) => None,
+        (None, None, _) if version == Version::HTTP_10 => Some(HeaderValue::from_static("")),
+        // RFC 9112 §3.2.
+        (None, None, _) | (_, _, Some(_)) => return Err(StatusCode::BAD_REQUEST),
+        (Some(authority), ..) => {
+            Some(HeaderValue::from_str(authority.as_str()).or(Err(StatusCode::BAD_REQUEST))?)
+        }
+    };
+    if let Some(host) = host {
+        request.headers_mut().insert(HOST, host);
+    }
+    if version == Version::HTTP_2 {
+        join_cookies(request.headers_mut());
+    }
+    Ok(())
+}
+
+/// RFC 9113 §8.2.3.
+fn join_cookies(headers: &mut HeaderMap) {
+    let cookies = headers.get_all(COOKIE);
+    if cookies.iter().nth(1).is_some() {
+        let cookies: Vec<&[u8]> = cookies.iter().map(HeaderValue::as_bytes).collect();
+        let joined = HeaderValue::from_maybe_shared(Bytes::from(cookies.join(&b"; "[..])));
+        headers.insert(COOKIE, joined.expect("its parts are valid"));
+    }
+}
+
+/// Whether the site has changed since the handshake, so that it would not admit this client now.
+fn is_outdated(session: &Session, state: &State) -> bool {
+    if let Some(tls) = &session.client.tls
+        && session.checked_serial.replace(Some(state.serial)) != Some(state.serial)
+        && !is_admitted(&session.client, tls, state)
+    {
+        session.is_outdated.set(true);
+    }
+    session.is_outdated.get()
+}
+
+fn is_admitted(client: &Client, tls: &Tls, state: &State) -> bool {
+    let listener = state.table.listener(&client.port.listener);
+    let Some(site) = listener.and_then(|l| state.table.site(l, &tls.server_name)) else {
+        return true;
+    };
+    match (site.spec.mode(), state.keys.authority(site)) {
+        (SiteMode::Http, Ok(None)) => true,
+        (SiteMode::Http, Ok(Some(authority))) => {
+            let earlier = tls.authority.replace(Some(Arc::clone(authority)));
+            earlier.is_some_and(|earlier| Arc::ptr_eq(&earlier, authority))
+                || authority.agrees_with(tls.certificate.as_deref())
+        }
+        (SiteMode::Passthrough | SiteMode::Stream, _) | (_, Err(_)) => false,
+    }
+}
+
+fn refusal(status: StatusCode) -> Response<Body> {
+    let mut response = Response::new(Body::Empty);
+    *response.status_mut() = status;
+    response
+}
+
+impl Open {
+    fn new(session: &Rc<Session>) -> Self {
+        session.requests_begun.update(|count| count + 1);
+        session.requests_open.update(|count| count + 1);
+        session.has_moved.set(true);
+        Self {
+            session: Rc::clone(session),
+            is_answered: false,
+            is_waiting: false,
+        }
+    }
+
+    fn set_waiting(&mut self, is_waiting: bool) {
+        let was_waiting = std::mem::replace(&mut self.is_waiting, is_waiting);
+        let count = &self.session.answers_waiting;
+        count.set(count.get() + u32::from(is_waiting) - u32::from(was_waiting));
+        self.session.has_moved.set(true);
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.set_waiting(false);
+        self.session.requests_open.update(|count| count - 1);
+        self.session.is_flushed.set(false);
+        if !self.is_answered {
+            self.session.note_cancel();
+        }
+    }
+}
+
+impl hyper::body::Body for Reply {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if frame.is_ready() || self.open.is_waiting {
+            self.open.set_waiting(frame.is_ready());
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

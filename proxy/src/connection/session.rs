@@ -1,0 +1,149 @@
+//! The progress of a connection that carries HTTP, and the limits on it.
+
+use std::{
+    cell::Cell,
+    rc::Rc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use crate::{alarm::Alarm, client::Client, state::Limits};
+
+/// While a port drains, a connection without a request is closed after this. Until then its next answer can announce
+/// the end, which no request can race with.
+const DRAIN_IDLE: Duration = Duration::from_secs(10);
+/// A connection is closed if its client cancels more requests than this within [`CANCEL_WINDOW`] (CVE-2023-44487).
+const CANCELS_MAX: u32 = 500;
+const CANCEL_WINDOW: Duration = Duration::from_secs(10);
+
+/// What a connection's task, its stream and its requests share.
+pub(super) struct Session {
+    pub(super) client: Rc<Client>,
+    pub(super) limits: Limits,
+    /// Whether something has happened since the [`Watch`] last looked. This spares requests the clock.
+    pub(super) has_moved: Cell<bool>,
+    /// The requests that hyper has passed on, and those of them whose answer is not yet complete.
+    pub(super) requests_begun: Cell<u64>,
+    pub(super) requests_open: Cell<u32>,
+    /// HTTP/1 only: the requests that have left the stream, unless a part of one more has.
+    pub(super) requests_read: Cell<Option<u64>>,
+    /// The answers whose last frame hyper has taken without asking for another: they wait for the client.
+    pub(super) answers_waiting: Cell<u32>,
+    /// Whether all answers so far have reached the socket.
+    pub(super) is_flushed: Cell<bool>,
+    /// HTTP/1 only: whether the client wants the connection closed after the current answer.
+    pub(super) is_last: Cell<bool>,
+    /// Whether the client needs another handshake.
+    pub(super) is_outdated: Cell<bool>,
+    /// The `State::serial` by which that was last checked.
+    pub(super) checked_serial: Cell<Option<u64>>,
+    head_began: Cell<Option<Instant>>,
+    /// The start of the window, and the count in it.
+    cancels: Cell<Option<(Instant, u32)>>,
+}
+
+/// Tells when a client has been silent or slow for too long.
+pub(super) struct Watch {
+    pub(super) session: Rc<Session>,
+    alarm: Alarm,
+    moved: Instant,
+}
+
+impl Session {
+    pub(super) fn new(client: Client, limits: Limits) -> Rc<Self> {
+        Rc::new(Self {
+            client: Rc::new(client),
+            limits,
+            has_moved: Cell::new(false),
+            requests_begun: Cell::new(0),
+            requests_open: Cell::new(0),
+            requests_read: Cell::new(Some(0)),
+            answers_waiting: Cell::new(0),
+            is_flushed: Cell::new(true),
+            is_last: Cell::new(false),
+            is_outdated: Cell::new(false),
+            checked_serial: Cell::new(None),
+            head_began: Cell::new(None),
+            cancels: Cell::new(None),
+        })
+    }
+
+    /// Notes whether a part of a request's head has arrived.
+    pub(super) fn note_head(&self, is_partial: bool) {
+        let began = || self.head_began.get().unwrap_or_else(Instant::now);
+        self.head_began.set(is_partial.then(began));
+    }
+
+    /// Notes a request that was dropped before it had an answer.
+    pub(super) fn note_cancel(&self) {
+        let now = Instant::now();
+        let current = (self.cancels.get()).filter(|(since, _)| now < *since + CANCEL_WINDOW);
+        let (since, count) = current.unwrap_or((now, 0));
+        self.cancels.set(Some((since, count + 1)));
+    }
+
+    pub(super) fn is_flooded(&self) -> bool {
+        (self.cancels.get()).is_some_and(|(_, count)| count > CANCELS_MAX)
+    }
+
+    /// Whether the client should open another connection for further requests.
+    pub(super) fn should_end(&self) -> bool {
+        self.is_outdated.get() || self.client.port.draining_since().is_some()
+    }
+
+    /// HTTP/1 only: whether every byte that was read belongs to a request that hyper has passed on.
+    pub(super) fn has_no_input(&self) -> bool {
+        self.requests_read.get() == Some(self.requests_begun.get())
+    }
+}
+
+impl Watch {
+    pub(super) fn new(session: &Rc<Session>) -> Self {
+        Self {
+            session: Rc::clone(session),
+            alarm: Alarm::default(),
+            moved: Instant::now(),
+        }
+    }
+
+    /// Ready when the client has used up its time.
+    pub(super) fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_silent(cx, Duration::MAX).map(drop)
+    }
+
+    /// Also ready after `silence` without progress. Tells whether the client has used up its time.
+    pub(super) fn poll_silent(&mut self, cx: &mut Context<'_>, silence: Duration) -> Poll<bool> {
+        loop {
+            if self.session.has_moved.take() {
+                self.moved = Instant::now();
+            }
+            let deadline = self.deadline();
+            let early = (self.moved.checked_add(silence)).filter(|early| *early < deadline);
+            std::task::ready!(self.alarm.poll(cx, early.unwrap_or(deadline)));
+            let session = &self.session;
+            if session.requests_open.get() == 0 || session.answers_waiting.get() > 0 {
+                return Poll::Ready(early.is_none());
+            }
+            // The requests wait for their endpoints, under their routes' time-outs.
+            session.has_moved.set(true);
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        let session = &self.session;
+        let idle = self.moved + session.limits.client_idle;
+        if session.requests_open.get() > 0 {
+            return idle;
+        }
+        match (
+            session.head_began.get(),
+            session.client.port.draining_since(),
+        ) {
+            (Some(began), _) => began.max(self.moved) + session.limits.header_timeout,
+            (None, Some(since)) => idle.min(since.max(self.moved) + DRAIN_IDLE),
+            (None, None) => idle,
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! A client's stream as hyper sees it.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::{
+    framing::{Framing, Refused},
+    session::Session,
+};
+use crate::stream::Stream;
+
+/// Takes the place of a refused head's rest. hyper then answers 400 itself, after the answers to earlier requests.
+const MALFORMED: &[u8] = b"\0\r\n\r\n";
+/// A smaller write is no sign of life: it may only answer an HTTP/2 ping.
+const PROGRESS_BYTES_MIN: usize = 1024;
+
+pub(super) struct Wire {
+    pub(super) stream: Stream,
+    session: Rc<Session>,
+    /// `None` for HTTP/2.
+    framing: Option<Framing>,
+    /// After a refusal, the bytes that hyper has yet to get before an error.
+    refusal: Option<&'static [u8]>,
+}
+
+impl Wire {
+    pub(super) fn new(stream: Stream, session: &Rc<Session>, framing: Option<Framing>) -> Self {
+        Self {
+            stream,
+            session: Rc::clone(session),
+            framing,
+            refusal: None,
+        }
+    }
+
+    /// Whether hyper has got the client's bytes unchanged.
+    pub(super) fn is_intact(&self) -> bool {
+        self.refusal.is_none()
+    }
+
+    /// The stream, for a write. The end of the last answer waits for the end of the connection, and shares its packet.
+    fn writer(&mut self) -> Pin<&mut Stream> {
+        if self.session.is_last.get() && self.session.requests_open.get() == 0 {
+            self.stream.expect_shutdown();
+        }
+        Pin::new(&mut self.stream)
+    }
+
+    fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(PROGRESS_BYTES_MIN..)) = written {
+            self.session.has_moved.set(true);
+        }
+        written
+    }
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let start = buf.filled().len();
+        if this.refusal.is_none() {
+            ready!(Pin::new(&mut this.stream).poll_read(cx, buf))?;
+            let Some(framing) = &mut this.framing else {
+                return Poll::Ready(Ok(()));
+            };
+            let earlier_heads = framing.heads();
+            let scanned = framing.scan(&buf.filled()[start..]);
+            let session = &this.session;
+            if framing.heads() != earlier_heads {
+                session.note_head(false);
+            }
+            session.note_head(framing.is_in_head());
+            let is_whole = scanned.is_ok() && framing.is_between_requests();
+            (session.requests_read).set(is_whole.then_some(framing.heads()));
+            let Err(Refused(at)) = scanned else {
+                return Poll::Ready(Ok(()));
+            };
+            buf.set_filled(start + at);
+            let is_in_body = !(framing.is_in_head() || framing.is_between_requests());
+            this.refusal = Some(if is_in_body { &[] } else { MALFORMED });
+        }
+        let rest = this.refusal.unwrap_or_default();
+        let (now, later) = rest.split_at(rest.len().min(buf.remaining()));
+        buf.put_slice(now);
+        this.refusal = Some(later);
+        Poll::Ready(match buf.filled().len() > start {
+            true => Ok(()),
+            false => Err(io::ErrorKind::InvalidData.into()),
+        })
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = self.writer().poll_write(cx, buf);
+        self.note_write(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = self.writer().poll_write_vectored(cx, bufs);
+        self.note_write(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// hyper calls this only when its own buffer is empty.
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        self.session.is_flushed.set(true);
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.framing {
+            // `http1` knows whether the connection needs more than its `close`.
+            Some(_) => self.poll_flush(cx),
+            None => Pin::new(&mut self.stream).poll_shutdown(cx),
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! A node's proxy for HTTP and TLS: the program `fairlead-proxy`.
+//!
+//! One thread obeys the agent and turns its updates into a `State`. Each worker thread has a runtime, the accepted
+//! connections and a pool of its own, so a request never changes threads. A request passes `connection` (the protocols
+//! and their limits), `serve` (its route) and `upstream` (an endpoint).
+//!
+//! Refuses to know: Kubernetes' types, the control plane, and how clients' packets reach the node.
+
+mod alarm;
+mod body;
+mod client;
+mod connection;
+mod descriptors;
+mod dial;
+mod handover;
+mod hop;
+mod port;
+mod privileges;
+mod process;
+mod proxy_protocol;
+mod serve;
+mod sockets;
+mod state;
+mod store;
+mod stream;
+mod tls;
+mod tunnel;
+mod upstream;
+mod worker;
+
+pub use process::{Options, run};

@@ -1,0 +1,233 @@
+//! The access log's files, and the thread that writes them. A worker never waits for the disk.
+
+use std::{
+    cell::RefCell,
+    fs::{File, OpenOptions},
+    io::{self, Seek as _, Write as _},
+    mem,
+    os::unix::fs::OpenOptionsExt as _,
+    path::Path,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+        mpsc::{self, Receiver, SyncSender},
+    },
+    thread,
+    time::Duration,
+};
+
+use jiff::Timestamp;
+
+/// The size at which the log moves to `<path>.1`, whose earlier lines are then lost.
+const FILE_BYTES_MAX: u64 = 32 << 20;
+const BATCH_BYTES: usize = 32 << 10;
+/// 4 MiB, or about 10,000 lines. If more wait for the disk, new ones are dropped and counted.
+const WAITING_BATCHES_MAX: usize = 128;
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The log of the process.
+pub(super) struct AccessLog {
+    files: Arc<Files>,
+    /// The thread starts with the first line.
+    writer: OnceLock<SyncSender<Message>>,
+}
+
+/// A worker's lines that are not yet handed over.
+pub(super) struct Lines {
+    log: Arc<AccessLog>,
+    batch: RefCell<String>,
+}
+
+struct Files {
+    current: File,
+    previous: File,
+    bytes_max: u64,
+    dropped_lines: AtomicU64,
+}
+
+enum Message {
+    Batch(String),
+    /// Dropped once all earlier batches are written.
+    Flush(SyncSender<()>),
+}
+
+impl AccessLog {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            files: Arc::new(Files::open(path, FILE_BYTES_MAX)?),
+            writer: OnceLock::new(),
+        })
+    }
+
+    pub(super) fn flush(&self) {
+        let (done, written) = mpsc::sync_channel(1);
+        if let Some(writer) = self.writer.get()
+            && writer.try_send(Message::Flush(done)).is_ok()
+        {
+            // A disk that hangs must not keep the process from ending.
+            let _ = written.recv_timeout(FLUSH_TIME_MAX);
+        }
+    }
+
+    fn submit(&self, batch: String) {
+        let writer = self.writer.get_or_init(|| {
+            let (writer, messages) = mpsc::sync_channel(WAITING_BATCHES_MAX);
+            let files = self.files.clone();
+            let thread = thread::Builder::new().name("access-log".into());
+            if let Err(error) = thread.spawn(move || files.write_all(messages)) {
+                tracing::warn!(%error, "cannot start the access log's thread");
+            }
+            writer
+        });
+        let lines = count_lines(&batch);
+        if writer.try_send(Message::Batch(batch)).is_err() {
+            self.files.dropped_lines.fetch_add(lines, Relaxed);
+        }
+    }
+}
+
+impl Lines {
+    pub(super) fn new(log: Arc<AccessLog>) -> Self {
+        let batch = RefCell::default();
+        Self { log, batch }
+    }
+
+    /// `line` ends with a line feed.
+    pub(super) fn push(&self, line: &str) {
+        if self.batch.borrow().len() + line.len() > BATCH_BYTES {
+            self.hand_over();
+        }
+        self.batch.borrow_mut().push_str(line);
+    }
+
+    pub(super) fn hand_over(&self) {
+        let batch = self.batch.take();
+        if !batch.is_empty() {
+            self.log.submit(batch);
+        }
+    }
+}
+
+impl Files {
+    fn open(path: &Path, bytes_max: u64) -> io::Result<Self> {
+        let mut options = OpenOptions::new();
+        options.create(true).mode(0o640);
+        Ok(Self {
+            previous: (options.clone().write(true)).open(path.with_added_extension("1"))?,
+            current: options.read(true).append(true).open(path)?,
+            bytes_max,
+            dropped_lines: AtomicU64::new(0),
+        })
+    }
+
+    fn write_all(&self, messages: Receiver<Message>) {
+        let mut is_failing = false;
+        for message in messages {
+            let mut batch = match message {
+                Message::Batch(batch) => batch,
+                Message::Flush(done) => {
+                    drop(done);
+                    continue;
+                }
+            };
+            let (lines, dropped) = (count_lines(&batch), self.dropped_lines.swap(0, Relaxed));
+            if dropped > 0 {
+                let now = Timestamp::now();
+                batch += &format!("{{\"time\":\"{now:.3}\",\"droppedLines\":{dropped}}}\n");
+            }
+            let written = self.write(&batch);
+            let was_failing = mem::replace(&mut is_failing, written.is_err());
+            if let Err(error) = written {
+                self.dropped_lines.fetch_add(lines + dropped, Relaxed);
+                if !was_failing {
+                    tracing::warn!(%error, "cannot write the access log; check its disk");
+                }
+            }
+        }
+    }
+
+    /// During an upgrade two processes write, so each takes the file's lock.
+    fn write(&self, batch: &str) -> io::Result<()> {
+        self.current.lock()?;
+        let written = self.append(batch);
+        self.current.unlock().and(written)
+    }
+
+    fn append(&self, batch: &str) -> io::Result<()> {
+        let mut length = self.current.metadata()?.len();
+        if length + batch.len() as u64 > self.bytes_max {
+            self.rotate()?;
+            length = 0;
+        }
+        (&self.current)
+            .write_all(batch.as_bytes())
+            .or_else(|error| {
+                // A full disk must not leave half a line.
+                self.current.set_len(length)?;
+                Err(error)
+            })
+    }
+
+    /// Copies, because the process may neither rename nor create files in the log's folder.
+    fn rotate(&self) -> io::Result<()> {
+        let (mut current, mut previous) = (&self.current, &self.previous);
+        previous.set_len(0)?;
+        previous.rewind()?;
+        current.rewind()?;
+        // If the disk has no space for the copy, emptying the log makes some.
+        let copied = io::copy(&mut current, &mut previous);
+        current.set_len(0).and(copied.map(drop))
+    }
+}
+
+fn count_lines(batch: &str) -> u64 {
+    memchr::memchr_iter(b'\n', batch.as_bytes()).count() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::read_to_string;
+
+    use super::*;
+
+    #[test]
+    fn full_log_moves_to_the_previous_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("access.log");
+        // As during an upgrade.
+        let processes = [(); 2].map(|()| Files::open(&path, 10).unwrap());
+        for number in 0..7 {
+            let files = &processes[number % 2];
+            files.write(&format!("{number}{number}\n")).unwrap();
+        }
+        assert_eq!(read_to_string(&path).unwrap(), "66\n");
+        let previous = folder.path().join("access.log.1");
+        assert_eq!(read_to_string(previous).unwrap(), "33\n44\n55\n");
+    }
+
+    #[test]
+    fn stalled_disk_drops_and_counts_lines() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("access.log");
+        let log = Arc::new(AccessLog::open(&path).unwrap());
+        let (lines, stall) = (Lines::new(log.clone()), File::open(&path).unwrap());
+        stall.lock().unwrap();
+        let sent = 2 * WAITING_BATCHES_MAX as u64;
+        for _ in 0..sent {
+            lines.push("{}\n");
+            lines.hand_over();
+        }
+        stall.unlock().unwrap();
+        let (done, written) = mpsc::sync_channel(1);
+        let writer = log.writer.get().unwrap();
+        writer.send(Message::Flush(done)).unwrap();
+        written.recv().unwrap_err();
+
+        let text = read_to_string(&path).unwrap();
+        let lines = text.lines().map(|line| serde_json::from_str(line).unwrap());
+        let dropped = |line: serde_json::Value| line["droppedLines"].as_u64();
+        let counts: Vec<_> = lines.map(dropped).collect();
+        assert!(counts.iter().any(Option::is_some));
+        assert_eq!(counts.iter().map(|n| n.unwrap_or(1)).sum::<u64>(), sent);
+    }
+}

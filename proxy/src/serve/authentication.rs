@@ -1,0 +1,115 @@
+//! Basic and forward authentication.
+
+use std::{rc::Rc, time::Duration};
+
+use fairlead_proto::proxy::Timeouts;
+use fairlead_routing::{
+    self as routing, ForwardAuthentication, Found, Guards, Location, Login, Refusal, Users,
+};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use hyper::body::Body as _;
+use tokio::{task::spawn_local, time::timeout};
+
+use super::{drain, own_answer::OwnAnswer};
+use crate::{
+    body::Body,
+    client::Client,
+    upstream::{self, Forward},
+};
+
+/// For the body of an answer that only its head is needed of.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// A request that has to prove who sent it.
+#[derive(Clone, Copy)]
+pub(super) struct Asked<'a> {
+    pub(super) connection: &'a Rc<Client>,
+    pub(super) found: Found<'a>,
+    pub(super) client: &'a routing::Client,
+    pub(super) location: &'a Location<'a>,
+    pub(super) method: &'a Method,
+}
+
+impl Asked<'_> {
+    /// Changes the request's `headers` for the pod. Adds the cookies that the client must get to `cookies`.
+    pub(super) async fn authenticate(
+        self,
+        guards: &Guards,
+        headers: &mut HeaderMap,
+        cookies: &mut Vec<HeaderValue>,
+    ) -> Result<(), OwnAnswer> {
+        if let Some(users) = &guards.users {
+            self.log_in(users, headers).await?;
+            // The password is for the proxy alone.
+            headers.remove(header::AUTHORIZATION);
+        }
+        match &guards.forward {
+            Some(server) => self.ask(server, headers, cookies).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn log_in(self, users: &Users, headers: &HeaderMap) -> Result<(), OwnAnswer> {
+        let is_right = match users.login(headers) {
+            Login::Known => true,
+            Login::Refused => false,
+            Login::Unchecked(check) => {
+                let passwords = &self.connection.worker.serving.shared.passwords;
+                let checked = passwords.check(&self.found.route.origin, check).await;
+                checked.ok_or_else(|| {
+                    let reason = "too many passwords are waiting to be checked";
+                    OwnAnswer::error(StatusCode::SERVICE_UNAVAILABLE, reason)
+                })?
+            }
+        };
+        if is_right {
+            return Ok(());
+        }
+        let refusal = OwnAnswer::error(StatusCode::UNAUTHORIZED, "log in with name and password");
+        Err(refusal.with(header::WWW_AUTHENTICATE, users.challenge.clone()))
+    }
+
+    async fn ask(
+        self,
+        server: &ForwardAuthentication,
+        headers: &mut HeaderMap,
+        cookies: &mut Vec<HeaderValue>,
+    ) -> Result<(), OwnAnswer> {
+        let request = self.location.request(self.method, headers);
+        let question = server.question(self.found, self.client, &request);
+        let (question, ()) = question.ok_or(Refusal::BadPath)?.into_parts();
+        let forward = Forward {
+            upstream: &server.upstream,
+            timeouts: Timeouts {
+                connect_ms: self.found.route.timeouts.connect_ms,
+                ..Timeouts::default()
+            },
+            ..Forward::default()
+        };
+        let outcome = upstream::send(self.connection, forward, &question, Body::Empty).await;
+        let failed = |why| OwnAnswer::internal(&format!("the authentication server failed: {why}"));
+        let answer = outcome.answer.map_err(|why| failed(why.to_string()))?;
+        let (mut head, body) = answer.into_parts();
+        let sign_in = (head.status == StatusCode::UNAUTHORIZED)
+            .then(|| server.sign_in(self.found, self.client, &request))
+            .flatten();
+        if sign_in.is_none() && matches!(head.status.as_u16(), 401 | 403) {
+            // If the question was a HEAD, the length is that of a body that does not follow.
+            head.headers.remove(header::CONTENT_LENGTH);
+            return Err(OwnAnswer::Whole(Box::new(Response::from_parts(head, body))));
+        }
+        if !body.is_end_stream() {
+            spawn_local(timeout(DRAIN_TIME_MAX, drain(body)));
+        }
+        if sign_in.is_none() && !head.status.is_success() {
+            return Err(failed(format!("it answered {}", head.status.as_u16())));
+        }
+        // Servers renew and clear their sessions' cookies in these answers.
+        cookies.extend(head.headers.get_all(header::SET_COOKIE).iter().cloned());
+        if let Some(url) = sign_in {
+            return Err(OwnAnswer::redirect(StatusCode::FOUND, url));
+        }
+        server.copy(&head.headers, headers);
+        Ok(())
+    }
+}

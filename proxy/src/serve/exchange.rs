@@ -1,0 +1,358 @@
+//! The steps of one request.
+
+use std::{mem, rc::Rc, sync::atomic::Ordering::Relaxed, time::Instant};
+
+use fairlead_routing::{
+    self as routing, Filters, Found, Guards, Location, Peer, Permit, Refusal, Route, Stop, Table,
+    Target,
+};
+use http::{HeaderValue, Response, StatusCode, Uri, header, request::Parts, uri::PathAndQuery};
+use hyper::body::Body as _;
+
+use super::{
+    Shared, authentication, client_certificate, compression,
+    entry::Entry,
+    own_answer::{self, OwnAnswer},
+    watched::{Limited, Watched},
+};
+use crate::{
+    body::Body,
+    client::Client,
+    upstream::{Failure, Forward, Outcome},
+};
+
+/// What the answer needs to know of its request.
+pub(super) struct Exchange<'a> {
+    connection: &'a Rc<Client>,
+    table: &'a Table,
+    started: Instant,
+    /// Absent again once the request is counted.
+    found: Option<Found<'a>>,
+    target: Option<&'a Target>,
+    /// The token of the endpoint that the affinity cookie names.
+    preferred: Option<u64>,
+    is_https: bool,
+    is_grpc: bool,
+    accepts_gzip: bool,
+    is_preflight: bool,
+    /// The request's `Origin`, if its route has filters.
+    origin: Option<HeaderValue>,
+    /// For `Set-Cookie`.
+    cookies: Vec<HeaderValue>,
+    permit: Option<Permit>,
+    entry: Option<Box<Entry>>,
+}
+
+/// nginx's status for a client that left before its answer.
+pub(super) const CLIENT_LEFT: u16 = 499;
+
+impl<'a> Exchange<'a> {
+    pub(super) fn new(connection: &'a Rc<Client>, table: &'a Table, request: &Parts) -> Self {
+        let (settings, started) = (table.settings(), Instant::now());
+        let is_logged = settings.logs_requests && connection.worker.serving.lines.is_some();
+        Self {
+            connection,
+            table,
+            started,
+            found: None,
+            target: None,
+            preferred: None,
+            is_https: false,
+            is_grpc: own_answer::is_grpc(&request.headers),
+            accepts_gzip: settings.compresses && compression::is_accepted(request),
+            is_preflight: false,
+            origin: None,
+            cookies: Vec::new(),
+            permit: None,
+            entry: is_logged.then(|| Entry::begin(&connection.worker, started, request)),
+        }
+    }
+
+    /// Routes, checks and changes the request, and says where to send it.
+    pub(super) async fn prepare(
+        &mut self,
+        head: &mut Parts,
+        body: &mut Body,
+    ) -> Result<Forward<'a>, OwnAnswer> {
+        let authority = head.headers.get(header::HOST).cloned();
+        let authority = authority.ok_or(Refusal::BadHost)?;
+        let listener = self.table.listener(&self.connection.port.listener);
+        let listener = listener.ok_or(Refusal::Misdirected)?;
+        let trusted = self.table.trusted_networks();
+        let client = (self.peer(listener)).introduce(trusted, &authority, &mut head.headers);
+        if let Some(entry) = &mut self.entry {
+            entry.client(&client);
+        }
+        let location = Location::of(&authority, &head.uri)?;
+
+        let request = location.request(&head.method, &head.headers);
+        if let Some(answer) = self.table.challenge(listener, &request) {
+            let answer = own_answer::text(StatusCode::OK, answer.to_owned());
+            return Err(OwnAnswer::Whole(Box::new(answer)));
+        }
+        let tls = self.connection.tls.as_ref();
+        let server_name = tls.map_or("", |tls| &tls.server_name);
+        let site = (self.table).site_of_request(listener, server_name, request.host)?;
+        let site = site.map(|site| &**site);
+        if let Some(asked) = site.and_then(|site| site.spec.client_authentication.as_ref()) {
+            client_certificate::introduce(asked, tls, &mut head.headers)?;
+        }
+
+        let request = location.request(&head.method, &head.headers);
+        let found = self.find(listener, site, &request)?;
+        let route = found.route;
+        if let Some(guards) = &route.guards {
+            *body = self.screen(guards, &client, &request, mem::take(body))?;
+        }
+        self.preflight(&route.filters, &request)?;
+        if let Some(guards) = &route.guards
+            && (guards.users.is_some() || guards.forward.is_some())
+        {
+            let asked = authentication::Asked {
+                connection: self.connection,
+                found,
+                client: &client,
+                location: &location,
+                method: &head.method,
+            };
+            let checked = asked.authenticate(guards, &mut head.headers, &mut self.cookies);
+            Box::pin(checked).await?;
+        }
+
+        let request = location.request(&head.method, &head.headers);
+        redirect(&route.filters, found, &client, &request)?;
+        let pinned = (route.affinity.as_ref()).and_then(|a| a.read(route, &request));
+        let target = (pinned.map(|pinned| pinned.0))
+            .or_else(|| route.target(|| fastrand::u64(..)))
+            .ok_or_else(|| OwnAnswer::internal("the route has no backend"))?;
+        self.target = Some(target);
+        self.preflight(&target.filters, &request)?;
+        redirect(&target.filters, found, &client, &request)?;
+        if let Some(uri) = self.new_uri(found, &client, &request, &head.uri)? {
+            head.uri = uri;
+        }
+        self.change(route, head, body);
+        (self.preferred, self.is_https) = (pinned.map(|pinned| pinned.1), client.is_https);
+        Ok(Forward {
+            upstream: &target.upstream,
+            routed_by: None,
+            timeouts: route.timeouts,
+            retry: route.retry.as_ref(),
+            is_grpc: route.grpc,
+            preferred: self.preferred,
+        })
+    }
+
+    /// Takes the result of sending the prepared request.
+    pub(super) fn receive(&mut self, outcome: Outcome) -> Result<Response<Body>, OwnAnswer> {
+        let chosen = self.found.zip(self.target);
+        let (Found { route, .. }, target) = chosen.expect("`prepare` has chosen both");
+        if let Some(entry) = &mut self.entry {
+            entry.outcome(&target.upstream, &outcome);
+        }
+        let answer = outcome.answer?;
+        if let (Some(affinity), Some(endpoint)) = (&route.affinity, &outcome.endpoint)
+            && self.preferred != Some(endpoint.token)
+        {
+            let cookie = affinity.cookie(target, endpoint.token, self.is_https);
+            self.cookies.push(cookie);
+        }
+        Ok(answer)
+    }
+
+    /// Changes, counts and logs the answer.
+    pub(super) fn finish(mut self, answer: Result<Response<Body>, OwnAnswer>) -> Response<Body> {
+        // Counters and logs show the status of an error, although a gRPC client gets it inside a 200.
+        let (status, mut answer) = match answer {
+            Ok(answer) => (answer.status(), answer),
+            Err(own) => {
+                if let (Some(entry), OwnAnswer::Error(error)) = (&mut self.entry, &own) {
+                    entry.text("error", error.reason.as_bytes());
+                }
+                (own.status(), own.into_response(self.is_grpc))
+            }
+        };
+        for cookie in self.cookies.drain(..) {
+            answer.headers_mut().append(header::SET_COOKIE, cookie);
+        }
+        for filters in self.filters() {
+            if let Some(cors) = filters.cors.as_ref().filter(|_| !self.is_preflight) {
+                cors.mark(self.origin.as_ref(), answer.headers_mut());
+            }
+            filters.response_headers.apply(answer.headers_mut());
+        }
+        if self.table.settings().compresses {
+            answer = (self.shared().compressors).compress(answer, self.accepts_gzip);
+        }
+        self.count(status);
+        let (mut permit, mut entry) = (self.permit.take(), self.entry.take());
+        if status == StatusCode::SWITCHING_PROTOCOLS {
+            self.connection.serving.upgrade_permit.set(permit.take());
+        }
+        if let Some(entry) = &mut entry {
+            entry.status = status.as_u16();
+        }
+        if permit.is_none() && entry.is_none() {
+            return answer;
+        }
+        answer.map(|body| Watched::wrap(body, entry, permit))
+    }
+
+    fn peer(&self, listener: &routing::Listener) -> &'a Peer {
+        self.connection.serving.peer.get_or_init(|| {
+            Peer::new(routing::Client {
+                address: self.connection.peer.ip(),
+                is_https: self.connection.tls.is_some(),
+                port: listener.public_port(),
+            })
+        })
+    }
+
+    fn find(
+        &mut self,
+        listener: &routing::Listener,
+        site: Option<&routing::Site>,
+        request: &routing::Request<'_>,
+    ) -> Result<Found<'a>, OwnAnswer> {
+        let found = self
+            .table
+            .find(listener, site, request)
+            .inspect_err(|refusal| {
+                if *refusal == Refusal::NoRoute {
+                    self.shared().unmatched.fetch_add(1, Relaxed);
+                }
+            })?;
+        let route = found.route;
+        self.found = Some(found);
+        self.is_grpc |= route.grpc;
+        if route.filters.is_some() || route.targets.iter().any(|t| t.filters.is_some()) {
+            self.origin = request.headers.get(header::ORIGIN).cloned();
+        }
+        if let Some(entry) = &mut self.entry {
+            entry.route(&route.origin);
+        }
+        match route.status {
+            Some(status) => Err(OwnAnswer::error(status, "the route is not served")),
+            None => Ok(found),
+        }
+    }
+
+    /// The guards that need no waiting. Returns the body to pass on.
+    fn screen(
+        &mut self,
+        guards: &Guards,
+        client: &routing::Client,
+        request: &routing::Request<'_>,
+        body: Body,
+    ) -> Result<Body, OwnAnswer> {
+        guards.screen(client, request).map_err(|stop| match stop {
+            Stop::NeedsHttps(url) => OwnAnswer::redirect(StatusCode::PERMANENT_REDIRECT, url),
+            Stop::Forbidden => {
+                OwnAnswer::error(StatusCode::FORBIDDEN, "your address is not admitted")
+            }
+        })?;
+        if let Some(limit) = &guards.rate_limit {
+            let shared = self.shared();
+            let now = self.started.duration_since(shared.started);
+            let admitted = shared.limiter.admit(limit, client.address, now);
+            self.permit = admitted.map_err(|wait| {
+                let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+                OwnAnswer::error(
+                    StatusCode::TOO_MANY_REQUESTS,
+                    "your address is over its limit",
+                )
+                .with(header::RETRY_AFTER, seconds.into())
+            })?;
+        }
+        match (guards.body_bytes_max, body.size_hint()) {
+            (Some(max), size) if size.lower() > max => Err(Failure::TooLarge.into()),
+            (Some(max), size) if size.exact().is_none() => Ok(Limited::wrap(body, max)),
+            _ => Ok(body),
+        }
+    }
+
+    fn preflight(
+        &mut self,
+        filters: &Option<Box<Filters>>,
+        request: &routing::Request<'_>,
+    ) -> Result<(), OwnAnswer> {
+        let cors = filters.as_ref().and_then(|filters| filters.cors.as_ref());
+        let Some(headers) = cors.and_then(|cors| cors.preflight(request)) else {
+            return Ok(());
+        };
+        self.is_preflight = true;
+        let mut answer = Response::new(Body::Empty);
+        *answer.status_mut() = StatusCode::NO_CONTENT;
+        *answer.headers_mut() = headers;
+        Err(OwnAnswer::Whole(Box::new(answer)))
+    }
+
+    /// What the endpoint gets in place of `sent`, if a filter or the normalisation has changed the path.
+    fn new_uri(
+        &self,
+        found: Found<'_>,
+        client: &routing::Client,
+        request: &routing::Request<'_>,
+        sent: &Uri,
+    ) -> Result<Option<Uri>, Refusal> {
+        let mut target = (request.path != sent.path()).then(|| request.target());
+        for filters in self.filters() {
+            target = filters.rewrite(found, client, request)?.or(target);
+        }
+        let uri = target.map(PathAndQuery::try_from).transpose();
+        Ok(uri.map_err(|_| Refusal::BadPath)?.map(Uri::from))
+    }
+
+    /// Changes the headers, and starts the mirrors.
+    fn change(&self, route: &Route, head: &mut Parts, body: &mut Body) {
+        for filters in self.filters() {
+            filters.request_headers.apply(&mut head.headers);
+        }
+        for mirror in self.filters().flat_map(|filters| &filters.mirrors) {
+            if mirror.takes(fastrand::u64(..)) {
+                let mirrors = &self.shared().mirrors;
+                *body = mirrors.copy(self.connection, route, mirror, head, mem::take(body));
+            }
+        }
+    }
+
+    /// The route's, and then the target's.
+    fn filters(&self) -> impl Iterator<Item = &'a Filters> + use<'a> {
+        let of_route = self.found.and_then(|found| found.route.filters.as_deref());
+        let of_target = self.target.and_then(|target| target.filters.as_deref());
+        of_route.into_iter().chain(of_target)
+    }
+
+    fn shared(&self) -> &'a Shared {
+        &self.connection.worker.serving.shared
+    }
+
+    fn count(&mut self, status: StatusCode) {
+        if let Some(found) = self.found.take() {
+            found.route.counters.record(status, self.started.elapsed());
+        }
+    }
+}
+
+impl Drop for Exchange<'_> {
+    fn drop(&mut self) {
+        if let Ok(status) = StatusCode::from_u16(CLIENT_LEFT) {
+            self.count(status);
+        }
+    }
+}
+
+fn redirect(
+    filters: &Option<Box<Filters>>,
+    found: Found<'_>,
+    client: &routing::Client,
+    request: &routing::Request<'_>,
+) -> Result<(), OwnAnswer> {
+    match filters.as_ref().and_then(|f| f.redirect.as_ref()) {
+        Some(to) => Err(OwnAnswer::redirect(
+            to.status,
+            to.location(found, client, request),
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,125 @@
+//! Answers that come from no endpoint of the route.
+
+use fairlead_routing::Refusal;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+
+use crate::{body::Body, upstream::Failure};
+
+/// An answer that ends a request before it reaches an endpoint, or after that has failed.
+pub(super) enum OwnAnswer {
+    /// Becomes a line of text, or a gRPC status.
+    Error(Box<Error>),
+    Whole(Box<Response<Body>>),
+}
+
+pub(super) struct Error {
+    status: StatusCode,
+    /// It quotes nothing of the request, and names nothing inside the cluster.
+    pub(super) reason: String,
+    header: Option<(HeaderName, HeaderValue)>,
+}
+
+impl OwnAnswer {
+    pub(super) fn error(status: StatusCode, reason: impl ToString) -> Self {
+        Self::Error(Box::new(Error {
+            status,
+            reason: reason.to_string(),
+            header: None,
+        }))
+    }
+
+    pub(super) fn internal(reason: &str) -> Self {
+        Self::error(StatusCode::INTERNAL_SERVER_ERROR, reason)
+    }
+
+    pub(super) fn redirect(status: StatusCode, location: String) -> Self {
+        let Ok(location) = HeaderValue::try_from(location) else {
+            return Refusal::BadPath.into();
+        };
+        let mut answer = Response::new(Body::Empty);
+        *answer.status_mut() = status;
+        Self::Whole(Box::new(answer)).with(header::LOCATION, location)
+    }
+
+    pub(super) fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        match &mut self {
+            Self::Error(error) => error.header = Some((name, value)),
+            Self::Whole(answer) => drop(answer.headers_mut().insert(name, value)),
+        }
+        self
+    }
+
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::Error(error) => error.status,
+            Self::Whole(answer) => answer.status(),
+        }
+    }
+
+    pub(super) fn into_response(self, is_grpc: bool) -> Response<Body> {
+        let Error {
+            status,
+            reason,
+            header,
+        } = match self {
+            Self::Error(error) => *error,
+            Self::Whole(answer) => return *answer,
+        };
+        let mut answer = if is_grpc {
+            grpc(status, &reason)
+        } else {
+            text(status, format!("{status}: {reason}\n"))
+        };
+        answer.headers_mut().extend(header);
+        answer
+    }
+}
+
+impl From<Refusal> for OwnAnswer {
+    fn from(refusal: Refusal) -> Self {
+        Self::error(refusal.status(), refusal)
+    }
+}
+
+impl From<Failure> for OwnAnswer {
+    fn from(failure: Failure) -> Self {
+        Self::error(failure.status(), failure)
+    }
+}
+
+pub(super) fn is_grpc(request: &HeaderMap) -> bool {
+    let kind = request.get(header::CONTENT_TYPE);
+    let rest = kind.and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+    matches!(rest, Some([] | [b'+' | b';', ..]))
+}
+
+pub(super) fn text(status: StatusCode, text: String) -> Response<Body> {
+    let mut answer = Response::new(Body::Full(text.into()));
+    *answer.status_mut() = status;
+    let kind = HeaderValue::from_static("text/plain; charset=utf-8");
+    answer.headers_mut().insert(header::CONTENT_TYPE, kind);
+    answer
+}
+
+/// A "Trailers-Only" answer (gRPC's PROTOCOL-HTTP2.md).
+fn grpc(status: StatusCode, reason: &str) -> Response<Body> {
+    let code: u16 = match status.as_u16() {
+        408 | 504 => 4,        // DEADLINE_EXCEEDED
+        403 => 7,              // PERMISSION_DENIED
+        413 | 429 => 8,        // RESOURCE_EXHAUSTED
+        404 => 12,             // UNIMPLEMENTED
+        400 | 414 => 13,       // INTERNAL
+        421 | 500..=599 => 14, // UNAVAILABLE, which GRPCRoute demands for an invalid backend too
+        401 => 16,             // UNAUTHENTICATED
+        _ => 2,                // UNKNOWN
+    };
+    let mut answer = Response::new(Body::Empty);
+    let headers = answer.headers_mut();
+    let kind = HeaderValue::from_static("application/grpc");
+    headers.insert(header::CONTENT_TYPE, kind);
+    headers.insert("grpc-status", code.into());
+    if let Ok(reason) = reason.try_into() {
+        headers.insert("grpc-message", reason);
+    }
+    answer
+}

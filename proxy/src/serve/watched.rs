@@ -1,0 +1,91 @@
+//! Bodies whose bytes are counted on their way.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use fairlead_routing::Permit;
+use hyper::body::{Frame, SizeHint};
+
+use super::entry::Entry;
+use crate::body::{Body, BodyError};
+
+pub(super) type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
+
+/// An answer's body. Its end writes the line of the access log, and ends the request for the rate limit.
+pub(super) struct Watched {
+    body: Body,
+    entry: Option<Box<Entry>>,
+    _permit: Option<Permit>,
+}
+
+/// A request's body of unknown length, which fails once it is too large.
+pub(super) struct Limited {
+    body: Body,
+    bytes_left: u64,
+}
+
+impl Watched {
+    pub(super) fn wrap(body: Body, entry: Option<Box<Entry>>, _permit: Option<Permit>) -> Body {
+        Body::boxed(Self {
+            body,
+            entry,
+            _permit,
+        })
+    }
+}
+
+impl hyper::body::Body for Watched {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let polled = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        match (&mut self.entry, &polled) {
+            (Some(entry), Some(Ok(frame))) => entry.bytes += length(frame),
+            (Some(entry), Some(Err(error))) => {
+                entry.text("bodyError", error.to_string().as_bytes())
+            }
+            (None, _) | (_, None) => {}
+        }
+        Poll::Ready(polled)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Limited {
+    pub(super) fn wrap(body: Body, bytes_left: u64) -> Body {
+        Body::boxed(Self { body, bytes_left })
+    }
+}
+
+impl hyper::body::Body for Limited {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let polled = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Ok(frame)) = &polled {
+            let left = self.bytes_left.checked_sub(length(frame));
+            self.bytes_left = left.ok_or(BodyError::TooLarge)?;
+        }
+        Poll::Ready(polled)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
+
+fn length(frame: &Frame<Bytes>) -> u64 {
+    frame.data_ref().map_or(0, |data| data.len() as u64)
+}

@@ -1,0 +1,204 @@
+//! What a site asks of clients' certificates.
+
+use std::{fmt::Write as _, io, sync::Arc};
+
+use anyhow::Result;
+use fairlead_proto::proxy::ClientAuthentication;
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
+    SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    pki_types::{CertificateDer, UnixTime},
+    server::{
+        WebPkiClientVerifier,
+        danger::{ClientCertVerified, ClientCertVerifier},
+    },
+};
+use x509_parser::{
+    objects::{oid_registry, oid2abbrev},
+    x509::{AttributeTypeAndValue, X509Name},
+};
+
+use super::{PROVIDER, roots, server_config, version1};
+use crate::client::ClientCertificate;
+
+pub(crate) struct ClientAuthority {
+    verifier: Arc<Verifier>,
+    /// It resumes no session: a ticket would outlast a change of the authorities.
+    config: ServerConfig,
+}
+
+#[derive(Debug)]
+struct Verifier {
+    strict: Arc<dyn ClientCertVerifier>,
+    is_optional: bool,
+    accepts_invalid: bool,
+}
+
+impl ClientAuthority {
+    pub(super) fn new(spec: &ClientAuthentication) -> Result<Self> {
+        let (roots, provider) = (roots(&spec.authorities_pem)?, Arc::clone(&PROVIDER));
+        let verifier = Arc::new(Verifier {
+            strict: WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?,
+            // Any client could make itself an invalid certificate.
+            is_optional: spec.optional || spec.accepts_invalid,
+            accepts_invalid: spec.accepts_invalid,
+        });
+        let config = server_config(verifier.clone())?;
+        Ok(Self { verifier, config })
+    }
+
+    pub(super) fn config(&self) -> &ServerConfig {
+        &self.config
+    }
+
+    /// Describes the chain that a client presented in a handshake with this authority.
+    pub(crate) fn describe(&self, chain: &[CertificateDer<'static>]) -> Option<ClientCertificate> {
+        let (leaf, intermediates) = chain.split_first()?;
+        let names = x509_parser::parse_x509_certificate(leaf)
+            .map(|(_, parsed)| [parsed.subject(), parsed.issuer()].map(rfc_2253));
+        let [subject, issuer] = names.unwrap_or_default();
+        // Otherwise the handshake has verified it.
+        let is_unchecked = self.verifier.accepts_invalid;
+        Some(ClientCertificate {
+            problem: (is_unchecked.then(|| self.problem(leaf, intermediates))).flatten(),
+            subject,
+            issuer,
+            der: leaf.to_vec(),
+            intermediates: intermediates.to_vec(),
+        })
+    }
+
+    /// Whether a handshake with this authority would say the same of a client as an earlier handshake did.
+    pub(crate) fn agrees_with(&self, certificate: Option<&ClientCertificate>) -> bool {
+        let Some(certificate) = certificate else {
+            return self.verifier.is_optional;
+        };
+        let leaf = CertificateDer::from(&certificate.der[..]);
+        let is_invalid = self.problem(&leaf, &certificate.intermediates).is_some();
+        is_invalid == certificate.problem.is_some()
+            && (!is_invalid || self.verifier.accepts_invalid)
+    }
+
+    fn problem(&self, leaf: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Option<String> {
+        let verified = self.verifier.verify(leaf, others, UnixTime::now());
+        verified.err().as_ref().map(reason)
+    }
+}
+
+/// Why a handshake failed, if that was over the client's certificate.
+pub(crate) fn refusal(error: &io::Error) -> Option<String> {
+    let error = error.get_ref()?.downcast_ref::<Error>()?;
+    match error {
+        Error::NoCertificatesPresented => Some("the client sent no certificate".to_owned()),
+        Error::InvalidCertificate(_) => Some(reason(error)),
+        _ => None,
+    }
+}
+
+fn reason(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(OtherError(cause)))
+            if cause.is::<version1::Unsupported>() =>
+        {
+            cause.to_string()
+        }
+        _ => error.to_string(),
+    }
+}
+
+impl Verifier {
+    fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if version1::Key::of(leaf).is_some() {
+            let cause = OtherError(Arc::new(version1::Unsupported));
+            return Err(CertificateError::Other(cause).into());
+        }
+        self.strict.verify_client_cert(leaf, intermediates, now)
+    }
+}
+
+impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        !self.is_optional
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        // Given hints, clients withhold other authorities' certificates.
+        match self.accepts_invalid {
+            true => &[],
+            false => self.strict.root_hint_subjects(),
+        }
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        match self.accepts_invalid {
+            true => Ok(ClientCertVerified::assertion()),
+            false => self.verify(leaf, intermediates, now),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match version1::Key::of(leaf) {
+            Some(key) => key.verify_tls12(message, signed),
+            None => self.strict.verify_tls12_signature(message, leaf, signed),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match version1::Key::of(leaf) {
+            Some(key) => key.verify_tls13(message, signed),
+            None => self.strict.verify_tls13_signature(message, leaf, signed),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.strict.supported_verify_schemes()
+    }
+}
+
+/// The last part comes first. Pods parse the text, so a value must not be able to pose as a further part.
+fn rfc_2253(name: &X509Name<'_>) -> String {
+    let parts = (name.iter_rdn()).map(|part| part.iter().map(attribute).collect::<Vec<_>>());
+    let mut parts: Vec<String> = parts.map(|attributes| attributes.join("+")).collect();
+    parts.reverse();
+    parts.join(",")
+}
+
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
+    let kind = attribute.attr_type();
+    let mut text =
+        oid2abbrev(kind, oid_registry()).map_or_else(|_| kind.to_id_string(), Into::into);
+    text.push('=');
+    let value = attribute.as_slice();
+    for (at, &byte) in value.iter().enumerate() {
+        let is_special = b",+\"\\<>;".contains(&byte)
+            || (at == 0 && b" #".contains(&byte))
+            || (at + 1 == value.len() && byte == b' ');
+        let _infallible = match byte {
+            _ if is_special => write!(text, "\\{}", char::from(byte)),
+            b' '..=b'~' => write!(text, "{}", char::from(byte)),
+            _ => write!(text, "\\{byte:02X}"),
+        };
+    }
+    text
+}

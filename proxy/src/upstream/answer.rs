@@ -1,0 +1,113 @@
+//! The body of an endpoint's answer, with the connection that feeds it.
+
+use std::{
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+
+use super::{Pool, clock::Clock, endpoint::Lease, http1, http2};
+use crate::body::{Body, BodyError};
+
+type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
+
+/// If it is dropped before its end, its connection is closed or its stream is reset.
+pub(crate) struct Answer(Option<Box<Exchange>>);
+
+/// What an attempt holds until its answer has ended.
+pub(super) struct Exchange {
+    pub(super) feed: Feed,
+    pub(super) clock: Clock,
+    pub(super) lease: Lease,
+}
+
+pub(super) enum Feed {
+    Http1(Box<http1::Connection>, Rc<Pool>),
+    Http2 { body: Incoming, _slot: http2::Slot },
+}
+
+impl Feed {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
+        let polled = match self {
+            Self::Http1(connection, _) => connection.poll_frame(cx).map_err(Into::into),
+            Self::Http2 { body, .. } => Pin::new(body).poll_frame(cx).map_err(Into::into),
+        };
+        polled.map_err(BodyError::Endpoint)
+    }
+
+    fn has_ended(&self) -> bool {
+        match self {
+            Self::Http1(connection, _) => connection.bytes_left() == Some(0),
+            Self::Http2 { body, .. } => body.is_end_stream(),
+        }
+    }
+}
+
+impl Exchange {
+    /// The body for the client. If it has arrived together with its head, the connection is free at once.
+    pub(super) fn into_body(mut self) -> Body {
+        let whole = match &mut self.feed {
+            Feed::Http1(connection, _) => connection.whole_body(),
+            Feed::Http2 { body, .. } => body.is_end_stream().then(Bytes::new),
+        };
+        let Some(whole) = whole else {
+            return Body::Answer(Answer(Some(Box::new(self))));
+        };
+        self.finish();
+        match whole.is_empty() {
+            true => Body::Empty,
+            false => Body::Full(whole),
+        }
+    }
+
+    /// After the whole answer.
+    fn finish(self) {
+        if let Feed::Http1(mut connection, pool) = self.feed
+            && connection.finish()
+        {
+            connection.alarm = self.clock.alarm;
+            pool.put_http1(&self.lease.0, connection);
+        }
+    }
+}
+
+impl hyper::body::Body for Answer {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let Some(Exchange { feed, clock, .. }) = self.0.as_deref_mut() else {
+            return Poll::Ready(None);
+        };
+        let polled = ready!(clock.limit(cx, |cx| feed.poll_frame(cx)));
+        let Some(frame) = polled.filter(|_| !clock.is_over()) else {
+            return Poll::Ready(Some(Err(BodyError::TimedOut)));
+        };
+        clock.note_progress();
+        let has_ended = match &frame {
+            Some(Ok(frame)) => frame.is_trailers() || feed.has_ended(),
+            Some(Err(_)) => false,
+            None => true,
+        };
+        if let Some(exchange) = self.0.take_if(|_| has_ended) {
+            exchange.finish();
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let left = match self.0.as_ref().map(|exchange| &exchange.feed) {
+            Some(Feed::Http1(connection, _)) => connection.bytes_left(),
+            Some(Feed::Http2 { body, .. }) => body.size_hint().exact(),
+            None => Some(0),
+        };
+        left.map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}

@@ -1,0 +1,147 @@
+//! An HTTP/1.1 connection to an endpoint.
+//!
+//! It has no task: the task of the request that uses it polls it. hyper's client is not used, because its channels
+//! and its copy of each head cost more than a tenth of a request's time.
+
+mod decoder;
+mod encoder;
+
+use std::{
+    io,
+    pin::{Pin, pin},
+    task::{Context, Poll, Waker, ready},
+};
+
+use bytes::{Bytes, BytesMut};
+use http::{Method, Response, request::Parts};
+use hyper::body::Frame;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, ReadBuf},
+    time::Instant,
+};
+
+use self::{
+    decoder::{Decoder, Piece},
+    encoder::Encoder,
+};
+use super::upload::Source;
+use crate::{alarm::Alarm, state::Limits, stream::Stream};
+
+/// The space for one read: at first, and once a read has filled it.
+const READ_BYTES_MIN: usize = 8 << 10;
+const READ_BYTES_MAX: usize = 128 << 10;
+
+pub(super) struct Connection {
+    /// Lent to each attempt, so that requests share one timer.
+    pub(super) alarm: Alarm,
+    pub(super) idle_since: Instant,
+    stream: Stream,
+    encoder: Encoder,
+    decoder: Decoder,
+    input: BytesMut,
+    read_bytes: usize,
+}
+
+/// Why an answer is missing or incomplete.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("the connection ended")]
+    Closed(#[source] Option<io::Error>),
+    #[error("the answer has {0}")]
+    Malformed(&'static str),
+    #[error("the request's body broke off, or has another length than it announced")]
+    Upload,
+}
+
+impl Connection {
+    pub(super) fn new(stream: Stream, limits: &Limits) -> Box<Self> {
+        Box::new(Self {
+            alarm: Alarm::default(),
+            idle_since: Instant::now(),
+            stream,
+            encoder: Encoder::default(),
+            decoder: Decoder::new(limits.buffer_bytes()),
+            input: BytesMut::new(),
+            read_bytes: READ_BYTES_MIN,
+        })
+    }
+
+    /// Polling for the answer sends the request. Its body goes on while the answer's body is polled.
+    pub(super) fn begin(&mut self, head: &Parts, source: &Source) {
+        self.encoder.begin(head, source);
+        self.decoder.begin(head.method == Method::HEAD);
+    }
+
+    pub(super) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, Error>> {
+        self.encoder.send(cx, &mut self.stream)?;
+        loop {
+            if let Some(head) = self.decoder.head(&mut self.input)? {
+                return Poll::Ready(Ok(head));
+            }
+            if ready!(self.poll_read(cx))? == 0 {
+                return Poll::Ready(Err(Error::Closed(None)));
+            }
+        }
+    }
+
+    /// The whole body, if it has a length and has arrived.
+    pub(super) fn whole_body(&mut self) -> Option<Bytes> {
+        self.decoder.whole_body(&mut self.input)
+    }
+
+    pub(super) fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        self.encoder.send(cx, &mut self.stream)?;
+        loop {
+            match self.decoder.body(&mut self.input)? {
+                Piece::Frame(frame) => return Poll::Ready(Some(Ok(frame))),
+                Piece::End => return Poll::Ready(None),
+                Piece::Incomplete => {}
+            }
+            if ready!(self.poll_read(cx))? == 0 {
+                self.decoder.end_of_stream()?;
+            }
+        }
+    }
+
+    /// The bytes of the body that are yet to come, if that is known.
+    pub(super) fn bytes_left(&self) -> Option<u64> {
+        self.decoder.bytes_left()
+    }
+
+    /// Ends an exchange. Returns whether another may follow.
+    pub(super) fn finish(&mut self) -> bool {
+        // Further bytes would be taken for the answer to another client's request.
+        let is_clean = self.input.is_empty() && self.decoder.is_reusable();
+        if self.read_bytes > READ_BYTES_MIN {
+            (self.input, self.read_bytes) = (BytesMut::new(), READ_BYTES_MIN);
+        }
+        is_clean && self.encoder.is_done()
+    }
+
+    /// Whether the endpoint has neither closed it nor sent anything since the last answer.
+    pub(super) fn is_ready(&mut self) -> bool {
+        let (mut cx, mut byte) = (Context::from_waker(Waker::noop()), [0]);
+        let read = Pin::new(&mut self.stream).poll_read(&mut cx, &mut ReadBuf::new(&mut byte));
+        read.is_pending()
+    }
+
+    /// The stream after an answer of 101.
+    pub(super) fn upgrade(mut self) -> Stream {
+        self.stream.put_back(self.input.freeze());
+        self.stream
+    }
+
+    /// Once the last answer's bytes are dropped, `reserve` uses their space again.
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Error>> {
+        self.input.reserve(self.read_bytes);
+        let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx));
+        let count = read.map_err(|error| Error::Closed(Some(error)))?;
+        if count >= self.read_bytes {
+            self.read_bytes = READ_BYTES_MAX;
+        }
+        Poll::Ready(Ok(count))
+    }
+}

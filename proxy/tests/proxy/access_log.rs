@@ -1,0 +1,89 @@
+//! The lines of the access log.
+
+use fairlead_proto::proxy::{Origin, Route, Settings};
+use serde_json::{Value, json};
+
+use crate::harness::*;
+
+pub(crate) fn lines(proxy: &Proxy) -> Vec<Value> {
+    let text = std::fs::read_to_string(proxy.folder.path().join("access.log")).unwrap();
+    let whole = text.split_inclusive('\n').filter(|l| l.ends_with('\n'));
+    whole.map(|l| serde_json::from_str(l).unwrap()).collect()
+}
+
+pub(crate) async fn start_logging(proxy: &mut Proxy) {
+    let settings = Settings {
+        logs_requests: true,
+        ..Settings::default()
+    };
+    proxy.put([item("settings", settings)]).await;
+}
+
+#[tokio::test]
+async fn line_describes_its_request_and_keeps_text_as_text() {
+    let pod = Pod::start("web-1").await;
+    let origin = Some(Origin {
+        kind: "Ingress".into(),
+        namespace: "shop".into(),
+        name: "web".into(),
+        rule: "/".into(),
+    });
+    let route = item(
+        "route",
+        Route {
+            origin,
+            ..route("web")
+        },
+    );
+    let mut proxy = Proxy::with([route, item("web", upstream(&[&pod]))]).await;
+    proxy.get("/before-logging").await;
+    start_logging(&mut proxy).await;
+    let agent = "\",\"status\":1,\"x\":\t\"\\";
+    let request = request("GET", "/bytes/7?secret", &[("user-agent", agent)], full(""));
+    proxy.http1().await.send(request).await;
+    until(async || !lines(&proxy).is_empty()).await;
+
+    let [mut line] = lines(&proxy).try_into().unwrap();
+    let mut take = |key| line.as_object_mut().unwrap().remove(key).unwrap();
+    take("time")
+        .as_str()
+        .unwrap()
+        .parse::<jiff::Timestamp>()
+        .unwrap();
+    assert!(take("client").as_str().unwrap().starts_with("127."));
+    assert!(take("durationMs").as_f64().unwrap() > 0.0);
+    let expected = json!({
+        "protocol": "HTTP/1.1", "method": "GET", "scheme": "http", "host": "shop.example",
+        "path": "/bytes/7", "userAgent": agent,
+        "kind": "Ingress", "namespace": "shop", "name": "web", "rule": "/",
+        "upstream": "web", "endpoint": "web-1", "attempts": 1, "status": 200, "bytes": 7,
+    });
+    assert_eq!(line, expected);
+}
+
+#[tokio::test]
+async fn client_that_leaves_is_logged_and_counted() {
+    let pod = Pod::start("a").await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    start_logging(&mut proxy).await;
+    let mut stream = proxy.connect(HTTP).await;
+    write(&mut stream, "GET /hang HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    until(async || pod.connections() == 1).await;
+    drop(stream);
+    until(async || !lines(&proxy).is_empty()).await;
+    assert_eq!(lines(&proxy)[0]["status"], 499);
+    assert_eq!(proxy.traffic().await.routes[0].statuses, [0, 0, 0, 1, 0]);
+}
+
+#[tokio::test]
+async fn last_lines_are_written_before_the_process_ends() {
+    let mut proxy = Proxy::with([]).await;
+    start_logging(&mut proxy).await;
+    proxy.get("/").await;
+    proxy.stop().await;
+    in_time(proxy.process.wait()).await.unwrap();
+    assert_eq!(
+        lines(&proxy)[0]["error"],
+        "no route matches this host and path"
+    );
+}

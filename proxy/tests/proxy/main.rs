@@ -1,0 +1,11 @@
+//! The real program between real clients and servers, on the loopback.
+
+mod access_log;
+mod bad_input;
+mod filters;
+mod guards;
+mod harness;
+mod process;
+mod protocols;
+mod tls;
+mod upstreams;
