@@ -6,7 +6,7 @@ use std::{
 /// Counts durations in buckets.
 #[derive(Debug)]
 pub struct Histogram {
-    bounds_s: &'static [f64],
+    pub(crate) bounds_s: &'static [f64],
     /// Not cumulative. The last one is for what exceeds every bound.
     counts: Box<[AtomicU64]>,
     sum_us: AtomicU64,
@@ -32,18 +32,11 @@ impl Histogram {
 
     /// How many durations it has counted.
     pub fn count(&self) -> u64 {
-        self.counts.iter().map(|count| count.load(Relaxed)).sum()
+        self.counts().sum()
     }
 
-    /// Each bound, or `None` for infinity, with the number of durations up to it.
-    pub(crate) fn cumulative(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
-        self.counts
-            .iter()
-            .enumerate()
-            .scan(0, |total, (index, count)| {
-                *total += count.load(Relaxed);
-                Some((self.bounds_s.get(index).copied(), *total))
-            })
+    pub(crate) fn counts(&self) -> impl Iterator<Item = u64> {
+        self.counts.iter().map(|count| count.load(Relaxed))
     }
 
     pub(crate) fn sum_s(&self) -> f64 {

@@ -55,18 +55,37 @@ impl Family<'_> {
 
     /// Adds the buckets, the sum and the count of a histogram.
     pub fn histogram(&mut self, labels: &str, histogram: &Histogram) {
+        self.buckets(
+            labels,
+            histogram.bounds_s,
+            histogram.counts(),
+            histogram.sum_s(),
+        );
+    }
+
+    /// Adds a histogram that was counted elsewhere. `counts` has one number for each bound and one for the rest, and is
+    /// not cumulative.
+    pub fn buckets(
+        &mut self,
+        labels: &str,
+        bounds_s: &[f64],
+        counts: impl Iterator<Item = u64>,
+        sum_s: f64,
+    ) {
         let separator = if labels.is_empty() { "" } else { "," };
         let mut total = 0;
-        for (bound, count) in histogram.cumulative() {
-            let bound = bound.map_or("+Inf".to_owned(), |bound| bound.to_string());
+        for (index, count) in counts.enumerate() {
+            total += count;
+            let bound = bounds_s
+                .get(index)
+                .map_or("+Inf".to_owned(), |bound| bound.to_string());
             self.line(
                 "_bucket",
                 &format!("{labels}{separator}le=\"{bound}\""),
-                &count,
+                &total,
             );
-            total = count;
         }
-        self.line("_sum", labels, &histogram.sum_s());
+        self.line("_sum", labels, &sum_s);
         self.line("_count", labels, &total);
     }
 
