@@ -50,6 +50,7 @@ pub mod pod_disruption_budget;
 pub mod pod_template;
 pub mod priority_class;
 pub mod priority_level_configuration;
+pub mod proxy_settings;
 pub mod replica_set;
 pub mod replication_controller;
 pub mod resource_claim;
@@ -86,6 +87,7 @@ mod definition;
 mod device;
 #[cfg(test)]
 mod fixture;
+mod gateway_api;
 mod located;
 mod network;
 mod policy_binding;
@@ -101,6 +103,7 @@ mod workload;
 use std::sync::LazyLock;
 
 pub use definition::{Builtin, plain};
+pub use gateway_api::preinstalled;
 pub use resource_names::is_extended;
 pub use review::TOKEN_REQUEST;
 
@@ -109,13 +112,14 @@ use crate::{catalog::Catalog, resource::Resource};
 // Exports each kind's static, and lists them all in `BUILTIN`.
 include!(concat!(env!("OUT_DIR"), "/kinds.rs"));
 
-/// The built-in kind of a Rust type.
+/// The built-in or preinstalled kind of a Rust type.
 ///
 /// # Panics
-/// If no built-in kind has the type.
+/// If no such kind has the type.
 pub fn of<K: k8s_openapi::Resource>() -> &'static Resource {
     all()
         .find(|resource| resource.is::<K>())
+        .or_else(|| preinstalled().iter().find(|resource| resource.is::<K>()))
         .unwrap_or_else(|| panic!("{} {} is not a built-in kind", K::API_VERSION, K::KIND))
 }
 

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acme;
 pub mod balancing;
 pub mod claims;
 pub mod cluster_dns;
@@ -12,13 +13,17 @@ pub mod cron;
 pub mod duration;
 pub mod flow_control;
 pub mod footprint;
+pub mod gateway;
 pub mod indexes;
+pub mod ingress;
 pub mod kinds;
+pub mod legs;
 pub mod network;
 pub mod node_policy;
 mod own_keys;
 pub mod placement;
 pub mod policy;
+pub mod proxy_settings;
 pub mod qos;
 pub mod storage;
 #[cfg(test)]

@@ -8,7 +8,11 @@ const PREFIX: &str = "net.fairlead.io/";
 
 type Keys = &'static [&'static str];
 
-const LABELS: Keys = &[network::VPC_LABEL, network::SUBNET_LABEL];
+const LABELS: Keys = &[
+    network::VPC_LABEL,
+    network::SUBNET_LABEL,
+    network::ENTRANCE_LABEL,
+];
 const ANNOTATIONS: Keys = &[
     balancing::SCHEDULER,
     balancing::FORWARDING,
@@ -23,6 +27,11 @@ const ANNOTATIONS: Keys = &[
     balancing::SHARED_ADDRESS,
     balancing::READINESS_GATE,
     network::SILENT_SINCE,
+    crate::ingress::ADDRESSES,
+    crate::acme::ANNOTATION,
+    crate::acme::DIRECTORY,
+    crate::acme::DIGEST,
+    network::PROXY_PORTS,
 ];
 /// How alike two names are that may be meant for each other, of 1.
 const ALIKE: f64 = 0.6;

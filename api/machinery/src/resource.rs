@@ -5,6 +5,7 @@
 
 mod column;
 mod errors;
+mod lazy;
 mod storage;
 mod subresource;
 
@@ -13,6 +14,7 @@ use std::{borrow::Cow, collections::HashSet, fmt, ops::Deref, sync::Arc};
 use serde_json::Value;
 
 pub use column::{Cell, Column};
+pub use lazy::Lazy;
 pub use storage::{Converter, CustomKind, Storage, Version};
 pub use subresource::{Proxied, ScalePaths, Section, Subresource};
 
@@ -146,7 +148,7 @@ pub enum Schema {
     /// A type of the built-in table, which also has protobuf tags and patch strategies.
     Builtin(&'static Type),
     /// An OpenAPI v3 schema. It is published as it is; the kind's hooks enforce it.
-    OpenApi(Value),
+    OpenApi(Lazy<Value>),
 }
 
 /// A field that a field selector may name. If a kind lists a name twice, the first value that is not empty counts.

@@ -10,6 +10,7 @@ mod version;
 
 use serde_json::{Value, json};
 
+pub(super) use served::define_versions;
 pub use served::{fingerprint, resources};
 pub use status::{next_status, set_condition};
 

@@ -1,4 +1,4 @@
-//! HTTP routes from outside the cluster to Services. An ingress controller, which users install, implements them.
+//! HTTP routes from outside the cluster to Services. [`crate::ingress`] reads them for the proxy.
 //!
 //! Source: `ValidateIngressCreate` in `k8s.io/kubernetes/pkg/apis/networking/validation`.
 
@@ -13,6 +13,7 @@ use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::status_rules;
 use super::validation::{ip, metadata, port};
+use crate::ingress::CLASS_ANNOTATION;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -30,9 +31,6 @@ pub static INGRESS: Builtin = Builtin::new(|| {
     })
 });
 
-const NOT_ENFORCED: &str =
-    "Ingress is stored but not enforced: it takes effect only if you run an ingress controller";
-const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 const WILDCARD_RULE: &str = "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\\*\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 const HOSTS_SHOWN: usize = 3;
 
@@ -77,7 +75,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn warnings(ingress: &Value) -> Vec<String> {
-    let mut warnings = vec![NOT_ENFORCED.to_owned()];
+    let mut warnings = Vec::new();
     if ingress["metadata"]["annotations"][CLASS_ANNOTATION].is_string()
         && ingress["spec"]["ingressClassName"].is_null()
     {
@@ -152,7 +150,7 @@ fn not_an_address(host: &str) -> Option<String> {
         .then(|| "must be a DNS name, not an IP address".to_owned())
 }
 
-fn host_rule(host: &str) -> Option<String> {
+pub(super) fn host_rule(host: &str) -> Option<String> {
     if !host.contains('*') {
         return names::dns_1123_subdomain(host);
     }

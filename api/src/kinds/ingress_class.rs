@@ -2,6 +2,8 @@
 //!
 //! Source: `ValidateIngressClass` in `k8s.io/kubernetes/pkg/apis/networking/validation`.
 
+use std::net::IpAddr;
+
 use k8s_openapi::api::networking::v1::IngressClass;
 use serde_json::Value;
 
@@ -11,7 +13,7 @@ use super::definition::{Builtin, builtin};
 use super::validation::{broken_rules, immutable_fields, metadata};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
-use crate::{generation, names};
+use crate::{generation, ingress, names, proxy_settings};
 
 /// The kind IngressClass.
 pub static INGRESS_CLASS: Builtin = Builtin::new(|| {
@@ -20,6 +22,7 @@ pub static INGRESS_CLASS: Builtin = Builtin::new(|| {
         default: Box::new(default),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
+        warnings: Box::new(warnings),
         ..builtin::<IngressClass>()
     })
 });
@@ -66,7 +69,30 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         errors.extend(parameters(given));
     }
     errors.extend(immutable_fields(new, old, &["spec.controller"]));
+    let addresses = new["metadata"]["annotations"][ingress::ADDRESSES].as_str();
+    errors.extend(addresses.filter(|_| is_ours(new)).and_then(vips));
     errors
+}
+
+fn warnings(class: &Value) -> Vec<String> {
+    let is_ignored = is_ours(class) && !class["spec"]["parameters"].is_null();
+    let warning =
+        "spec.parameters has no effect: the proxy's settings are the ProxySettings \"default\"";
+    Vec::from_iter(is_ignored.then(|| warning.to_owned()))
+}
+
+fn is_ours(class: &Value) -> bool {
+    text(class, "/spec/controller") == proxy_settings::CONTROLLER
+}
+
+fn vips(given: &str) -> Option<FieldError> {
+    given.trim().parse::<IpAddr>().is_err().then(|| {
+        FieldError::invalid(
+            format!("metadata.annotations[{}]", ingress::ADDRESSES),
+            given,
+            "must be one IP address: a class can ask for only one",
+        )
+    })
 }
 
 fn controller(given: &str) -> Vec<FieldError> {
@@ -161,6 +187,13 @@ mod tests {
                 "must be a domain-prefixed path",
             ),
             (json!({"spec": {"controller": "a.io/b c"}}), "Invalid path"),
+            (
+                json!({
+                    "metadata": {"annotations": {"net.fairlead.io/addresses": "192.0.2.1,::2"}},
+                    "spec": {"controller": "fairlead.io/proxy"},
+                }),
+                "must be one IP address",
+            ),
             (
                 json!({"spec": {"parameters": {"name": "a/b"}}}),
                 "may not contain '/'",

@@ -13,7 +13,7 @@ fn custom(group: &str, kind: &str, plural: &str) -> Resource {
         "v1",
         kind,
         plural,
-        Schema::OpenApi(json!({})),
+        Schema::OpenApi(json!({}).into()),
     ))
 }
 

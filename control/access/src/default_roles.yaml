@@ -52,6 +52,10 @@
       apiGroups: [networking.k8s.io]
       resources: [ingresses, ingresses/status, networkpolicies]
     - verbs: [get, list, watch]
+      apiGroups: [gateway.networking.k8s.io]
+      resources: [backendtlspolicies, gateways, grpcroutes, httproutes, listenersets, referencegrants, tcproutes,
+        tlsroutes, udproutes]
+    - verbs: [get, list, watch]
       apiGroups: [resource.k8s.io]
       resources: [resourceclaims, resourceclaims/status, resourceclaimtemplates]
 
@@ -95,6 +99,9 @@
     - verbs: [create, delete, deletecollection, patch, update]
       apiGroups: [networking.k8s.io]
       resources: [ingresses, networkpolicies]
+    - verbs: [create, delete, deletecollection, patch, update]
+      apiGroups: [gateway.networking.k8s.io]
+      resources: [backendtlspolicies, grpcroutes, httproutes, tcproutes, tlsroutes, udproutes]
     - verbs: [get, list, watch, create, delete, deletecollection, patch, update]
       apiGroups: [coordination.k8s.io]
       resources: [leases]
@@ -112,6 +119,9 @@
     - verbs: [get, list, watch, create, delete, deletecollection, patch, update]
       apiGroups: [rbac.authorization.k8s.io]
       resources: [rolebindings, roles]
+    - verbs: [create, delete, deletecollection, patch, update]
+      apiGroups: [gateway.networking.k8s.io]
+      resources: [gateways, listenersets, referencegrants]
 
 - metadata:
     name: view

@@ -130,11 +130,13 @@ impl View<'_> {
                 (*value, *index) = (encoded.bytes, encoded.index);
             }
         }
-        if let Some(kind) = stored.custom() {
+        if stored.custom().is_some() {
             stored.mark_current(Arc::make_mut(index));
-            if *expect == Expect::Absent {
-                transaction.checks.extend(definition_is_alive(&kind.name));
-            }
+        }
+        if let Some(name) = stored.stored_definition()
+            && *expect == Expect::Absent
+        {
+            transaction.checks.extend(definition_is_alive(name));
         }
         Ok(transaction)
     }

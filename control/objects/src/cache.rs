@@ -4,8 +4,13 @@ use bytes::Bytes;
 use fairlead_api::{
     Revision,
     catalog::Catalog,
+    gateway::{
+        BackendTLSPolicy, GRPCRoute, Gateway, GatewayClass, HTTPRoute, ListenerSet, ReferenceGrant,
+        TCPRoute, TLSRoute, UDPRoute,
+    },
     network::{FloatingIp, NatGateway, Subnet, Vpc, VpcPeering, VpcRoute},
     node_policy::NodePolicy,
+    proxy_settings::ProxySettings,
     resource::Resource,
     storage,
 };
@@ -22,7 +27,7 @@ use k8s_openapi::{
             ResourceQuota, Service, ServiceAccount,
         },
         discovery::v1::EndpointSlice,
-        networking::v1::{NetworkPolicy, ServiceCIDR},
+        networking::v1::{Ingress, IngressClass, NetworkPolicy, ServiceCIDR},
         policy::v1::PodDisruptionBudget,
         rbac::v1::ClusterRole,
         storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment},
@@ -247,7 +252,7 @@ macro_rules! cache {
             ) -> Result<Option<Change>, serde_json::Error> {
                 self.revision = self.revision.max(revision);
                 let Some((resource, name)) = parse(catalog, key) else { return Ok(None) };
-                $(if resource.is::<$kind>() {
+                $(if is_stored_as::<$kind>(&resource) {
                     let current = value.map(abridged::decode::<$kind>).transpose()?;
                     let previous = self.$table.set(name.clone(), current.clone());
                     let changed = Changed::$kind(Delta { previous, current });
@@ -273,7 +278,7 @@ macro_rules! cache {
             pub(crate) fn creations(&self, catalog: &Catalog) -> Vec<Change> {
                 let mut changes = Vec::new();
                 $(changes.extend(self.$table.objects.iter().map(|(name, object)| Change {
-                    resource: <$kind as Object>::resource().clone(),
+                    resource: served_as::<$kind>(catalog).clone(),
                     name: name.clone(),
                     changed: Changed::$kind(Delta::creation(object)),
                 }));)+
@@ -371,6 +376,32 @@ cache! {
     nat_gateways: NatGateway,
     /// External addresses that map to pods.
     floating_ips: FloatingIp,
+    /// Ingresses.
+    ingresses: Ingress,
+    /// IngressClasses.
+    ingress_classes: IngressClass,
+    /// The settings of the HTTP proxies: one object, or none.
+    proxy_settings: ProxySettings,
+    /// GatewayClasses.
+    gateway_classes: GatewayClass,
+    /// Gateways.
+    gateways: Gateway,
+    /// ListenerSets.
+    listener_sets: ListenerSet,
+    /// HTTPRoutes.
+    http_routes: HTTPRoute,
+    /// GRPCRoutes.
+    grpc_routes: GRPCRoute,
+    /// TLSRoutes.
+    tls_routes: TLSRoute,
+    /// TCPRoutes.
+    tcp_routes: TCPRoute,
+    /// UDPRoutes.
+    udp_routes: UDPRoute,
+    /// ReferenceGrants.
+    reference_grants: ReferenceGrant,
+    /// BackendTLSPolicies.
+    backend_tls_policies: BackendTLSPolicy,
     /// NetworkPolicies.
     network_policies: NetworkPolicy,
     /// NodePolicies.
@@ -471,6 +502,16 @@ impl Cache {
         self.routes_by_pods
             .change(name, before.as_deref(), after.as_deref());
     }
+}
+
+/// The version does not count: a stored definition that replaces a preinstalled kind chooses its own.
+fn is_stored_as<K: Object>(resource: &Resource) -> bool {
+    resource.kind == K::KIND && resource.group == K::GROUP
+}
+
+fn served_as<K: Object>(catalog: &Catalog) -> &Resource {
+    let served = catalog.by_plural(K::GROUP, K::URL_PATH_SEGMENT);
+    served.unwrap_or_else(|| K::resource())
 }
 
 /// Which object a key of the store holds; `None` for allocations and other internal records.

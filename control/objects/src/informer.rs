@@ -62,7 +62,8 @@ impl Informer {
         &self.shared.store
     }
 
-    pub(crate) fn registry(&self) -> &Registry {
+    /// The kinds that it follows.
+    pub fn registry(&self) -> &Registry {
         &self.shared.registry
     }
 

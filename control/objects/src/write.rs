@@ -5,7 +5,8 @@ use std::sync::Arc;
 use fairlead_access::User;
 use fairlead_admission::{Chain, Notes, Request};
 use fairlead_api::{
-    Revision, generation, metadata, object, ownership::Manager, resource::Resource, status::Status,
+    FamilyRanges, Revision, generation, metadata, object, ownership::Manager, resource::Resource,
+    status::Status,
 };
 use fairlead_registry::{
     Author, Context, Decision, Deletion, Draft, Effect, Part, Propagation, Subject,
@@ -89,6 +90,7 @@ pub struct Written<K> {
 pub struct Writer {
     store: Store,
     manager: Manager<'static>,
+    author: Author,
     /// The chain, and the user that it sees. Without them, no webhook or policy is asked.
     admission: Option<(Chain, Arc<User>)>,
 }
@@ -109,6 +111,7 @@ impl Writer {
         Self {
             store,
             manager: Manager::named("fairlead-control"),
+            author: Author::ControlPlane,
             admission: None,
         }
     }
@@ -127,6 +130,14 @@ impl Writer {
         let user = User::service_account("kube-system", account);
         Self {
             admission: Some((chain.clone(), Arc::new(user))),
+            ..self.clone()
+        }
+    }
+
+    /// A writer whose objects are validated as a client's are, and whose Services get ClusterIPs of `service_cidr`.
+    pub fn as_client(&self, service_cidr: FamilyRanges) -> Self {
+        Self {
+            author: Author::Client { service_cidr },
             ..self.clone()
         }
     }
@@ -490,7 +501,7 @@ impl Writer {
     fn context<'a>(&self, subject: Subject<'a>, snapshot: &'a Snapshot) -> Context<'a> {
         Context {
             subject,
-            author: Author::ControlPlane,
+            author: self.author,
             manager: self.manager,
             snapshot,
             now: Timestamp::now(),

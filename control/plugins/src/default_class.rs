@@ -2,7 +2,12 @@
 
 use std::cmp::Reverse;
 
-use fairlead_api::{json::text, kinds::storage_class, metadata};
+use fairlead_api::{
+    ingress::{CLASS_ANNOTATION, IS_DEFAULT_CLASS},
+    json::text,
+    kinds::storage_class,
+    metadata,
+};
 use serde_json::Value;
 
 use crate::Write;
@@ -22,15 +27,9 @@ pub(crate) fn of_claim(write: &Write<'_>, claim: &mut Value) {
 }
 
 pub(crate) fn of_ingress(write: &Write<'_>, ingress: &mut Value) {
-    const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
     let mut classes = write.list(("networking.k8s.io", "ingressclasses"), None);
-    classes.retain(|class| class["metadata"]["annotations"][IS_DEFAULT] == "true");
-    assign(
-        ingress,
-        "ingressClassName",
-        "kubernetes.io/ingress.class",
-        &classes,
-    );
+    classes.retain(|class| class["metadata"]["annotations"][IS_DEFAULT_CLASS] == "true");
+    assign(ingress, "ingressClassName", CLASS_ANNOTATION, &classes);
 }
 
 /// An empty name in `field` asks for no class, so it stays.

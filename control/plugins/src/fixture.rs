@@ -79,7 +79,7 @@ pub(crate) fn needing(resources: Value) -> Value {
 
 /// A namespaced kind without rules of its own.
 pub(crate) fn kind(group: &str, plural: &str) -> Resource {
-    let schema = Schema::OpenApi(json!({}));
+    let schema = Schema::OpenApi(json!({}).into());
     Resource::new(kinds::plain(group, "v1", "Thing", plural, schema))
 }
 

@@ -15,6 +15,7 @@ mod default_class;
 pub mod default_tolerations;
 #[cfg(test)]
 mod fixture;
+mod ingress;
 mod limit_ranger;
 mod node_capacity;
 mod pod;
@@ -108,6 +109,7 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
             limit_ranger::validate_claim(write, object)?;
             storage::validate_resize(write, object).map_err(forbidden)?;
         }
+        (("networking.k8s.io", "ingresses"), _) => warnings = ingress::warnings(write, object),
         (("scheduling.k8s.io", "priorityclasses"), _) => {
             priority::validate_class(write, object).map_err(forbidden)?;
         }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use fairlead_api::{
     Revision,
-    kinds::{CUSTOM_RESOURCE_DEFINITION, custom_resource_definition},
+    kinds::{self, CUSTOM_RESOURCE_DEFINITION, custom_resource_definition},
     object::without_managed_fields,
     resource::Resource,
 };
@@ -18,6 +18,8 @@ pub(crate) struct Definitions {
     /// Tells whether any definition is newer than `compiled`.
     watch: Option<Watch>,
     compiled: HashMap<Key, Compiled>,
+    /// The preinstalled resources that are not served.
+    replaced: Vec<Resource>,
 }
 
 #[derive(Debug, Default)]
@@ -67,7 +69,32 @@ impl Definitions {
                 compiled.update(entry, &mut change);
             }
         }
+        self.replace_preinstalled(&mut change);
         change
+    }
+
+    /// A preinstalled kind is served unless an established definition has its keys. One takes the other's place in
+    /// a single change, so the kind and its objects are never missing.
+    fn replace_preinstalled(&mut self, change: &mut Change) {
+        let stored: Vec<&Resource> = (self.compiled.values())
+            .filter_map(|compiled| compiled.resources.first())
+            .collect();
+        for own in kinds::preinstalled() {
+            let is_replaced = stored
+                .iter()
+                .any(|other| other.group == own.group && other.plural == own.plural);
+            match (self.replaced.contains(own), is_replaced) {
+                (false, true) => {
+                    self.replaced.push(own.clone());
+                    change.removed.push(own.clone());
+                }
+                (true, false) => {
+                    self.replaced.retain(|other| other != own);
+                    change.added.push(own.clone());
+                }
+                (false, false) | (true, true) => {}
+            }
+        }
     }
 }
 

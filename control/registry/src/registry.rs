@@ -13,7 +13,7 @@ use crate::{
     step_aside,
 };
 
-/// The kinds that a member serves. It starts with the built-in kinds, and clones share all changes.
+/// The kinds that a member serves. It starts with the built-in and the preinstalled kinds, and clones share all changes.
 #[derive(Clone, Debug)]
 pub struct Registry {
     catalog: watch::Sender<Arc<Catalog>>,
@@ -23,7 +23,9 @@ pub struct Registry {
 impl Default for Registry {
     fn default() -> Self {
         Self {
-            catalog: watch::Sender::new(Arc::new(kinds::catalog())),
+            catalog: watch::Sender::new(Arc::new(
+                kinds::catalog().replacing(&[], kinds::preinstalled()),
+            )),
             definitions: Arc::default(),
         }
     }
@@ -124,7 +126,7 @@ mod tests {
     fn removed_kind_frees_the_state_of_its_hooks() {
         let defaults = Arc::new(json!({"size": 1}));
         let observer = Arc::downgrade(&defaults);
-        let schema = Schema::OpenApi(json!({}));
+        let schema = Schema::OpenApi(json!({}).into());
         let widgets = Resource::new(Definition {
             default: Box::new(move |widget| widget["spec"] = Value::clone(&defaults)),
             ..kinds::plain("example.com", "v1", "Widget", "widgets", schema)

@@ -102,7 +102,7 @@ fn widgets() -> Resource {
         "v1",
         "Widget",
         "widgets",
-        Schema::OpenApi(schema),
+        Schema::OpenApi(schema.into()),
     ))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairlead_types::Index;
 use serde_json::Value;
 
-use super::Resource;
+use super::{Lazy, Resource};
 use crate::structural::Structural;
 
 /// The field of an [`Index`] that says by which schema its object was pruned and defaulted. No selector can
@@ -41,6 +41,8 @@ pub struct CustomKind {
     pub versions: Vec<Version>,
     /// `spec.conversion.webhook`. Without one, a conversion changes only `apiVersion`.
     pub webhook: Option<Value>,
+    /// Whether the server brings the definition along. It is not in the store, and a stored one replaces it.
+    pub is_preinstalled: bool,
 }
 
 /// One version of a custom kind, served or not.
@@ -48,7 +50,7 @@ pub struct Version {
     /// `example.com/v1`.
     pub api_version: String,
     /// The compiled `openAPIV3Schema`.
-    pub schema: Arc<Structural>,
+    pub schema: Lazy<Structural>,
     /// Changes whenever objects that were written before need pruning, defaults or a new index.
     pub stamp: String,
 }
@@ -78,6 +80,12 @@ impl Resource {
             Converter::Custom(kind) => Some(kind),
             Converter::Builtin { .. } => None,
         }
+    }
+
+    /// The name of the stored CustomResourceDefinition that defines this kind, and that its objects cannot outlive.
+    pub fn stored_definition(&self) -> Option<&str> {
+        let kind = self.custom().filter(|kind| !kind.is_preinstalled)?;
+        Some(&kind.name)
     }
 
     /// A test of whether the stored bytes and the index of an object can be served in this version as they are.

@@ -13,7 +13,7 @@ use crate::kinds::definition::{ALL_METADATA, plain};
 use crate::kinds::validation::{generic_metadata, is_qualified_finalizer};
 use crate::kinds::{self};
 use crate::resource::{
-    Admission, Converter, CustomKind, Definition, Resource, ScalePaths, Schema, Scope,
+    Admission, Converter, CustomKind, Definition, Lazy, Resource, ScalePaths, Schema, Scope,
     SelectableField, Storage, Subresource, Version,
 };
 use crate::state::Record;
@@ -49,7 +49,7 @@ pub fn resources(definition: &Value) -> Vec<Resource> {
     let patterns = Patterns::of_stored();
     let compile = |version: &Value| Version {
         api_version: format!("{group}/{}", text(version, "/name")),
-        schema: Arc::new(Structural::compile_with(
+        schema: Lazy::from(Structural::compile_with(
             &version["schema"]["openAPIV3Schema"],
             &patterns,
         )),
@@ -63,18 +63,33 @@ pub fn resources(definition: &Value) -> Vec<Resource> {
         ),
     };
     let conversion = &definition["spec"]["conversion"];
-    let kind = Arc::new(CustomKind {
+    let kind = CustomKind {
         name: metadata::name(definition).to_owned(),
         versions: versions.iter().map(compile).collect(),
         webhook: (conversion["strategy"] == "Webhook").then(|| conversion["webhook"].clone()),
-    });
+        is_preinstalled: false,
+    };
+    let schema = |index: usize| Lazy::from(versions[index]["schema"]["openAPIV3Schema"].clone());
+    define_versions(definition, stored, kind, schema, &patterns)
+}
+
+/// The resources of an established definition. `stored` is the position of its storage version, and `schema`
+/// returns the `openAPIV3Schema` of the version at a position.
+pub(in crate::kinds) fn define_versions(
+    definition: &Value,
+    stored: usize,
+    kind: CustomKind,
+    schema: impl Fn(usize) -> Lazy<Value>,
+    patterns: &Patterns,
+) -> Vec<Resource> {
+    let (versions, kind) = (versions(definition), Arc::new(kind));
     let define = |index: usize, stored: Option<&Resource>| {
         let storage = Storage {
             version: stored.cloned(),
             converter: Converter::Custom(Arc::clone(&kind)),
         };
-        let described = describe(definition, &versions[index], storage);
-        Resource::new(enforce(described, &kind.versions[index], patterns.clone()))
+        let described = describe(definition, &versions[index], schema(index), storage);
+        Resource::new(enforce(described, &kind, index, patterns.clone()))
     };
     let mut resources = vec![define(stored, None)];
     for (index, version) in versions.iter().enumerate() {
@@ -95,7 +110,12 @@ fn digest(parts: &[&Value]) -> u64 {
 }
 
 /// The version's names, subresources and columns.
-fn describe(definition: &Value, version: &Value, storage: Storage) -> Definition {
+fn describe(
+    definition: &Value,
+    version: &Value,
+    schema: Lazy<Value>,
+    storage: Storage,
+) -> Definition {
     let (spec, accepted) = (&definition["spec"], &definition["status"]["acceptedNames"]);
     let has_status = version["subresources"]["status"].is_object();
     let scale = version["subresources"]
@@ -145,14 +165,20 @@ fn describe(definition: &Value, version: &Value, storage: Storage) -> Definition
             text(version, "/name"),
             text(spec, "/names/kind"),
             text(spec, "/names/plural"),
-            Schema::OpenApi(version["schema"]["openAPIV3Schema"].clone()),
+            Schema::OpenApi(schema),
         )
     }
 }
 
-/// Adds the hooks that hold objects to the version's schema.
-fn enforce(definition: Definition, version: &Version, patterns: Patterns) -> Definition {
-    let [pruning, defaulting, validating] = [(); 3].map(|()| Arc::clone(&version.schema));
+/// Adds the hooks that hold objects to the schema of the kind's version at `index`.
+fn enforce(
+    definition: Definition,
+    kind: &CustomKind,
+    index: usize,
+    patterns: Patterns,
+) -> Definition {
+    let version = &kind.versions[index];
+    let [pruning, defaulting, validating] = [(); 3].map(|()| version.schema.clone());
     let (api_version, subresources) =
         (version.api_version.clone(), definition.subresources.clone());
     // A kind that nobody writes costs no compilation.
@@ -180,7 +206,8 @@ fn enforce(definition: Definition, version: &Version, patterns: Patterns) -> Def
             errors
         }),
         warnings: Box::new(finalizer_warnings),
-        checks_take_long: match version.schema.has_rules() {
+        // A preinstalled schema is not compiled yet.
+        checks_take_long: match kind.is_preinstalled || version.schema.has_rules() {
             true => |_| true,
             false => |_| false,
         },
@@ -260,18 +287,18 @@ fn finalizer_warnings(object: &Value) -> Vec<String> {
 
 /// Refuses a new object if its definition is gone or going.
 fn admit(write: &Admission<'_>) -> Result<Vec<Record>, Status> {
-    let (Some(kind), None) = (write.resource.custom(), write.old) else {
+    let (Some(name), None) = (write.resource.stored_definition(), write.old) else {
         return Ok(Vec::new());
     };
     let definitions = &kinds::CUSTOM_RESOURCE_DEFINITION;
     if write
         .state
-        .object(&definitions.group, &definitions.plural, None, &kind.name)
+        .object(&definitions.group, &definitions.plural, None, name)
         .is_none()
     {
         return Err(Status::unknown_path());
     }
-    if write.state.record(&deletion_key(&kind.name)).is_some() {
+    if write.state.record(&deletion_key(name)).is_some() {
         let why = "create not allowed while custom resource definition is terminating";
         return Err(write.resource.forbidden_because(write.name, why));
     }

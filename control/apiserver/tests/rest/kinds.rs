@@ -23,7 +23,7 @@ fn widgets(size_max: u64) -> Resource {
         "v1",
         "Widget",
         "widgets",
-        Schema::OpenApi(schema),
+        Schema::OpenApi(schema.into()),
     );
     let validate_metadata = plain.validate;
     let size = move |widget: &Value, _| format!("{}/{size_max}", widget["spec"]["size"]).into();

@@ -29,7 +29,7 @@ async fn health_is_answered_while_an_object_is_checked() {
                 "v1",
                 "Widget",
                 "widgets",
-                Schema::OpenApi(json!({})),
+                Schema::OpenApi(json!({}).into()),
             )
         });
         server.registry.insert(widgets).unwrap();
@@ -52,7 +52,7 @@ async fn health_is_answered_while_openapi_is_rendered() {
         .map(|index| (format!("f{index}"), json!({"type": "string"})))
         .collect();
     for index in 0..40 {
-        let schema = Schema::OpenApi(json!({"type": "object", "properties": fields}));
+        let schema = Schema::OpenApi(json!({"type": "object", "properties": fields}).into());
         let kind = kinds::plain(
             "example.com",
             "v1",

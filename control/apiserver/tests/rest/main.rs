@@ -15,6 +15,7 @@ mod external_ips;
 mod fairness;
 mod fixture;
 mod front_proxy;
+mod gateway_api;
 mod kinds;
 mod lists;
 mod logs;

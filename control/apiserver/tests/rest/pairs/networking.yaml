@@ -51,7 +51,7 @@
       tls: [{hosts: ["*.example.com"]}]
       rules: [{host: example.com, http: {paths: [{path: /, pathType: Prefix, backend: &backend {service: {name: b, port: {number: 80}}}}]}}]
   created: {metadata: {generation: 1}, status: {loadBalancer: {}}}
-  warning: ingress controller
+  warning: IngressClass
   invalid:
     - [{spec: {rules: null}}, 'spec: Invalid value: null: either `defaultBackend` or `rules` must be specified']
     - [{spec: {rules: [{host: 10.0.0.1}]}}, 'spec.rules[0].host: Invalid value: "10.0.0.1": must be a DNS name, not an IP address']
@@ -98,6 +98,11 @@
   object: {spec: {nodeSelector: {}}}
   invalid:
     - [{spec: {nodeSelector: {matchLabels: {a: "b c"}}}}, 'spec.nodeSelector.matchLabels: Invalid value: "b c"']
+
+- path: /apis/net.fairlead.io/v1alpha1/proxysettings
+  object: {metadata: {name: default}, spec: {trustedNetworks: [192.0.2.0/24]}}
+  invalid:
+    - [{spec: {trustedNetworks: [192.0.2.1/24]}}, 'spec.trustedNetworks[0]: Invalid value: "192.0.2.1/24"']
 
 - path: /apis/net.fairlead.io/v1alpha1/vpcs
   object: {spec: {cidrs: [10.0.0.0/16]}}

@@ -1,0 +1,113 @@
+//! The settings and annotations for certificates that are ordered by ACME (RFC 8555).
+
+use k8s_openapi::ByteString;
+use serde::{Deserialize, Serialize};
+
+/// On an Ingress, a Gateway or a ListenerSet: `true`, `false`, or the name of a [`Challenge`].
+pub const ANNOTATION: &str = "net.fairlead.io/acme";
+/// On an ordered Secret: the URL of its issuer.
+pub const DIRECTORY: &str = "net.fairlead.io/acme-directory";
+/// On an ordered Secret: the hash of `tls.crt`. With any other content, the Secret is somebody else's.
+pub const DIGEST: &str = "net.fairlead.io/acme-sha256";
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// Half of the certificates that Let's Encrypt issues for one registered domain in a week.
+const NAMESPACE_LIMIT: usize = 25;
+
+/// `spec.acme` of the ProxySettings. `schema/fairlead.txt` describes its fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Issuer {
+    /// An `https` URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// The contact of the accounts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
+    /// The authorities of the directory's server, in PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_bundle: Option<ByteString>,
+    /// The name of the [`Challenge`] to try first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub challenge: Option<String>,
+    /// The name of a [`Scope`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// For each namespace: the orders in 3 hours, and the different certificates in 7 days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace_limit: Option<i32>,
+}
+
+/// A way to prove that a host leads to this cluster.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Challenge {
+    /// RFC 8555 §8.3.
+    Http01,
+    /// RFC 8737.
+    TlsAlpn01,
+}
+
+/// The objects that get certificates.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Scope {
+    /// Those with the [`ANNOTATION`].
+    Annotated,
+    /// Also those without it.
+    All,
+    /// Not even those with it.
+    None,
+}
+
+impl Issuer {
+    /// The URL, or its default.
+    pub fn directory(&self) -> &str {
+        self.directory.as_deref().unwrap_or(LETS_ENCRYPT)
+    }
+
+    /// The challenge to try first, or its default.
+    pub fn challenge(&self) -> Challenge {
+        let named = self.challenge.as_deref().and_then(Challenge::named);
+        named.unwrap_or(Challenge::Http01)
+    }
+
+    /// The scope, or its default.
+    pub fn scope(&self) -> Scope {
+        match self.scope.as_deref() {
+            Some("All") => Scope::All,
+            Some("None") => Scope::None,
+            Some(_) | None => Scope::Annotated,
+        }
+    }
+
+    /// The limit, or its default.
+    pub fn namespace_limit(&self) -> usize {
+        let given = self.namespace_limit.and_then(|limit| limit.try_into().ok());
+        given.unwrap_or(NAMESPACE_LIMIT)
+    }
+}
+
+impl Challenge {
+    /// All that proxies can answer.
+    pub const ALL: [Self; 2] = [Self::Http01, Self::TlsAlpn01];
+
+    /// The one with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|one| one.name() == name)
+    }
+
+    /// Its name in the RFC.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Http01 => "http-01",
+            Self::TlsAlpn01 => "tls-alpn-01",
+        }
+    }
+
+    /// The port that the issuer connects to.
+    pub fn port(self) -> u16 {
+        match self {
+            Self::Http01 => 80,
+            Self::TlsAlpn01 => 443,
+        }
+    }
+}

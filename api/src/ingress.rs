@@ -1,0 +1,83 @@
+//! What an Ingress asks of the proxy: its class, its annotations and its paths.
+
+mod options;
+mod path;
+mod syntax;
+mod table;
+#[cfg(test)]
+mod tests;
+mod url;
+
+use k8s_openapi::api::networking::v1::Ingress;
+use serde::Deserialize;
+use serde_json::Value;
+
+pub use options::{Finding, Options};
+pub use path::{Path, anywhere, at_start, check_pattern};
+pub use syntax::is_token;
+pub use table::Key;
+pub use url::Url;
+
+use crate::decode::REPORTED_FIELDS_MAX;
+
+/// The annotation by which Ingresses named their class before `spec.ingressClassName` existed.
+pub const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+/// The annotation of the IngressClass that new Ingresses get.
+pub const IS_DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
+/// The annotation of an IngressClass that asks for its VIP: one address.
+pub const ADDRESSES: &str = "net.fairlead.io/addresses";
+
+/// The name of an Ingress's class. The field counts before the annotation.
+pub fn class_name(ingress: &Ingress) -> Option<&str> {
+    let field = ingress.spec.as_ref()?.ingress_class_name.as_ref();
+    let name = field.or_else(|| ingress.metadata.annotations.as_ref()?.get(CLASS_ANNOTATION))?;
+    Some(name.as_str()).filter(|name| !name.is_empty())
+}
+
+/// The warnings for a write of an Ingress. `controller_of` looks an IngressClass up. An Ingress of another
+/// controller gets none.
+pub fn warnings(
+    namespace: &str,
+    ingress: &Value,
+    controller_of: impl FnOnce(&str) -> Option<String>,
+) -> Vec<String> {
+    const OURS: &str = crate::proxy_settings::CONTROLLER;
+    let Ok(ingress) = Ingress::deserialize(ingress) else {
+        return Vec::new();
+    };
+    let Some(class) = class_name(&ingress) else {
+        return vec![format!(
+            "spec.ingressClassName: Fairlead serves no Ingress without a class; name an IngressClass whose controller is {OURS}"
+        )];
+    };
+    let mut warnings = match controller_of(class) {
+        Some(controller) if controller == OURS => Vec::new(),
+        Some(_) => return Vec::new(),
+        None => vec![format!(
+            "spec.ingressClassName: IngressClass {class:?} does not exist; for Fairlead to serve this Ingress, create it with the controller {OURS}"
+        )],
+    };
+    let (options, findings) = Options::read(namespace, &ingress);
+    warnings.extend(findings.into_iter().map(|finding| finding.message));
+    let rules = ingress.spec.iter().flat_map(|spec| &spec.rules).flatten();
+    for (at, rule) in rules.enumerate() {
+        for (index, path) in rule.http.iter().flat_map(|http| &http.paths).enumerate() {
+            let field = format!("spec.rules[{at}].http.paths[{index}]");
+            if let Err(why) = Path::of(path, &options) {
+                warnings.push(format!("{field}.path: {why}"));
+            }
+            if path.backend.resource.is_some() {
+                warnings.push(format!("{field}.backend: {ONLY_SERVICES}"));
+            }
+        }
+    }
+    let fallback = ingress.spec.and_then(|spec| spec.default_backend);
+    if fallback.is_some_and(|backend| backend.resource.is_some()) {
+        warnings.push(format!("spec.defaultBackend: {ONLY_SERVICES}"));
+    }
+    warnings.truncate(REPORTED_FIELDS_MAX);
+    warnings
+}
+
+/// Why a backend with `resource` is not served.
+pub const ONLY_SERVICES: &str = "only a Service can be a backend";

@@ -1,0 +1,249 @@
+//! The annotations of one Ingress, parsed.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::networking::v1::Ingress;
+
+use super::syntax::Parsed;
+use super::table::{self, FOREIGN_DOMAINS, HONOURED, Key, PREFIX, PROTECTING_WORDS, Weight};
+
+/// The valid annotations that are honoured.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Options(BTreeMap<Key, Parsed>);
+
+/// An annotation that is not honoured.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Finding {
+    /// Whether the Ingress must not be served without it.
+    pub stops: bool,
+    /// Names the annotation, the reason and the consequence.
+    pub message: String,
+}
+
+/// The only guards that need no look into the stream.
+const GUARDS_OF_STREAMS: [Key; 3] = [Key::Allowlist, Key::Whitelist, Key::Denylist];
+
+impl Options {
+    /// Reads the annotations of an Ingress in `namespace`. The findings that stop it come first.
+    pub fn read(namespace: &str, ingress: &Ingress) -> (Self, Vec<Finding>) {
+        let none = BTreeMap::new();
+        let annotations = ingress.metadata.annotations.as_ref().unwrap_or(&none);
+        let (mut options, mut findings) = (Self::default(), Vec::new());
+        for (annotation, text) in annotations {
+            let (text, name) = (text.trim(), annotation.strip_prefix(PREFIX));
+            let problem = match name {
+                Some(name) => options.take(name, text, namespace).err(),
+                None => foreign(annotation, annotations).filter(|_| !text.is_empty()),
+            };
+            findings.extend(problem.map(|(weight, why)| {
+                let field = format!("metadata.annotations[{annotation}]");
+                Finding::new(weight != Weight::Optional, &field, &why)
+            }));
+        }
+        findings.extend(options.unmet_needs(annotations));
+        findings.extend(options.contradictions(ingress));
+        findings.sort_by_key(|finding| !finding.stops);
+        (options, findings)
+    }
+
+    /// Whether an annotation is there, and is not `false`, `off` or 0.
+    pub fn is_on(&self, key: Key) -> bool {
+        match self.0.get(&key) {
+            None | Some(Parsed::Number(0)) => false,
+            Some(Parsed::Text(text)) => key != Key::AuthTlsVerify || text != "off",
+            Some(Parsed::Number(_) | Parsed::List(_)) => true,
+        }
+    }
+
+    /// Whether a flag is there, and is `false`.
+    pub fn is_off(&self, key: Key) -> bool {
+        self.number(key) == Some(0)
+    }
+
+    /// A number, or a size in bytes.
+    pub fn number(&self, key: Key) -> Option<u64> {
+        match self.0.get(&key)? {
+            Parsed::Number(number) => Some(*number),
+            Parsed::Text(text) => text.parse().ok(),
+            Parsed::List(_) => None,
+        }
+    }
+
+    /// A text. A reference is its object's bare name.
+    pub fn text(&self, key: Key) -> Option<&str> {
+        match self.0.get(&key)? {
+            Parsed::Text(text) => Some(text),
+            Parsed::Number(_) | Parsed::List(_) => None,
+        }
+    }
+
+    /// A list, which is never empty.
+    pub fn list(&self, key: Key) -> Option<&[String]> {
+        match self.0.get(&key)? {
+            Parsed::List(items) => Some(items),
+            Parsed::Number(_) | Parsed::Text(_) => None,
+        }
+    }
+
+    /// The annotations that restrict who is served.
+    pub fn guards(&self) -> impl Iterator<Item = Key> {
+        let keys = self.0.keys().copied();
+        keys.filter(|key| key.entry().weight == Weight::Guard && self.is_on(*key))
+    }
+
+    /// A guard that `other` lacks, or has with another value.
+    pub fn guard_missing_in(&self, other: &Self) -> Option<Key> {
+        self.guards()
+            .find(|key| self.0.get(key) != other.0.get(key))
+    }
+
+    /// Whether the host's clients are asked for certificates.
+    pub fn asks_for_certificates(&self) -> bool {
+        self.is_on(Key::AuthTlsSecret) && self.text(Key::AuthTlsVerify) != Some("off")
+    }
+
+    fn take(&mut self, name: &str, text: &str, namespace: &str) -> Result<(), (Weight, String)> {
+        match HONOURED.iter().find(|entry| entry.name == name) {
+            Some(entry) if !text.is_empty() || entry.weight == Weight::Guard => {
+                let parsed = entry.syntax.parse(text, namespace);
+                self.0
+                    .insert(entry.key, parsed.map_err(|rule| (entry.weight, rule))?);
+                Ok(())
+            }
+            // Charts write an empty text for a value that is not set.
+            _ if text.is_empty() => Ok(()),
+            _ => match table::lacking(name) {
+                Some((_, harmless)) if harmless.eq_ignore_ascii_case(text) => Ok(()),
+                Some((row, _)) => Err((row.weight, row.why.to_owned())),
+                None => Err((guessed_weight(name), unknown(name))),
+            },
+        }
+    }
+
+    /// Authentication or verification that is half set up stops the Ingress: its author expects a protection.
+    fn unmet_needs(&self, annotations: &BTreeMap<String, String>) -> Vec<Finding> {
+        let unmet = |key: Key| {
+            let (entry, needed) = (key.entry(), key.entry().needs?.entry().name);
+            // An invalid one has a finding of its own, and `false` is a choice.
+            let given = annotations.get(&format!("{PREFIX}{needed}"));
+            if !self.is_on(key) || given.is_some_and(|text| !text.trim().is_empty()) {
+                return None;
+            }
+            let protects = entry.name.starts_with("auth-") || key == Key::ProxySslVerify;
+            let stops = protects && entry.weight != Weight::Optional;
+            let why = format!("needs the annotation {needed}");
+            Some(Finding::new(stops, &key.field(), &why))
+        };
+        self.0.keys().copied().filter_map(unmet).collect()
+    }
+
+    fn contradictions(&self, ingress: &Ingress) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let passes_through = self.is_on(Key::SslPassthrough);
+        if passes_through {
+            let unmet = self.guards().filter(|key| !GUARDS_OF_STREAMS.contains(key));
+            let why = "with ssl-passthrough the proxy sees no request; remove one of the two";
+            findings.extend(unmet.map(|key| Finding::new(true, &key.field(), why)));
+        }
+        let rules = ingress.spec.as_ref().and_then(|spec| spec.rules.as_deref());
+        let rules = rules.unwrap_or_default();
+        let has_hosts = !rules.is_empty()
+            && (rules.iter()).all(|rule| rule.host.as_ref().is_some_and(|host| !host.is_empty()));
+        for (key, is_used) in [
+            (Key::SslPassthrough, passes_through),
+            (Key::AuthTlsSecret, self.asks_for_certificates()),
+        ] {
+            if is_used && !has_hosts {
+                let why = "applies to a TLS server name; give every rule a host";
+                findings.push(Finding::new(true, &key.field(), why));
+            }
+        }
+        if !matches!(self.text(Key::BackendProtocol), Some("HTTPS" | "GRPCS")) {
+            let keys = [Key::ProxySslSecret, Key::ProxySslName].into_iter();
+            let why = "needs the backend-protocol HTTPS or GRPCS";
+            let unused = keys.filter(|key| self.is_on(*key));
+            findings.extend(unused.map(|key| Finding::new(false, &key.field(), why)));
+        }
+        findings
+    }
+}
+
+impl Finding {
+    /// Adds the consequence to a field and a reason.
+    pub fn new(stops: bool, field: &str, why: &str) -> Self {
+        let consequence = if stops {
+            "the Ingress is not served"
+        } else {
+            "ignored"
+        };
+        Self {
+            stops,
+            message: format!("{field}: {consequence}: {why}"),
+        }
+    }
+}
+
+/// The finding for an annotation of another ingress controller, or with a misspelt prefix.
+fn foreign(annotation: &str, all: &BTreeMap<String, String>) -> Option<(Weight, String)> {
+    let ours = PREFIX.trim_end_matches('/');
+    let without_slash = || {
+        Some((
+            ours,
+            annotation
+                .strip_prefix(ours)?
+                .trim_start_matches(['.', '-', '_']),
+        ))
+    };
+    let (domain, name) = annotation.split_once('/').or_else(without_slash)?;
+    let is_misspelt = strsim::osa_distance(domain, ours) <= 2
+        || domain.starts_with("nginx.ingress.")
+        || (domain.contains("nginx") && (domain.contains("kubernetes") || domain.contains("k8s")));
+    let is_below = |known: &&str| {
+        let rest = domain.strip_suffix(*known);
+        rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    if !is_misspelt && !FOREIGN_DOMAINS.iter().any(is_below) {
+        return None;
+    }
+    // Some charts write each annotation for several controllers.
+    let has_twin = all.contains_key(&format!("{PREFIX}{name}"));
+    let weight = match guessed_weight(name) {
+        _ if has_twin => Weight::Optional,
+        Weight::Vital if !is_misspelt => Weight::Optional,
+        guessed => guessed,
+    };
+    let why = if is_misspelt {
+        format!("no annotation has that prefix; did you mean {PREFIX}{name}?")
+    } else {
+        format!("it is for another ingress controller; replace it by one below {PREFIX}")
+    };
+    Some((weight, why))
+}
+
+fn guessed_weight(name: &str) -> Weight {
+    if PROTECTING_WORDS.iter().any(|word| name.contains(word)) {
+        return Weight::Guard;
+    }
+    // A misspelt name weighs as much as the one that was meant.
+    let honoured = HONOURED.iter().map(|entry| (entry.name, entry.weight));
+    let lacking = table::LACKING.iter().flat_map(|row| {
+        let names = row.names.iter();
+        names.map(move |&one| (table::split(one).0, row.weight))
+    });
+    honoured
+        .chain(lacking)
+        .map(|(known, weight)| (strsim::osa_distance(name, known), weight))
+        .filter(|(distance, _)| *distance <= 2)
+        .min_by_key(|(distance, _)| *distance)
+        .map_or(Weight::Optional, |(_, weight)| weight)
+}
+
+fn unknown(name: &str) -> String {
+    let distances = HONOURED
+        .iter()
+        .map(|entry| (strsim::osa_distance(name, entry.name), entry.name));
+    match distances.min() {
+        Some((..=2, near)) => format!("no annotation has that name; did you mean {near}?"),
+        _ => "no annotation has that name".to_owned(),
+    }
+}

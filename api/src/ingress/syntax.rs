@@ -1,0 +1,211 @@
+//! The syntax of annotations' values.
+
+use std::net::IpAddr;
+
+use ipnetwork::IpNetwork;
+
+use super::{Url, path, url};
+use crate::names;
+
+#[derive(Clone, Copy)]
+pub(super) enum Syntax {
+    Flag,
+    /// `on` or `off`.
+    Switch,
+    /// From the least to the greatest.
+    Number(u64, u64),
+    /// Bytes, with nginx's suffixes.
+    Size,
+    /// In any case.
+    OneOf(&'static [&'static str]),
+    /// A header's value.
+    Line,
+    /// The name of a header, a cookie or a method.
+    Token,
+    Tokens,
+    Host,
+    Hosts,
+    /// A host with an optional port.
+    Authority,
+    Networks,
+    Origins,
+    /// An object of the Ingress's namespace.
+    Reference,
+    LocalPath,
+    /// A cookie's path.
+    CookieScope,
+    /// A path with `$1` to `$9`.
+    Template,
+    Pattern,
+    /// A URL for a client.
+    Location,
+    /// A URL for the proxy.
+    Server,
+    /// The conditions of nginx's `proxy_next_upstream`.
+    Failures,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Parsed {
+    /// A flag is 0 or 1.
+    Number(u64),
+    Text(String),
+    List(Vec<String>),
+}
+
+const FAILURES: &[&str] = &[
+    "error",
+    "timeout",
+    "invalid_header",
+    "http_403",
+    "http_404",
+    "http_429",
+    "http_500",
+    "http_502",
+    "http_503",
+    "http_504",
+    "off",
+];
+
+impl Syntax {
+    /// The error is the broken rule.
+    pub(super) fn parse(self, text: &str, namespace: &str) -> Result<Parsed, String> {
+        let text_if = |is_valid: bool, rule: &str| {
+            let parsed = is_valid.then(|| Parsed::Text(text.to_owned()));
+            parsed.ok_or_else(|| format!("must be {rule}"))
+        };
+        let list = |what: &str, item: fn(&str) -> Option<String>| {
+            let items = text.split(',').map(str::trim).filter(|one| !one.is_empty());
+            let items: Option<Vec<String>> = items.map(item).collect();
+            let parsed = items.filter(|items| !items.is_empty()).map(Parsed::List);
+            parsed.ok_or_else(|| format!("must be {what}, separated by commas"))
+        };
+        match self {
+            Self::Flag => match text.to_ascii_lowercase().as_str() {
+                "true" | "t" | "1" => Ok(Parsed::Number(1)),
+                "false" | "f" | "0" => Ok(Parsed::Number(0)),
+                _ => Err(r#"must be "true" or "false""#.to_owned()),
+            },
+            Self::Switch => match text {
+                "on" | "off" => Ok(Parsed::Number((text == "on").into())),
+                _ => Err(r#"must be "on" or "off""#.to_owned()),
+            },
+            Self::Number(least, greatest) => {
+                let number = text.parse::<u64>().ok();
+                let number = number.filter(|number| (least..=greatest).contains(number));
+                let rule =
+                    || format!("must be a number from {least} to {greatest}, without a unit");
+                number.map(Parsed::Number).ok_or_else(rule)
+            }
+            Self::Size => size(text)
+                .map(Parsed::Number)
+                .ok_or_else(|| "must be a size such as 512k, 8m or 1g, or 0 for none".to_owned()),
+            Self::OneOf(words) => {
+                let word = words.iter().find(|word| word.eq_ignore_ascii_case(text));
+                word.map(|word| Parsed::Text((*word).to_owned()))
+                    .ok_or_else(|| format!("must be {}", words.join(" or ")))
+            }
+            Self::Line => text_if(!text.contains(char::is_control), "one line of text"),
+            Self::Token => text_if(is_token(text), "a name without spaces or separators"),
+            Self::Tokens => list("names", |one| is_token(one).then(|| one.to_owned())),
+            Self::Host => text_if(is_host(text), "a host name in lower case"),
+            Self::Hosts => list("host names", |one| {
+                let host = one.to_ascii_lowercase();
+                is_host(host.strip_prefix("*.").unwrap_or(&host)).then_some(host)
+            }),
+            Self::Authority => text_if(
+                url::authority(text).is_some(),
+                "a host with an optional port, without variables",
+            ),
+            Self::Networks => list("addresses or CIDRs", network),
+            Self::Origins => list("* or origins such as https://shop.example", origin),
+            Self::Reference => match text.split_once('/').unwrap_or((namespace, text)) {
+                (other, _) if other != namespace => Err(format!(
+                    "must name an object of the namespace {namespace}; copy it there"
+                )),
+                (_, name) if is_host(name) => Ok(Parsed::Text(name.to_owned())),
+                _ => Err("must be NAME or NAMESPACE/NAME".to_owned()),
+            },
+            Self::LocalPath => text_if(is_local_path(text), "a path without variables"),
+            Self::CookieScope => text_if(
+                is_local_path(text) && !text.contains(';'),
+                "a path without variables",
+            ),
+            Self::Template => text_if(
+                is_template(text),
+                "a path that does not end in ?, with no variables but $1 to $9",
+            ),
+            Self::Pattern => path::check_pattern(text, &path::anywhere(text))
+                .map(|()| Parsed::Text(text.to_owned())),
+            Self::Location => url::check_location(text).map(|()| Parsed::Text(text.to_owned())),
+            Self::Server => Url::parse(text).map(|_| Parsed::Text(text.to_owned())),
+            Self::Failures => {
+                let words = text.split_whitespace();
+                if words.clone().all(|word| FAILURES.contains(&word)) {
+                    return Ok(Parsed::List(words.map(str::to_owned).collect()));
+                }
+                Err(format!("must be some of {}", FAILURES.join(" ")))
+            }
+        }
+    }
+}
+
+/// Whether a text is a token of RFC 9110 §5.6.2, as the name of a header must be.
+pub fn is_token(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    !text.is_empty() && text.bytes().all(is_allowed)
+}
+
+pub(super) fn is_host(text: &str) -> bool {
+    names::dns_1123_subdomain(text).is_none()
+}
+
+pub(super) fn is_visible(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+fn is_local_path(text: &str) -> bool {
+    text.starts_with('/') && is_visible(text) && !text.contains('$')
+}
+
+fn is_template(text: &str) -> bool {
+    let mut groups = text.split('$').skip(1);
+    text.starts_with(['/', '$'])
+        && is_visible(text)
+        // For nginx, a last `?` drops the request's query.
+        && !text.ends_with('?')
+        && !text.contains('#')
+        && path::is_spelled_well(text)
+        && groups.all(|after| matches!(after.bytes().next(), Some(b'1'..=b'9')))
+}
+
+fn size(text: &str) -> Option<u64> {
+    let digits = text.trim_end_matches(char::is_alphabetic);
+    let unit: u64 = match &text[digits.len()..] {
+        "" | "b" | "B" => 1,
+        "k" | "K" => 1 << 10,
+        "m" | "M" => 1 << 20,
+        "g" | "G" => 1 << 30,
+        _ => return None,
+    };
+    digits.parse::<u64>().ok()?.checked_mul(unit)
+}
+
+/// As a CIDR without host bits.
+fn network(text: &str) -> Option<String> {
+    let network = match text.split_once('/') {
+        Some((address, prefix)) => {
+            IpNetwork::new(address.parse().ok()?, prefix.parse().ok()?).ok()?
+        }
+        None => IpNetwork::from(text.parse::<IpAddr>().ok()?),
+    };
+    Some(format!("{}/{}", network.network(), network.prefix()))
+}
+
+fn origin(text: &str) -> Option<String> {
+    if text != "*" {
+        let (scheme, rest) = text.split_once("://")?;
+        url::authority(rest.strip_prefix("*.").unwrap_or(rest)).filter(|_| is_token(scheme))?;
+    }
+    Some(text.to_ascii_lowercase())
+}

@@ -1,0 +1,169 @@
+use serde_json::json;
+
+use super::{table::*, *};
+
+fn ingress(annotations: &[(&str, &str)], kind: &str, path: &str) -> Value {
+    let full = |name: &str| match name.contains('/') {
+        true => name.to_owned(),
+        false => format!("{PREFIX}{name}"),
+    };
+    let annotations = annotations.iter();
+    let annotations = Value::from_iter(annotations.map(|(name, value)| (full(name), *value)));
+    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let paths = json!([{"pathType": kind, "path": path, "backend": backend}]);
+    json!({
+        "metadata": {"annotations": annotations},
+        "spec": {"ingressClassName": "a", "rules": [{"host": "shop.example", "http": {"paths": paths}}]},
+    })
+}
+
+fn read(annotations: &[(&str, &str)]) -> (Options, Vec<Finding>) {
+    let ingress = Ingress::deserialize(ingress(annotations, "Prefix", "/")).unwrap();
+    Options::read("shop", &ingress)
+}
+
+#[test]
+fn only_a_missing_protection_stops_an_ingress() {
+    const FINE: Option<bool> = None;
+    const IGNORED: Option<bool> = Some(false);
+    const STOPS: Option<bool> = Some(true);
+    for (name, value, expected) in [
+        ("example.com/auth", "a", FINE),
+        ("proxy-buffering", "off", FINE),
+        ("proxy-buffering", "on", IGNORED),
+        ("proxy-read-timeout", "60s", IGNORED),
+        ("proxy-next-upstream", "error non_idempotent", IGNORED),
+        ("proxy-body-size", "8Mi", STOPS),
+        ("configuration-snippet", "", FINE),
+        ("configuration-snippet", "deny all;", STOPS),
+        ("enable-modsecurity", "false", FINE),
+        ("enable-modsecurity", "true", STOPS),
+        ("whitelist-source-range", "10.0.0.0/8, ::1,", FINE),
+        ("whitelist-source-range", "10.0.0.0/8, 10.1", STOPS),
+        ("whitelist-source-range", "", STOPS),
+        ("whitelist-source-ranges", "10.0.0.0/8", STOPS),
+        ("limit-rsp", "5", STOPS),
+        ("force-ssl-redirct", "true", STOPS),
+        ("proxy-read-timeuot", "5", IGNORED),
+        (
+            "nginx.ingress.kubernetes.com/whitelist-source-range",
+            "::1",
+            STOPS,
+        ),
+        ("ngnix.ingress.kubernetes.io/limit-rps", "5", STOPS),
+        ("nginx.ingress.k8s.io/proxy-body-size", "1m", STOPS),
+        ("nginx.ingress.kubernetes.com/app-root", "/a", IGNORED),
+        ("ingress.kubernetes.io/rewrite-target", "/", IGNORED),
+        ("rewrite-target", "", FINE),
+        ("rewrite-target", "/$2", FINE),
+        ("rewrite-target", "/$uri", STOPS),
+        ("rewrite-target", "/a?b=$1", FINE),
+        ("rewrite-target", "/a?", STOPS),
+        ("auth-type", "digest", STOPS),
+        ("auth-type", "basic", STOPS),
+        ("auth-realm", "shop", IGNORED),
+        ("auth-tls-secret", "shop/ca", FINE),
+        ("auth-tls-secret", "bank/ca", STOPS),
+        ("auth-tls-verify-client", "off", FINE),
+        ("auth-tls-verify-client", "on", STOPS),
+        ("auth-url", "https://$host/a?b=$escaped_request_uri", FINE),
+        ("auth-url", "http://a/$cookie_b", STOPS),
+        ("auth-url", "http://a@b/", STOPS),
+        ("permanent-redirect", "https://a.example$request_uri", FINE),
+        ("permanent-redirect", "https://a\r\nb: c", STOPS),
+        ("backend-protocol", "grpc", FINE),
+        ("backend-protocol", "FCGI", STOPS),
+        ("cors-allow-origin", "shop.example", STOPS),
+        ("cors-allow-origin", "https://*.a.example:8443", IGNORED),
+        ("canary-by-header-pattern", "(?=a)", STOPS),
+        ("nginx.org/websocket-services", "a", IGNORED),
+        ("ingress.kubernetes.io/auth-type", "basic", STOPS),
+        (
+            "traefik.ingress.kubernetes.io/router.middlewares",
+            "a",
+            STOPS,
+        ),
+    ] {
+        let (_, findings) = read(&[(name, value)]);
+        let stops: Vec<bool> = findings.iter().map(|finding| finding.stops).collect();
+        assert_eq!(stops, Vec::from_iter(expected), "{name}: {findings:?}");
+        assert!(findings.iter().all(|one| one.message.contains(name)));
+    }
+    let passing = |name, value| read(&[("ssl-passthrough", "true"), (name, value)]).1;
+    assert_eq!(passing("denylist-source-range", "::1"), []);
+    assert!(passing("auth-url", "http://a.example")[0].stops);
+    assert!(
+        read(&[("use-regexp", "true")]).1[0]
+            .message
+            .ends_with("mean use-regex?")
+    );
+}
+
+#[test]
+fn values_get_one_spelling() {
+    let (options, _) = read(&[
+        ("proxy-body-size", "8M"),
+        ("allowlist-source-range", "10.1.2.3/8,2001:db8::1"),
+        ("auth-secret", "shop/users"),
+    ]);
+    assert_eq!(options.number(Key::BodySize), Some(8 << 20));
+    let networks = options.list(Key::Allowlist).unwrap();
+    assert_eq!(networks, ["10.0.0.0/8", "2001:db8::1/128"]);
+    assert_eq!(options.text(Key::AuthSecret), Some("users"));
+    let url = Url::parse("http://A.example.:81?b").unwrap();
+    let parts = (url.host.as_deref(), url.port, url.path.as_str());
+    assert_eq!(parts, (Some("a.example"), Some(81), "/?b"));
+}
+
+#[test]
+fn path_is_a_pattern_only_where_asked() {
+    const FREE: &str = "ImplementationSpecific";
+    let (none, regex) = (("a.example/b", ""), ("use-regex", "true"));
+    let rewrite = ("rewrite-target", "/$1");
+    for (annotation, kind, text, expected) in [
+        (none, "Prefix", "/a/", r#"Prefix("/a")"#),
+        (none, "Prefix", "/a*", r#"Prefix("/a*")"#),
+        (none, FREE, "", r#"Prefix("/")"#),
+        (none, FREE, "/a", r#"TextPrefix("/a")"#),
+        (none, FREE, "/a/*", r#"refused TextPrefix("/a")"#),
+        (none, "Exact", "/a%2", r#"refused TextPrefix("/a")"#),
+        (rewrite, "Prefix", "/a.b", r#"Prefix("/a.b")"#),
+        (rewrite, "Prefix", "/a/(.*)", r#"Pattern("/a/(.*)")"#),
+        (regex, "Exact", "/a+", r#"Exact("/a+")"#),
+        (regex, FREE, "/a/(?!b)", r#"refused TextPrefix("/a/")"#),
+        (regex, FREE, "/a)|(b", r#"refused TextPrefix("/a")"#),
+        (regex, FREE, "/(a{99}){99}", r#"refused Prefix("/")"#),
+    ] {
+        let ingress = Ingress::deserialize(ingress(&[annotation], kind, text)).unwrap();
+        let (options, _) = Options::read("shop", &ingress);
+        let rule = ingress.spec.unwrap().rules.unwrap().remove(0);
+        let seen = match Path::of(&rule.http.unwrap().paths[0], &options) {
+            Ok(path) => format!("{path:?}"),
+            Err(_) => format!("refused {:?}", Path::plain_start(text)),
+        };
+        assert_eq!(seen, expected);
+    }
+}
+
+#[test]
+fn ingress_of_another_controller_gets_no_warning() {
+    let mut ingress = ingress(&[("server-snippet", "a")], "Exact", "/%");
+    let count = |ingress: &Value, controller: Option<&str>| {
+        warnings("shop", ingress, |_| controller.map(str::to_owned)).len()
+    };
+    assert_eq!(count(&ingress, Some("fairlead.io/proxy")), 2);
+    assert_eq!(count(&ingress, Some("k8s.io/ingress-nginx")), 0);
+    assert_eq!(count(&ingress, None), 3);
+    ingress["spec"]["ingressClassName"].take();
+    assert_eq!(count(&ingress, Some("fairlead.io/proxy")), 1);
+}
+
+#[test]
+fn manual_names_every_annotation_that_works_or_stops() {
+    let manual = include_str!("../../../docs/ingress.md");
+    let stopping = LACKING.iter().filter(|row| row.weight != Weight::Optional);
+    let stopping = stopping.flat_map(|row| row.names).map(|&one| split(one).0);
+    for name in HONOURED.iter().map(|entry| entry.name).chain(stopping) {
+        assert!(manual.contains(&format!("`{name}`")), "{name}");
+    }
+}

@@ -1,0 +1,155 @@
+//! The settings of all HTTP proxies.
+
+use std::net::IpAddr;
+
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, labels};
+use super::definition::{Builtin, builtin};
+use super::ingress::host_rule;
+use super::located::Located;
+use super::network::{ranges, texts, through};
+use super::validation::metadata;
+use crate::acme::Challenge;
+use crate::proxy_settings::{self, ProxySettings};
+use crate::resource::{Column, Definition, Resource};
+use crate::status::FieldError;
+use crate::{generation, names};
+
+/// The kind ProxySettings.
+pub static PROXY_SETTINGS: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        columns: COLUMNS.to_vec(),
+        generation: Some(generation::content),
+        normalize: Box::new(through::<ProxySettings>),
+        validate: Box::new(validate),
+        ..builtin::<ProxySettings>()
+    })
+});
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Node-Selector", |settings, _| {
+        labels(settings, "/spec/nodeSelector")
+    }),
+    column("Trusted-Networks", |settings, _| {
+        texts(settings, "/spec/trustedNetworks")
+    }),
+    AGE,
+];
+
+/// Each number's field, least value and greatest value.
+const BOUNDS: [(&str, i64, i64); 5] = [
+    ("acme.namespaceLimit", 1, 500),
+    ("maxHeaderBytes", 8 << 10, 1 << 20),
+    ("headerTimeoutSeconds", 1, 3600),
+    ("clientIdleSeconds", 1, 86_400),
+    ("maxConnections", 1, 10_000_000),
+];
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, only_name);
+    let spec = Located::root(new).get("spec");
+    for (key, value) in spec.get("nodeSelector").entries() {
+        let broken = names::qualified_name(key).into_iter();
+        errors.extend(broken.map(|rule| FieldError::invalid("spec.nodeSelector", key, &rule)));
+        errors.extend(value.follows(names::label_value));
+    }
+    let certificate = spec.get("defaultCertificate");
+    if certificate.is_set() {
+        let (namespace, name) = (certificate.get("namespace"), certificate.get("name"));
+        errors.extend(namespace.required_name(names::dns_1123_label));
+        errors.extend(name.required_name(names::dns_1123_subdomain));
+    }
+    let acme = spec.get("acme");
+    errors.extend(acme.get("directory").follows(directory_rule));
+    errors.extend(acme.get("email").follows(email_rule));
+    errors.extend(
+        acme.get("challenge")
+            .one_of(&Challenge::ALL.map(Challenge::name)),
+    );
+    errors.extend(acme.get("scope").one_of(&["Annotated", "All", "None"]));
+    for host in spec.get("externalHosts").items() {
+        if host.text().parse::<IpAddr>().is_err() {
+            errors.extend(host.follows(host_rule));
+        }
+    }
+    let field = "spec.trustedNetworks";
+    ranges(new, "/spec/trustedNetworks", field, &mut errors);
+    if new["spec"]["proxyProtocol"] == true && spec.get("trustedNetworks").is_empty() {
+        let hint = "list the networks that may send the PROXY protocol";
+        errors.push(FieldError::required(field, hint));
+    }
+    for (field, least, greatest) in BOUNDS {
+        errors.extend(spec.get(field).between(least, greatest));
+    }
+    errors
+}
+
+fn directory_rule(url: &str) -> Option<String> {
+    let rest = url.strip_prefix("https://").unwrap_or_default();
+    let host = rest.split('/').next().unwrap_or_default();
+    let is_valid = !host.is_empty() && rest.bytes().all(|byte| byte.is_ascii_graphic());
+    (!is_valid).then(|| "must be a URL such as https://acme.example/directory".to_owned())
+}
+
+fn email_rule(email: &str) -> Option<String> {
+    let is_valid = email.split_once('@').is_some_and(|(user, domain)| {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b",:?".contains(&byte);
+        !user.is_empty()
+            && user.bytes().all(is_plain)
+            && names::dns_1123_subdomain(&domain.to_ascii_lowercase()).is_none()
+    });
+    (!is_valid).then(|| "must be one address such as ops@shop.example".to_owned())
+}
+
+fn only_name(name: &str) -> Option<String> {
+    let only = proxy_settings::NAME;
+    (name != only).then(|| format!("must be {only:?}: all proxies share one object"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::network::errors_of;
+    use super::*;
+
+    #[test]
+    fn invalid_fields_are_refused() {
+        let valid = json!({
+            "nodeSelector": {"edge": "true"}, "externalHosts": ["*.example", "2001:db8::1"],
+            "trustedNetworks": ["192.0.2.0/24"], "proxyProtocol": true, "maxHeaderBytes": 8192,
+            "defaultCertificate": {"namespace": "a", "name": "b"},
+            "acme": {"directory": "https://ca.test/dir", "email": "a@b.test", "challenge": "tls-alpn-01", "scope": "All"},
+        });
+        assert!(errors_of(&PROXY_SETTINGS, "default", &valid, None).is_empty());
+        assert!(errors_of(&PROXY_SETTINGS, "other", &valid, None)[0].starts_with("metadata.name"));
+        for (spec, field) in [
+            (json!({"nodeSelector": {"a b": "c"}}), "nodeSelector"),
+            (json!({"externalHosts": ["*"]}), "externalHosts[0]"),
+            (json!({"trustedNetworks": ["a"]}), "trustedNetworks[0]"),
+            (json!({"proxyProtocol": true}), "trustedNetworks"),
+            (
+                json!({"acme": {"directory": "http://ca.test"}}),
+                "acme.directory",
+            ),
+            (json!({"acme": {"email": "mailto:a@b.test"}}), "acme.email"),
+            (json!({"acme": {"challenge": "dns-01"}}), "acme.challenge"),
+            (json!({"acme": {"scope": "Some"}}), "acme.scope"),
+            (
+                json!({"acme": {"namespaceLimit": 0}}),
+                "acme.namespaceLimit",
+            ),
+            (json!({"maxConnections": 0}), "maxConnections"),
+            (
+                json!({"defaultCertificate": {"name": "b"}}),
+                "defaultCertificate.namespace",
+            ),
+        ] {
+            let errors = errors_of(&PROXY_SETTINGS, "default", &spec, None);
+            let prefix = format!("spec.{field}: ");
+            assert!(errors[0].starts_with(&prefix), "{errors:?}");
+        }
+    }
+}

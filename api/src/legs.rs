@@ -1,0 +1,27 @@
+//! How the proxy appears in the pods' networks. It reaches each VPC through a *leg*: a network namespace that its node
+//! connects like a pod. No object stands for a leg; the nodes know it as an endpoint.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// The namespace that policies see the proxy in.
+pub const NAMESPACE: &str = "kube-system";
+/// The one label that policies see on the proxy.
+pub const LABEL: (&str, &str) = ("app.kubernetes.io/name", "fairlead-proxy");
+
+/// The ranges of legs in tenants' VPCs, a /18 and a /112. They lie beside those of the aliases.
+const FIRST_V4: Ipv4Addr = Ipv4Addr::new(169, 254, 192, 0);
+const FIRST_V6: Ipv6Addr = Ipv6Addr::new(0xfdfa, 0x171e, 0xad00, 0, 0, 0, 1, 0);
+
+/// The start of the endpoint names of a node's legs. The VPC's id follows. No pod's name has a colon.
+pub fn name_prefix(node: &str) -> String {
+    format!("{}:{node}:", LABEL.1)
+}
+
+/// The address of a node's leg in every tenant's VPC. Node ids are below 2¹⁴, so it lies in the range.
+pub fn tenant_address(node_id: u32, is_ipv4: bool) -> IpAddr {
+    if is_ipv4 {
+        Ipv4Addr::from_bits(FIRST_V4.to_bits() + node_id).into()
+    } else {
+        Ipv6Addr::from_bits(FIRST_V6.to_bits() + u128::from(node_id)).into()
+    }
+}
