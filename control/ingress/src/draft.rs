@@ -1,0 +1,89 @@
+//! A plan that is changed part by part.
+
+use std::{collections::HashMap, mem, sync::Arc};
+
+use fairlead_proto::proxy::Item;
+use serde_json::Value;
+
+use crate::{Notice, Plan, Source, Wish, part::Part};
+
+/// It leaves equal entries untouched, so that the plan keeps sharing them with its earlier copies.
+#[derive(Default)]
+pub(crate) struct Draft {
+    /// Only its entrances are changed directly.
+    pub(crate) plan: Plan,
+    /// The number of parts that have each key.
+    holders: HashMap<String, usize>,
+}
+
+/// The keys of a part that is in a [`Draft`].
+#[derive(Debug, Default)]
+pub(crate) struct Held(Vec<String>);
+
+impl Draft {
+    /// Puts `part` in the place of the one that `held` stands for. An item leaves with the last part that has it.
+    pub(crate) fn replace(&mut self, held: &mut Held, mut part: Part) {
+        let earlier = mem::take(&mut held.0);
+        for (key, item) in part.items {
+            let port = part.upstreams.remove(&key);
+            if self.plan.upstreams.get(&key) != port.as_ref() {
+                match port {
+                    Some(port) => self.plan.upstreams.insert(key.clone(), port),
+                    None => self.plan.upstreams.remove(&key),
+                };
+            }
+            *self.holders.entry(key.clone()).or_default() += 1;
+            self.refresh(item);
+            held.0.push(key);
+        }
+        for key in earlier {
+            let holders = self.holders.get_mut(&key).expect("a held key is counted");
+            *holders -= 1;
+            if *holders == 0 {
+                self.holders.remove(&key);
+                self.plan.items.remove(&key);
+                if self.plan.upstreams.contains_key(&key) {
+                    self.plan.upstreams.remove(&key);
+                }
+            }
+        }
+    }
+
+    /// Changes the value of an item for all parts that have it.
+    pub(crate) fn refresh(&mut self, item: Arc<Item>) {
+        if self.holders.contains_key(&item.key) && self.plan.items.get(&item.key) != Some(&item) {
+            self.plan.items.insert(item.key.clone(), item);
+        }
+    }
+
+    /// Sets an object's status. With `None`, the plan says nothing about it.
+    pub(crate) fn set_status(&mut self, source: Source, status: Option<Arc<Value>>) {
+        if self.plan.statuses.get(&source) != status.as_ref() {
+            match status {
+                Some(status) => self.plan.statuses.insert(source, status),
+                None => self.plan.statuses.remove(&source),
+            };
+        }
+    }
+
+    /// Replaces an object's wish.
+    pub(crate) fn set_wish(&mut self, source: Source, wish: Option<Wish>) {
+        if self.plan.wishes.get(&source).map(Arc::as_ref) != wish.as_ref() {
+            match wish {
+                Some(wish) => self.plan.wishes.insert(source, Arc::new(wish)),
+                None => self.plan.wishes.remove(&source),
+            };
+        }
+    }
+
+    /// Replaces an object's notices.
+    pub(crate) fn set_notices(&mut self, source: Source, notices: Vec<Notice>) {
+        let notices = Some(notices).filter(|notices| !notices.is_empty());
+        if self.plan.notices.get(&source) != notices.as_ref() {
+            match notices {
+                Some(notices) => self.plan.notices.insert(source, notices),
+                None => self.plan.notices.remove(&source),
+            };
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! Compiles the Gateway API's objects: first Gateways with their ListenerSets, then policies, then routes, and last
+//! the statuses that depend on routes. An object is compiled again only if something that it has read has changed.
+
+mod backend;
+mod class;
+mod condition;
+mod front;
+mod input;
+mod links;
+mod listener;
+mod matching;
+mod policy;
+mod reference;
+mod route;
+mod rule;
+mod status;
+#[cfg(test)]
+mod tests;
+mod wishes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fairlead_objects::{Cache, ObjectName};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use self::{
+    front::{Front, Parent},
+    input::{Input, Reader},
+    links::Links,
+    listener::ListenerName,
+    policy::Policies,
+    route::Direct,
+};
+use crate::{
+    EntranceName, Observed, PortUse, Source,
+    changes::Changes,
+    draft::{Draft, Held},
+    part::Part,
+};
+
+const CLASS: &str = "GatewayClass";
+const GATEWAY: &str = "Gateway";
+const LISTENER_SET: &str = "ListenerSet";
+const POLICY: &str = "BackendTLSPolicy";
+const HTTP_ROUTE: &str = "HTTPRoute";
+const GRPC_ROUTE: &str = "GRPCRoute";
+const TLS_ROUTE: &str = "TLSRoute";
+const TCP_ROUTE: &str = "TCPRoute";
+const UDP_ROUTE: &str = "UDPRoute";
+const ROUTES: [&str; 5] = [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE, UDP_ROUTE];
+
+/// The results of earlier compilations.
+#[derive(Default)]
+pub(crate) struct Gateways {
+    /// The objects that have read each input.
+    readers: Links<Input>,
+    held: BTreeMap<Source, Held>,
+    /// The Gateways of our classes.
+    fronts: BTreeMap<ObjectName, Front>,
+    /// What their statuses were made from.
+    observed: BTreeMap<ObjectName, Observed>,
+    /// The ListenerSets that name each Gateway.
+    sets: Links<ObjectName>,
+    parents: BTreeMap<Source, Parent>,
+    policies: Policies,
+    /// The accepted routes of each listener.
+    attached: Links<ListenerName>,
+    direct: BTreeMap<Source, Direct>,
+}
+
+/// What one compilation still has to do.
+#[derive(Default)]
+struct Work {
+    objects: BTreeSet<Source>,
+    /// The Gateways whose statuses and entrances may be out of date.
+    gateways: BTreeSet<ObjectName>,
+    /// The Services whose policies' statuses may be out of date.
+    services: BTreeSet<ObjectName>,
+}
+
+impl Work {
+    fn of_kinds(&self, kinds: &[&str]) -> Vec<Source> {
+        let objects = self.objects.iter();
+        objects
+            .filter(|source| kinds.contains(&source.kind))
+            .cloned()
+            .collect()
+    }
+}
+
+impl Gateways {
+    pub(crate) fn update(&mut self, changes: Changes<'_>, draft: &mut Draft) {
+        let cache = changes.now;
+        let mut work = Work {
+            objects: input::changed_objects(changes),
+            ..Work::default()
+        };
+        if !self.readers.is_empty() {
+            for input in input::changed(changes) {
+                self.invalidate(&input, &mut work);
+            }
+        }
+        for source in work.of_kinds(&[CLASS]) {
+            let class = cache.gateway_classes.get(&source.name);
+            let status = class.and_then(|class| class::status(class));
+            draft.set_status(source, status.map(Arc::new));
+        }
+        self.update_fronts(cache, &mut work, draft);
+        self.update_policies(cache, &mut work, draft);
+        self.update_routes(cache, &mut work, draft);
+        self.observe(changes, &mut work);
+        for gateway in &work.gateways {
+            self.report(gateway, draft);
+        }
+        for (source, status) in self.policies.statuses(&work.services, cache) {
+            draft.set_status(source, status.map(Arc::new));
+        }
+    }
+
+    fn invalidate(&self, input: &Input, work: &mut Work) {
+        work.objects.extend(self.readers.sources(input).cloned());
+    }
+
+    fn hold(&mut self, source: &Source, part: Part, draft: &mut Draft) {
+        let mut held = self.held.remove(source).unwrap_or_default();
+        let has_items = !part.items.is_empty();
+        draft.replace(&mut held, part);
+        if has_items {
+            self.held.insert(source.clone(), held);
+        }
+    }
+
+    fn update_fronts(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
+        for source in work.of_kinds(&[LISTENER_SET]) {
+            let set = cache.listener_sets.get(&source.name);
+            let parent = set.and_then(|set| reference::parent(&set.spec.parent_ref, &source));
+            let gateway = parent.filter(|parent| parent.kind == GATEWAY);
+            let gateways = gateway.map(|gateway| gateway.name).into_iter().collect();
+            for name in self.sets.set(&source, gateways) {
+                work.objects.insert(Source {
+                    kind: GATEWAY,
+                    name,
+                });
+            }
+        }
+        // A ListenerSet can move between Gateways, so all earlier results go before the first new one comes.
+        let (gateways, mut earlier) = (work.of_kinds(&[GATEWAY]), BTreeMap::new());
+        for gateway in &gateways {
+            let front = self.fronts.remove(&gateway.name);
+            for owner in front.iter().flat_map(Front::owners) {
+                earlier.extend(self.parents.remove_entry(&owner.source));
+            }
+        }
+        for gateway in gateways {
+            let mut reader = Reader::new(cache);
+            let mut part = Part::default();
+            let sets = self.sets.sources(&gateway.name);
+            if let Some(front) = Front::compile(&gateway, sets, &mut reader, &mut part) {
+                for (source, parent) in front.parents() {
+                    if earlier.get(&source) != Some(&parent) {
+                        self.invalidate(&Input::Parent(source.clone()), work);
+                    }
+                    self.parents.insert(source, parent);
+                }
+                for owner in front.owners() {
+                    draft.set_wish(owner.source.clone(), owner.wish.clone());
+                }
+                self.fronts.insert(gateway.name.clone(), front);
+            }
+            self.readers.set(&gateway, reader.inputs);
+            self.hold(&gateway, part, draft);
+            work.gateways.insert(gateway.name);
+        }
+        for source in earlier.into_keys() {
+            if !self.parents.contains_key(&source) {
+                self.invalidate(&Input::Parent(source.clone()), work);
+                draft.set_wish(source.clone(), None);
+                draft.set_status(source, None);
+            }
+        }
+    }
+
+    fn update_policies(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
+        for source in work.of_kinds(&[POLICY]) {
+            let mut reader = Reader::new(cache);
+            for service in self.policies.update(&source, &mut reader) {
+                self.invalidate(&Input::Policies(service.clone()), work);
+                work.services.insert(service);
+            }
+            self.readers.set(&source, reader.inputs);
+            // A policy may be gone, or have no Service left.
+            let status = self.policies.status(&source, cache);
+            draft.set_status(source, status.map(Arc::new));
+        }
+    }
+
+    fn update_routes(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
+        for source in work.of_kinds(&ROUTES) {
+            let mut reader = Reader::new(cache);
+            let route = route::compile(&source, &mut reader, &self.parents, &self.policies);
+            self.readers.set(&source, reader.inputs);
+            self.hold(&source, route.part, draft);
+            let listeners = self.attached.set(&source, route.listeners);
+            work.gateways
+                .extend(listeners.into_iter().map(|listener| listener.gateway));
+            work.services
+                .extend(self.policies.set_uses(&source, route.uses));
+            match route.direct {
+                Some(direct) => self.direct.insert(source.clone(), direct),
+                None => self.direct.remove(&source),
+            };
+            draft.set_status(source, route.status.map(Arc::new));
+        }
+    }
+
+    fn observe(&mut self, changes: Changes<'_>, work: &mut Work) {
+        let Changes { before, now } = changes;
+        let is_calm = now.services.is_same(&before.services) && now.nodes.is_same(&before.nodes);
+        let names: Vec<ObjectName> = match is_calm {
+            true => work.gateways.iter().cloned().collect(),
+            false => self.fronts.keys().cloned().collect(),
+        };
+        for name in names {
+            let entrance = EntranceName::Gateway(name.clone());
+            let mut observed = entrance.observe(now);
+            let wanted = self
+                .fronts
+                .get(&name)
+                .and_then(|front| front.entrance.as_ref());
+            if wanted.is_some_and(|wanted| entrance.lags_behind(wanted, now)) {
+                observed.is_serving = false;
+            }
+            if self.observed.get(&name) != Some(&observed) {
+                self.observed.insert(name.clone(), observed);
+                work.gateways.insert(name);
+            }
+        }
+    }
+
+    /// Sets a Gateway's entrance, its status, and those of its ListenerSets.
+    fn report(&mut self, gateway: &ObjectName, draft: &mut Draft) {
+        let name = EntranceName::Gateway(gateway.clone());
+        draft.plan.entrances.remove(&name);
+        let Some((front, observed)) = self.fronts.get(gateway).zip(self.observed.get(gateway))
+        else {
+            self.observed.remove(gateway);
+            return;
+        };
+        for (source, status) in status::compile(front, observed, &self.attached) {
+            draft.set_status(source, Some(Arc::new(status)));
+        }
+        let Some(mut entrance) = front.entrance.clone() else {
+            return;
+        };
+        for listener in front.owners().flat_map(|owner| &owner.listeners) {
+            let routes = self.attached.sources(&listener.slot.name);
+            let routes = routes.filter_map(|route| self.direct.get(route));
+            // The routes come in the order of their names, and the first of the oldest wins.
+            if let Some(port) = listener.direct_port()
+                && let Some(oldest) = routes.min_by_key(|route| route.created)
+            {
+                entrance
+                    .ports
+                    .insert(port, PortUse::Direct(oldest.backends.clone()));
+            }
+        }
+        draft.plan.entrances.insert(name, entrance);
+    }
+}
+
+/// Seconds since 1970. Among rivals the oldest wins.
+fn created(metadata: &ObjectMeta) -> i64 {
+    let time = metadata.creation_timestamp.as_ref();
+    time.map_or(0, |time| time.0.as_second())
+}

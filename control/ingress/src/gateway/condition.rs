@@ -1,0 +1,55 @@
+//! The conditions of a status, without their times.
+
+use serde_json::{Value, json};
+
+/// Why a condition is false.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Problem {
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+impl Problem {
+    pub(super) fn new(reason: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { reason, message }
+    }
+
+    /// For a field that Fairlead does not honour.
+    pub(super) fn unsupported(reason: &'static str, field: &str) -> Self {
+        Self::new(reason, format!("{field} is not supported: remove it"))
+    }
+}
+
+pub(super) struct Conditions {
+    generation: i64,
+    pub(super) list: Vec<Value>,
+}
+
+impl Conditions {
+    /// For an object's `metadata.generation`.
+    pub(super) fn at(generation: Option<i64>) -> Self {
+        Self {
+            generation: generation.unwrap_or_default(),
+            list: Vec::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
+        self.list.push(json!({
+            "type": kind,
+            "status": if holds { "True" } else { "False" },
+            "observedGeneration": self.generation,
+            "reason": reason,
+            "message": message,
+        }));
+    }
+
+    /// Without a problem the condition holds, and its type is its reason.
+    pub(super) fn add_unless(&mut self, kind: &str, problem: Option<&Problem>) {
+        match problem {
+            Some(problem) => self.add(kind, false, problem.reason, &problem.message),
+            None => self.add(kind, true, kind, ""),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! What the compilation of an object reads besides the object, and which of that has changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fairlead_api::{acme, gateway::Namespaces, selector::LabelSelector};
+use fairlead_objects::{Cache, ObjectName};
+
+use super::{
+    CLASS, GATEWAY, GRPC_ROUTE, HTTP_ROUTE, LISTENER_SET, POLICY, TCP_ROUTE, TLS_ROUTE, UDP_ROUTE,
+};
+use crate::{Source, changes::Changes, wish::OF_CERT_MANAGER};
+
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Input {
+    Class(String),
+    /// A namespace's labels.
+    Namespace(String),
+    /// The ReferenceGrants of a namespace.
+    Grants(String),
+    Service(ObjectName),
+    Secret(ObjectName),
+    ConfigMap(ObjectName),
+    /// A compiled Gateway or ListenerSet.
+    Parent(Source),
+    /// The compiled policies of a Service.
+    Policies(ObjectName),
+    /// The ProxySettings.
+    Settings,
+}
+
+/// The cache, and the inputs that one object has read so far.
+pub(super) struct Reader<'a> {
+    pub(super) cache: &'a Cache,
+    pub(super) inputs: BTreeSet<Input>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(cache: &'a Cache) -> Self {
+        let inputs = BTreeSet::new();
+        Self { cache, inputs }
+    }
+
+    /// The cache, for reading `input`.
+    pub(super) fn read(&mut self, input: Input) -> &'a Cache {
+        self.inputs.insert(input);
+        self.cache
+    }
+
+    pub(super) fn share_a_vpc(&mut self, first: &str, second: &str) -> bool {
+        let mut vpc = |name: &str| {
+            self.read(Input::Namespace(name.to_owned()))
+                .vpc_name_of(name)
+        };
+        first == second || vpc(first) == vpc(second)
+    }
+
+    /// Whether an object of the namespace `own` admits those of `other`. `default` stands for an absent `from`.
+    pub(super) fn admits(
+        &mut self,
+        allowed: &Namespaces,
+        default: &str,
+        own: &str,
+        other: &str,
+    ) -> bool {
+        match (
+            allowed.from.as_deref().unwrap_or(default),
+            &allowed.selector,
+        ) {
+            ("All", _) => true,
+            ("Same", _) => own == other,
+            ("Selector", Some(selector)) => {
+                let cache = self.read(Input::Namespace(other.to_owned()));
+                let namespace = cache.namespaces.get(&ObjectName::cluster(other));
+                let labels = namespace.and_then(|namespace| namespace.metadata.labels.as_ref());
+                LabelSelector::from_object(selector)
+                    .is_ok_and(|selector| selector.matches(labels.unwrap_or(&BTreeMap::new())))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// The objects that came, went or changed. A write of our own status is no change.
+pub(super) fn changed_objects(changes: Changes<'_>) -> BTreeSet<Source> {
+    let mut changed = BTreeSet::new();
+    macro_rules! compare {
+        ($($table:ident: $kind:ident),+) => {$(
+            for (name, old, new) in changes.now.$table.since(&changes.before.$table) {
+                let [old, new] = [old, new].map(|side| {
+                    let object = side?;
+                    let (uid, generation) = (&object.metadata.uid, object.metadata.generation);
+                    let wish = object.metadata.annotations.as_ref().map(|all| {
+                        (all.get(acme::ANNOTATION), OF_CERT_MANAGER.map(|key| all.contains_key(key)))
+                    });
+                    Some((uid, generation, wish, &object.spec, &object.unknown_fields, &object.reports))
+                });
+                if old != new {
+                    changed.insert(Source { kind: $kind, name: name.clone() });
+                }
+            }
+        )+};
+    }
+    compare!(
+        gateway_classes: CLASS,
+        gateways: GATEWAY,
+        listener_sets: LISTENER_SET,
+        backend_tls_policies: POLICY,
+        http_routes: HTTP_ROUTE,
+        grpc_routes: GRPC_ROUTE,
+        tls_routes: TLS_ROUTE,
+        tcp_routes: TCP_ROUTE,
+        udp_routes: UDP_ROUTE
+    );
+    changed
+}
+
+/// The changed inputs that come straight from the cache.
+pub(super) fn changed(changes: Changes<'_>) -> Vec<Input> {
+    let Changes { before, now } = changes;
+    let mut inputs = Vec::new();
+    for (name, _, _) in now.gateway_classes.since(&before.gateway_classes) {
+        inputs.push(Input::Class(name.name.clone()));
+    }
+    for (name, old, new) in now.namespaces.since(&before.namespaces) {
+        if old.map(|old| &old.metadata.labels) != new.map(|new| &new.metadata.labels) {
+            inputs.push(Input::Namespace(name.name.clone()));
+        }
+    }
+    for (name, _, _) in now.reference_grants.since(&before.reference_grants) {
+        inputs.push(Input::Grants(name.namespace.clone()));
+    }
+    if !now.proxy_settings.is_same(&before.proxy_settings) {
+        inputs.push(Input::Settings);
+    }
+    inputs.extend(changes.services().cloned().map(Input::Service));
+    inputs.extend(changes.secrets().map(Input::Secret));
+    inputs.extend(changes.config_maps().map(Input::ConfigMap));
+    inputs
+}

@@ -1,0 +1,148 @@
+//! Follows references between objects. One into another namespace needs a ReferenceGrant.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fairlead_api::{
+    gateway::{GROUP, Reference, ReferenceGrant},
+    kinds,
+};
+use fairlead_objects::{Cache, ObjectName};
+use fairlead_proto::proxy::Item;
+use serde::Deserialize;
+
+use super::{
+    GATEWAY, LISTENER_SET,
+    condition::Problem,
+    input::{Input, Reader},
+};
+use crate::{Source, secret};
+
+pub(super) const NOT_PERMITTED: &str = "RefNotPermitted";
+
+/// The Gateway or ListenerSet that a `parentRef` of `from` names. `None` for any other kind.
+pub(super) fn parent(reference: &Reference, from: &Source) -> Option<Source> {
+    let kind = reference.kind.as_deref().unwrap_or(GATEWAY);
+    let kind = [GATEWAY, LISTENER_SET]
+        .into_iter()
+        .find(|known| *known == kind)?;
+    let name = target(reference, from);
+    (reference.group.as_deref().unwrap_or(GROUP) == GROUP).then_some(Source { kind, name })
+}
+
+/// The name and the kind of an object of the core group. The first of `kinds` is the default, and `wrong_kind` is the
+/// reason for any kind that they lack.
+pub(super) fn follow(
+    reader: &mut Reader<'_>,
+    from: &Source,
+    reference: &Reference,
+    kinds: &[&'static str],
+    wrong_kind: &'static str,
+) -> Result<(ObjectName, &'static str), Problem> {
+    let (name, kind) = (
+        target(reference, from),
+        reference.kind.as_deref().unwrap_or(kinds[0]),
+    );
+    let group = reference.group.as_deref().unwrap_or_default();
+    let is_granted = |grant: &ReferenceGrant| {
+        let is_from = |entry: &Reference| {
+            entry.group.as_deref() == Some(GROUP)
+                && entry.kind.as_deref() == Some(from.kind)
+                && entry.namespace.as_ref() == Some(&from.name.namespace)
+        };
+        let is_to = |entry: &Reference| {
+            entry.group.as_deref().unwrap_or_default() == group
+                && entry.kind.as_deref() == Some(kind)
+                && (entry.name.is_empty() || entry.name == name.name)
+        };
+        // An unknown field may narrow the grant.
+        grant.unknown_fields.is_empty()
+            && grant.spec.from.iter().any(is_from)
+            && grant.spec.to.iter().any(is_to)
+    };
+    if name.namespace != from.name.namespace {
+        let grants = &reader
+            .read(Input::Grants(name.namespace.clone()))
+            .reference_grants;
+        if !grants
+            .in_namespace(&name.namespace)
+            .any(|grant| is_granted(grant))
+        {
+            let message = format!(
+                "{kind} {name} is in another namespace: add a ReferenceGrant there for the kind {} of namespace {}",
+                from.kind, from.name.namespace
+            );
+            return Err(Problem::new(NOT_PERMITTED, message));
+        }
+    }
+    let Some(known) = kinds
+        .iter()
+        .find(|known| **known == kind && group.is_empty())
+    else {
+        let kinds = kinds.join(" or a ");
+        let message =
+            format!("{kind} {name} of the group {group:?} is not supported: name a {kinds}");
+        return Err(Problem::new(wrong_kind, message));
+    };
+    Ok((name, *known))
+}
+
+/// The certificate in a Secret. `invalid` is the reason if it is missing or unusable.
+pub(super) fn certificate(
+    reader: &mut Reader<'_>,
+    from: &Source,
+    reference: &Reference,
+    invalid: &'static str,
+) -> Result<Arc<Item>, Problem> {
+    let (name, _) = follow(reader, from, reference, &["Secret"], invalid)?;
+    let cache = reader.read(Input::Secret(name.clone()));
+    secret::certificate(cache, &name).map_err(|why| Problem::new(invalid, why))
+}
+
+/// The PEM text of all usable authorities, and the problem of the first other one.
+pub(super) fn authorities(
+    reader: &mut Reader<'_>,
+    from: &Source,
+    references: &[Reference],
+    wrong_kind: &'static str,
+) -> (String, Option<Problem>) {
+    let (mut texts, mut problem) = (Vec::new(), None);
+    for reference in references {
+        let found = follow(
+            reader,
+            from,
+            reference,
+            &["ConfigMap", "Secret"],
+            wrong_kind,
+        );
+        let text = found.and_then(|(name, kind)| {
+            let text = match kind {
+                "Secret" => secret::authorities(reader.read(Input::Secret(name.clone())), &name),
+                _ => in_config_map(reader.read(Input::ConfigMap(name.clone())), &name),
+            };
+            text.map_err(|why| Problem::new("InvalidCACertificateRef", why))
+        });
+        match text {
+            Ok(text) => texts.push(text),
+            Err(found) => problem = problem.or(Some(found)),
+        }
+    }
+    (texts.join("\n"), problem)
+}
+
+fn target(reference: &Reference, from: &Source) -> ObjectName {
+    let namespace = reference.namespace.as_ref().unwrap_or(&from.name.namespace);
+    ObjectName::new(namespace, &reference.name)
+}
+
+fn in_config_map(cache: &Cache, name: &ObjectName) -> Result<String, String> {
+    #[derive(Deserialize)]
+    struct Partial {
+        data: Option<BTreeMap<String, String>>,
+    }
+    let json = (cache.others.get(&name.key(&kinds::CONFIG_MAP)))
+        .ok_or_else(|| format!("ConfigMap {name} does not exist"))?;
+    let partial = serde_json::from_slice::<Partial>(json).ok();
+    let pem = partial.and_then(|partial| partial.data?.remove("ca.crt"));
+    pem.filter(|pem| secret::are_authorities(pem))
+        .ok_or_else(|| format!("ConfigMap {name}: ca.crt must be PEM certificates"))
+}

@@ -1,0 +1,335 @@
+//! Compiles Ingresses.
+//!
+//! Each Ingress is first read alone ([`Reading`]). Its hosts then settle the claims of all their Ingresses ([`Host`]),
+//! and last each Ingress gets its routes. A step runs only for what the step before it changed.
+
+mod backend;
+mod class;
+mod extent;
+mod host;
+mod lookup;
+mod reading;
+mod routes;
+mod template;
+#[cfg(test)]
+mod tests;
+mod wishes;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
+
+use fairlead_api::{
+    ingress::{self, Path},
+    proxy_settings,
+};
+use fairlead_objects::{Cache, ObjectName};
+use fairlead_proto::proxy::Item;
+use k8s_openapi::api::networking::v1::Ingress;
+
+use self::{
+    class::Class,
+    host::{Host, HostName},
+    lookup::{Certificates, Lookup, Need},
+    reading::Reading,
+};
+use crate::{
+    Notice, Source,
+    changes::Changes,
+    draft::{Draft, Held},
+    part::Part,
+    secret, settings,
+};
+
+/// The Ingresses of our classes, and what they depend on.
+#[derive(Default)]
+pub(crate) struct Ingresses {
+    entries: HashMap<ObjectName, Entry>,
+    /// Only those that have an Ingress.
+    classes: BTreeMap<String, Class>,
+    hosts: HashMap<HostName, Host>,
+    /// The Ingresses to read again when an object changes.
+    readers: HashMap<Need, HashSet<ObjectName>>,
+    certificates: Certificates,
+    /// The Secret that ProxySettings names, and its certificate if that is usable.
+    default_secret: Option<ObjectName>,
+    default_certificate: Option<Arc<Item>>,
+}
+
+struct Entry {
+    reading: Arc<Reading>,
+    held: Held,
+}
+
+/// What must be compiled again.
+#[derive(Default)]
+struct Outdated {
+    hosts: HashSet<HostName>,
+    paths: HashSet<(HostName, Path)>,
+    ingresses: HashSet<ObjectName>,
+}
+
+impl Ingresses {
+    pub(crate) fn update(&mut self, changes: Changes<'_>, draft: &mut Draft) {
+        let mut secrets = BTreeSet::new();
+        let mut unread = changed_ingresses(changes);
+        if !self.entries.is_empty() {
+            secrets.extend(changes.secrets());
+            let needs = self.changed_needs(changes, &secrets, draft);
+            let readers = needs.iter().filter_map(|need| self.readers.get(need));
+            unread.extend(readers.flatten().cloned());
+        }
+        let mut outdated = Outdated::default();
+        for name in unread {
+            self.read(name, changes.now, draft, &mut outdated);
+        }
+        self.update_classes(changes, draft, &mut outdated);
+        self.update_default_certificate(changes.now, &secrets, draft, &mut outdated);
+        for (host, path) in outdated.paths {
+            let claimants = self.hosts[&host].claimants(&path);
+            outdated.ingresses.extend(claimants.cloned());
+        }
+        for name in outdated.hosts {
+            self.update_host(name, draft, &mut outdated.ingresses);
+        }
+        for name in outdated.ingresses {
+            self.update_routes(name, draft);
+        }
+    }
+
+    /// A renewed certificate keeps its key, so it goes into the plan at once, and no Ingress is read again for it.
+    fn changed_needs(
+        &mut self,
+        changes: Changes<'_>,
+        secrets: &BTreeSet<ObjectName>,
+        draft: &mut Draft,
+    ) -> Vec<Need> {
+        let Changes { before, now } = changes;
+        let mut needs = Vec::from_iter(changes.services().cloned().map(Need::Service));
+        needs.extend(changes.config_maps().map(Need::ConfigMap));
+        for name in secrets {
+            needs.push(Need::Secret(name.clone()));
+            if let Some(known) = self.certificates.get_mut(name) {
+                let current = secret::certificate(now, name);
+                match (&*known, &current) {
+                    (Ok(_), Ok(renewed)) => draft.refresh(Arc::clone(renewed)),
+                    _ => needs.push(Need::Certificate(name.clone())),
+                }
+                *known = current;
+            }
+        }
+        for (namespace, _, _) in now.namespaces.since(&before.namespaces) {
+            if before.vpc_name_of(&namespace.name) != now.vpc_name_of(&namespace.name) {
+                needs.push(Need::Vpc(namespace.name.clone()));
+            }
+        }
+        if settings::spec(before) != settings::spec(now) {
+            needs.push(Need::Settings);
+        }
+        needs
+    }
+
+    fn read(
+        &mut self,
+        name: ObjectName,
+        cache: &Cache,
+        draft: &mut Draft,
+        outdated: &mut Outdated,
+    ) {
+        let reading = cache.ingresses.get(&name).and_then(|object| {
+            let class = ingress::class_name(object).filter(|class| class::is_ours(cache, class))?;
+            let lookup = Lookup::new(cache, &name.namespace, &mut self.certificates);
+            Some(Arc::new(Reading::new(object, class, lookup)))
+        });
+        let earlier = self.entries.remove(&name);
+        if earlier.is_none() && reading.is_none() {
+            return;
+        }
+        let mut held = Held::default();
+        if let Some(entry) = earlier {
+            self.withdraw(&entry.reading, reading.as_deref(), outdated);
+            held = entry.held;
+        }
+        if let Some(reading) = reading {
+            self.enter(&reading, outdated);
+            outdated.ingresses.insert(name.clone());
+            self.entries.insert(name, Entry { reading, held });
+        } else {
+            draft.replace(&mut held, Part::default());
+            draft.set_status(source(&name), None);
+            draft.set_notices(source(&name), Vec::new());
+            draft.set_wish(source(&name), None);
+        }
+    }
+
+    fn enter(&mut self, reading: &Arc<Reading>, outdated: &mut Outdated) {
+        let class = self.classes.entry(reading.class.clone()).or_default();
+        class.ingresses += 1;
+        for need in &reading.needs {
+            let readers = self.readers.entry(need.clone()).or_default();
+            readers.insert(reading.name().clone());
+        }
+        for host in reading.hosts.keys() {
+            let name = HostName::new(&reading.class, host);
+            self.hosts.entry(name).or_default().enter(host, reading);
+        }
+        outdated.add_claims_of(reading);
+    }
+
+    fn withdraw(&mut self, reading: &Reading, next: Option<&Reading>, outdated: &mut Outdated) {
+        let class = self.classes.get_mut(&reading.class);
+        class.expect("an Ingress's class is known").ingresses -= 1;
+        let is_kept = |need: &Need| next.is_some_and(|next| next.needs.contains(need));
+        for need in reading.needs.iter().filter(|need| !is_kept(need)) {
+            let readers = self.readers.get_mut(need).expect("a need has its readers");
+            readers.remove(reading.name());
+            if readers.is_empty() {
+                self.readers.remove(need);
+                if let Need::Certificate(secret) = need {
+                    self.certificates.remove(secret);
+                }
+            }
+        }
+        for host in reading.hosts.keys() {
+            let state = self.hosts.get_mut(&HostName::new(&reading.class, host));
+            let state = state.expect("an Ingress's host is known");
+            state.withdraw(host, reading);
+        }
+        outdated.add_claims_of(reading);
+    }
+
+    fn update_classes(&mut self, changes: Changes<'_>, draft: &mut Draft, outdated: &mut Outdated) {
+        let Changes { before, now } = changes;
+        let is_same = now.ingress_classes.is_same(&before.ingress_classes)
+            && now.services.is_same(&before.services);
+        self.classes.retain(|name, class| {
+            let (is_new, is_used) = (class.status.is_none(), class.ingresses > 0);
+            if is_new || !is_used {
+                outdated.hosts.insert(HostName::new(name, ""));
+            }
+            if is_new || !is_used || !is_same {
+                let status = class.status.clone();
+                class.update(name, now, draft);
+                if class.status != status {
+                    let readings = self.entries.values().map(|entry| &entry.reading);
+                    let own = readings.filter(|reading| reading.class == *name);
+                    let names = own.map(|reading| reading.name().clone());
+                    outdated.ingresses.extend(names);
+                }
+            }
+            is_used
+        });
+    }
+
+    fn update_default_certificate(
+        &mut self,
+        cache: &Cache,
+        changed_secrets: &BTreeSet<ObjectName>,
+        draft: &mut Draft,
+        outdated: &mut Outdated,
+    ) {
+        let spec = settings::spec(cache).filter(|_| !self.classes.is_empty());
+        let name = spec
+            .and_then(|spec| spec.default_certificate.as_ref())
+            .map(|secret| ObjectName::new(&secret.namespace, &secret.name));
+        let has_changed = name.iter().any(|name| changed_secrets.contains(name));
+        if name == self.default_secret && !has_changed {
+            return;
+        }
+        let found = name.as_ref().map(|name| secret::certificate(cache, name));
+        let found = found.transpose();
+        let notice = found.as_ref().err().map(|why| Notice {
+            reason: "BadCertificate",
+            message: format!("spec.defaultCertificate: {why}"),
+        });
+        let source = Source {
+            kind: "ProxySettings",
+            name: ObjectName::cluster(proxy_settings::NAME),
+        };
+        draft.set_notices(source, Vec::from_iter(notice));
+        self.default_secret = name;
+        self.default_certificate = found.ok().flatten();
+        let nameless = self.classes.keys().map(|class| HostName::new(class, ""));
+        outdated.hosts.extend(nameless);
+    }
+
+    fn update_host(
+        &mut self,
+        name: HostName,
+        draft: &mut Draft,
+        outdated: &mut HashSet<ObjectName>,
+    ) {
+        let host = self.hosts.entry(name.clone()).or_default();
+        if host.settle(&name.host) {
+            outdated.extend(host.claimants_of_any_path().cloned());
+        }
+        // The site without a name lends the default certificate to the others.
+        let is_default = name.host.is_empty() && self.classes.contains_key(&name.class);
+        let mut part = Part::default();
+        if is_default || host.has_members() {
+            let default = self.default_certificate.as_ref().filter(|_| is_default);
+            part = host.sites(&name, default, &self.certificates);
+        }
+        draft.replace(&mut host.held, part);
+        if !is_default && host.is_empty() {
+            self.hosts.remove(&name);
+        }
+    }
+
+    fn update_routes(&mut self, name: ObjectName, draft: &mut Draft) {
+        let entry = self.entries.get_mut(&name);
+        let Entry { reading, held } = entry.expect("a claim has its Ingress");
+        let (part, notices) = routes::compile(reading, &self.hosts);
+        draft.replace(held, part);
+        draft.set_notices(source(&name), notices);
+        draft.set_wish(source(&name), wishes::compile(reading, &self.hosts));
+        let status = if reading.is_refused {
+            Some(class::status(&[]))
+        } else {
+            self.classes[&reading.class].status.clone()
+        };
+        draft.set_status(source(&name), status);
+    }
+}
+
+impl Outdated {
+    fn add_claims_of(&mut self, reading: &Reading) {
+        for (host, request) in &reading.hosts {
+            let name = HostName::new(&reading.class, host);
+            let paths = request.rules.iter().map(|rule| rule.path.clone());
+            self.paths.extend(paths.map(|path| (name.clone(), path)));
+            self.hosts.insert(name);
+        }
+    }
+}
+
+/// The Ingresses that changed in more than their status, and those whose class became ours or ceased to be.
+fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectName> {
+    let is_alike = |old: &Ingress, new: &Ingress| {
+        old.spec == new.spec
+            && old.metadata.annotations == new.metadata.annotations
+            && old.metadata.creation_timestamp == new.metadata.creation_timestamp
+    };
+    let mut names = BTreeSet::new();
+    for (name, old, new) in now.ingresses.since(&before.ingresses) {
+        if !old.zip(new).is_some_and(|(old, new)| is_alike(old, new)) {
+            names.insert(name.clone());
+        }
+    }
+    for (class, _, _) in now.ingress_classes.since(&before.ingress_classes) {
+        if class::is_ours(before, &class.name) != class::is_ours(now, &class.name) {
+            let all = now.ingresses.iter();
+            let own = all.filter(|one| ingress::class_name(one) == Some(class.name.as_str()));
+            names.extend(own.map(|one| ObjectName::of(&one.metadata)));
+        }
+    }
+    names
+}
+
+fn source(name: &ObjectName) -> Source {
+    Source {
+        kind: "Ingress",
+        name: name.clone(),
+    }
+}

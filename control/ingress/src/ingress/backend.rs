@@ -1,0 +1,82 @@
+//! Where an Ingress sends requests.
+
+use fairlead_proto::proxy::{Upstream, UpstreamTls, item::Value};
+
+use crate::{keys, part::Part, service::Found};
+
+#[derive(Clone, Debug)]
+pub(super) enum Backend {
+    Pods(Found),
+    /// Outside the cluster. An IPv6 address has no brackets.
+    External {
+        host: String,
+        port: i32,
+    },
+    /// It has no endpoints, so requests pass the guards and get 503.
+    Missing,
+}
+
+/// How the proxy speaks to a backend. The default is HTTP/1.1, unless the Service's port asks for HTTP/2.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Speech {
+    pub(super) http2: bool,
+    /// An empty server name stands for the backend's own.
+    pub(super) tls: Option<UpstreamTls>,
+    /// Tells this speech from all others, in upstreams' keys.
+    pub(super) name: String,
+}
+
+impl Backend {
+    /// Adds its upstream, and returns the key.
+    pub(super) fn add_to(&self, part: &mut Part, speech: &Speech) -> String {
+        let tls = |own_name: String| {
+            let mut tls = speech.tls.clone()?;
+            if tls.server_name.is_empty() {
+                tls.server_name = own_name;
+            }
+            Some(tls)
+        };
+        match self {
+            Self::Pods(found) => {
+                let service = &found.port.service;
+                let upstream = Upstream {
+                    http2: speech.http2 || (found.is_h2c() && speech.tls.is_none()),
+                    tls: tls(format!("{}.{}.svc", service.name, service.namespace)),
+                    ..found.upstream()
+                };
+                let is_plain = !upstream.http2 && upstream.tls.is_none();
+                let variant = if is_plain { "" } else { speech.name.as_str() };
+                let key = keys::upstream(&found.port, variant);
+                part.add_upstream(key, upstream, found.port.clone())
+            }
+            Self::External { host, port } => {
+                let external = format!("{}:{port}", bracketed(host));
+                let key = format!("upstream/{}/{external}", speech.name);
+                let upstream = Upstream {
+                    name: external.clone(),
+                    external,
+                    http2: speech.http2,
+                    tls: tls(host.clone()),
+                    ..Upstream::default()
+                };
+                part.add(key, Value::Upstream(upstream))
+            }
+            Self::Missing => {
+                let upstream = Upstream {
+                    name: "a missing backend".to_owned(),
+                    ..Upstream::default()
+                };
+                part.add("upstream/missing".to_owned(), Value::Upstream(upstream))
+            }
+        }
+    }
+}
+
+/// A host as a URL spells it.
+pub(super) fn bracketed(host: &str) -> String {
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
+    }
+}

@@ -1,0 +1,99 @@
+//! An IngressClass of ours: its entrance, and the two listeners that its Ingresses share.
+
+use std::{net::IpAddr, sync::Arc};
+
+use fairlead_api::{ingress::ADDRESSES, proxy_settings::CONTROLLER};
+use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_proto::{
+    node::Protocol,
+    proxy::{Listener, item},
+};
+use k8s_openapi::api::networking::v1::IngressClass;
+use serde_json::{Value, json};
+
+use crate::{
+    Entrance, EntranceName, Notice, PortUse, Source,
+    draft::{Draft, Held},
+    keys,
+    part::Part,
+};
+
+pub(super) const HTTP: u16 = 80;
+pub(super) const HTTPS: u16 = 443;
+
+#[derive(Default)]
+pub(super) struct Class {
+    pub(super) ingresses: usize,
+    /// The status of its served Ingresses. `None` before the first update.
+    pub(super) status: Option<Arc<Value>>,
+    held: Held,
+}
+
+impl Class {
+    /// Without Ingresses, the class leaves the plan.
+    pub(super) fn update(&mut self, name: &str, cache: &Cache, draft: &mut Draft) {
+        let owner = EntranceName::Class(name.to_owned());
+        let source = Source {
+            kind: "IngressClass",
+            name: ObjectName::cluster(name),
+        };
+        let object = cache.ingress_classes.get(&source.name);
+        let (mut part, mut notices) = (Part::default(), Vec::new());
+        if let Some(object) = object.filter(|_| self.ingresses > 0) {
+            let mut entrance = entrance(object);
+            for port in [HTTP, HTTPS] {
+                let listener = item::Value::Listener(Listener {
+                    public_port: port.into(),
+                    tls: port == HTTPS,
+                    single_label_wildcards: true,
+                    ..Listener::default()
+                });
+                let used = PortUse::Proxy(part.add(keys::listener(&owner, port), listener));
+                entrance.ports.insert((Protocol::Tcp, port), used);
+            }
+            notices.extend(entrance.addresses.get(1).map(|address| Notice {
+                reason: "Ignored",
+                message: format!("metadata.annotations[{ADDRESSES}]: a class can ask for only one address; remove {address}"),
+            }));
+            let observed = owner.observe(cache);
+            notices.extend(observed.problem.map(|message| Notice {
+                reason: "NotServed",
+                message,
+            }));
+            self.status = Some(status(&observed.addresses));
+            draft.plan.entrances.insert(owner, entrance);
+        } else {
+            draft.plan.entrances.remove(&owner);
+        }
+        draft.replace(&mut self.held, part);
+        draft.set_notices(source, notices);
+    }
+}
+
+pub(super) fn is_ours(cache: &Cache, name: &str) -> bool {
+    let class = cache.ingress_classes.get(&ObjectName::cluster(name));
+    class.and_then(|class| class.spec.as_ref()?.controller.as_deref()) == Some(CONTROLLER)
+}
+
+/// The status of an Ingress that is served at `addresses`.
+pub(super) fn status(addresses: &[IpAddr]) -> Arc<Value> {
+    let points = addresses.iter().map(|ip| json!({"ip": ip.to_string()}));
+    Arc::new(match addresses {
+        [] => json!({"loadBalancer": {}}),
+        _ => json!({"loadBalancer": {"ingress": Value::from_iter(points)}}),
+    })
+}
+
+/// The class's annotations of Fairlead go to its Service.
+fn entrance(class: &IngressClass) -> Entrance {
+    let mut annotations = class.metadata.annotations.clone().unwrap_or_default();
+    annotations.retain(|key, _| key.starts_with("net.fairlead.io/"));
+    let addresses = annotations.remove(ADDRESSES).unwrap_or_default();
+    let addresses = addresses.split(',').map(str::trim);
+    Entrance {
+        owner_uid: class.uid().to_owned(),
+        addresses: addresses.filter_map(|one| one.parse().ok()).collect(),
+        annotations,
+        ..Entrance::default()
+    }
+}

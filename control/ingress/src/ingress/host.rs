@@ -1,0 +1,259 @@
+//! One host of a class: the Ingresses that name it, and who wins where they disagree.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fairlead_api::ingress::Path;
+use fairlead_objects::ObjectName;
+use fairlead_proto::proxy::{
+    Attachment, ClientAuthentication, Filters, Item, Origin, Redirect, Route, Site, SiteMode,
+    item::Value,
+};
+
+use super::{
+    class::{HTTP, HTTPS},
+    extent,
+    lookup::Certificates,
+    reading::{Age, Rank, Reading, Rule},
+};
+use crate::{EntranceName, Source, draft::Held, keys, part::Part};
+
+#[derive(Clone, Eq, Hash, PartialEq)]
+pub(super) struct HostName {
+    pub(super) class: String,
+    /// Empty for the rules without a host.
+    pub(super) host: String,
+}
+
+#[derive(Default)]
+pub(super) struct Host {
+    /// Its Ingresses but the canaries, the oldest first.
+    members: BTreeMap<Age, Arc<Reading>>,
+    paths: BTreeMap<Path, Claims>,
+    pub(super) terms: Terms,
+    pub(super) held: Held,
+}
+
+/// The rules for one path, the winner first. The number is a rule's place among its Ingress's rules for the host.
+type Claims = BTreeMap<(Rank, Age, usize), Arc<Reading>>;
+
+/// What holds for all Ingresses of a host, each with the Ingress that decided it.
+#[derive(Default, PartialEq)]
+pub(super) struct Terms {
+    /// The namespace of the oldest Ingress.
+    pub(super) owner: String,
+    /// The Secrets.
+    pub(super) certificates: Option<(ObjectName, Vec<ObjectName>)>,
+    pub(super) clients: Option<(ObjectName, ClientAuthentication)>,
+    pub(super) passthrough: Option<ObjectName>,
+}
+
+/// A rule, with its Ingress.
+#[derive(Clone, Copy)]
+pub(super) struct Claim<'a> {
+    pub(super) reading: &'a Reading,
+    pub(super) rule: &'a Rule,
+}
+
+impl HostName {
+    pub(super) fn new(class: &str, host: &str) -> Self {
+        Self {
+            class: class.to_owned(),
+            host: host.to_owned(),
+        }
+    }
+
+    /// Attaches a route to the host's site at `port`.
+    pub(super) fn attachment(&self, port: u16) -> Attachment {
+        Attachment {
+            site: keys::site(&self.entrance(), port, &self.host),
+            hostnames: Vec::new(),
+        }
+    }
+
+    fn entrance(&self) -> EntranceName {
+        EntranceName::Class(self.class.clone())
+    }
+}
+
+impl Terms {
+    /// The Ingress because of which plain HTTP must not reach a backend.
+    pub(super) fn insists_on_tls(&self) -> Option<&ObjectName> {
+        let required = self.clients.as_ref().filter(|(_, check)| !check.optional);
+        self.passthrough.as_ref().or(required.map(|(name, _)| name))
+    }
+}
+
+impl Host {
+    pub(super) fn enter(&mut self, name: &str, reading: &Arc<Reading>) {
+        if !reading.is_canary() {
+            self.members
+                .insert(reading.age.clone(), Arc::clone(reading));
+        }
+        for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
+            let claims = self.paths.entry(rule.path.clone()).or_default();
+            claims.insert((rule.rank, reading.age.clone(), index), Arc::clone(reading));
+        }
+    }
+
+    pub(super) fn withdraw(&mut self, name: &str, reading: &Reading) {
+        self.members.remove(&reading.age);
+        for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
+            let claims = self.paths.get_mut(&rule.path).expect("it was entered");
+            claims.remove(&(rule.rank, reading.age.clone(), index));
+            if claims.is_empty() {
+                self.paths.remove(&rule.path);
+            }
+        }
+    }
+
+    pub(super) fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.paths.is_empty()
+    }
+
+    /// The Ingresses that have a rule for `path`.
+    pub(super) fn claimants<'a>(
+        &'a self,
+        path: &Path,
+    ) -> impl Iterator<Item = &'a ObjectName> + use<'a> {
+        let claims = self.paths.get(path).into_iter().flatten();
+        claims.map(|(_, reading)| reading.name())
+    }
+
+    /// All its Ingresses, some of them more than once.
+    pub(super) fn claimants_of_any_path(&self) -> impl Iterator<Item = &ObjectName> {
+        let of_paths = self.paths.values().flat_map(BTreeMap::values);
+        let all = self.members.values().chain(of_paths);
+        all.map(|reading| reading.name())
+    }
+
+    /// Whether the host belongs to another namespace. The rules without a host belong to nobody.
+    pub(super) fn is_guest(&self, name: &str, reading: &Reading) -> bool {
+        !name.is_empty() && reading.name().namespace != self.terms.owner
+    }
+
+    /// Whether a guest asks for ACME challenges, with which it could get the host's certificate.
+    pub(super) fn is_trespass(&self, name: &str, reading: &Reading, path: &Path) -> bool {
+        self.is_guest(name, reading) && extent::is_within_challenges(path)
+    }
+
+    /// The rule that gets the requests for `path`.
+    pub(super) fn winner<'a>(&'a self, name: &str, path: &Path) -> Option<Claim<'a>> {
+        let mut claims = self.paths.get(path)?.iter();
+        let ((rank, _, index), reading) =
+            claims.find(|(_, reading)| !self.is_trespass(name, reading, path))?;
+        let rule = &reading.hosts[name].rules[*index];
+        (*rank != Rank::Canary).then_some(Claim { reading, rule })
+    }
+
+    /// The canary that takes a share from `winner`: the oldest that may.
+    pub(super) fn canary<'a>(&'a self, name: &str, winner: Claim<'_>) -> Option<Claim<'a>> {
+        let first = (Rank::Canary, (i64::MIN, ObjectName::default()), 0);
+        let mut canaries = self.paths.get(&winner.rule.path)?.range(first..);
+        canaries.find_map(|((_, _, index), reading)| {
+            let may = !reading.is_refused
+                && reading.has_room_in(winner.reading)
+                && reading.name().namespace == winner.reading.name().namespace
+                && (reading.options.guard_missing_in(&winner.reading.options)).is_none();
+            let rule = &reading.hosts[name].rules[*index];
+            may.then_some(Claim { reading, rule })
+        })
+    }
+
+    /// Decides the terms anew, and returns whether they changed.
+    ///
+    /// Only the owner's namespace can ask for client certificates, and only the oldest Ingress for a passthrough. A
+    /// newcomer could otherwise lock the clients of the others out.
+    pub(super) fn settle(&mut self, name: &str) -> bool {
+        let mut terms = Terms::default();
+        if let Some(oldest) = self.members.values().next() {
+            terms.owner.clone_from(&oldest.name().namespace);
+            terms.passthrough = oldest.passthrough(name).map(|_| oldest.name().clone());
+            let is_foreign = |reading: &Reading| reading.name().namespace != terms.owner;
+            let offers = self.members.values().filter_map(|reading| {
+                let secrets = reading.hosts[name].certificates.as_ref()?;
+                Some((reading, secrets))
+            });
+            let certificates = offers
+                .min_by_key(|(reading, secrets)| (is_foreign(reading), secrets.is_empty()))
+                .map(|(reading, secrets)| (reading.name().clone(), secrets.clone()));
+            let clients = self.members.values().find_map(|reading| {
+                let check = reading.clients.as_ref().filter(|_| !is_foreign(reading))?;
+                Some((reading.name().clone(), check.clone()))
+            });
+            terms.certificates = certificates;
+            terms.clients = clients.filter(|_| !name.is_empty() && terms.passthrough.is_none());
+        }
+        let has_changed = terms != self.terms;
+        self.terms = terms;
+        has_changed
+    }
+
+    /// Its two sites, and what they refer to.
+    pub(super) fn sites(
+        &self,
+        name: &HostName,
+        default: Option<&Arc<Item>>,
+        certificates: &Certificates,
+    ) -> Part {
+        let (entrance, mut part) = (name.entrance(), Part::default());
+        let site = |port| Site {
+            listener: keys::listener(&entrance, port),
+            hostname: name.host.clone(),
+            ..Site::default()
+        };
+        let mut secure = site(HTTPS);
+        if self.terms.passthrough.is_some() {
+            secure.set_mode(SiteMode::Passthrough);
+        } else {
+            let secrets = self.terms.certificates.iter().flat_map(|(_, all)| all);
+            let own = secrets.filter_map(|secret| certificates[secret].as_ref().ok());
+            for item in default.into_iter().chain(own) {
+                secure.certificates.push(part.add_item(Arc::clone(item)));
+            }
+            secure.client_authentication = self.terms.clients.clone().map(|(_, check)| check);
+        }
+        for (port, site) in [(HTTP, site(HTTP)), (HTTPS, secure)] {
+            part.add(keys::site(&entrance, port, &name.host), Value::Site(site));
+        }
+        if let Some(ingress) = self.terms.insists_on_tls() {
+            let source = Source {
+                kind: "IngressClass",
+                name: ObjectName::cluster(&name.class),
+            };
+            let route = Value::Route(redirect_to_tls(name, ingress));
+            part.add(keys::route(&source, &name.host), route);
+        }
+        part
+    }
+}
+
+/// `Guards::https_port` would not do: it believes a trusted peer that has ended TLS itself.
+fn redirect_to_tls(name: &HostName, ingress: &ObjectName) -> Route {
+    let redirect = Redirect {
+        status: 308,
+        scheme: "https".to_owned(),
+        ..Redirect::default()
+    };
+    Route {
+        origin: Some(origin(ingress, name.host.clone())),
+        attachments: vec![name.attachment(HTTP)],
+        filters: Some(Filters {
+            redirect: Some(redirect),
+            ..Filters::default()
+        }),
+        ..Route::default()
+    }
+}
+
+pub(super) fn origin(ingress: &ObjectName, rule: String) -> Origin {
+    Origin {
+        kind: "Ingress".to_owned(),
+        namespace: ingress.namespace.clone(),
+        name: ingress.name.clone(),
+        rule,
+    }
+}

@@ -1,0 +1,168 @@
+//! Follows an Ingress's references, within the bounds of its namespace and its VPC. It notes each object that it
+//! looks for, whether that exists or not.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use fairlead_api::{cluster_dns, ingress::ONLY_SERVICES, kinds, network::DEFAULT_VPC};
+use fairlead_objects::{Cache, ObjectName};
+use fairlead_proto::proxy::Item;
+use k8s_openapi::api::{core::v1::ConfigMap, networking::v1::IngressBackend};
+
+use super::backend::Backend;
+use crate::{
+    secret,
+    service::{self, Wanted},
+    settings,
+};
+
+/// The TLS Secrets that Ingresses name, each checked once. An error says why one is unusable.
+pub(super) type Certificates = HashMap<ObjectName, Result<Arc<Item>, String>>;
+
+/// Something that the reading of an Ingress depends on.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub(super) enum Need {
+    Service(ObjectName),
+    ConfigMap(ObjectName),
+    /// The data of a Secret.
+    Secret(ObjectName),
+    /// Only whether a Secret is a usable certificate.
+    Certificate(ObjectName),
+    /// The VPC of a namespace.
+    Vpc(String),
+    Settings,
+}
+
+pub(super) struct Lookup<'a> {
+    pub(super) cache: &'a Cache,
+    pub(super) needs: BTreeSet<Need>,
+    namespace: &'a str,
+    certificates: &'a mut Certificates,
+}
+
+impl<'a> Lookup<'a> {
+    pub(super) fn new(
+        cache: &'a Cache,
+        namespace: &'a str,
+        certificates: &'a mut Certificates,
+    ) -> Self {
+        Self {
+            cache,
+            needs: BTreeSet::new(),
+            namespace,
+            certificates,
+        }
+    }
+
+    /// The full name of a Secret whose data the caller reads.
+    pub(super) fn secret(&mut self, name: &str) -> ObjectName {
+        let name = ObjectName::new(self.namespace, name);
+        self.needs.insert(Need::Secret(name.clone()));
+        name
+    }
+
+    /// The full name of a Secret that is a usable certificate.
+    pub(super) fn certificate(&mut self, name: &str) -> Result<ObjectName, String> {
+        let (cache, name) = (self.cache, ObjectName::new(self.namespace, name));
+        self.needs.insert(Need::Certificate(name.clone()));
+        let known = self.certificates.entry(name.clone());
+        match known.or_insert_with(|| secret::certificate(cache, &name)) {
+            Ok(_) => Ok(name),
+            Err(why) => Err(why.clone()),
+        }
+    }
+
+    pub(super) fn config_map(&mut self, name: &str) -> Result<BTreeMap<String, String>, String> {
+        let name = ObjectName::new(self.namespace, name);
+        self.needs.insert(Need::ConfigMap(name.clone()));
+        let json = self.cache.others.get(&name.key(&kinds::CONFIG_MAP));
+        let object = json.and_then(|json| serde_json::from_slice::<ConfigMap>(json).ok());
+        let object = object.ok_or_else(|| format!("ConfigMap {name} does not exist"))?;
+        Ok(object.data.unwrap_or_default())
+    }
+
+    pub(super) fn backend(&mut self, given: &IngressBackend) -> Result<Backend, String> {
+        let service = given.service.as_ref().ok_or(ONLY_SERVICES)?;
+        let port = service.port.as_ref();
+        let wanted = match port.and_then(|port| port.name.as_deref()) {
+            None | Some("") => Wanted::Number(port.and_then(|port| port.number).unwrap_or(0)),
+            Some(name) => Wanted::Name(name),
+        };
+        self.service(ObjectName::new(self.namespace, &service.name), wanted)
+    }
+
+    /// The server of a URL. It may be a Service of another namespace, if that is in the same VPC.
+    pub(super) fn server(&mut self, host: &str, port: i32) -> Result<Backend, String> {
+        let Some(service) = service_named(host) else {
+            return self.external(host, port);
+        };
+        if self.vpc_of(&service.namespace) != self.vpc_of(self.namespace) {
+            return Err(format!("Service {service} is in another VPC"));
+        }
+        self.service(service, Wanted::Number(port))
+    }
+
+    fn service(&mut self, name: ObjectName, wanted: Wanted<'_>) -> Result<Backend, String> {
+        let cache = self.cache;
+        self.needs.insert(Need::Service(name.clone()));
+        let spec = cache.services.get(&name).and_then(|one| one.spec.as_ref());
+        let Some(alias) = spec.filter(|spec| spec.type_.as_deref() == Some("ExternalName")) else {
+            return service::find(cache, &name, wanted, "TCP").map(Backend::Pods);
+        };
+        let port = match wanted {
+            Wanted::Number(number) => number,
+            Wanted::Name(port_name) => {
+                let mut ports = alias.ports.iter().flatten();
+                let port = ports.find(|port| port.name.as_deref() == Some(port_name));
+                port.ok_or_else(|| format!("Service {name} has no port {wanted}"))?
+                    .port
+            }
+        };
+        let host = alias.external_name.as_deref().unwrap_or_default();
+        let host = host.trim_end_matches('.');
+        match service_named(host) {
+            None => self.external(host, port),
+            Some(target) if target.namespace == name.namespace => {
+                self.needs.insert(Need::Service(target.clone()));
+                service::find(cache, &target, Wanted::Number(port), "TCP").map(Backend::Pods)
+            }
+            // Policies admit the proxy as such, so this would publish another namespace's pods.
+            Some(target) => Err(format!(
+                "Service {name} stands for {target}; create the Ingress in that namespace"
+            )),
+        }
+    }
+
+    /// The proxy dials an external host from its node's network, and a name can stand for any address there.
+    fn external(&mut self, host: &str, port: i32) -> Result<Backend, String> {
+        const INSTEAD: &str = "name a Service as NAME.NAMESPACE.svc";
+        if self.vpc_of(self.namespace) != DEFAULT_VPC {
+            return Err(format!(
+                "a tenant's Ingress reaches only Services of its VPC, and not {host}; {INSTEAD}"
+            ));
+        }
+        self.needs.insert(Need::Settings);
+        if !settings::spec(self.cache).is_some_and(|spec| spec.lists_external_host(host)) {
+            return Err(format!(
+                "{host} is not in spec.externalHosts of the ProxySettings; have it added there, or {INSTEAD}"
+            ));
+        }
+        let host = host.to_owned();
+        Ok(Backend::External { host, port })
+    }
+
+    fn vpc_of(&mut self, namespace: &str) -> &'a str {
+        self.needs.insert(Need::Vpc(namespace.to_owned()));
+        self.cache.vpc_name_of(namespace)
+    }
+}
+
+/// The Service of `NAME.NAMESPACE.svc`, with or without the cluster's domain.
+fn service_named(host: &str) -> Option<ObjectName> {
+    let (name, rest) = host.split_once('.')?;
+    let (namespace, zone) = rest.split_once('.')?;
+    let is_service = zone == "svc" || zone.strip_prefix("svc.") == Some(cluster_dns::DOMAIN);
+    is_service.then(|| ObjectName::new(namespace, name))
+}

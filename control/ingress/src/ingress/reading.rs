@@ -1,0 +1,417 @@
+//! What one Ingress asks for, without regard to the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fairlead_api::{
+    ingress::{Finding, Key, Options, Path},
+    kinds,
+};
+use fairlead_objects::ObjectName;
+use fairlead_proto::proxy::{ClientAuthentication, ForwardAuthentication, Redirect, Route};
+use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec, IngressTLS};
+use prost::Message;
+
+use super::{
+    backend::{Backend, Speech},
+    lookup::{Lookup, Need},
+    routes::ROUTES_MAX,
+    template,
+};
+use crate::{EntranceName, Notice, Wish, part::Part};
+
+/// Bounds what one Ingress repeats for its rules, its hosts or its aliases. A few large objects could otherwise take all
+/// memory of the leader and the proxies.
+const COPIES_BYTES_MAX: usize = 16 << 20;
+/// Roughly what a host or a route costs without its texts.
+const ITEM_BYTES: usize = 1024;
+/// Roughly what it costs that a TLS entry applies to a host.
+const TLS_USE_BYTES: usize = 128;
+
+/// The creation time in seconds, and the name. The least wins a conflict.
+pub(super) type Age = (i64, ObjectName);
+
+#[derive(Default)]
+pub(super) struct Reading {
+    pub(super) age: Age,
+    pub(super) class: String,
+    pub(super) options: Options,
+    /// Whether it is not served. It still has its hosts and paths, so that no other route gets their requests.
+    pub(super) is_refused: bool,
+    /// By name. Rules without a host have the empty one.
+    pub(super) hosts: BTreeMap<String, HostRequest>,
+    pub(super) clients: Option<ClientAuthentication>,
+    pub(super) template: Route,
+    /// What its rules repeat, in all.
+    pub(super) copied_bytes: usize,
+    pub(super) speech: Speech,
+    /// The items that `speech` and the forward authentication refer to.
+    pub(super) part: Part,
+    pub(super) notices: Vec<Notice>,
+    pub(super) needs: BTreeSet<Need>,
+    /// Still without Secrets, and the entries that they follow from.
+    pub(super) wish: Option<(Wish, Vec<IngressTLS>)>,
+}
+
+/// What an Ingress asks of one host.
+#[derive(Clone, Default)]
+pub(super) struct HostRequest {
+    pub(super) rules: Vec<Rule>,
+    /// `None` without TLS. Otherwise the usable Secrets, which may be none.
+    pub(super) certificates: Option<Vec<ObjectName>>,
+    pub(super) forward: Option<ForwardAuthentication>,
+}
+
+#[derive(Clone)]
+pub(super) struct Rule {
+    /// Unique in its Ingress.
+    pub(super) id: String,
+    pub(super) rank: Rank,
+    pub(super) path: Path,
+    pub(super) action: Action,
+    /// Whether `rewrite-target` applies. As in ingress-nginx, a target that equals the path changes nothing.
+    pub(super) is_rewritten: bool,
+}
+
+/// Among the rules for one host and path, the rank counts before the age.
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Rank {
+    /// It is in `spec.rules`.
+    Written,
+    /// It follows from `spec.defaultBackend` or an annotation.
+    Implied,
+    /// It never wins, but takes a share from the winner.
+    Canary,
+}
+
+#[derive(Clone)]
+pub(super) enum Action {
+    Forward(Backend),
+    Redirect(Box<Redirect>),
+    /// Stands in for a protected path that cannot be matched. It ranks as that path, and matches its plain start.
+    Block,
+}
+
+impl HostRequest {
+    /// Roughly what a copy costs.
+    fn bytes(&self) -> usize {
+        let paths: usize = self.rules.iter().map(|rule| rule.path.text().len()).sum();
+        let secrets = self.certificates.as_ref().map_or(0, Vec::len);
+        (1 + self.rules.len() + secrets) * ITEM_BYTES + paths
+    }
+}
+
+impl Rule {
+    fn forwards(&self) -> bool {
+        matches!(self.action, Action::Forward(_))
+    }
+}
+
+impl Reading {
+    pub(super) fn new(ingress: &Ingress, class: &str, mut lookup: Lookup<'_>) -> Self {
+        let name = ObjectName::of(&ingress.metadata);
+        let created = ingress.metadata.creation_timestamp.as_ref();
+        let (options, mut findings) = Options::read(&name.namespace, ingress);
+        let mut reading = Self {
+            age: (created.map_or(0, |time| time.0.as_second()), name),
+            class: class.to_owned(),
+            options,
+            is_refused: findings.iter().any(|finding| finding.stops),
+            ..Self::default()
+        };
+        let none = IngressSpec::default();
+        let spec = ingress.spec.as_ref().unwrap_or(&none);
+        reading.read_rules(spec, &mut lookup);
+        // A canary has all else from the Ingress that it takes its share from.
+        if reading.is_canary() {
+            reading.copied_bytes = reading.condition_bytes();
+        } else {
+            reading.read_wish(ingress, spec, &mut lookup);
+            findings.extend(reading.read_certificates(spec, &mut lookup).err());
+            reading.imply_rules();
+            findings.extend(reading.read_annotations(&mut lookup).err());
+        }
+        for Finding { stops, message } in findings {
+            reading.is_refused |= stops;
+            reading.note(if stops { "NotServed" } else { "Ignored" }, message);
+        }
+        reading.needs = lookup.needs;
+        reading
+    }
+
+    pub(super) fn name(&self) -> &ObjectName {
+        &self.age.1
+    }
+
+    pub(super) fn is_canary(&self) -> bool {
+        self.options.is_on(Key::Canary)
+    }
+
+    /// Whether this canary's variants of the routes of `main` stay within the bound.
+    pub(super) fn has_room_in(&self, main: &Self) -> bool {
+        let bytes = self.copied_bytes.saturating_add(main.copied_bytes);
+        self.copied_bytes == 0 || bytes <= COPIES_BYTES_MAX / ROUTES_MAX
+    }
+
+    /// What a canary's rules repeat. It is 0 for one that goes by weight alone, and so makes no variants.
+    fn condition_bytes(&self) -> usize {
+        let keys = [
+            Key::CanaryHeader,
+            Key::CanaryHeaderValue,
+            Key::CanaryHeaderPattern,
+            Key::CanaryCookie,
+        ];
+        let texts = keys.into_iter().filter_map(|key| self.options.text(key));
+        let bytes: usize = texts.map(|text| text.len() + 1).sum();
+        let rules: usize = self.hosts.values().map(|request| request.rules.len()).sum();
+        bytes.saturating_mul(rules)
+    }
+
+    /// The rule that gets the TLS streams for `host`, if the Ingress asks for that: the root's, or else the first.
+    pub(super) fn passthrough(&self, host: &str) -> Option<&Rule> {
+        if self.is_refused || !self.options.is_on(Key::SslPassthrough) {
+            return None;
+        }
+        let rules = self.hosts[host].rules.iter().filter(|rule| rule.forwards());
+        rules.min_by_key(|rule| rule.path != Path::root())
+    }
+
+    fn read_rules(&mut self, spec: &IngressSpec, lookup: &mut Lookup<'_>) {
+        let (written, implied) = if self.is_canary() {
+            (Rank::Canary, Rank::Canary)
+        } else {
+            (Rank::Written, Rank::Implied)
+        };
+        let is_protected = self.is_refused || self.options.guards().next().is_some();
+        for (at, rule) in spec.rules.iter().flatten().enumerate() {
+            let mut rules = Vec::new();
+            for (index, given) in rule.http.iter().flat_map(|http| &http.paths).enumerate() {
+                let field = format!("spec.rules[{at}].http.paths[{index}]");
+                let (path, action) = match Path::of(given, &self.options) {
+                    Ok(path) => {
+                        let field = format!("{field}.backend");
+                        (path, self.forward(&given.backend, &field, lookup))
+                    }
+                    Err(why) => {
+                        self.note("BadPath", format!("{field}.path: {why}"));
+                        if !is_protected {
+                            continue;
+                        }
+                        let text = given.path.as_deref().unwrap_or_default();
+                        (Path::Pattern(text.to_owned()), Action::Block)
+                    }
+                };
+                rules.push(Rule {
+                    id: format!("{at}.{index}"),
+                    rank: written,
+                    path,
+                    action,
+                    is_rewritten: self.options.text(Key::RewriteTarget) != given.path.as_deref(),
+                });
+            }
+            let host = rule.host.clone().unwrap_or_default();
+            self.hosts.entry(host).or_default().rules.extend(rules);
+        }
+        if let Some(backend) = &spec.default_backend {
+            let action = self.forward(backend, "spec.defaultBackend", lookup);
+            if self.hosts.is_empty() {
+                self.hosts.insert(String::new(), HostRequest::default());
+            }
+            for (host, request) in &mut self.hosts {
+                request.rules.push(Rule {
+                    id: format!("default@{host}"),
+                    rank: implied,
+                    path: Path::root(),
+                    action: action.clone(),
+                    is_rewritten: false,
+                });
+            }
+        }
+    }
+
+    fn forward(&mut self, given: &IngressBackend, field: &str, lookup: &mut Lookup<'_>) -> Action {
+        // The backend of an Ingress that redirects is a formality, and often does not exist.
+        let redirects = [Key::PermanentRedirect, Key::TemporalRedirect];
+        let is_used = !redirects.iter().any(|key| self.options.is_on(*key));
+        Action::Forward(lookup.backend(given).unwrap_or_else(|why| {
+            if is_used {
+                self.note("BadBackend", format!("{field}: {why}"));
+            }
+            Backend::Missing
+        }))
+    }
+
+    fn read_wish(&mut self, ingress: &Ingress, spec: &IngressSpec, lookup: &mut Lookup<'_>) {
+        let entrance = EntranceName::Class(self.class.clone());
+        let wish = Wish::of(&ingress.metadata, entrance, lookup.cache);
+        if wish.is_some() || spec.tls.is_some() {
+            lookup.needs.insert(Need::Settings);
+        }
+        self.wish = wish.map(|wish| (wish, spec.tls.clone().unwrap_or_default()));
+    }
+
+    /// Whether a Secret is missing, and the ACME client will make it or say why not.
+    fn awaits(&self, secret: &str, lookup: &Lookup<'_>) -> bool {
+        let key = || ObjectName::new(&self.name().namespace, secret).key(&kinds::SECRET);
+        self.wish.as_ref().is_some_and(|(wish, _)| wish.is_valid)
+            && lookup.cache.others.get(&key()).is_none()
+    }
+
+    fn read_certificates(
+        &mut self,
+        spec: &IngressSpec,
+        lookup: &mut Lookup<'_>,
+    ) -> Result<(), Finding> {
+        let mut by_wildcard: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for host in self.hosts.keys() {
+            if let Some(wildcard) = wildcard_for(host) {
+                by_wildcard.entry(wildcard).or_default().push(host.clone());
+            }
+        }
+        let mut uses = 0_usize;
+        for (at, tls) in spec.tls.iter().flatten().enumerate() {
+            let name = tls.secret_name.as_deref().filter(|name| !name.is_empty());
+            let found = name.map(|name| lookup.certificate(name)).transpose();
+            let secret = found.unwrap_or_else(|why| {
+                let instead = "the default certificate is served";
+                let message = format!("spec.tls[{at}].secretName: {why}; {instead}");
+                if !name.is_some_and(|name| self.awaits(name, lookup)) {
+                    self.note("BadCertificate", message);
+                }
+                None
+            });
+            let listed = tls.hosts.as_deref().unwrap_or_default();
+            let mut names = BTreeSet::from([String::new()]);
+            if listed.is_empty() {
+                names.extend(self.hosts.keys().cloned());
+            }
+            for one in BTreeSet::from_iter(listed) {
+                names.insert(one.clone());
+                names.extend(wildcard_for(one));
+                names.extend(by_wildcard.get(one).into_iter().flatten().cloned());
+            }
+            let mut is_used = false;
+            for host in &names {
+                if let Some(request) = self.hosts.get_mut(host) {
+                    let secrets = request.certificates.get_or_insert_default();
+                    let new = secret.clone().filter(|one| !secrets.contains(one));
+                    secrets.extend(new);
+                    is_used = true;
+                    uses += 1;
+                }
+            }
+            if uses > COPIES_BYTES_MAX / TLS_USE_BYTES {
+                let why = "too many entries apply to too many hosts; list each host in one entry";
+                return Err(Finding::new(true, "spec.tls", why));
+            }
+            if !is_used {
+                let why = "ignored: no rule has one of these hosts";
+                self.note("Ignored", format!("spec.tls[{at}].hosts: {why}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn imply_rules(&mut self) {
+        let redirect = |id: String, path, status, url| Rule {
+            id,
+            rank: Rank::Implied,
+            path,
+            action: Action::Redirect(Box::new(Redirect {
+                status,
+                url,
+                ..Redirect::default()
+            })),
+            is_rewritten: false,
+        };
+        if let Some(root) = self.options.text(Key::AppRoot).filter(|root| *root != "/") {
+            for (host, request) in &mut self.hosts {
+                let (path, url) = (
+                    Path::Exact("/".into()),
+                    format!("$scheme://$http_host{root}"),
+                );
+                let rule = redirect(format!("root@{host}"), path, 302, url);
+                request.rules.push(rule);
+            }
+        }
+        let mut further = Vec::new();
+        let mut named = self.hosts.iter().filter(|(host, _)| !host.is_empty());
+        if self.options.is_on(Key::WwwRedirect) {
+            for (host, request) in named.clone().filter(|(host, _)| !host.starts_with('*')) {
+                let twin = host.strip_prefix("www.");
+                let twin = twin.map_or_else(|| format!("www.{host}"), str::to_owned);
+                let url = format!("$scheme://{host}$request_uri");
+                let request = HostRequest {
+                    rules: vec![redirect(format!("www@{twin}"), Path::root(), 308, url)],
+                    certificates: request.certificates.clone(),
+                    forward: None,
+                };
+                further.push((twin, request));
+            }
+        }
+        if let Some((_, original)) = named.next() {
+            let mut aliases = self.options.list(Key::ServerAlias).unwrap_or_default();
+            if aliases.len().saturating_mul(original.bytes()) > COPIES_BYTES_MAX {
+                let why = "too many aliases for this many rules; remove some";
+                let message = Finding::new(false, &Key::ServerAlias.field(), why).message;
+                let reason = "Ignored";
+                self.notices.push(Notice { reason, message });
+                aliases = &[];
+            }
+            for alias in aliases {
+                let mut request = original.clone();
+                for rule in &mut request.rules {
+                    rule.id = format!("{}@{alias}", rule.id);
+                    rule.rank = Rank::Implied;
+                }
+                further.push((alias.clone(), request));
+            }
+        }
+        for (host, request) in further {
+            self.hosts.entry(host).or_insert(request);
+        }
+    }
+
+    fn read_annotations(&mut self, lookup: &mut Lookup<'_>) -> Result<(), Finding> {
+        let (name, options) = (&self.age.1, &self.options);
+        // First, because the host's other Ingresses may rely on it even if this one is refused.
+        let clients = template::clients(options, lookup)?;
+        check_copies(self.hosts.len() * bytes_of(clients.as_ref()))?;
+        self.clients = clients;
+        self.template = template::route(options, lookup)?;
+        self.speech = template::speech(name, options, lookup, &mut self.part)?;
+        let rewrite = options.text(Key::RewriteTarget).map_or(0, str::len);
+        let shared = self.template.encoded_len() + bytes_of(self.speech.tls.as_ref()) + rewrite;
+        let mut copies = 0;
+        for (host, request) in &mut self.hosts {
+            if request.rules.iter().any(Rule::forwards) {
+                request.forward = template::forward(name, host, options, lookup, &mut self.part)?;
+                copies += request.rules.len() * (shared + bytes_of(request.forward.as_ref()));
+                check_copies(copies)?;
+            }
+        }
+        self.copied_bytes = copies;
+        Ok(())
+    }
+
+    fn note(&mut self, reason: &'static str, message: String) {
+        self.notices.push(Notice { reason, message });
+    }
+}
+
+fn bytes_of<M: Message>(message: Option<&M>) -> usize {
+    message.map_or(0, M::encoded_len)
+}
+
+fn check_copies(bytes: usize) -> Result<(), Finding> {
+    if bytes <= COPIES_BYTES_MAX {
+        return Ok(());
+    }
+    let why = "each repeats the annotations' lists, Secrets and ConfigMaps, which makes over 16 MiB; shorten those, or use fewer rules";
+    Err(Finding::new(true, "spec.rules", why))
+}
+
+/// The wildcard for one label that covers `host`.
+fn wildcard_for(host: &str) -> Option<String> {
+    host.split_once('.')
+        .map(|(_, parent)| format!("*.{parent}"))
+}

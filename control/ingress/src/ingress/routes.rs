@@ -1,0 +1,353 @@
+//! The routes of one Ingress, once its hosts have settled all claims.
+
+mod canary;
+
+use std::{collections::HashMap, ptr};
+
+use fairlead_api::ingress::{self, Key, Path};
+use fairlead_proto::proxy::{
+    Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value, r#match,
+    path_change::Change,
+};
+
+use super::{
+    backend::{Backend, Speech},
+    class::{HTTP, HTTPS},
+    extent::{self, CHALLENGES},
+    host::{self, Claim, Host, HostName},
+    reading::{Action, HostRequest, Rank, Reading, Rule},
+    source,
+};
+use crate::{Notice, keys, part::Part};
+
+/// A route and its canary's variants.
+pub(super) const ROUTES_MAX: usize = 5;
+const NOT_FOUND: u32 = 404;
+const UNAVAILABLE: u32 = 503;
+/// Bounds the events of an Ingress with many rules.
+const NOTICES_MAX: usize = 20;
+
+/// One host of one Ingress, and the result so far.
+struct Compilation<'a> {
+    reading: &'a Reading,
+    name: HostName,
+    request: &'a HostRequest,
+    host: &'a Host,
+    part: &'a mut Part,
+    notices: &'a mut Vec<Notice>,
+}
+
+pub(super) fn compile(reading: &Reading, hosts: &HashMap<HostName, Host>) -> (Part, Vec<Notice>) {
+    let (mut part, mut notices) = (Part::default(), reading.notices.clone());
+    if !reading.is_refused {
+        part.clone_from(&reading.part);
+    }
+    for (name, request) in &reading.hosts {
+        let name = HostName::new(&reading.class, name);
+        let mut compilation = Compilation {
+            reading,
+            host: &hosts[&name],
+            name,
+            request,
+            part: &mut part,
+            notices: &mut notices,
+        };
+        if reading.is_canary() {
+            compilation.explain_canary();
+        } else {
+            compilation.add_routes();
+        }
+    }
+    notices.sort_by_key(|notice| notice.reason != "NotServed");
+    notices.truncate(NOTICES_MAX);
+    (part, notices)
+}
+
+impl Compilation<'_> {
+    fn add_routes(&mut self) {
+        let (reading, request, host) = (self.reading, self.request, self.host);
+        if let Some((ingress, served)) = &host.terms.certificates
+            && let Some(own) = &request.certificates
+            && !own.is_empty()
+            && own != served
+        {
+            let why = format!("Ingress {ingress} decides the certificate; remove one spec.tls");
+            self.conflict("", &why);
+        }
+        let obstacle = self.obstacle();
+        if let Some(why) = &obstacle {
+            self.conflict("", &format!("not served, because {why}"));
+        }
+        let is_blocked = reading.is_refused || obstacle.is_some();
+        if let Some(rule) = reading.passthrough(&self.name.host)
+            && let (Action::Forward(backend), false) = (&rule.action, is_blocked)
+        {
+            self.add_stream(rule, backend);
+        }
+        for (index, rule) in request.rules.iter().enumerate() {
+            if host.is_trespass(&self.name.host, reading, &rule.path) {
+                let why = format!(
+                    "only the namespace {} can route this host's ACME challenges; remove the path",
+                    host.terms.owner
+                );
+                self.conflict(rule.path.text(), &why);
+                continue;
+            }
+            let winner = host.winner(&self.name.host, &rule.path);
+            let winner = winner.expect("this rule is a claim, and no canary's");
+            if ptr::eq(winner.rule, rule) {
+                self.add_rule(winner, index, is_blocked);
+            } else if rule.rank == Rank::Written
+                || (winner.rule.rank == rule.rank && winner.reading.name() != reading.name())
+            {
+                let why = format!(
+                    "an earlier rule of Ingress {} has this path; change or remove one of the two",
+                    winner.reading.name()
+                );
+                self.conflict(rule.path.text(), &why);
+            }
+        }
+    }
+
+    /// Why the host's terms keep this Ingress from being served as it asks.
+    fn obstacle(&self) -> Option<String> {
+        let (reading, terms) = (self.reading, &self.host.terms);
+        let only_challenges = self.request.rules.iter().all(is_challenge);
+        match &terms.passthrough {
+            Some(ingress) if ingress == reading.name() => return None,
+            Some(ingress) if !only_challenges => {
+                return Some(format!("Ingress {ingress} has ssl-passthrough"));
+            }
+            None if reading.passthrough(&self.name.host).is_some() => {
+                return Some("only a host's oldest Ingress can have ssl-passthrough".to_owned());
+            }
+            Some(_) | None => {}
+        }
+        match (reading.clients.as_ref()?, &terms.clients) {
+            (own, Some((_, settled))) if own == settled => None,
+            (_, Some((ingress, _))) => Some(format!(
+                "Ingress {ingress} has other auth-tls annotations or authorities; use the same"
+            )),
+            (_, None) => Some(format!(
+                "only the namespace {} can ask for client certificates",
+                terms.owner
+            )),
+        }
+    }
+
+    fn add_rule(&mut self, claim: Claim<'_>, index: usize, is_blocked: bool) {
+        let (reading, host, rule) = (self.reading, self.host, claim.rule);
+        let mut attachments = Vec::new();
+        if host.terms.insists_on_tls().is_none() || is_challenge(rule) {
+            attachments.push(self.name.attachment(HTTP));
+        }
+        if host.terms.passthrough.is_none() {
+            attachments.push(self.name.attachment(HTTPS));
+        }
+        if attachments.is_empty() {
+            return;
+        }
+        let mut route = match &rule.action {
+            Action::Forward(_) if !is_blocked => self.forwarding(rule),
+            Action::Redirect(redirect) if !is_blocked => Route {
+                filters: Some(Filters {
+                    redirect: Some((**redirect).clone()),
+                    ..Filters::default()
+                }),
+                guards: Some(Guards {
+                    https_port: self.https_port(rule),
+                    ..Guards::default()
+                }),
+                ..Route::default()
+            },
+            Action::Forward(_) | Action::Redirect(_) | Action::Block => Route {
+                status: UNAVAILABLE,
+                ..Route::default()
+            },
+        };
+        let label = format!("{}{}", self.name.host, rule.path.text());
+        route.origin = Some(host::origin(reading.name(), label));
+        route.attachments = attachments;
+        route.matches = vec![matching(rule)];
+        route.created = reading.age.0;
+        route.position = u32::try_from(index * ROUTES_MAX).unwrap_or_default();
+        if host.is_guest(&self.name.host, reading) && extent::may_span_challenges(&rule.path) {
+            self.add(&format!("{}/challenges", rule.id), shield(&route, rule));
+        }
+        if let Action::Forward(backend) = &rule.action
+            && !is_blocked
+            && route
+                .filters
+                .as_ref()
+                .is_none_or(|all| all.redirect.is_none())
+        {
+            route.targets = vec![self.target(backend, &reading.speech)];
+            if let Some(canary) = host.canary(&self.name.host, claim)
+                && let Action::Forward(backend) = &canary.rule.action
+            {
+                let target = self.target(backend, &reading.speech);
+                for (name, variant) in canary::split(&mut route, target, &canary.reading.options) {
+                    self.add(&format!("{}/{name}", rule.id), variant);
+                }
+            }
+        }
+        self.add(&rule.id, route);
+    }
+
+    /// The route to a backend, without its targets.
+    fn forwarding(&self, rule: &Rule) -> Route {
+        let (options, mut route) = (&self.reading.options, self.reading.template.clone());
+        let guards = route.guards.get_or_insert_default();
+        guards.https_port = self.https_port(rule);
+        guards.forward.clone_from(&self.request.forward);
+        let target = options
+            .text(Key::RewriteTarget)
+            .filter(|_| rule.is_rewritten);
+        let rewrite = Rewrite {
+            hostname: options.text(Key::UpstreamVhost).unwrap_or("").to_owned(),
+            path: target.map(|target| PathChange {
+                change: Some(Change::Template(target.to_owned())),
+            }),
+        };
+        let filters = route.filters.get_or_insert_default();
+        filters.rewrite = Some(rewrite).filter(|rewrite| *rewrite != Rewrite::default());
+        route.filters.take_if(|all| *all == Filters::default());
+        route
+    }
+
+    /// The port to which plain HTTP is redirected, or 0. Another namespace's certificate counts only if it is the
+    /// owner's, so that a newcomer cannot send a host's clients to a certificate that they reject.
+    fn https_port(&self, rule: &Rule) -> u32 {
+        let (options, terms) = (&self.reading.options, &self.host.terms);
+        let namespaces = [&terms.owner, &self.reading.name().namespace];
+        let has_tls = self.request.certificates.is_some()
+            || (terms.certificates.iter()).any(|(one, _)| namespaces.contains(&&one.namespace));
+        let by_default = has_tls && !self.name.host.is_empty() && !options.is_off(Key::SslRedirect);
+        if (by_default || options.is_on(Key::ForceSslRedirect)) && !is_challenge(rule) {
+            HTTPS.into()
+        } else {
+            0
+        }
+    }
+
+    fn add_stream(&mut self, rule: &Rule, backend: &Backend) {
+        let reading = self.reading;
+        let guards = reading.template.guards.clone().unwrap_or_default();
+        let unread = Speech {
+            name: format!("{}/stream", reading.speech.name),
+            ..Speech::default()
+        };
+        let route = Route {
+            origin: Some(host::origin(reading.name(), self.name.host.clone())),
+            attachments: vec![self.name.attachment(HTTPS)],
+            created: reading.age.0,
+            guards: Some(Guards {
+                allowed_networks: guards.allowed_networks,
+                denied_networks: guards.denied_networks,
+                ..Guards::default()
+            }),
+            targets: vec![self.target(backend, &unread)],
+            timeouts: reading.template.timeouts,
+            ..Route::default()
+        };
+        self.add(&format!("{}/stream", rule.id), route);
+    }
+
+    /// A canary has no routes of its own. This says where it gets no share.
+    fn explain_canary(&mut self) {
+        let (reading, request, host) = (self.reading, self.request, self.host);
+        for rule in request.rules.iter().filter(|_| !reading.is_refused) {
+            let winner = host.winner(&self.name.host, &rule.path);
+            let winner =
+                winner.filter(|one| one.reading.name().namespace == reading.name().namespace);
+            let why = match winner {
+                None => "no other Ingress of its namespace serves this path".to_owned(),
+                Some(winner) if !reading.has_room_in(winner.reading) => {
+                    "its header or cookie would repeat over 16 MiB of the routes; use canary-weight alone".to_owned()
+                }
+                Some(winner) => {
+                    let lacking = reading.options.guard_missing_in(&winner.reading.options);
+                    match (lacking, host.canary(&self.name.host, winner)) {
+                        (Some(key), _) => format!(
+                            "Ingress {} must have the same {}",
+                            winner.reading.name(),
+                            key.field()
+                        ),
+                        (None, Some(chosen)) if chosen.reading.name() != reading.name() => {
+                            format!("Ingress {} is an older canary", chosen.reading.name())
+                        }
+                        (None, _) => continue,
+                    }
+                }
+            };
+            let why = format!("the canary gets no requests, because {why}");
+            self.conflict(rule.path.text(), &why);
+        }
+    }
+
+    fn target(&mut self, backend: &Backend, speech: &Speech) -> Target {
+        Target {
+            upstream: backend.add_to(self.part, speech),
+            weight: 1,
+            filters: None,
+        }
+    }
+
+    fn add(&mut self, id: &str, mut route: Route) {
+        route.guards.take_if(|all| *all == Guards::default());
+        let key = keys::route(&source(self.reading.name()), id);
+        self.part.add(key, Value::Route(route));
+    }
+
+    fn conflict(&mut self, path: &str, why: &str) {
+        let host = match self.name.host.as_str() {
+            "" => "*",
+            host => host,
+        };
+        self.notices.push(Notice {
+            reason: "Conflict",
+            message: format!("{host}{path}: {why}"),
+        });
+    }
+}
+
+/// Whether a rule matches only challenges. A pattern's alternative could match any path.
+fn is_challenge(rule: &Rule) -> bool {
+    let rest = rule.path.text().strip_prefix(CHALLENGES);
+    rest.is_some_and(|rest| !rest.contains('|'))
+}
+
+/// Takes the challenges from `route`. It ranks just above that and its canary's variants.
+fn shield(route: &Route, rule: &Rule) -> Route {
+    let pattern = format!("{}/.*", CHALLENGES.replace('.', "[.]"));
+    Route {
+        origin: route.origin.clone(),
+        attachments: route.attachments.clone(),
+        matches: vec![Match {
+            path: Some(r#match::Path::Pattern(pattern)),
+            pattern_length: u32::try_from(rule.path.text().len() + 1).expect("a path is short"),
+            ..Match::default()
+        }],
+        created: route.created,
+        status: NOT_FOUND,
+        ..Route::default()
+    }
+}
+
+fn matching(rule: &Rule) -> Match {
+    let (path, length) = match rule.path.clone() {
+        Path::Pattern(text) if matches!(rule.action, Action::Block) => {
+            let pattern = ingress::at_start(&extent::start(&text));
+            (r#match::Path::Pattern(pattern), text.len())
+        }
+        Path::Exact(text) => (r#match::Path::Exact(text), 0),
+        Path::Prefix(text) => (r#match::Path::Prefix(text), 0),
+        Path::TextPrefix(text) => (r#match::Path::TextPrefix(text), 0),
+        Path::Pattern(text) => (r#match::Path::Pattern(ingress::at_start(&text)), text.len()),
+    };
+    Match {
+        path: Some(path),
+        pattern_length: u32::try_from(length).expect("a pattern is short"),
+        ..Match::default()
+    }
+}

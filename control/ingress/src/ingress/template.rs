@@ -1,0 +1,314 @@
+//! What an Ingress's annotations mean for its routes. An error stops the Ingress.
+
+use fairlead_api::ingress::{Finding, Key, Options, Url, is_token};
+use fairlead_objects::ObjectName;
+use fairlead_proto::proxy::{
+    Affinity, BasicAuthentication, ClientAuthentication, Cors, Filters, ForwardAuthentication,
+    Guards, Header, HeaderChanges, RateLimit, Redirect, Retry, Route, Timeouts, UpstreamTls,
+};
+
+use super::{
+    backend::{Backend, Speech, bracketed},
+    class::{HTTP, HTTPS},
+    lookup::Lookup,
+};
+use crate::{part::Part, secret};
+
+// The defaults of ingress-nginx.
+const CORS_METHODS: &str = "GET,PUT,POST,DELETE,PATCH,OPTIONS";
+const CORS_HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization";
+const CORS_MAX_AGE_SECONDS: u32 = 1_728_000;
+const COOKIE: &str = "INGRESSCOOKIE";
+const READ_TIMEOUT_SECONDS: u32 = 60;
+const TRIES: u32 = 3;
+/// For nginx, 0 tries mean no limit.
+const TRIES_MAX: u32 = 10;
+
+/// The parts that all routes of the Ingress share.
+pub(super) fn route(options: &Options, lookup: &mut Lookup<'_>) -> Result<Route, Finding> {
+    let allowed = either_list(options, Key::Allowlist, Key::Whitelist);
+    let guards = Guards {
+        allowed_networks: allowed,
+        denied_networks: list(options, Key::Denylist, ""),
+        rate_limit: rate_limit(options),
+        body_bytes_max: options.number(Key::BodySize).unwrap_or(0),
+        basic: basic(options, lookup).map_err(stop(Key::AuthSecret))?,
+        ..Guards::default()
+    };
+    let prefix = options.text(Key::ForwardedPrefix);
+    let prefix = prefix.map(|prefix| [("X-Forwarded-Prefix".to_owned(), prefix.to_owned())]);
+    let filters = Filters {
+        request_headers: prefix.map(setting),
+        response_headers: custom_headers(options, lookup).map_err(stop(Key::CustomHeaders))?,
+        redirect: redirect(options),
+        cors: options.is_on(Key::Cors).then(|| cors(options)),
+        ..Filters::default()
+    };
+    Ok(Route {
+        guards: Some(guards),
+        filters: Some(filters),
+        timeouts: timeouts(options),
+        retry: retry(options),
+        affinity: options.is_on(Key::Affinity).then(|| affinity(options)),
+        grpc: is_grpc(options),
+        ..Route::default()
+    })
+}
+
+/// How the proxy speaks to the Ingress's backends. The proxy's own certificate goes into `part`.
+pub(super) fn speech(
+    ingress: &ObjectName,
+    options: &Options,
+    lookup: &mut Lookup<'_>,
+    part: &mut Part,
+) -> Result<Speech, Finding> {
+    let is_tls = matches!(options.text(Key::BackendProtocol), Some("HTTPS" | "GRPCS"));
+    let tls = is_tls.then(|| upstream_tls(options, lookup, part));
+    Ok(Speech {
+        http2: is_grpc(options),
+        tls: tls.transpose().map_err(stop(Key::ProxySslSecret))?,
+        name: format!("Ingress/{ingress}"),
+    })
+}
+
+/// The forward authentication of the routes of `host`. Its upstream goes into `part`.
+pub(super) fn forward(
+    ingress: &ObjectName,
+    host: &str,
+    options: &Options,
+    lookup: &mut Lookup<'_>,
+    part: &mut Part,
+) -> Result<Option<ForwardAuthentication>, Finding> {
+    let Some(url) = options.text(Key::AuthUrl) else {
+        return Ok(None);
+    };
+    let url = Url::parse(url).map_err(stop(Key::AuthUrl))?;
+    let server = url.host.as_deref().unwrap_or(host);
+    if server.is_empty() || server.starts_with('*') {
+        let why = "$host needs a host without a wildcard in every rule";
+        return Err(Finding::new(true, &Key::AuthUrl.field(), why));
+    }
+    let port = url.port.unwrap_or(if url.is_tls { HTTPS } else { HTTP });
+    let backend = lookup.server(server, port.into());
+    let backend = backend.map_err(stop(Key::AuthUrl))?;
+    let speech = Speech {
+        http2: false,
+        tls: url.is_tls.then(|| UpstreamTls {
+            system_authorities: matches!(backend, Backend::External { .. }),
+            ..UpstreamTls::default()
+        }),
+        name: format!("Ingress/{ingress}/auth"),
+    };
+    let port = url.port.map(|port| format!(":{port}")).unwrap_or_default();
+    Ok(Some(ForwardAuthentication {
+        upstream: backend.add_to(part, &speech),
+        host: bracketed(server) + &port,
+        path: url.path,
+        method: text(options, Key::AuthMethod).to_ascii_uppercase(),
+        response_headers: list(options, Key::AuthResponseHeaders, ""),
+        sign_in: text(options, Key::AuthSignin),
+    }))
+}
+
+pub(super) fn clients(
+    options: &Options,
+    lookup: &mut Lookup<'_>,
+) -> Result<Option<ClientAuthentication>, Finding> {
+    if !options.asks_for_certificates() {
+        return Ok(None);
+    }
+    let secret = lookup.secret(&text(options, Key::AuthTlsSecret));
+    let authorities = secret::authorities(lookup.cache, &secret);
+    let mode = options.text(Key::AuthTlsVerify).unwrap_or("on");
+    Ok(Some(ClientAuthentication {
+        authorities_pem: authorities.map_err(stop(Key::AuthTlsSecret))?,
+        optional: mode != "on",
+        accepts_invalid: mode == "optional_no_ca",
+        passes_certificate: options.is_on(Key::AuthTlsPass),
+    }))
+}
+
+pub(super) fn number(options: &Options, key: Key) -> Option<u32> {
+    let number = options.number(key)?;
+    Some(u32::try_from(number).expect("the table bounds every number but sizes"))
+}
+
+fn basic(
+    options: &Options,
+    lookup: &mut Lookup<'_>,
+) -> Result<Option<BasicAuthentication>, String> {
+    let Some(name) = options.text(Key::AuthSecret) else {
+        return Ok(None);
+    };
+    let secret = lookup.secret(name);
+    let users: Vec<String> = if options.text(Key::AuthSecretType) == Some("auth-map") {
+        let entries = secret::texts(lookup.cache, &secret)?.into_iter();
+        let lines = entries.map(|(user, hash)| format!("{user}:{}", hash.trim()));
+        lines.collect()
+    } else {
+        let file = secret::text(lookup.cache, &secret, "auth")?;
+        let lines = file.lines().map(str::trim);
+        let lines = lines.filter(|line| !line.starts_with('#') && line.contains(':'));
+        lines.map(str::to_owned).collect()
+    };
+    if users.is_empty() {
+        return Err(format!("Secret {secret} has no users; use htpasswd -B"));
+    }
+    let realm = text(options, Key::AuthRealm);
+    Ok(Some(BasicAuthentication { realm, users }))
+}
+
+fn upstream_tls(
+    options: &Options,
+    lookup: &mut Lookup<'_>,
+    part: &mut Part,
+) -> Result<UpstreamTls, String> {
+    let mut tls = UpstreamTls {
+        server_name: text(options, Key::ProxySslName),
+        ..UpstreamTls::default()
+    };
+    if let Some(name) = options.text(Key::ProxySslSecret) {
+        let (secret, cache) = (lookup.secret(name), lookup.cache);
+        if secret::texts(cache, &secret)?.contains_key("tls.key") {
+            tls.client_certificate = part.add_item(secret::certificate(cache, &secret)?);
+        }
+        if options.is_on(Key::ProxySslVerify) {
+            tls.authorities_pem = secret::authorities(cache, &secret)?;
+        }
+    }
+    Ok(tls)
+}
+
+fn custom_headers(
+    options: &Options,
+    lookup: &mut Lookup<'_>,
+) -> Result<Option<HeaderChanges>, String> {
+    let Some(name) = options.text(Key::CustomHeaders) else {
+        return Ok(None);
+    };
+    let mut headers = lookup.config_map(name)?;
+    for (header, value) in &mut headers {
+        *value = value.trim().to_owned();
+        if !is_token(header) || value.contains(char::is_control) {
+            return Err(format!("{header} of ConfigMap {name} must be one line"));
+        }
+    }
+    Ok(Some(setting(headers)))
+}
+
+fn setting(headers: impl IntoIterator<Item = (String, String)>) -> HeaderChanges {
+    let headers = headers.into_iter();
+    HeaderChanges {
+        set: Vec::from_iter(headers.map(|(name, value)| Header { name, value })),
+        ..HeaderChanges::default()
+    }
+}
+
+fn rate_limit(options: &Options) -> Option<RateLimit> {
+    let keys = [Key::LimitRps, Key::LimitRpm, Key::LimitConnections];
+    let limits = keys.map(|key| number(options, key).unwrap_or(0));
+    let [per_second, per_minute, concurrent] = limits;
+    (limits != [0; 3]).then(|| RateLimit {
+        per_second,
+        per_minute,
+        concurrent,
+        burst_multiplier: number(options, Key::LimitBurst).unwrap_or(0),
+        exempt_networks: either_list(options, Key::LimitAllowlist, Key::LimitWhitelist),
+    })
+}
+
+fn redirect(options: &Options) -> Option<Redirect> {
+    let kinds = [
+        (Key::TemporalRedirect, Key::TemporalRedirectCode, 302),
+        (Key::PermanentRedirect, Key::PermanentRedirectCode, 301),
+    ];
+    kinds.into_iter().find_map(|(url, code, usual)| {
+        Some(Redirect {
+            url: options.text(url)?.to_owned(),
+            status: number(options, code).unwrap_or(usual),
+            ..Redirect::default()
+        })
+    })
+}
+
+fn cors(options: &Options) -> Cors {
+    let origins = list(options, Key::CorsOrigins, "*");
+    Cors {
+        // nginx answers `*` to any origin, and browsers then send no credentials. The proxy repeats the origin, so
+        // allowing credentials too would let every site act as the user.
+        credentials: !options.is_off(Key::CorsCredentials) && origins.iter().all(|one| one != "*"),
+        origins,
+        methods: list(options, Key::CorsMethods, CORS_METHODS),
+        headers: list(options, Key::CorsHeaders, CORS_HEADERS),
+        exposed_headers: list(options, Key::CorsExposed, ""),
+        max_age_seconds: number(options, Key::CorsMaxAge).unwrap_or(CORS_MAX_AGE_SECONDS),
+    }
+}
+
+/// The proxy has one idle time for both directions.
+fn timeouts(options: &Options) -> Option<Timeouts> {
+    let [connect, read, send] =
+        [Key::ConnectTimeout, Key::ReadTimeout, Key::SendTimeout].map(|key| number(options, key));
+    let idle = match send {
+        Some(send) => send.max(read.unwrap_or(READ_TIMEOUT_SECONDS)),
+        None => read.unwrap_or(0),
+    };
+    (connect.is_some() || idle > 0).then(|| Timeouts {
+        connect_ms: connect.unwrap_or(0) * 1000,
+        idle_ms: idle * 1000,
+        ..Timeouts::default()
+    })
+}
+
+fn retry(options: &Options) -> Option<Retry> {
+    let failures = options.list(Key::NextUpstream).unwrap_or_default();
+    let tries = match number(options, Key::NextUpstreamTries) {
+        _ if failures.iter().any(|failure| failure == "off") => 1,
+        None => TRIES,
+        Some(0) => TRIES_MAX,
+        Some(tries) => tries,
+    };
+    let status = |failure: &String| failure.strip_prefix("http_")?.parse::<u32>().ok();
+    let statuses = Vec::from_iter(failures.iter().filter_map(status));
+    (tries != TRIES || !statuses.is_empty()).then(|| Retry {
+        attempts: tries - 1,
+        statuses,
+        ..Retry::default()
+    })
+}
+
+fn affinity(options: &Options) -> Affinity {
+    let age = number(options, Key::CookieMaxAge).or(number(options, Key::CookieExpires));
+    Affinity {
+        cookie: options.text(Key::CookieName).unwrap_or(COOKIE).to_owned(),
+        path: text(options, Key::CookiePath),
+        max_age_seconds: age.unwrap_or(0),
+        same_site: text(options, Key::CookieSameSite),
+    }
+}
+
+fn is_grpc(options: &Options) -> bool {
+    matches!(options.text(Key::BackendProtocol), Some("GRPC" | "GRPCS"))
+}
+
+fn text(options: &Options, key: Key) -> String {
+    options.text(key).unwrap_or_default().to_owned()
+}
+
+/// `default` has commas between its items.
+fn list(options: &Options, key: Key, default: &str) -> Vec<String> {
+    match options.list(key) {
+        Some(items) => items.to_vec(),
+        None => default.split_terminator(',').map(str::to_owned).collect(),
+    }
+}
+
+/// ingress-nginx reads the older name only without the newer one.
+fn either_list(options: &Options, newer: Key, older: Key) -> Vec<String> {
+    let key = if options.is_on(newer) { newer } else { older };
+    list(options, key, "")
+}
+
+fn stop(key: Key) -> impl Fn(String) -> Finding {
+    move |why| Finding::new(true, &key.field(), &why)
+}

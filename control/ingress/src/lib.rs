@@ -1,0 +1,33 @@
+//! Compiles Ingresses and the Gateway API's objects into a [`Plan`]: the proxies' state, the addresses that lead to
+//! it, and each object's status.
+//!
+//! Refuses to know: I/O, clocks, how a request is matched.
+
+#![forbid(unsafe_code)]
+
+mod challenges;
+mod changes;
+mod compiler;
+mod draft;
+mod entrance;
+mod gateway;
+mod ingress;
+mod keys;
+mod node_ports;
+mod part;
+mod plan;
+mod secret;
+mod service;
+mod settings;
+mod source;
+mod wiring;
+mod wish;
+
+pub use challenges::{CHALLENGE_NAMESPACE, CHALLENGE_PREFIX};
+pub use compiler::Compiler;
+pub use entrance::{Observed, PROXY_PORT_PREFIX};
+pub use node_ports::NodePorts;
+pub use plan::{Entrance, EntranceName, Notice, Plan, PortUse, ServicePort, Source};
+pub use source::{concerns_plan, is_for_proxies};
+pub use wiring::{Wiring, port_name};
+pub use wish::{Wish, WishedHosts};

@@ -1,0 +1,87 @@
+//! The result of a compilation.
+
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+
+use fairlead_objects::ObjectName;
+use fairlead_proto::{node::Protocol, proxy::Item};
+use imbl::OrdMap;
+use serde_json::Value;
+
+use crate::Wish;
+
+/// A plan shares its unchanged entries with the previous one, so a difference takes time only for what changed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Plan {
+    /// Empty in a cluster without a served Ingress or Gateway.
+    pub entrances: BTreeMap<EntranceName, Entrance>,
+    /// The proxies' state, by key. Listeners lack their node port and addresses, and upstreams their VPC and endpoints.
+    pub items: OrdMap<String, Arc<Item>>,
+    /// Where each upstream's endpoints come from, by the upstream's key.
+    pub upstreams: OrdMap<String, ServicePort>,
+    /// The whole `status` that an object should have, but for the `lastTransitionTime` of its conditions.
+    pub statuses: OrdMap<Source, Arc<Value>>,
+    /// The warnings that an object should get as events.
+    pub notices: OrdMap<Source, Vec<Notice>>,
+    /// The certificates that objects want from the ACME issuer.
+    pub wishes: OrdMap<Source, Arc<Wish>>,
+}
+
+/// An object that a plan was compiled from.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct Source {
+    /// "Ingress", "HTTPRoute".
+    pub kind: &'static str,
+    /// Its namespace and name.
+    pub name: ObjectName,
+}
+
+/// A warning about an object.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Notice {
+    /// The event's reason.
+    pub reason: &'static str,
+    /// Says what is wrong, and what to do.
+    pub message: String,
+}
+
+/// The owner of an [`Entrance`].
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub enum EntranceName {
+    /// All Ingresses of an IngressClass share one.
+    Class(String),
+    /// A Gateway, with its ListenerSets.
+    Gateway(ObjectName),
+}
+
+/// A VIP and its ports. A controller keeps a Service of type LoadBalancer for it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Entrance {
+    /// The uid of the IngressClass or the Gateway.
+    pub owner_uid: String,
+    /// The addresses that the owner asks for. With none, the pool gives one.
+    pub addresses: Vec<IpAddr>,
+    /// Labels for the Service.
+    pub labels: BTreeMap<String, String>,
+    /// Annotations for the Service.
+    pub annotations: BTreeMap<String, String>,
+    /// By the protocol and the port that clients use.
+    pub ports: BTreeMap<(Protocol, u16), PortUse>,
+}
+
+/// Where the packets for one port of an [`Entrance`] go.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PortUse {
+    /// To the proxies' listener with this key.
+    Proxy(String),
+    /// Straight to the pods of these Services, by weight.
+    Direct(Vec<(ServicePort, u32)>),
+}
+
+/// A port of a Service that exists.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct ServicePort {
+    /// The Service.
+    pub service: ObjectName,
+    /// The port's name in the Service and its EndpointSlices. It is empty if the only port has none.
+    pub port_name: String,
+}

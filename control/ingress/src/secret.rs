@@ -1,0 +1,96 @@
+//! Reads certificates and other data from Secrets. An error names the Secret, and never quotes its data.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fairlead_api::kinds;
+use fairlead_objects::{Cache, ObjectName};
+use fairlead_proto::proxy::{Certificate, Item, item::Value};
+use k8s_openapi::ByteString;
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::CertifiedKey,
+};
+use serde::Deserialize;
+
+use crate::keys;
+
+/// The entries of a Secret that are text.
+pub(crate) fn texts(
+    cache: &Cache,
+    secret: &ObjectName,
+) -> Result<BTreeMap<String, String>, String> {
+    #[derive(Deserialize)]
+    struct Partial {
+        data: Option<BTreeMap<String, ByteString>>,
+    }
+    let json = cache
+        .others
+        .get(&secret.key(&kinds::SECRET))
+        .ok_or_else(|| format!("Secret {secret} does not exist"))?;
+    let partial: Partial =
+        serde_json::from_slice(json).map_err(|_| format!("Secret {secret} cannot be decoded"))?;
+    let entries = partial.data.into_iter().flatten();
+    Ok(entries
+        .filter_map(|(key, bytes)| Some((key, String::from_utf8(bytes.0).ok()?)))
+        .collect())
+}
+
+/// One entry of a Secret. An empty one is an error.
+pub(crate) fn text(cache: &Cache, secret: &ObjectName, key: &str) -> Result<String, String> {
+    let found = texts(cache, secret)?.remove(key);
+    found
+        .filter(|text| !text.is_empty())
+        .ok_or_else(|| format!("Secret {secret} has no {key}"))
+}
+
+/// The item for `tls.crt` and `tls.key`, if a proxy can serve them.
+pub(crate) fn certificate(cache: &Cache, secret: &ObjectName) -> Result<Arc<Item>, String> {
+    let certificate = Certificate {
+        chain_pem: text(cache, secret, "tls.crt")?,
+        key_pem: text(cache, secret, "tls.key")?,
+        origin: format!("Secret {secret}"),
+    };
+    check_pair(&certificate).map_err(|why| format!("Secret {secret}: {why}"))?;
+    Ok(Arc::new(Item {
+        key: keys::certificate(secret),
+        value: Some(Value::Certificate(certificate)),
+    }))
+}
+
+/// The text of `ca.crt`, if it holds authorities.
+pub(crate) fn authorities(cache: &Cache, secret: &ObjectName) -> Result<String, String> {
+    let pem = text(cache, secret, "ca.crt")?;
+    if are_authorities(&pem) {
+        return Ok(pem);
+    }
+    Err(format!("Secret {secret}: ca.crt must be PEM certificates"))
+}
+
+/// Whether a text has certificates, and all of them can be trust anchors.
+pub(crate) fn are_authorities(pem: &str) -> bool {
+    let mut store = RootCertStore::empty();
+    certificates(pem).is_some_and(|all| all.into_iter().all(|one| store.add(one).is_ok()))
+}
+
+fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.ok().filter(|all| !all.is_empty())
+}
+
+fn check_pair(certificate: &Certificate) -> Result<(), &'static str> {
+    let chain = certificates(&certificate.chain_pem).ok_or("tls.crt must be PEM certificates")?;
+    let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes())
+        .map_err(|_| "tls.key must be a PEM key without a password")?;
+    let provider = rustls::crypto::ring::default_provider();
+    let key = provider.key_provider.load_private_key(key).map_err(
+        |_| "tls.key must be RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
+    )?;
+    match CertifiedKey::new(chain, key).keys_match() {
+        Ok(()) => Ok(()),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            Err("tls.key is not the key of the first certificate in tls.crt")
+        }
+        Err(_) => Err("the first certificate in tls.crt must be a valid X.509 v3 certificate"),
+    }
+}

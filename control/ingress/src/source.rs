@@ -1,0 +1,84 @@
+//! Finds the objects that a plan is compiled from.
+
+use fairlead_api::{catalog::Catalog, kinds, network, resource::Resource};
+use fairlead_objects::{About, Change, Changed, ObjectName};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use crate::Source;
+
+const NETWORKING: &str = "networking.k8s.io";
+const GATEWAY: &str = "gateway.networking.k8s.io";
+
+/// Each kind, and its group.
+const KINDS: [(&str, &str); 13] = [
+    ("Ingress", NETWORKING),
+    ("IngressClass", NETWORKING),
+    ("ProxySettings", network::GROUP),
+    ("BackendTLSPolicy", GATEWAY),
+    ("GRPCRoute", GATEWAY),
+    ("Gateway", GATEWAY),
+    ("GatewayClass", GATEWAY),
+    ("HTTPRoute", GATEWAY),
+    ("ListenerSet", GATEWAY),
+    ("ReferenceGrant", GATEWAY),
+    ("TCPRoute", GATEWAY),
+    ("TLSRoute", GATEWAY),
+    ("UDPRoute", GATEWAY),
+];
+
+impl Source {
+    /// `None` unless `kind` is an Ingress, an IngressClass, ProxySettings or of the Gateway API.
+    pub fn new(kind: &str, name: ObjectName) -> Option<Self> {
+        let (kind, _) = *KINDS.iter().find(|(known, _)| *known == kind)?;
+        Some(Self { kind, name })
+    }
+
+    /// The object that has changed, if it is of such a kind.
+    pub fn of(change: &Change) -> Option<Self> {
+        let kind = (
+            change.resource.kind.as_str(),
+            change.resource.group.as_str(),
+        );
+        let (kind, _) = *KINDS.iter().find(|(name, group)| (*name, *group) == kind)?;
+        let name = change.name.clone();
+        Some(Self { kind, name })
+    }
+
+    /// Its kind, in the version that is stored.
+    pub fn resource<'a>(&self, catalog: &'a Catalog) -> Option<&'a Resource> {
+        let (_, group) = KINDS.iter().find(|(kind, _)| *kind == self.kind)?;
+        let mut stored = catalog.stored();
+        stored.find(|resource| resource.kind == self.kind && resource.group == *group)
+    }
+
+    /// How an event names it. `metadata` are its own.
+    pub fn about(&self, resource: &Resource, metadata: ObjectMeta) -> About {
+        About {
+            api_version: resource.api_version(),
+            kind: self.kind.to_owned(),
+            name: self.name.clone(),
+            uid: metadata.uid.unwrap_or_default(),
+        }
+    }
+}
+
+/// Whether a change is of a kind that exists only for the proxies.
+pub fn is_for_proxies(change: &Change) -> bool {
+    Source::of(change).is_some()
+}
+
+/// Whether a change can alter a plan or its [`Wiring`](crate::Wiring).
+pub fn concerns_plan(change: &Change) -> bool {
+    match change.changed {
+        Changed::Service(_)
+        | Changed::EndpointSlice(_)
+        | Changed::Namespace(_)
+        | Changed::Node(_)
+        | Changed::Vpc(_) => true,
+        _ => {
+            is_for_proxies(change)
+                || change.resource == *kinds::SECRET
+                || change.resource == *kinds::CONFIG_MAP
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The nodes that run a proxy.
+
+use std::net::IpAddr;
+
+use fairlead_api::{balancing::ZONE_LABEL, proxy_settings};
+use fairlead_objects::{Cache, Object, ObjectName};
+use k8s_openapi::api::core::v1::Node;
+
+use crate::entrance::listening_ports;
+
+/// What entrances need to know of a node.
+#[derive(PartialEq)]
+pub(super) struct ProxyNode {
+    pub(super) name: String,
+    pub(super) zone: Option<String>,
+    pub(super) addresses: Vec<IpAddr>,
+    /// Where its proxy listens.
+    pub(super) ports: Vec<u16>,
+    /// Whether it is neither cordoned nor being deleted, and its condition `Ready` holds.
+    pub(super) is_ready: bool,
+    /// Whether it has not been declared dead.
+    pub(super) is_alive: bool,
+}
+
+/// The nodes that the settings select.
+pub(super) fn selected(cache: &Cache) -> Vec<ProxyNode> {
+    let settings = cache
+        .proxy_settings
+        .get(&ObjectName::cluster(proxy_settings::NAME));
+    let nodes = cache.nodes.iter().filter(|node| {
+        let labels = node.metadata.labels.as_ref();
+        let mut selector = settings.into_iter().flat_map(|one| &one.spec.node_selector);
+        selector.all(|(key, value)| labels.and_then(|labels| labels.get(key)) == Some(value))
+    });
+    nodes.map(|node| describe(node)).collect()
+}
+
+fn describe(node: &Node) -> ProxyNode {
+    let (status, labels) = (node.status.as_ref(), node.metadata.labels.as_ref());
+    let addresses = status.and_then(|status| status.addresses.as_deref());
+    let addresses = addresses.unwrap_or_default().iter();
+    let internal = addresses.filter(|address| address.type_ == "InternalIP");
+    let conditions = status.and_then(|status| status.conditions.as_deref());
+    let mut conditions = conditions.unwrap_or_default().iter();
+    let ready = conditions.find(|condition| condition.type_ == "Ready");
+    let ready = ready.map(|condition| condition.status.as_str());
+    let is_cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
+    ProxyNode {
+        name: node.object_name().name,
+        zone: labels.and_then(|labels| labels.get(ZONE_LABEL)).cloned(),
+        addresses: internal
+            .filter_map(|one| one.address.parse().ok())
+            .collect(),
+        ports: listening_ports(node).collect(),
+        is_ready: ready == Some("True") && !is_cordoned && !node.is_terminating(),
+        is_alive: ready != Some("Unknown"),
+    }
+}

@@ -1,0 +1,177 @@
+//! The certificates that objects want from the ACME issuer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fairlead_api::acme::{ANNOTATION, Challenge, Issuer, Scope};
+use fairlead_objects::{Cache, ObjectName};
+use fairlead_proto::proxy::item::Value;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use crate::{EntranceName, Plan, Source, keys, settings};
+
+/// An object with one of these gets its Secrets from cert-manager, which may not have written them yet.
+pub(crate) const OF_CERT_MANAGER: [&str; 3] = [
+    "cert-manager.io/cluster-issuer",
+    "cert-manager.io/issuer",
+    "kubernetes.io/tls-acme",
+];
+
+/// What one Ingress, Gateway or ListenerSet wants, whether or not its Secrets exist.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Wish {
+    /// Where its hosts are served.
+    pub entrance: EntranceName,
+    /// Whether the object asks by itself. Otherwise the ProxySettings ask for it.
+    pub is_annotated: bool,
+    /// If not, it has a problem and no Secrets.
+    pub is_valid: bool,
+    /// The only challenge that it allows.
+    pub challenge: Option<Challenge>,
+    /// By their names. All are in the object's namespace.
+    pub secrets: BTreeMap<String, WishedHosts>,
+    /// What is wrong apart from any Secret, and what to do.
+    pub problems: Vec<String>,
+}
+
+/// The hosts that an object names for one Secret.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct WishedHosts {
+    /// Those that may be ordered.
+    pub served: BTreeSet<String>,
+    /// Why the others may not.
+    pub withheld: BTreeSet<String>,
+}
+
+impl Wish {
+    /// A wish without Secrets yet, or `None` if the object wants no certificates.
+    pub(crate) fn of(metadata: &ObjectMeta, entrance: EntranceName, cache: &Cache) -> Option<Self> {
+        let annotation = |key: &str| metadata.annotations.as_ref()?.get(key).map(String::as_str);
+        let issuer = settings::spec(cache).and_then(|spec| spec.acme.as_ref());
+        let scope = issuer.map_or(Scope::Annotated, Issuer::scope);
+        let given = annotation(ANNOTATION);
+        let challenge = given.and_then(Challenge::named);
+        let is_managed = || OF_CERT_MANAGER.iter().any(|key| annotation(key).is_some());
+        let problem = match given {
+            None if scope == Scope::All && !is_managed() => None,
+            None | Some("false") => return None,
+            Some(text) if text != "true" && challenge.is_none() => {
+                Some(r#"must be "true", "false", "http-01" or "tls-alpn-01""#)
+            }
+            Some(_) if scope == Scope::None => {
+                Some("ignored, because spec.acme.scope of the ProxySettings is None")
+            }
+            Some(_) => None,
+        };
+        let problem = problem.map(|why| format!("metadata.annotations[{ANNOTATION}]: {why}"));
+        Some(Self {
+            entrance,
+            is_annotated: given.is_some(),
+            is_valid: problem.is_none(),
+            challenge,
+            secrets: BTreeMap::new(),
+            problems: Vec::from_iter(problem),
+        })
+    }
+
+    /// Adds a host for a Secret, and returns whether it may be ordered. `obstacle` says why the object does not serve it.
+    pub(crate) fn add(&mut self, secret: &str, host: &str, obstacle: Option<String>) -> bool {
+        if !self.is_valid {
+            return false;
+        }
+        let hosts = self.secrets.entry(secret.to_owned()).or_default();
+        let why = if host.starts_with('*') {
+            let advice = "name each host, or bring a certificate of your own";
+            Some(format!("neither challenge can prove a wildcard; {advice}"))
+        } else {
+            obstacle
+        };
+        match &why {
+            Some(why) if host.is_empty() => hosts.withheld.insert(why.clone()),
+            Some(why) => hosts.withheld.insert(format!("{host} is left out: {why}")),
+            None => hosts.served.insert(host.to_owned()),
+        };
+        why.is_none()
+    }
+
+    /// An object that did not ask by itself gets no complaint.
+    pub(crate) fn complain(&mut self, problem: String) {
+        if self.is_annotated && self.is_valid {
+            self.problems.push(problem);
+        }
+    }
+
+    /// `None` if there is nothing to order and nothing to say.
+    pub(crate) fn finish(mut self, field: &str) -> Option<Self> {
+        if self.secrets.is_empty() && self.problems.is_empty() {
+            self.complain(format!("{field}: name a Secret for the certificate"));
+        }
+        (!self.secrets.is_empty() || !self.problems.is_empty()).then_some(self)
+    }
+}
+
+impl Plan {
+    /// The wishes of one namespace's objects.
+    pub fn wishes_of<'a>(
+        &'a self,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = (&'a Source, &'a Wish)> {
+        let kinds = ["Gateway", "Ingress", "ListenerSet"].into_iter();
+        kinds.flat_map(move |kind| {
+            let name = ObjectName::new(namespace, "");
+            let wishes = self.wishes.range(Source { kind, name }..);
+            wishes
+                .take_while(move |(one, _)| one.kind == kind && one.name.namespace == namespace)
+                .map(|(source, wish)| (source, &**wish))
+        })
+    }
+
+    /// The key of the listener at which an entrance can answer a challenge.
+    pub fn challenge_listener(
+        &self,
+        entrance: &EntranceName,
+        challenge: Challenge,
+    ) -> Option<&str> {
+        let item = self
+            .items
+            .get(&keys::listener(entrance, challenge.port()))?;
+        let needs_tls = challenge == Challenge::TlsAlpn01;
+        let suits = matches!(&item.value, Some(Value::Listener(one)) if one.tls == needs_tls);
+        suits.then_some(item.key.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn annotation_and_scope_decide_whether_a_host_is_ordered() {
+        for (scope, annotations, expected) in [
+            ("Annotated", json!({}), None),
+            ("Annotated", json!({ANNOTATION: "true"}), Some(true)),
+            ("Annotated", json!({ANNOTATION: "tls-alpn-01"}), Some(true)),
+            ("Annotated", json!({ANNOTATION: "dns-01"}), Some(false)),
+            ("All", json!({}), Some(true)),
+            ("All", json!({ANNOTATION: "false"}), None),
+            ("All", json!({"cert-manager.io/issuer": "a"}), None),
+            ("None", json!({ANNOTATION: "true"}), Some(false)),
+        ] {
+            let mut cache = Cache::default();
+            let settings = from_value(json!({"spec": {"acme": {"scope": scope}}})).unwrap();
+            let name = ObjectName::cluster("default");
+            cache.proxy_settings.set(name, Some(Arc::new(settings)));
+            let metadata = from_value(json!({"annotations": annotations})).unwrap();
+            let wish = Wish::of(&metadata, EntranceName::Class("ours".to_owned()), &cache);
+            let is_ordered = wish.map(|mut wish| {
+                let is_ordered = wish.add("a", "a.test", None);
+                assert_eq!(wish.problems.is_empty(), is_ordered);
+                is_ordered
+            });
+            assert_eq!(is_ordered, expected, "{scope} {annotations}");
+        }
+    }
+}
