@@ -1,0 +1,39 @@
+//! Finds the namespaces whose certificates a change concerns.
+
+use std::collections::BTreeSet;
+
+use fairlead_ingress::Plan;
+use fairlead_objects::Cache;
+use imbl::ordmap::DiffItem;
+
+/// The namespaces to [reconcile](crate::Certifier::reconcile) after a plan and its cache have changed.
+pub fn affected_namespaces(
+    (plan_before, cache_before): (&Plan, &Cache),
+    (plan, cache): (&Plan, &Cache),
+) -> BTreeSet<String> {
+    let differences = plan_before.wishes.diff(&plan.wishes);
+    let mut namespaces = BTreeSet::from_iter(differences.map(|difference| match difference {
+        DiffItem::Add(source, _)
+        | DiffItem::Update {
+            new: (source, _), ..
+        }
+        | DiffItem::Remove(source, _) => source.name.namespace.as_str(),
+    }));
+    if !cache.proxy_settings.is_same(&cache_before.proxy_settings) {
+        let sources = plan.wishes.keys();
+        namespaces.extend(sources.map(|source| source.name.namespace.as_str()));
+    } else if !plan.wishes.is_empty() {
+        let keys = cache.others.since(&cache_before.others);
+        let secrets = keys.filter_map(|key| {
+            let name = key.as_str().strip_prefix("/registry/core/secrets/")?;
+            name.split_once('/')
+        });
+        for (namespace, name) in secrets {
+            let mut wishes = plan.wishes_of(namespace);
+            if wishes.any(|(_, wish)| wish.secrets.contains_key(name)) {
+                namespaces.insert(namespace);
+            }
+        }
+    }
+    namespaces.into_iter().map(str::to_owned).collect()
+}
