@@ -123,8 +123,23 @@ pub(crate) enum ViewCommand {
     Lvs(lvs::Options),
     /// Watch new flows and dropped packets on all nodes, with pod names.
     Observe(observe::Options),
-    /// Run a packet through a node's programs and explain each decision. Changes nothing.
-    Trace(trace::Packet),
+    /// The routes of Ingresses and Gateways in the nodes' proxies.
+    #[command(subcommand)]
+    Http(HttpCommand),
+    /// Run a packet through a node's programs, or a request through its proxy's routes, and explain each decision.
+    /// Changes nothing.
+    Trace(trace::Options),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum HttpCommand {
+    /// List all routes with their requests, errors and latency.
+    Ls,
+    /// Show the routes of one Ingress, HTTPRoute, GRPCRoute or TLSRoute, and their endpoints.
+    Show {
+        /// NAMESPACE/NAME; the namespace is the context's unless given.
+        object: String,
+    },
 }
 
 #[derive(Subcommand)]

@@ -4,6 +4,7 @@ pub(crate) mod backends;
 pub(crate) mod dns;
 pub(crate) mod drops;
 pub(crate) mod flows;
+pub(crate) mod http;
 pub(crate) mod images;
 pub(crate) mod lvs;
 pub(crate) mod networks;

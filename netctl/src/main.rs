@@ -23,12 +23,12 @@ use clap::Parser;
 
 use crate::{
     cli::{
-        BackendCommand, Cli, Command, DnsCommand, DropCommand, FlowCommand, Global, NodeCommand,
-        PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
+        BackendCommand, Cli, Command, DnsCommand, DropCommand, FlowCommand, Global, HttpCommand,
+        NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
-        backends, dns, drops, flows, images, lvs, networks, nodes, observe, policies, services,
-        trace, upgrade,
+        backends, dns, drops, flows, http, images, lvs, networks, nodes, observe, policies,
+        services, trace, upgrade,
     },
     source::Source,
 };
@@ -57,7 +57,11 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
     let source = Source::new(&global)?;
     let output = global.output;
     match command {
-        ViewCommand::Trace(packet) => trace::run(&source, &packet, output).await,
+        ViewCommand::Trace(options) => trace::run(&source, &options, output).await,
+        ViewCommand::Http(HttpCommand::Ls) => http::list(&source, output).await,
+        ViewCommand::Http(HttpCommand::Show { object }) => {
+            http::show(&source, &object, output).await
+        }
         ViewCommand::Observe(options) => observe::run(&source, &options, output).await,
         ViewCommand::Lvs(options) => lvs::run(&source, &options, output).await,
         ViewCommand::Service(ServiceCommand::Ls) => services::list(&source, output).await,

@@ -9,8 +9,9 @@ use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_files::remove_pin;
 use fairlead_pods::{ClusterDns, ClusterService, NetworkError, PodNetwork, Pods};
+use fairlead_proxy_handle::ProxyHandle;
 
-use crate::config::Layout;
+use crate::{config::Layout, legs};
 
 pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
@@ -22,6 +23,13 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     DnsHandle::stop(&config.dns(&layout).socket)
         .await
         .context("cannot stop the DNS")?;
+    ProxyHandle::destroy(&config.proxy(&layout)?)
+        .await
+        .context("cannot stop the proxy")?;
+    legs::Folder::new(&config.run_dir)
+        .destroy()
+        .await
+        .context("cannot remove the proxy's legs")?;
     Dataplane::destroy(&dataplane)
         .await
         .context("cannot remove the dataplane")?;

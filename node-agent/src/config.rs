@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ffi::OsString,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -15,6 +16,8 @@ use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::FlowLimits;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
+
+use crate::legs;
 
 /// The file that lists a machine's DNS servers.
 pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -336,6 +339,25 @@ impl Config {
             hosts: self.dns_hosts.clone(),
             resolv_conf: self.resolv_conf.clone(),
         }
+    }
+
+    /// How the proxy is run. Its program lies beside the agent's.
+    pub(crate) fn proxy(&self, layout: &Layout) -> anyhow::Result<fairlead_proxy_handle::Config> {
+        let agent = std::env::current_exe().context("cannot find the agent's own program")?;
+        let addresses = self.addresses();
+        let arguments = addresses.flat_map(|address| ["--address".to_owned(), address.to_string()]);
+        let mut arguments = Vec::from_iter(arguments.map(OsString::from));
+        arguments.extend([
+            OsString::from("--legs"),
+            legs::Folder::new(&self.run_dir).sockets().into(),
+        ]);
+        Ok(fairlead_proxy_handle::Config {
+            program: agent.with_file_name("fairlead-proxy"),
+            socket: self.run_dir.join("proxy.sock"),
+            state: layout.state().join("proxy"),
+            logs: self.log_dir.with_file_name("fairlead-proxy"),
+            arguments,
+        })
     }
 }
 

@@ -95,7 +95,7 @@ async fn render(node: Arc<Node>, route: Route) -> Result<Content, String> {
     Ok(whole(match route {
         Route::Log(request) => return node_logs::read(&node.config.node_logs_dir, request).await,
         Route::Health => "ok".to_owned(),
-        Route::Page(request) => pods.page(&request).await,
+        Route::Page(request) => node.page(&request).await?,
         Route::Probes => pods.probe_metrics().await,
         Route::Pods => {
             let items = pods.list().await;

@@ -13,6 +13,7 @@ mod host_ports;
 mod images;
 mod join;
 mod kubelet_port;
+mod legs;
 mod loads;
 mod members;
 mod network;
@@ -20,6 +21,8 @@ mod node;
 mod node_logs;
 mod outbox;
 mod pod_traits;
+mod proxy;
+mod proxy_view;
 mod renewal;
 mod rotation;
 mod run;
@@ -211,6 +214,12 @@ fn main() -> ExitCode {
         .is_some_and(|argument| argument == fairlead_dns::PROCESS_ARGUMENT)
     {
         return ExitCode::from(fairlead_dns::process::main(&arguments[2..]));
+    }
+    if arguments
+        .get(1)
+        .is_some_and(|argument| argument == legs::process::ARGUMENT)
+    {
+        return legs::process::main(&arguments[2..]);
     }
     fairlead_pki::install_crypto_provider();
     let Some(command) = Cli::parse().command() else {

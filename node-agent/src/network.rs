@@ -79,13 +79,16 @@ impl PodNetwork for DataplaneNetwork {
     }
 }
 
+/// Decodes an address of a message.
+pub(crate) fn from_octets(octets: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from))
+        .ok()
+}
+
 /// What a name stands for, if that is an address of the cluster.
 fn cluster_service(name: DnsName) -> Option<ClusterService> {
-    let address = name.addresses.first()?;
-    let address = match address.len() {
-        4 => IpAddr::from(<[u8; 4]>::try_from(&address[..]).ok()?),
-        _ => IpAddr::from(<[u8; 16]>::try_from(&address[..]).ok()?),
-    };
+    let address = from_octets(name.addresses.first()?)?;
     Some(ClusterService {
         address,
         ports: name.ports.iter().filter_map(service_port).collect(),

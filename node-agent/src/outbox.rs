@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto::node::{
-    Acknowledgement, AgentMessage, Event, NodeStatus, NodeStorage, PodGone, PodStatus, StaticPods,
-    VolumeStatus, agent_message::Message,
+    Acknowledgement, AgentMessage, Event, NodeStatus, NodeStorage, PodGone, PodStatus, ProxyStatus,
+    StaticPods, VolumeStatus, agent_message::Message,
 };
 
 /// Events kept while no session takes them; the oldest go first.
@@ -42,6 +42,7 @@ pub(crate) struct Outbox {
     gone: BTreeMap<String, PodGone>,
     node_status: Option<NodeStatus>,
     node_storage: Option<NodeStorage>,
+    proxy_status: Option<ProxyStatus>,
     /// Sent once, and put again until their mirrors exist.
     static_pods: Option<StaticPods>,
     /// By uid. Sent once: the work is repeated until the control plane has heard.
@@ -58,6 +59,7 @@ enum Unsent {
     Gone(String),
     NodeStatus,
     NodeStorage,
+    ProxyStatus,
     Acknowledgement,
 }
 
@@ -86,6 +88,12 @@ impl Outbox {
     pub(crate) fn put_node_storage(&mut self, storage: NodeStorage) {
         self.node_storage = Some(storage);
         self.mark(Unsent::NodeStorage);
+    }
+
+    /// The latest status of the node's proxy.
+    pub(crate) fn put_proxy_status(&mut self, status: ProxyStatus) {
+        self.proxy_status = Some(status);
+        self.mark(Unsent::ProxyStatus);
     }
 
     /// All static pods.
@@ -133,6 +141,9 @@ impl Outbox {
         if self.node_storage.is_some() {
             self.unsent.push_back(Unsent::NodeStorage);
         }
+        if self.proxy_status.is_some() {
+            self.unsent.push_back(Unsent::ProxyStatus);
+        }
         if self.acknowledgement.is_some() {
             self.unsent.push_back(Unsent::Acknowledgement);
         }
@@ -150,6 +161,7 @@ impl Outbox {
                 Unsent::Gone(uid) => self.gone.get(&uid).cloned().map(Message::PodGone),
                 Unsent::NodeStatus => self.node_status.clone().map(Message::NodeStatus),
                 Unsent::NodeStorage => self.node_storage.clone().map(Message::NodeStorage),
+                Unsent::ProxyStatus => self.proxy_status.clone().map(Message::ProxyStatus),
                 Unsent::Acknowledgement => {
                     self.acknowledgement.clone().map(Message::Acknowledgement)
                 }

@@ -10,6 +10,7 @@ use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_pods::{Pods, Report};
 use fairlead_proto::node::{CsiDriver, Event, NodeStorage, PodGone, PodStatus, VolumeStatus};
+use fairlead_proxy_handle::ProxyHandle;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, mpsc, watch},
@@ -20,10 +21,12 @@ use crate::{
     cut_off, health,
     health_port::{self, Notifier},
     kubelet_port,
+    legs::Legs,
     members::Members,
     network::DataplaneNetwork,
     node::{self, Readiness},
     outbox::Outbox,
+    proxy_view::ProxyView,
     session::Session,
     shutdown, socket, static_pods,
     tokens::SessionTokens,
@@ -51,6 +54,13 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         "/proc/self/exe".into(),
         config.dns(&layout),
     ));
+    let proxy = config.proxy(&layout)?;
+    let legs = Legs::adopt(&config, proxy.state.clone(), Arc::clone(&dataplane))
+        .await
+        .context("cannot adopt the proxy's legs")?;
+    let proxy = Arc::new(ProxyHandle::start(proxy));
+    let proxy_view = ProxyView::new(Arc::clone(&proxy), config.node_name.to_string());
+    let (acknowledgements, unacknowledged) = mpsc::unbounded_channel();
     let (reports, reported) = mpsc::channel(256);
     let network = Arc::new(DataplaneNetwork::new(
         Arc::clone(&dataplane),
@@ -66,6 +76,10 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         data_dir: data_dir.to_owned(),
         dataplane: Arc::clone(&dataplane),
         dns,
+        proxy,
+        proxy_view: Arc::new(proxy_view),
+        legs,
+        acknowledgements,
         images: watch::Sender::default(),
         pods: Arc::new(pods),
         outbox: Mutex::new(Outbox::default()),
@@ -111,6 +125,9 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         _ = interrupt.recv() => {}
         () = session.run() => {}
         () = node.work(received, static_pods) => {}
+        () = node.acknowledge(unacknowledged) => {}
+        () = node.watch_proxy() => {}
+        () = node.proxy_view.keep_rates() => {}
         () = following => {}
         () = node.watch_offer() => {}
         () = node.watch_images() => {}

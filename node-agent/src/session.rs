@@ -365,6 +365,7 @@ impl Session {
             confines_pods: true,
             reads_shared: true,
             follows_members: true,
+            runs_proxy: true,
             authorities: fairlead_pki::subjects(
                 &read(&self.layout.authority()).unwrap_or_default(),
             ),

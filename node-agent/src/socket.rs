@@ -7,7 +7,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use tokio::net::UnixListener;
 
 use crate::view::Views;
@@ -69,15 +69,24 @@ async fn change_images(views: &Views, body: Incoming) -> Result<Value, String> {
 }
 
 fn parameters(query: Option<&str>) -> Value {
-    let pairs = query
-        .unwrap_or_default()
-        .split('&')
-        .filter(|pair| !pair.is_empty());
-    let parameters: Map<String, Value> = pairs
-        .map(|pair| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (name.to_owned(), Value::from(value))
-        })
-        .collect();
-    Value::Object(parameters)
+    let pairs = form_urlencoded::parse(query.unwrap_or_default().as_bytes());
+    pairs.into_owned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_views::{Query, query::HttpTrace};
+
+    use super::*;
+
+    #[test]
+    fn parameters_arrive_as_netctl_gave_them() {
+        let sent = HttpTrace {
+            url: Some("https://[::1]/a%20b?c=d&e+f#g".to_owned()),
+            headers: Some("Accept: */*\nCookie: a=\"ä\"".to_owned()),
+            ..HttpTrace::default()
+        };
+        let uri: http::Uri = format!("/{}", sent.path()).parse().unwrap();
+        assert_eq!(HttpTrace::from_params(&parameters(uri.query())), sent);
+    }
 }

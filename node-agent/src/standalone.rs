@@ -69,6 +69,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
         dataplane: Arc::clone(&dataplane),
         dns: None,
         images: None,
+        proxy: None,
     };
     let serving = socket::serve(listener, views);
     tokio::pin!(serving, health);

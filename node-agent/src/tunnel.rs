@@ -103,7 +103,8 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             let traffic = tokio::task::spawn_blocking(move || dataplane.traffic()).await;
             serde_json::json!(traffic.map_err(|error| error.to_string())?).to_string()
         }
-        usage::PAGE => node.pods.page(&parse(open)?).await,
+        usage::ROUTE_RATES => serde_json::json!(node.proxy_view.route_rates().await?).to_string(),
+        usage::PAGE => node.page(&parse(open)?).await?,
         other => {
             return Err(format!(
                 "the agent knows no {other:?}: it is older than the control plane"

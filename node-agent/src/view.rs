@@ -1,4 +1,4 @@
-//! Routes a query to the dataplane, the DNS server or the store of images.
+//! Routes a query to the dataplane, the DNS server, the proxy's view or the store of images.
 
 use std::sync::Arc;
 
@@ -8,6 +8,8 @@ use fairlead_images::Images;
 use fairlead_views::{Query, View, query};
 use serde_json::{Value, json};
 
+use crate::proxy_view::ProxyView;
+
 /// The parts of the agent that answer queries.
 #[derive(Clone)]
 pub(crate) struct Views {
@@ -16,6 +18,8 @@ pub(crate) struct Views {
     pub(crate) dns: Option<Arc<DnsHandle>>,
     /// `None` on a standalone balancer.
     pub(crate) images: Option<Arc<Images>>,
+    /// `None` on a standalone balancer.
+    pub(crate) proxy: Option<Arc<ProxyView>>,
 }
 
 impl Views {
@@ -38,6 +42,16 @@ impl Views {
         {
             let view = crate::images::view(images).await;
             return Ok(json!(view.map_err(|error| error.to_string())?));
+        }
+        if let Some(proxy) = &self.proxy {
+            if name == View::Http.name() {
+                return proxy.routes(query::Http::from_params(&parameters)).await;
+            }
+            if name == View::HttpTrace.name() {
+                return proxy
+                    .trace(query::HttpTrace::from_params(&parameters))
+                    .await;
+            }
         }
         let dataplane = Arc::clone(&self.dataplane);
         let made = tokio::task::spawn_blocking(move || {

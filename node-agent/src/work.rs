@@ -18,6 +18,8 @@ use fairlead_dataplane::Dataplane;
 use fairlead_dns::{Changes as NameChanges, DnsHandle};
 use fairlead_pods::{Objects, Pods, StorageObjects};
 use fairlead_proto::node::{Acknowledgement, Event, NodeStatus, StaticPods};
+use fairlead_proxy_handle::{ProxyHandle, Ticket};
+use fairlead_views::usage::{Page, PageRequest};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1;
 use serde::de::DeserializeOwned;
@@ -28,9 +30,11 @@ use crate::{
     config::Config,
     desired::{Desired, Update, Workload},
     host_ports,
+    legs::Legs,
     node::{self, Readiness},
     outbox::Outbox,
     pod_traits,
+    proxy_view::ProxyView,
     view::Views,
 };
 
@@ -44,6 +48,11 @@ pub(crate) struct Node {
     pub(crate) data_dir: PathBuf,
     pub(crate) dataplane: Arc<Dataplane>,
     pub(crate) dns: Arc<DnsHandle>,
+    pub(crate) proxy: Arc<ProxyHandle>,
+    pub(crate) proxy_view: Arc<ProxyView>,
+    pub(crate) legs: Legs,
+    /// To [`Node::acknowledge`]. None waits there for more than seconds.
+    pub(crate) acknowledgements: mpsc::UnboundedSender<(Ticket, Acknowledgement)>,
     /// What the node's status says of its images.
     pub(crate) images: watch::Sender<Vec<v1::ContainerImage>>,
     pub(crate) pods: Arc<Pods>,
@@ -76,7 +85,17 @@ impl Node {
             dataplane: Arc::clone(&self.dataplane),
             dns: Some(Arc::clone(&self.dns)),
             images: Some(self.pods.images()),
+            proxy: Some(Arc::clone(&self.proxy_view)),
         }
+    }
+
+    /// One of kubelet's pages. The agent's own metrics include the proxy's.
+    pub(crate) async fn page(&self, request: &PageRequest) -> Result<String, String> {
+        let mut text = self.pods.page(request).await;
+        if request.page == Page::Agent {
+            text += &self.proxy_view.metrics().await?;
+        }
+        Ok(text)
     }
 
     /// Applies the newest desired state, again and again, until the sender is gone.
@@ -116,10 +135,11 @@ impl Node {
                     .await;
                 continue;
             }
-            for update in update
+            for mut update in update
                 .into_iter()
                 .chain(std::iter::from_fn(|| updates.try_recv().ok()))
             {
+                self.feed_proxy(&mut update);
                 desired.take(update);
             }
             let is_assigned = has_update
@@ -188,6 +208,9 @@ impl Node {
         let generation = desired.generation;
         let changes = Arc::clone(&desired.changes);
         let applied = self.dataplane.apply(changes, generation).await;
+        if applied.is_ok() {
+            self.legs.follow(&desired.changes).await;
+        }
         let applied = match applied {
             Ok(_done) => self
                 .dns
@@ -219,7 +242,8 @@ impl Node {
                 (acknowledgement, Readiness::DataplaneFailed(text))
             }
         };
-        self.tell(|outbox| outbox.put_acknowledgement(acknowledgement));
+        let waiting = (self.proxy.ticket(), acknowledgement);
+        let _agent_stops = self.acknowledgements.send(waiting);
         self.set_readiness(readiness);
         let names = desired.unusable_names.values().map(ToString::to_string);
         self.report_set_aside(names.chain(self.dataplane.set_aside()).collect());

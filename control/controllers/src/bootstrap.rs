@@ -1,10 +1,10 @@
 //! Creates the objects that every cluster has: the VPC `default`, which holds the nodes; the system namespaces; the
 //! Service `kubernetes`, whose endpoints are the live members; and `kube-dns`, the pods' name server. It also keeps the
-//! system PriorityClasses, the default roles and bindings, and the objects that describe the control plane. A new
-//! cluster also gets a default StorageClass, once.
+//! system PriorityClasses, the default roles and bindings, the GatewayClass `fairlead`, and the objects that describe
+//! the control plane. A new cluster also gets a default StorageClass and IngressClass, once.
 
+mod default_classes;
 mod description;
-mod storage_class;
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
@@ -13,6 +13,7 @@ use fairlead_api::{
     Index,
     claims::{Claim, Holder},
     cluster_dns,
+    gateway::{self, GatewayClass},
     kinds::priority_class::SYSTEM_CLASSES,
     network::{DEFAULT_VPC, Vpc, VpcSpec, VpcStatus},
 };
@@ -66,7 +67,7 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
         existing_is_fine(context.writer.create(default_vpc(context)).await)?;
     }
     ensure_priority_classes(context).await?;
-    storage_class::offer(context).await?;
+    default_classes::offer(context).await?;
     for name in NAMESPACES {
         if context
             .writer
@@ -93,7 +94,8 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
         );
     }
     description::ensure(context).await?;
-    ensure_roles(context).await
+    ensure_roles(context).await?;
+    ensure_gateway_class(context).await
 }
 
 /// Lists the members that serve now in the Service `kubernetes`. The leader does so every 10 s; a member that stops
@@ -139,6 +141,17 @@ async fn ensure_priority_classes(context: &Context) -> Result<(), WriteError> {
         existing_is_fine(context.writer.create(class).await)?;
     }
     Ok(())
+}
+
+async fn ensure_gateway_class(context: &Context) -> Result<(), WriteError> {
+    let name = ObjectName::cluster(gateway::DEFAULT_CLASS);
+    if context.writer.get::<GatewayClass>(&name)?.is_some() {
+        return Ok(());
+    }
+    let mut class = GatewayClass::default();
+    class.metadata.name = Some(name.name);
+    class.spec.controller_name = gateway::CONTROLLER.to_owned();
+    existing_is_fine(context.writer.create(class).await)
 }
 
 async fn ensure_roles(context: &Context) -> Result<(), WriteError> {

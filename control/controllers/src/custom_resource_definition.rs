@@ -123,9 +123,10 @@ impl Controller for CleanupController {
         };
         context.registry.catch_up(writer.store());
         let catalog = context.registry.catalog();
-        // A definition that was never established has no kind here. Its name may even be that of a built-in kind.
+        // A definition that was never established has no kind here. Its name may even be that of a built-in or
+        // preinstalled kind.
         let is_defined =
-            |resource: &&Resource| resource.custom().is_some_and(|kind| kind.name == name.name);
+            |resource: &&Resource| resource.stored_definition() == Some(name.name.as_str());
         let resource = catalog.stored().find(is_defined);
         if let Some(resource) = resource
             && !clear(context, resource, &mut outcome).await?

@@ -21,6 +21,7 @@ mod endpoints;
 mod event_expiry;
 mod flow_control;
 mod garbage;
+mod ingress;
 mod job;
 mod load_balancer;
 mod namespace;

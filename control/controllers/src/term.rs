@@ -24,6 +24,7 @@ use crate::{
     event_expiry,
     flow_control::FlowControlController,
     garbage::GarbageCollector,
+    ingress,
     job::{JobController, JobPodCleanup},
     load_balancer::LoadBalancerController,
     namespace::NamespaceController,
@@ -116,6 +117,7 @@ pub(crate) async fn run(
         context.clone(),
     ));
     tasks.spawn(keep_running("address", api_address::run, context.clone()));
+    tasks.spawn(keep_running("ingress", ingress::run, context.clone()));
     tasks.spawn(keep_running("keys", tokens::rotate_keys, context.clone()));
     tasks.spawn(keep_running("events", event_expiry::run, context.clone()));
 

@@ -12,6 +12,7 @@ pub(crate) struct Abilities {
     confines_pods: bool,
     pub(crate) reads_shared: bool,
     pub(crate) follows_members: bool,
+    pub(crate) runs_proxy: bool,
 }
 
 impl Abilities {
@@ -21,6 +22,7 @@ impl Abilities {
             confines_pods: hello.confines_pods,
             reads_shared: hello.reads_shared,
             follows_members: hello.follows_members,
+            runs_proxy: hello.runs_proxy,
         }
     }
 
@@ -90,6 +92,7 @@ mod tests {
                 follows_members: true,
                 mounts_tokens: true,
                 confines_pods,
+                runs_proxy: true,
             }
             .adapt(&mut message);
             assert_eq!(message, snapshot(&pods[..kept]));

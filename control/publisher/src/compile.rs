@@ -21,7 +21,6 @@ use fairlead_objects::{Cache, Object, ObjectName};
 use fairlead_proto::node::Parameters;
 use k8s_openapi::api::core::v1::Node;
 
-pub(crate) use self::input::Input;
 use self::{
     endpoints::{endpoints, slices_of},
     ports::{is_forwarded, port_keys},
@@ -29,13 +28,15 @@ use self::{
     services::{ServiceChanges, Services, changed_services},
     workload::{KnownNode, compile_node, nodes_with_changes},
 };
+pub(crate) use self::{input::Input, ports::allocated_vips};
 use crate::{
     announcements::{self, Vip},
     digest,
     identities::{Identities, Wanted},
+    legs::Legs,
     networks::Networks,
     nodes::{self, internal_addresses, pod_cidrs},
-    policies,
+    policies, proxies,
     set_aside::SetAside,
     state::{Compiled, Dataplane, carried, replaced},
 };
@@ -55,6 +56,8 @@ pub(crate) struct Memory {
     nodes: HashMap<String, KnownNode>,
     referrers: Referrers,
     policies: policies::Memory,
+    proxies: proxies::Memory,
+    legs: Legs,
     dataplane: Arc<Dataplane>,
 }
 
@@ -64,9 +67,17 @@ impl Memory {
         (self.cache.revision() > Revision(0)).then_some(&self.cache)
     }
 
-    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod refers to one that has changed. Returns
+    /// The first step of a compilation. The further steps must get `cache` as this leaves it.
+    pub(crate) fn compile_proxies(&mut self, cache: &mut Cache) {
+        self.proxies.update(cache);
+    }
+
+    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod or the proxies use one that has changed. Returns
     /// whether it did; they then need no compilation.
     pub(crate) fn absorb_unused_objects(&mut self, cache: &Cache) -> bool {
+        if self.proxies.update(&mut cache.clone()) {
+            return false;
+        }
         let nodes = self.referrers.of_changes(&self.cache.others, &cache.others);
         if nodes.is_empty() {
             self.cache.others = cache.others.clone();
@@ -91,6 +102,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         changed.into_iter().chain(renumbered).collect()
     };
     memory.services = std::mem::take(&mut before.services);
+    memory.proxies = before.proxies;
     let mut set_aside = before.set_aside;
     set_aside.check_addresses(&before.cache, input.cache);
     let ServiceChanges {
@@ -101,17 +113,26 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         has_vips,
     } = memory
         .services
-        .update(input, &networks, &changed, &mut set_aside);
+        .update(input, &networks, &memory.proxies, &changed, &mut set_aside);
     let vips: BTreeMap<IpAddr, Vip> = if has_vips {
         memory.services.vips()
     } else {
         before.vips
     };
     let nodes = nodes::addresses(input.cache, input.identities, &mut set_aside);
+    let proxy_nodes = Vec::from_iter(memory.proxies.nodes().filter_map(|name| nodes.get(name)));
+    memory.legs = before.legs;
+    memory.legs.update(
+        input.cache,
+        &networks,
+        &proxy_nodes,
+        &memory.proxies.tenants(),
+    );
     let policies_input = policies::Input {
         cache: input.cache,
         seed: &input.parameters.hash_seed,
         node_port: input.node_port,
+        legs: &memory.legs.all,
     };
     memory.policies = before.policies;
     let policies = policies::compile(&policies_input, &mut memory.policies);
@@ -122,7 +143,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         parameters: parameters(input),
         services: replaced(&told.services, &then, services),
         nodes: carried(&told.nodes, nodes),
-        routes: networks.routes.clone(),
+        routes: memory.legs.routes.clone(),
         announcements: carried(&told.announcements, announcements),
         dns_namespaces: networks.dns_namespaces(),
         dns_names: replaced(&told.dns_names, &dns_names_then, dns_names),
@@ -186,6 +207,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         generation: Generation(input.cache.revision().0),
         dataplane,
         workloads,
+        proxies: memory.proxies.proxies().clone(),
         vips,
         departures,
         announcers,

@@ -4,11 +4,15 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use fairlead_api::object::without_managed_fields;
-use fairlead_proto::node::{self, control_message::Message};
+use fairlead_proto::{
+    node::{self, control_message::Message},
+    proxy,
+};
 use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message as _;
 
 use crate::{
+    proxies::ProxyState,
     published_pod::PublishedPod,
     state::{Dataplane, NodeState, ObjectKey, PodKey},
     update::{Encodings, Update},
@@ -28,12 +32,62 @@ pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
         policies: policies
             .map(|one| node::SubjectPolicy::clone(one))
             .collect(),
+        proxy: None,
     };
     let encode = || dataplane_snapshot(&state.dataplane).encode_to_vec();
+    let proxy = state.proxy.as_ref().map(|new| {
+        let encode = || {
+            let snapshot = node::Snapshot {
+                proxy: Some(proxy::Update {
+                    whole: true,
+                    ..proxy_update(&ProxyState::default(), new)
+                }),
+                ..node::Snapshot::default()
+            };
+            snapshot.encode_to_vec()
+        };
+        // An empty state would displace the large one that other nodes need.
+        if new.items.is_empty() {
+            Bytes::from(encode())
+        } else {
+            encodings.proxy.between(None, new.digest, encode)
+        }
+    });
     Update {
-        shared: encodings.between(None, &state.dataplane, encode),
+        shared: encodings
+            .dataplane
+            .between(None, state.dataplane.digest, encode),
+        proxy: proxy.unwrap_or_default(),
         own: Message::Snapshot(own),
     }
+}
+
+fn proxy_update(old: &ProxyState, new: &ProxyState) -> proxy::Update {
+    let owned = |item: &Arc<proxy::Item>| proxy::Item::clone(item);
+    let (items, removed) = differences(&old.items, &new.items, owned, Clone::clone);
+    proxy::Update {
+        items,
+        removed,
+        ..proxy::Update::default()
+    }
+}
+
+/// A Delta with the proxy's changes, or nothing.
+fn proxy_delta(previous: &NodeState, next: &NodeState, encodings: &Encodings) -> Bytes {
+    let states = previous.proxy.as_ref().zip(next.proxy.as_ref());
+    let Some((old, new)) = states.filter(|(old, new)| old.digest != new.digest) else {
+        return Bytes::new();
+    };
+    let encode = || {
+        let delta = node::Delta {
+            proxy: Some(proxy_update(old, new)),
+            ..node::Delta::default()
+        };
+        delta.encode_to_vec()
+    };
+    encodings
+        .proxy
+        .between(Some(old.digest), new.digest, encode)
 }
 
 fn dataplane_snapshot(dataplane: &Dataplane) -> node::Snapshot {
@@ -116,7 +170,10 @@ pub(crate) fn diff(
         return Some(snapshot(next, encodings));
     }
     let encode = || dataplane_delta(old, new).encode_to_vec();
-    let shared = encodings.between(Some(old), new, encode);
+    let shared = encodings
+        .dataplane
+        .between(Some(old.digest), new.digest, encode);
+    let proxy = proxy_delta(previous, next, encodings);
     let mut delta = node::Delta {
         base_generation: previous.generation.0,
         generation: next.generation.0,
@@ -148,8 +205,9 @@ pub(crate) fn diff(
         generation: delta.generation,
         ..node::Delta::default()
     };
-    (delta != nothing || !shared.is_empty()).then_some(Update {
+    (delta != nothing || !shared.is_empty() || !proxy.is_empty()).then_some(Update {
         shared,
+        proxy,
         own: Message::Delta(delta),
     })
 }
@@ -311,6 +369,7 @@ mod tests {
                 pods: pods.iter().map(pod).collect(),
                 ..Workload::default()
             }),
+            proxy: None,
         }
     }
 
@@ -326,6 +385,37 @@ mod tests {
             Message::Snapshot(snapshot) => snapshot,
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn proxy_gets_all_items_once_and_then_only_changes() {
+        let item = |key: &str| proxy::Item {
+            key: key.to_owned(),
+            value: None,
+        };
+        let with = |keys: &[&str]| {
+            let items = keys
+                .iter()
+                .map(|key| ((*key).to_owned(), Arc::new(item(key))));
+            let items: OrdMap<String, Arc<proxy::Item>> = items.collect();
+            let digest = crate::digest::of_proxy(&ProxyState::default(), &items);
+            NodeState {
+                proxy: Some(ProxyState { items, digest }),
+                ..state(1, &[], &[])
+            }
+        };
+        let whole = snapshot(&with(&["a"])).proxy.unwrap();
+        assert_eq!((whole.whole, whole.items), (true, vec![item("a")]));
+        assert!(snapshot(&with(&[])).proxy.unwrap().whole);
+        assert_eq!(snapshot(&state(1, &[], &[])).proxy, None);
+        let change = diff(&with(&["a", "b"]), &with(&["b", "c"])).unwrap().proxy;
+        let expected = proxy::Update {
+            items: vec![item("c")],
+            removed: vec!["a".to_owned()],
+            ..proxy::Update::default()
+        };
+        assert_eq!(change, Some(expected));
+        assert_eq!(diff(&with(&["a"]), &with(&["a"])), None);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Delays the shutdown of a deleted pod until no node gives it new connections.
+//! Delays the shutdown of a deleted pod until no node gives it new connections, and no proxy new requests.
 //!
 //! The pod's node could learn of the deletion at once, but the endpoint takes a few more steps to leave the other
 //! nodes' tables. A connection that began in between would find no server. So the pod's node is told only after the
@@ -13,7 +13,10 @@ use std::{
 };
 
 use fairlead_api::Generation;
-use fairlead_proto::node::{BackendState, Service};
+use fairlead_proto::{
+    node::{BackendState, Service},
+    proxy::{Item, item::Value as Kind},
+};
 use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::{sync::watch, time::Instant};
 
@@ -41,7 +44,8 @@ struct Departure {
 #[derive(Default)]
 struct Active {
     services: OrdMap<u32, Arc<Service>>,
-    /// The number of services of which each is a backend. The pod's name distinguishes pods that share their node's
+    items: OrdMap<String, Arc<Item>>,
+    /// The number of services and upstreams of which each is a backend. The pod's name distinguishes pods that share their node's
     /// address.
     counts: HashMap<(PodAddress, String), i32>,
 }
@@ -53,31 +57,50 @@ impl Active {
             .any(|address| self.counts.contains_key(&(address.clone(), name.clone())))
     }
 
-    fn advance(&mut self, services: &OrdMap<u32, Arc<Service>>) {
+    fn advance(&mut self, compiled: &Compiled) {
+        let (services, items) = (&compiled.dataplane.services, &compiled.proxies.state.items);
         let before = std::mem::replace(&mut self.services, services.clone());
-        for difference in before.diff(services) {
-            match difference {
-                DiffItem::Add(_, new) => self.count(new, 1),
-                DiffItem::Remove(_, old) => self.count(old, -1),
-                DiffItem::Update { old, new } => {
-                    self.count(new.1, 1);
-                    self.count(old.1, -1);
+        for (service, step) in steps(&before, services) {
+            let backends = service.backends.iter();
+            for backend in backends.filter(|backend| backend.state() == BackendState::Active) {
+                self.count((service.vpc, backend.address.clone()), &backend.name, step);
+            }
+        }
+        let before = std::mem::replace(&mut self.items, items.clone());
+        for (item, step) in steps(&before, items) {
+            if let Some(Kind::Upstream(upstream)) = &item.value {
+                for endpoint in &upstream.endpoints {
+                    self.count(
+                        (upstream.vpc, endpoint.address.clone()),
+                        &endpoint.name,
+                        step,
+                    );
                 }
             }
         }
     }
 
-    fn count(&mut self, service: &Service, step: i32) {
-        let backends = service.backends.iter();
-        for backend in backends.filter(|backend| backend.state() == BackendState::Active) {
-            let address = ((service.vpc, backend.address.clone()), backend.name.clone());
-            let count = self.counts.entry(address.clone()).or_default();
-            *count += step;
-            if *count == 0 {
-                self.counts.remove(&address);
-            }
+    fn count(&mut self, address: PodAddress, name: &str, step: i32) {
+        let backend = (address, name.to_owned());
+        let count = self.counts.entry(backend.clone()).or_default();
+        *count += step;
+        if *count == 0 {
+            self.counts.remove(&backend);
         }
     }
+}
+
+/// The values that came, with 1, and those that went, with -1.
+fn steps<'a, K: Ord, V: PartialEq>(
+    before: &'a OrdMap<K, V>,
+    now: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (&'a V, i32)> {
+    let pairs = before.diff(now).flat_map(|difference| match difference {
+        DiffItem::Add(_, new) => [Some((new, 1)), None],
+        DiffItem::Remove(_, old) => [Some((old, -1)), None],
+        DiffItem::Update { old, new } => [Some((new.1, 1)), Some((old.1, -1))],
+    });
+    pairs.flatten()
 }
 
 impl Departures {
@@ -115,7 +138,7 @@ impl Departures {
                 left: None,
             });
         }
-        active.advance(&compiled.dataplane.services);
+        active.advance(compiled);
         for (pod, departure) in &mut *held {
             if departure.left.is_none() && !active.has(pod, &departure.addresses) {
                 departure.left = Some(compiled.generation);
@@ -280,6 +303,34 @@ mod tests {
             assert!(!departures.let_go(|_| false));
             assert!(!is_held_back(&departures));
         }
+    }
+
+    #[test]
+    fn pod_is_held_back_while_a_proxy_has_it() {
+        use fairlead_proto::proxy::{Endpoint, Upstream};
+        let upstream = Upstream {
+            endpoints: vec![Endpoint {
+                address: address(),
+                name: "web".to_owned(),
+                ..Endpoint::default()
+            }],
+            ..Upstream::default()
+        };
+        let item = Item {
+            key: "upstream".to_owned(),
+            value: Some(Kind::Upstream(upstream)),
+        };
+        let mut proxied = state(5, None, true);
+        proxied
+            .proxies
+            .state
+            .items
+            .insert(item.key.clone(), Arc::new(item));
+        let departures = Departures::new(Duration::MAX, Duration::MAX);
+        departures.record(&proxied);
+        assert!(departures.let_go(|_| true));
+        departures.record(&state(6, None, false));
+        assert!(!departures.let_go(|_| true));
     }
 
     #[test]

@@ -2,12 +2,19 @@
 //!
 //! They only have to agree between members of one version: a mismatch costs a snapshot.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
 
+use fairlead_proto::proxy::Item;
 use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message;
 
-use crate::state::{Dataplane, Workload};
+use crate::{
+    proxies::ProxyState,
+    state::{Dataplane, Workload},
+};
 
 /// The digest of `now`. It is a sum over all entries, so only those that differ from `before` are hashed.
 pub(crate) fn of_dataplane(before: &Dataplane, now: &Dataplane) -> u64 {
@@ -52,6 +59,12 @@ pub(crate) fn of_dataplane(before: &Dataplane, now: &Dataplane) -> u64 {
         ),
     ];
     terms.into_iter().fold(0, u64::wrapping_add)
+}
+
+/// The digest of a proxy's items, made in the same way.
+pub(crate) fn of_proxy(before: &ProxyState, now: &OrdMap<String, Arc<Item>>) -> u64 {
+    let grown = growth("items", &before.items, now, |one| one.encode_to_vec());
+    before.digest.wrapping_add(grown)
 }
 
 /// Leaves out the pods' statuses, which come from the node itself.

@@ -14,12 +14,13 @@ use fairlead_api::{
 use fairlead_objects::{Cache, Object, ObjectName, Table};
 use fairlead_proto::{node, octets};
 use imbl::OrdMap;
+use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Node;
 
 use crate::{addresses::is_usable, nodes::pod_cidrs, state::carried};
 
 /// The VPC of the nodes, and of every namespace that names no other.
-const DEFAULT_VPC: u32 = 0;
+pub(crate) const DEFAULT_VPC: u32 = 0;
 
 /// A VPC's id and a prefix.
 type RouteKey = (u32, String);
@@ -44,6 +45,8 @@ pub(crate) struct Networks {
     by_pods: BTreeSet<RouteKey>,
     /// The blocks that each node allocates addresses from.
     blocks: BTreeMap<String, BTreeMap<SubnetKey, Vec<String>>>,
+    /// The ranges of each tenant's subnets.
+    ranges: BTreeMap<u32, Vec<IpNetwork>>,
     /// By namespace.
     homes: BTreeMap<String, Home>,
     /// All VPCs.
@@ -213,6 +216,11 @@ impl Networks {
         self.blocks.get(node).cloned().unwrap_or_default()
     }
 
+    /// The ranges of a VPC's subnets.
+    pub(crate) fn ranges(&self, vpc: u32) -> &[IpNetwork] {
+        self.ranges.get(&vpc).map_or(&[], Vec::as_slice)
+    }
+
     /// Decides the route of a prefix. The first source that has one wins.
     fn settle(&mut self, cache: &Cache, key: RouteKey) {
         let routes = self.by_destination.get(&key);
@@ -289,6 +297,7 @@ impl Networks {
                     ..node::Route::default()
                 };
                 self.add(vpc, &range.to_string(), route);
+                self.ranges.entry(vpc).or_default().push(range);
             }
         }
     }

@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::network::Vpc;
+use fairlead_api::{legs, network::Vpc};
 use fairlead_objects::{Cache, Object, ObjectName, pod_addresses};
 use fairlead_proto::{
     node::{self, Endpoint},
@@ -29,7 +29,7 @@ use group::Group;
 use matched::Matched;
 use policy::{Direction, Policy, Source};
 
-use crate::addresses::is_usable;
+use crate::{addresses::is_usable, legs::Leg, networks::DEFAULT_VPC};
 
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
@@ -41,6 +41,8 @@ pub(crate) struct Input<'a> {
     pub(crate) seed: &'a [u8],
     /// The port at which members serve nodes.
     pub(crate) node_port: u16,
+    /// They become endpoints, as pods do.
+    pub(crate) legs: &'a [Leg],
 }
 
 /// The compiled policies. Unchanged parts are shared with the previous result.
@@ -66,6 +68,7 @@ impl Policies {
 pub(crate) struct Memory {
     /// The cluster as it was then.
     cache: Cache,
+    legs: Vec<Leg>,
     endpoints: OrdMap<(String, String), Arc<node::Endpoint>>,
     /// How many pods of each group each node has.
     on_nodes: HashMap<String, BTreeMap<u64, u32>>,
@@ -107,6 +110,9 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
         if let Some(pod) = now.pods.get(&name) {
             memory.learn(input, pod, (name, known), &mut churn);
         }
+    }
+    if memory.legs != input.legs || !now.namespaces.is_same(&before.namespaces) {
+        memory.replace_legs(input, &mut churn);
     }
     let (came, went) = churn.of_groups(&memory.groups);
     let is_same = match_policies((&before, now), memory, &came, &went);
@@ -188,11 +194,52 @@ impl Memory {
     ) {
         // A namespace whose VPC does not exist yet has no connected pods.
         let vpc = input.cache.vpc_of(&name.namespace);
-        let (Some(node), Some(vpc)) = (node_of(pod), vpc) else {
+        let (Some(_), Some(vpc)) = (node_of(pod), vpc) else {
             return;
         };
         let (group, endpoint) = describe(input, pod, &name, vpc.0);
-        let identity = endpoint.identity;
+        self.count(group, endpoint, (name, known), churn);
+    }
+
+    /// Counts the former legs out, and the current ones in. All have one identity, whatever their VPC.
+    fn replace_legs(&mut self, input: &Input<'_>, churn: &mut Churn) {
+        let mut known = BTreeMap::new();
+        for leg in std::mem::replace(&mut self.legs, input.legs.to_vec()) {
+            let name = leg.name();
+            known.extend(self.forget(&name, churn).map(|endpoint| (name, endpoint)));
+        }
+        let namespace = input
+            .cache
+            .namespaces
+            .get(&ObjectName::cluster(legs::NAMESPACE));
+        let group = Group::of_proxy(namespace.map(|namespace| &**namespace));
+        let identity = group.identity(input.seed, DEFAULT_VPC);
+        for leg in input.legs {
+            let name = leg.name();
+            let endpoint = Endpoint {
+                key: Some(node::EndpointKey {
+                    namespace: name.namespace.clone(),
+                    name: name.name.clone(),
+                }),
+                vpc: leg.vpc,
+                addresses: leg.addresses.iter().copied().map(octets).collect(),
+                node: leg.node.clone(),
+                identity,
+            };
+            let known = known.remove(&name);
+            self.count(group.clone(), endpoint, (name, known), churn);
+        }
+    }
+
+    /// Counts an endpoint in. `known` is the previous one of that name.
+    fn count(
+        &mut self,
+        group: Group,
+        endpoint: Endpoint,
+        (name, known): (ObjectName, Option<Arc<Endpoint>>),
+        churn: &mut Churn,
+    ) {
+        let (node, identity) = (endpoint.node.as_str(), endpoint.identity);
         let members = self.members.entry(identity).or_default();
         churn.groups.entry(identity).or_insert(*members > 0);
         *members += 1;

@@ -2,6 +2,7 @@
 //! write only about its own node and the pods bound to it.
 
 mod mirrors;
+mod proxy;
 mod storage;
 
 use fairlead_access::node::is_reserved_label;
@@ -51,6 +52,8 @@ pub(crate) struct Reports {
     lease_seconds: i32,
     /// The node's last reported status. It is written again if the node was declared dead and returns.
     last_status: Option<NodeStatus>,
+    /// The faults of the proxy's last report.
+    proxy_faults: Vec<fairlead_proto::proxy::Fault>,
 }
 
 impl Reports {
@@ -61,6 +64,7 @@ impl Reports {
             recorder: recorder.speaking_as("kubelet", Some(node)),
             lease_seconds,
             last_status: None,
+            proxy_faults: Vec::new(),
         }
     }
 

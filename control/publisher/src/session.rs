@@ -8,8 +8,8 @@ use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, Heartbeat, Hello, Members, OpenTunnel, agent_message,
-    control_message,
+    AgentMessage, ControlMessage, Heartbeat, Hello, Members, OpenTunnel, ProxyStatus,
+    agent_message, control_message,
 };
 use futures::StreamExt;
 use tokio::{
@@ -52,6 +52,11 @@ impl Session {
         let (refused, refusals) = mpsc::channel(1);
         let (queue, reported) = mpsc::channel(REPORTS_MAX);
         let (shared, node) = (&*self.shared, self.hello.node_name.as_str());
+        if !self.hello.runs_proxy {
+            // The node may have had a newer agent. The queue is empty.
+            let status = agent_message::Message::ProxyStatus(ProxyStatus::default());
+            let _full = queue.try_send(Box::new(status));
+        }
         // A task of its own, so that a heartbeat polls none of the other futures.
         let mut receiving = JoinSet::new();
         receiving.spawn(receive(
@@ -220,7 +225,7 @@ async fn take(
                 Ok(())
             }
             // A write's future is large, and an idle session must not hold room for it.
-            report => Box::pin(write(&mut reports, report)).await,
+            report => Box::pin(write(&mut reports, shared, report)).await,
         };
         if let Err(cause) = taken {
             // The agent cannot tell whether the report was written, so it repeats it in a new session.
@@ -238,6 +243,7 @@ async fn take(
 
 async fn write(
     reports: &mut Reports,
+    shared: &Shared,
     report: agent_message::Message,
 ) -> Result<(), reports::Error> {
     use agent_message::Message;
@@ -249,6 +255,7 @@ async fn write(
         Message::VolumeStatus(status) => reports.volume_status(&status).await,
         Message::NodeStorage(storage) => reports.node_storage(&storage).await,
         Message::StaticPods(pods) => reports.static_pods(&pods).await,
+        Message::ProxyStatus(status) => reports.proxy_status(shared, status).await,
         Message::Event(event) => reports.event(&event).await,
         Message::Acknowledgement(_) | Message::Hello(_) | Message::Loads(_) => Ok(()),
     }

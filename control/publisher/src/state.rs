@@ -9,7 +9,12 @@ use fairlead_api::Generation;
 use fairlead_proto::node;
 use imbl::OrdMap;
 
-use crate::{announcements::Vip, published_pod::PublishedPod, set_aside::SetAside};
+use crate::{
+    announcements::Vip,
+    proxies::{Proxies, ProxyState},
+    published_pod::PublishedPod,
+    set_aside::SetAside,
+};
 
 /// The forwarding state. Every node gets the same one, so all nodes pick the same backends.
 ///
@@ -101,6 +106,8 @@ pub(crate) struct NodeState {
     pub(crate) generation: Generation,
     pub(crate) dataplane: Arc<Dataplane>,
     pub(crate) workload: Arc<Workload>,
+    /// `None` if the agent knows no proxies.
+    pub(crate) proxy: Option<ProxyState>,
 }
 
 /// The desired state of the cluster.
@@ -110,6 +117,7 @@ pub(crate) struct Compiled {
     pub(crate) dataplane: Arc<Dataplane>,
     /// By node.
     pub(crate) workloads: BTreeMap<String, Arc<Workload>>,
+    pub(crate) proxies: Proxies,
     /// The addresses that one node announces.
     pub(crate) vips: BTreeMap<IpAddr, Vip>,
     /// The nodes that may.
@@ -128,6 +136,7 @@ impl Compiled {
             generation: self.generation,
             dataplane: self.dataplane.clone(),
             workload: self.workloads.get(name).cloned().unwrap_or_default(),
+            proxy: Some(self.proxies.of_node(name)),
         })
     }
 }

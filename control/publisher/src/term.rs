@@ -10,6 +10,7 @@ use std::{
 };
 
 use fairlead_api::Revision;
+use fairlead_ingress::is_for_proxies;
 use fairlead_objects::{Cache, Change, Changed, Informer, Object, Observer};
 use fairlead_registry::{step_aside, step_aside_if};
 use tokio::{
@@ -205,7 +206,8 @@ impl Term<'_> {
         identities: &mut Identities,
         memory: &mut Memory,
     ) -> Result<(), crate::identities::Error> {
-        let cache = informer.cache();
+        let mut cache = informer.cache();
+        step_aside(|| memory.compile_proxies(&mut cache));
         let before = memory.cluster().filter(|_| !identities.is_short());
         let wanted = step_aside_if(before.is_none(), || compile::wanted(&cache, before));
         identities.ensure(&wanted, &self.shared.store).await?;
@@ -248,6 +250,7 @@ struct PendingChanges {
 impl PendingChanges {
     fn record(&self, change: &Change) {
         match change.changed {
+            _ if is_for_proxies(change) => self.demand_compilation(),
             _ if !concerns_nodes(change) => {}
             Changed::Other(_) => self.changed.notify_one(),
             _ => self.demand_compilation(),

@@ -8,8 +8,6 @@ use std::{
 use bytes::Bytes;
 use fairlead_proto::node::{ControlMessage, control_message::Message};
 
-use crate::state::Dataplane;
-
 /// A connection buffers a few pieces at most, so a thousand snapshots under way need no thousand copies. A session
 /// keeps a buffer for its largest message, rounded up to a power of two.
 const PIECE_BYTES: usize = 12 << 10;
@@ -21,6 +19,8 @@ const ENCODINGS_MAX: usize = 16;
 pub(crate) struct Update {
     /// An encoded message of the same type as `own`.
     pub(crate) shared: Bytes,
+    /// Another such message, which only nodes with a proxy get.
+    pub(crate) proxy: Bytes,
     /// The generations and the node's workload.
     pub(crate) own: Message,
 }
@@ -28,8 +28,10 @@ pub(crate) struct Update {
 impl Update {
     /// Merges both parts, for an agent that cannot do so.
     pub(crate) fn whole(mut self) -> Message {
-        let merged = self.own.merge_shared(&self.shared);
-        merged.expect("this member has encoded it");
+        for part in [&self.shared, &self.proxy] {
+            let merged = self.own.merge_shared(part);
+            merged.expect("this member has encoded it");
+        }
         self.own
     }
 
@@ -39,27 +41,38 @@ impl Update {
             self = Self {
                 own: self.whole(),
                 shared: Bytes::new(),
+                proxy: Bytes::new(),
             };
         }
         let mut messages = Vec::new();
-        while self.shared.len() > PIECE_BYTES {
-            messages.push(ControlMessage {
-                shared: self.shared.split_to(PIECE_BYTES),
-                ..ControlMessage::default()
-            });
+        for mut part in [self.shared, self.proxy] {
+            while !part.is_empty() {
+                messages.push(ControlMessage {
+                    shared: part.split_to(part.len().min(PIECE_BYTES)),
+                    ..ControlMessage::default()
+                });
+            }
         }
+        let last = messages.pop().unwrap_or_default();
         messages.push(ControlMessage {
             message: Some(self.own),
-            shared: self.shared,
+            shared: last.shared,
             digest,
         });
         messages
     }
 }
 
-/// The shared parts that sessions asked for last, the newest first.
+/// The encodings of both shared parts.
 #[derive(Default)]
-pub(crate) struct Encodings(Mutex<VecDeque<Encoding>>);
+pub(crate) struct Encodings {
+    pub(crate) dataplane: Recent,
+    pub(crate) proxy: Recent,
+}
+
+/// The encodings that sessions asked for last, the newest first.
+#[derive(Default)]
+pub(crate) struct Recent(Mutex<VecDeque<Encoding>>);
 
 struct Encoding {
     /// The digests of both states. A snapshot has no old one.
@@ -67,22 +80,22 @@ struct Encoding {
     bytes: Bytes,
 }
 
-impl Encodings {
-    /// The encoded change from `old`, or from nothing, to `new`. Only the first session that asks calls `encode`.
+impl Recent {
+    /// The encoded change from the digest `old`, or from nothing, to `new`. Only the first session that asks calls `encode`.
     pub(crate) fn between(
         &self,
-        old: Option<&Dataplane>,
-        new: &Dataplane,
+        old: Option<u64>,
+        new: u64,
         encode: impl FnOnce() -> Vec<u8>,
     ) -> Bytes {
-        let step = (old.map(|old| old.digest), new.digest);
+        let step = (old, new);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(encoding) = known.iter().find(|encoding| encoding.step == step) {
             return encoding.bytes.clone();
         }
         let bytes = Bytes::from(encode());
         // Nobody asks for the snapshot of an outdated state, and it is large.
-        known.retain(|encoding| encoding.step.0.is_some() || encoding.step.1 == new.digest);
+        known.retain(|encoding| encoding.step.0.is_some() || encoding.step.1 == new);
         known.truncate(ENCODINGS_MAX - 1);
         known.push_front(Encoding {
             step,
@@ -107,6 +120,7 @@ mod tests {
         };
         let update = || Update {
             shared: shared.encode_to_vec().into(),
+            proxy: Bytes::new(),
             own: Message::Delta(Delta {
                 generation: 7,
                 ..Delta::default()

@@ -25,6 +25,7 @@ pub mod dns;
 pub mod drops;
 pub mod flows;
 pub mod frame;
+pub mod http;
 pub mod images;
 pub mod merge;
 mod named_enum;

@@ -2,12 +2,25 @@
 //!
 //! Parameters are optional text, as in a URL. The agent validates them and names a bad one.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::named_enum::named_enum;
-use crate::{dns, drops, flows, images, network, policies, services, status, trace};
+use crate::{dns, drops, flows, http, images, network, policies, services, status, trace};
+
+/// Names and addresses stay as they are, because the sockets of older agents decode nothing.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'/')
+    .remove(b':')
+    .remove(b',')
+    .remove(b'*')
+    .remove(b'[')
+    .remove(b']');
 
 /// The parameters of one view.
 pub trait Query {
@@ -28,7 +41,8 @@ pub trait Query {
         let mut separator = "?";
         for (name, value) in self.params() {
             if let Some(value) = value {
-                path.extend([separator, name, "=", value]);
+                path.extend([separator, name, "="]);
+                path.extend(utf8_percent_encode(value, ESCAPED));
                 separator = "&";
             }
         }
@@ -203,6 +217,26 @@ views! {
 
     /// The node's container images.
     Images = "images" -> Vec<images::Image> {}
+
+    /// The routes of the node's proxy, with their traffic.
+    Http = "http" -> Vec<http::Route> {
+        /// Only the routes of the objects called `namespace/name`, including their endpoints.
+        object,
+    }
+
+    /// What the node's proxy would do with a request. `None` on a node without a proxy.
+    HttpTrace = "http-trace" -> Option<http::Trace> {
+        /// With the scheme `http` or `https`. Required.
+        url,
+        /// `GET` by default.
+        method,
+        /// One `Name: value` on each line.
+        headers,
+        /// The VIP that the client connects to.
+        address,
+        /// The client's address.
+        client,
+    }
 }
 
 query! {
@@ -221,6 +255,14 @@ impl View {
     /// Finds the view with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|view| view.name() == name)
+    }
+
+    /// Whether the dataplane answers it. A standalone balancer has no other views.
+    pub fn is_of_dataplane(self) -> bool {
+        !matches!(
+            self,
+            Self::Dns | Self::Images | Self::Http | Self::HttpTrace
+        )
     }
 }
 

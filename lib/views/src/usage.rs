@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 pub const USAGE: &str = "usage";
 /// The kind of stream that answers with a list of [`Traffic`].
 pub const TRAFFIC: &str = "traffic";
+/// The kind of stream that answers with a list of [`RouteRate`].
+pub const ROUTE_RATES: &str = "route-rates";
 /// The kind of stream that answers a [`PageRequest`].
 pub const PAGE: &str = "page";
 /// The kind of stream that answers a [`NodeLogRequest`].
@@ -57,6 +59,21 @@ pub struct Traffic {
     pub connections_per_second: u64,
     /// Datagrams, and TCP segments that end a client's write.
     pub requests_per_second: u64,
+}
+
+/// The requests that one node's proxy takes for one backend of a rule, as a moving average. Idle rules are not reported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteRate {
+    /// The kind of the rule's object, such as `Ingress`.
+    pub kind: String,
+    /// Its `namespace/name`.
+    pub object: String,
+    /// The rule's name, or its host and path.
+    pub rule: String,
+    /// `namespace/name:port` of a Service. Empty for requests that the proxy answers itself.
+    pub backend: String,
+    /// Thousandths of a request.
+    pub millis_per_second: u64,
 }
 
 /// Asks for one of kubelet's pages.

@@ -55,6 +55,8 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Events>(),
         check::<query::Dns>(),
         check::<query::Images>(),
+        check::<query::Http>(),
+        check::<query::HttpTrace>(),
     ];
     assert_eq!(checked, View::ALL, "a new view needs an example");
     replies::<query::Policies>(json!({"pod": "node"}));
@@ -79,6 +81,25 @@ fn counters_are_summed_and_local_backends_get_a_node_name() {
     assert_eq!(backend.nodes[1].mode, Some(Mode::Tun));
     assert_eq!(backend.nodes[1].connections_elsewhere, Some(9));
     assert_eq!(json!(backend).get("connectionsElsewhere"), None);
+}
+
+#[test]
+fn traffic_of_a_route_is_summed_over_the_proxies() {
+    let merged = merge::http_routes(replies::<query::Http>(json!({})));
+    let objects = Vec::from_iter(merged.iter().map(|route| route.object.as_str()));
+    assert_eq!(objects, ["blog/old", "shop/web"]);
+    assert_eq!(merged[0].nodes, ["node-2"]);
+    assert_eq!(merged[0].traffic.percentile(50), None);
+    let traffic = &merged[1].traffic;
+    assert_eq!((traffic.requests, traffic.errors()), (100 + 200, 4 + 8));
+    assert_eq!(traffic.requests_per_second, 12.3);
+    let bounds = [50, 90, 99].map(|percent| traffic.percentile(percent).unwrap().up_to_us);
+    assert_eq!(bounds, [Some(2500), Some(25_000), None]);
+
+    let merged = merge::http_routes(replies::<query::Http>(json!({"object": "shop/web"})));
+    let endpoints = merged[0].backends[0].endpoints.as_ref().unwrap();
+    assert_eq!((endpoints.len(), endpoints[1].failures), (2, 4 + 8));
+    assert_eq!(endpoints[1].ejected_by, ["node-2"]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `netctl trace`.
 
 mod from_pod;
+mod request;
 
 use clap::{Args, ValueEnum};
 use fairlead_views::{
@@ -15,23 +16,32 @@ use crate::{
     table::{Column, cell, column, table},
 };
 
+/// What to trace: a request or a packet.
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    request: request::Request,
+    #[command(flatten)]
+    packet: Packet,
+}
+
 /// The packet to trace.
 #[derive(Args)]
-pub(crate) struct Packet {
+struct Packet {
     /// The source: ADDRESS:PORT or [ADDRESS]:PORT. For icmp, only an address.
     #[arg(
         long,
         value_name = "ADDRESS:PORT",
-        required_unless_present = "from_pod"
+        required_unless_present_any = ["from_pod", "url"]
     )]
     from: Option<String>,
     /// The sending pod, NAMESPACE/NAME. The trace follows the packet to the receiving node.
     #[arg(long, value_name = "POD", conflicts_with_all = ["from", "vlan", "interface", "node"])]
     from_pod: Option<String>,
     /// The destination, such as a VIP and port. With --from-pod, also NAMESPACE/NAME:PORT of a
-    /// Service or a pod.
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    to: String,
+    /// Service or a pod. A packet needs it.
+    #[arg(long, value_name = "ADDRESS:PORT", required_unless_present = "url")]
+    to: Option<String>,
     /// The protocol. An icmp packet is an echo request.
     #[arg(long, alias = "protocol", value_enum, default_value_t = Protocol::Tcp)]
     proto: Protocol,
@@ -84,7 +94,7 @@ impl Packet {
         .collect();
         query::Trace {
             from: self.from.clone(),
-            to: Some(self.to.clone()),
+            to: self.to.clone(),
             protocol: Some(protocol.to_owned()),
             flags: (!flags.is_empty()).then(|| flags.join(",")),
             vlan: self.vlan.map(|vlan| vlan.to_string()),
@@ -95,10 +105,14 @@ impl Packet {
     }
 }
 
-/// Traces the packet on every selected node, or along its path if a pod sends it.
-pub(crate) async fn run(source: &Source, packet: &Packet, output: Output) -> anyhow::Result<()> {
+/// Traces the request or the packet on every selected node. A pod's packet is traced along its path.
+pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> anyhow::Result<()> {
+    let packet = &options.packet;
+    let Some(to) = &packet.to else {
+        return request::run(source, &options.request, output).await;
+    };
     let traces = match &packet.from_pod {
-        Some(pod) => from_pod::trace(source, pod, &packet.to, packet.query()).await?,
+        Some(pod) => from_pod::trace(source, pod, to, packet.query()).await?,
         None => {
             let replies = source.view(&packet.query()).await?;
             replies.into_iter().map(|reply| reply.body).collect()

@@ -70,6 +70,7 @@ async fn bare_name_is_in_the_namespace_of_the_context() {
         "drop show NoBackend --service @web",
         "lvs --service @web",
         "policy show @web-2",
+        "http show @web",
         "trace --from-pod @web-2 --to @web:80",
         "observe --seconds 0 --pod @absent --service @web",
     ] {

@@ -1,6 +1,7 @@
 //! [`Dataplane`], the agent's handle on the packet path of its node.
 
 mod inside;
+mod legs;
 mod pods;
 mod viewer;
 

@@ -101,8 +101,6 @@ pub enum Error {
 
 /// Lists the views that the dataplane answers.
 fn view_names() -> String {
-    let views = View::ALL
-        .iter()
-        .filter(|view| !matches!(view, View::Dns | View::Images));
+    let views = View::ALL.iter().filter(|view| view.is_of_dataplane());
     views.map(|view| view.name()).collect::<Vec<_>>().join(", ")
 }

@@ -152,6 +152,17 @@ impl PodNetwork {
         self.ipam().subnets().cloned().collect()
     }
 
+    /// Makes [`Self::prepare`] give `uid` these addresses of `vpc`; see [`Ipam::reserve`].
+    pub fn reserve(
+        &self,
+        uid: &str,
+        namespace: &Path,
+        vpc: u32,
+        addresses: &[IpAddr],
+    ) -> Result<(), ipam::Error> {
+        self.ipam().reserve(uid, namespace, vpc, addresses)
+    }
+
     /// Creates the namespace and the veth pair, and configures the pod's side. The host's end stays
     /// down. For a connected pod, only adds any missing parts.
     pub async fn prepare(

@@ -1,5 +1,7 @@
 //! Reads an autoscaler's metrics: usage and traffic from the nodes, and all others from an adapter's aggregated API.
 
+mod routes;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, PoisonError},
@@ -13,9 +15,9 @@ use fairlead_api::{
     quantity::Quantity,
     selector::{self, LabelSelector},
 };
-use fairlead_objects::{Cache, Object, pod_state};
+use fairlead_objects::{Cache, Object, ObjectName, pod_state};
 use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, ask_nodes};
-use fairlead_views::usage::{Rates, TRAFFIC, Traffic, USAGE, Usage};
+use fairlead_views::usage::{ROUTE_RATES, Rates, RouteRate, TRAFFIC, Traffic, USAGE, Usage};
 use http::{HeaderMap, HeaderValue};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{
@@ -60,6 +62,7 @@ const OF_SERVICES: [(&str, Pick); 4] = [
 pub(super) struct Readers {
     usage: Answers<Usage>,
     traffic: Answers<Vec<Traffic>>,
+    route_rates: Answers<Vec<RouteRate>>,
 }
 
 /// By node.
@@ -225,9 +228,21 @@ impl MetricReader<'_> {
         let (object, metric) = (&source.described_object, &source.metric);
         let (group, version) = scale::split(object.api_version.as_deref().unwrap_or("v1"));
         let built_in = OF_SERVICES.iter().find(|(name, _)| *name == metric.name);
+        let name = ObjectName::new(self.namespace, object.name.as_str());
         let place = match (group, object.kind.as_str(), built_in) {
             ("", "Service", Some((_, pick))) => {
                 return self.traffic(&object.name, metric, *pick).await;
+            }
+            (_, kind, _)
+                if metric.name == routes::METRIC
+                    && routes::is_served(self.cache, group, kind, &name) =>
+            {
+                let selector = chosen_by(metric)?;
+                let millis =
+                    |rates: &Vec<RouteRate>| routes::millis(rates.iter(), kind, &name, &selector);
+                return self
+                    .sum_over_nodes(&self.readers.route_rates, ROUTE_RATES, millis)
+                    .await;
             }
             ("", "Namespace", _) => "metrics".to_owned(),
             (_, kind, _) => {
@@ -253,43 +268,44 @@ impl MetricReader<'_> {
         metric: &MetricIdentifier,
         pick: Pick,
     ) -> Result<Reading, String> {
-        let name = fairlead_objects::ObjectName::new(self.namespace, service);
+        let name = ObjectName::new(self.namespace, service);
         if self.cache.services.get(&name).is_none() {
             return Err(format!("services {service:?} not found"));
         }
-        let ports = metric
-            .selector
-            .as_ref()
-            .map(LabelSelector::from_object)
-            .transpose();
-        let (ports, name) = (
-            ports
-                .map_err(|error| error.to_string())?
-                .unwrap_or_default(),
-            name.to_string(),
-        );
-        let is_wanted = |traffic: &&Traffic| {
+        let (ports, name) = (chosen_by(metric)?, name.to_string());
+        let is_wanted = |traffic: &Traffic| {
             let (service, port) = traffic
                 .service
                 .split_once(':')
                 .unwrap_or((&traffic.service, ""));
             service == name && ports.matches(&[("port".to_owned(), port.to_owned())].into())
         };
+        let millis = |all: &Vec<Traffic>| {
+            let rates = all.iter().filter(|traffic| is_wanted(traffic)).map(pick);
+            rates.fold(0, u64::saturating_add).saturating_mul(1000)
+        };
+        self.sum_over_nodes(&self.readers.traffic, TRAFFIC, millis)
+            .await
+    }
+
+    /// Asks all ready nodes for `kind`, and sums the thousandths that `millis` finds in each answer.
+    async fn sum_over_nodes<T: DeserializeOwned>(
+        &self,
+        known: &Answers<T>,
+        kind: &str,
+        millis: impl Fn(&T) -> u64,
+    ) -> Result<Reading, String> {
         let ready = self.cache.nodes.iter().filter(|node| is_ready(node));
-        let nodes = ready
+        let nodes: BTreeSet<&str> = ready
             .filter_map(|node| node.metadata.name.as_deref())
             .collect();
-        let answers = self.readers.traffic.of(self.context, &nodes, TRAFFIC).await;
+        let answers = known.of(self.context, &nodes, kind).await;
         if answers.is_empty() {
             return Err("no node has reported its traffic".to_owned());
         }
-        let all = answers
-            .values()
-            .flat_map(|answer| answer.iter())
-            .filter(is_wanted);
-        let sum = all.map(pick).fold(0, u64::saturating_add);
+        let all = answers.values().map(|answer| millis(answer));
         Ok(Reading::Traffic {
-            millis: i64::try_from(sum).unwrap_or(i64::MAX).saturating_mul(1000),
+            millis: i64::try_from(all.fold(0, u64::saturating_add)).unwrap_or(i64::MAX),
             is_complete: answers.len() == nodes.len(),
         })
     }
@@ -307,7 +323,8 @@ impl MetricReader<'_> {
         let Some((version, remote)) = found else {
             let built_in = OF_SERVICES.map(|(name, _)| name).join(", ");
             return Err(format!(
-                "no APIService serves {group}: install an adapter, or use a Service's {built_in}"
+                "no APIService serves {group}: install an adapter, or use a Service's {built_in}, or the {} of an Ingress or a route that Fairlead serves",
+                routes::METRIC
             ));
         };
         let user = User::service_account("kube-system", &AutoscalerController::account());
@@ -341,6 +358,13 @@ fn is_ready(node: &Node) -> bool {
 
 fn escaped(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+/// A metric without a selector chooses everything.
+fn chosen_by(metric: &MetricIdentifier) -> Result<LabelSelector, String> {
+    let selector = metric.selector.as_ref().map(LabelSelector::from_object);
+    let selector = selector.transpose().map_err(|error| error.to_string())?;
+    Ok(selector.unwrap_or_default())
 }
 
 fn selector_of(metric: &MetricIdentifier) -> String {

@@ -1,4 +1,4 @@
-//! The readiness gate [`IN_LOAD_BALANCER`]: a pod is not ready until all nodes send it connections. A rollout therefore
+//! The readiness gate [`IN_LOAD_BALANCER`]: a pod is not ready until all nodes and proxies send it connections. A rollout therefore
 //! takes no old pod away before the new one has taken its place.
 
 use std::time::Duration;
@@ -7,7 +7,7 @@ use fairlead_api::{Generation, balancing::IN_LOAD_BALANCER};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::api::{
-    core::v1::{Pod, PodCondition, Service},
+    core::v1::{Pod, PodCondition},
     discovery::v1::{Endpoint, EndpointSlice},
 };
 
@@ -48,7 +48,9 @@ impl Controller for GateController {
                     .collect()
             }
             // A pod may have waited for a Service that no longer wants it.
-            Changed::Service(delta) if delta.previous.as_deref().is_some_and(is_load_balancer) => {
+            Changed::Service(delta)
+                if delta.previous.as_deref().is_some_and(target::has_selector) =>
+            {
                 cache
                     .pods
                     .in_namespace(namespace)
@@ -124,10 +126,6 @@ fn is_due(pod: &Pod) -> bool {
         && is_wrong()
 }
 
-fn is_load_balancer(service: &Service) -> bool {
-    service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer")
-}
-
 /// `None` also while a slice lacks the pod. Its change brings the next pass.
 fn plan(pod: &Pod, cache: &Cache) -> Option<Step> {
     if !is_due(pod) {
@@ -149,9 +147,9 @@ fn plan(pod: &Pod, cache: &Cache) -> Option<Step> {
                 == Some(true)
     };
     let namespace = pod.object_name().namespace;
+    // A Service of any type may be the backend of an Ingress or a route.
     let services = cache.services.in_namespace(&namespace).filter(|service| {
-        is_load_balancer(service)
-            && !service.is_terminating()
+        !service.is_terminating()
             && target::is_selected(service, pod)
             && target::ports(service)
                 .iter()
@@ -184,6 +182,7 @@ mod tests {
     use std::sync::Arc;
 
     use control_fixtures::{patched, pod, terminating};
+    use k8s_openapi::api::core::v1::Service;
     use serde_json::{Value, json};
 
     use super::*;
@@ -242,9 +241,16 @@ mod tests {
             ("published", vec![waiting()], json!({}), true, open(7)),
             ("not yet", vec![waiting()], json!({}), false, None),
             (
-                "no load balancer any more",
+                "behind a proxy",
                 vec![waiting()],
                 json!({"spec": {"type": "ClusterIP"}}),
+                true,
+                open(7),
+            ),
+            (
+                "no longer selected",
+                vec![waiting()],
+                json!({"spec": {"selector": {"app": "other"}}}),
                 false,
                 open(0),
             ),

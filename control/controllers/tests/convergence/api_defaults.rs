@@ -39,7 +39,7 @@ async fn served_versions_have_local_api_services() {
         "v1",
         "Widget",
         "widgets",
-        Schema::OpenApi(json!({})),
+        Schema::OpenApi(json!({}).into()),
     ));
     let name = ObjectName::cluster("v1.a.io");
     cluster.registry.insert(widget.clone()).unwrap();

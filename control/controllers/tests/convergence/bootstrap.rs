@@ -4,6 +4,7 @@ use fairlead_api::{
     k8s_openapi::api::{
         core::v1::{ConfigMap, Endpoints, Namespace, Service, ServiceAccount},
         discovery::v1::EndpointSlice,
+        networking::v1::IngressClass,
         rbac::v1::{ClusterRole, ClusterRoleBinding},
         storage::v1::StorageClass,
     },
@@ -36,9 +37,9 @@ async fn new_cluster_has_namespaces_accounts_and_the_service_kubernetes() {
     cluster.exists::<Endpoints>(&kubernetes).await;
 }
 
-/// Without the class, the store is like that of an older version.
+/// Without the classes, the store is like that of an older version.
 #[tokio::test]
-async fn deleted_storage_class_does_not_return_with_a_new_leader() {
+async fn deleted_default_classes_do_not_return_with_a_new_leader() {
     let mut cluster = Cluster::start().await;
     let (class, role) = (
         ObjectName::cluster("local-path"),
@@ -48,6 +49,7 @@ async fn deleted_storage_class_does_not_return_with_a_new_leader() {
     cluster.running.abort();
     for (kind, name) in [
         (StorageClass::resource(), &class),
+        (IngressClass::resource(), &ObjectName::cluster("fairlead")),
         (ClusterRole::resource(), &role),
     ] {
         let deleted = cluster.writer.delete(kind, name, None, Grace::Immediate);
@@ -57,6 +59,7 @@ async fn deleted_storage_class_does_not_return_with_a_new_leader() {
     // The roles come last.
     cluster.exists::<ClusterRole>(&role).await;
     assert!(cluster.list::<StorageClass>().is_empty());
+    assert!(cluster.list::<IngressClass>().is_empty());
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! The objects that are deleted with an owner, a namespace, a network or a definition.
 
 use fairlead_api::{
+    gateway::ReferenceGrant,
     k8s_openapi::api::{
         apps::v1::{Deployment, ReplicaSet},
         coordination::v1::Lease,
@@ -179,7 +180,7 @@ async fn any_kind_goes_with_its_owner_and_its_namespace() {
     let owners = json!([
         {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "name": "owner", "uid": owner.uid()},
     ]);
-    let schema = Schema::OpenApi(json!({}));
+    let schema = Schema::OpenApi(json!({}).into());
     let widgets = Resource::new(kinds::plain(
         "example.com",
         "v1",
@@ -187,8 +188,9 @@ async fn any_kind_goes_with_its_owner_and_its_namespace() {
         "widgets",
         schema,
     ));
-    let resources: [&Resource; 5] = [
+    let resources: [&Resource; 6] = [
         &widgets,
+        ReferenceGrant::resource(),
         &kinds::CONTROLLER_REVISION,
         &kinds::LIMIT_RANGE,
         &kinds::POD_TEMPLATE,

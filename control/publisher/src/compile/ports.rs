@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
+use fairlead_api::balancing::Weights;
+use fairlead_ingress::PROXY_PORT_PREFIX;
 use fairlead_objects::Object;
 use fairlead_proto::{node, octets};
 use k8s_openapi::api::{
@@ -26,9 +28,20 @@ use crate::{
 pub(super) struct Place {
     pub(super) home: u32,
     pub(super) known_in: Vec<u32>,
+    /// Whether it stands for an IngressClass or a Gateway. No user can write the slices that are compiled for it.
+    pub(super) is_entrance: bool,
 }
 
 impl Place {
+    /// The VPC of a port's backends. Proxies are in the nodes' network, whoever owns the Gateway.
+    fn of_backends(&self, port_name: &str) -> u32 {
+        if self.is_entrance && port_name.starts_with(PROXY_PORT_PREFIX) {
+            0
+        } else {
+            self.home
+        }
+    }
+
     /// The VPCs whose clients find the frontends of a scope. Packets from outside are in the default one.
     fn of(&self, scope: node::FrontendScope) -> BTreeSet<u32> {
         match scope {
@@ -70,6 +83,11 @@ pub(super) fn compile_ports(
     let ports = port_keys(service).into_iter().filter_map(|(key, port)| {
         let protocol = protocol(Some(&key.protocol))?;
         let number = u32::try_from(port.port).ok()?;
+        // The ports of a Gateway may give the same pod different weights.
+        let of_port = place
+            .is_entrance
+            .then(|| weights_of_port(service, own, &key.name));
+        let weights = of_port.as_ref().unwrap_or(&weights);
         let backends = endpoints(slices, &name, &key).filter_map(|(address, number, endpoint)| {
             let target = endpoint
                 .target_ref
@@ -105,7 +123,7 @@ pub(super) fn compile_ports(
             name: name.name.clone(),
             port_name: key.name.clone(),
             protocol: protocol.into(),
-            vpc: place.home,
+            vpc: place.of_backends(&key.name),
             frontends: addresses
                 .iter()
                 .filter(|(address, _)| address.is_ipv6() == key.is_ipv6)
@@ -127,6 +145,15 @@ pub(super) fn compile_ports(
         })
     });
     Ok(ports.collect())
+}
+
+fn weights_of_port(service: &Service, slices: &[&Arc<EndpointSlice>], name: &str) -> Weights {
+    let mut slices = slices.to_vec();
+    slices.retain(|slice| {
+        let mut ports = slice.ports.iter().flatten();
+        ports.any(|port| port.name.as_deref() == Some(name))
+    });
+    balancing::weights(service, &slices)
 }
 
 /// Describes the first address of a Service or its endpoints that the ports leave out as unusable.
@@ -207,7 +234,7 @@ fn external_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
 }
 
 /// The addresses that a load balancer has given to a Service.
-pub(super) fn allocated_vips(service: &Service) -> impl Iterator<Item = IpAddr> {
+pub(crate) fn allocated_vips(service: &Service) -> impl Iterator<Item = IpAddr> {
     let kind = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
     let status = service.status.as_ref();
     let status = status.filter(|_| kind == Some("LoadBalancer"));

@@ -21,6 +21,7 @@ use crate::{
     announcements::{self, Vip},
     names,
     networks::Networks,
+    proxies,
     set_aside::{Problem, SetAside},
 };
 
@@ -96,6 +97,7 @@ impl Services {
         &mut self,
         input: &Input<'_>,
         networks: &Networks,
+        proxies: &proxies::Memory,
         changed: &BTreeSet<ObjectName>,
         set_aside: &mut SetAside,
     ) -> ServiceChanges {
@@ -117,6 +119,7 @@ impl Services {
             let place = Place {
                 home: home.vpc,
                 known_in: networks.places(name, home.vpc),
+                is_entrance: proxies.is_entrance(name),
             };
             let compiled = compile_service(input, service, &slices, place, before);
             self.claims.insert(service, &compiled.ports, &mut places);

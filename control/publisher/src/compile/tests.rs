@@ -1,5 +1,6 @@
 mod agent;
 mod any_objects;
+mod proxies;
 mod set_aside;
 
 use fairlead_objects::Serialized;

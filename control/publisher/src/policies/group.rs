@@ -3,6 +3,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
+use fairlead_api::legs;
 use fairlead_objects::ObjectName;
 use fairlead_proto::node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
@@ -20,6 +21,8 @@ pub(super) struct Group {
     pub(super) labels: Labels,
     /// Ports that have names, by name and protocol.
     pub(super) ports: BTreeMap<(String, i32), u16>,
+    /// Whether these are the proxies' legs. Policies see them as peers, but never apply to them.
+    pub(super) is_proxy: bool,
 }
 
 impl Group {
@@ -41,6 +44,20 @@ impl Group {
                 .chain(sidecars)
                 .flat_map(named_ports)
                 .collect(),
+            is_proxy: false,
+        }
+    }
+
+    /// The legs of all proxies. `namespace` is the one that they appear in.
+    pub(super) fn of_proxy(namespace: Option<&Namespace>) -> Self {
+        let namespace_labels = namespace.and_then(|namespace| namespace.metadata.labels.clone());
+        let (key, value) = legs::LABEL;
+        Self {
+            namespace: legs::NAMESPACE.to_owned(),
+            namespace_labels: namespace_labels.unwrap_or_default(),
+            labels: [(key.to_owned(), value.to_owned())].into(),
+            ports: BTreeMap::new(),
+            is_proxy: true,
         }
     }
 

@@ -72,6 +72,7 @@ impl Matched {
         let policy = &self.policy;
         let mut places = Vec::new();
         let is_subject = !policy.is_for_nodes()
+            && !group.is_proxy
             && group.namespace == policy.name.namespace
             && policy.subjects.selects(&group.labels);
         if is_subject {

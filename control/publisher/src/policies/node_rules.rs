@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_ingress::NodePorts;
 use fairlead_objects::{Object, ObjectName};
 use fairlead_proto::node::{IpBlock, PolicyRule, PortRange, Protocol, SubjectPolicy};
 use k8s_openapi::api::core::v1::Node;
@@ -29,7 +30,7 @@ pub(super) fn of_nodes(
     if policies.is_empty() {
         return BTreeMap::new();
     }
-    let members = members(input);
+    let (members, to_proxy) = (members(input), to_proxy(input));
     let nodes = input.cache.nodes.iter().filter_map(|node| {
         let labels = node.metadata.labels.clone().unwrap_or_default();
         let own = policies.iter().copied();
@@ -41,6 +42,7 @@ pub(super) fn of_nodes(
         let name = node.object_name().name;
         let mut message = subject_policy(NODE, None, &policies, &memory.groups);
         protect(&mut message, node, &members, input.node_port);
+        message.ingress.extend(to_proxy.clone());
         let message = match before.get(&name).filter(|before| ***before == message) {
             Some(before) => Arc::clone(before),
             None => Arc::new(message),
@@ -48,6 +50,22 @@ pub(super) fn of_nodes(
         Some((name, message))
     });
     nodes.collect()
+}
+
+/// Keeps the entrances open. The node's policies see their packets after the translation to a proxy's own port.
+fn to_proxy(input: &Input<'_>) -> Option<PolicyRule> {
+    let node_ports = NodePorts::stored(input.cache)?;
+    let ports = Vec::from_iter(node_ports.iter().map(|port| PortRange {
+        protocol: Protocol::Tcp.into(),
+        first: port.into(),
+        last: port.into(),
+    }));
+    (!ports.is_empty()).then(|| PolicyRule {
+        policy: "the proxy's own".to_owned(),
+        anyone: true,
+        ports,
+        ..PolicyRule::default()
+    })
 }
 
 /// Where the members of the control plane are, and the port of their API.

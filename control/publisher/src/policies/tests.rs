@@ -76,10 +76,15 @@ fn cluster(policies: &[Value]) -> Cache {
 }
 
 fn compiled(cache: &Cache, memory: &mut Memory) -> Policies {
+    with_legs(cache, &[], memory)
+}
+
+fn with_legs(cache: &Cache, legs: &[Leg], memory: &mut Memory) -> Policies {
     let input = Input {
         cache,
         seed: &[7; 16],
         node_port: 6444,
+        legs,
     };
     compile(&input, memory)
 }
@@ -418,4 +423,90 @@ fn node_has_rules_of_its_own_and_is_never_cut_off() {
     let ports: Vec<u32> = ports.map(|port| port.first).collect();
     assert_eq!(ports, [6443, 6444]);
     assert_eq!(policy.ingress[1].blocks[0].cidr, "198.18.0.101/32");
+}
+
+/// The legs of n1's proxy, in the default VPC and in a tenant's.
+fn two_legs() -> [Leg; 2] {
+    [(0, [10, 244, 0, 0]), (7, [169, 254, 192, 1])].map(|(vpc, address): (u32, [u8; 4])| Leg {
+        node: "n1".to_owned(),
+        vpc,
+        addresses: vec![address.into()],
+    })
+}
+
+fn label_kube_system(cache: &mut Cache, labels: Value) {
+    let metadata = json!({ "name": "kube-system", "labels": labels });
+    set(&mut cache.namespaces, json!({ "metadata": metadata }));
+}
+
+/// For each leg, whether x/a and x/c admit it. The first is on the legs' node.
+fn admitted_legs(compiled: &Policies) -> Vec<bool> {
+    let mut admitted = Vec::new();
+    for name in two_legs().map(|leg| leg.name()) {
+        let leg = &compiled.endpoints[&(name.namespace, name.name)];
+        for pod in ["a", "c"] {
+            let pod = &compiled.endpoints[&("x".to_owned(), pod.to_owned())];
+            let policies = compiled.of_node(&pod.node);
+            let at = (node::Protocol::Tcp, 80);
+            admitted.push(allows(
+                policies.get(&pod.identity),
+                Direction::Ingress,
+                leg,
+                at,
+            ));
+        }
+    }
+    admitted
+}
+
+#[test]
+fn isolated_pod_admits_the_proxy_only_if_a_rule_selects_it() {
+    let system = json!({ "matchLabels": { "kubernetes.io/metadata.name": "kube-system" } });
+    let named = |name: &str| json!({ "matchLabels": { "app.kubernetes.io/name": name } });
+    for (peer, expected) in [
+        (
+            json!({ "namespaceSelector": system, "podSelector": named("fairlead-proxy") }),
+            true,
+        ),
+        (json!({ "namespaceSelector": system }), true),
+        (json!({ "namespaceSelector": {} }), true),
+        (
+            json!({ "namespaceSelector": system, "podSelector": named("other") }),
+            false,
+        ),
+        (json!({ "podSelector": named("fairlead-proxy") }), false),
+        (json!({ "ipBlock": { "cidr": "198.18.0.0/24" } }), false),
+    ] {
+        let spec = json!({ "podSelector": {}, "ingress": [{ "from": [peer] }] });
+        let mut cache = cluster(&[json!({ "spec": spec })]);
+        label_kube_system(&mut cache, system["matchLabels"].clone());
+        let compiled = with_legs(&cache, &two_legs(), &mut Memory::default());
+        assert_eq!(admitted_legs(&compiled), [expected; 4], "{peer}");
+    }
+}
+
+#[test]
+fn policy_of_kube_system_does_not_isolate_the_proxy() {
+    let cache = cluster(&[json!({
+        "metadata": { "name": "deny", "namespace": "kube-system" },
+        "spec": { "podSelector": {}, "policyTypes": ["Ingress", "Egress"] },
+    })]);
+    let compiled = with_legs(&cache, &two_legs(), &mut Memory::default());
+    assert!(compiled.of_node("n1").is_empty());
+}
+
+#[test]
+fn rules_follow_the_legs_and_their_namespaces_labels() {
+    let peer = json!({ "namespaceSelector": { "matchLabels": { "role": "edge" } } });
+    let spec = json!({ "podSelector": {}, "ingress": [{ "from": [peer] }] });
+    let (mut cache, mut memory) = (cluster(&[json!({ "spec": spec })]), Memory::default());
+    let without = compiled(&cache, &mut memory);
+    for (role, expected) in [("other", false), ("edge", true)] {
+        label_kube_system(&mut cache, json!({ "role": role }));
+        let compiled = with_legs(&cache, &two_legs(), &mut memory);
+        assert_eq!(admitted_legs(&compiled), [expected; 4], "{role}");
+    }
+    let again = compiled(&cache, &mut memory);
+    assert_eq!(again.endpoints, without.endpoints);
+    assert_eq!(again.of_node("n1"), without.of_node("n1"));
 }

@@ -80,6 +80,7 @@ impl<'a> Sender<'a> {
             has_seen_state = true;
             // The agent would refuse a state without its own node. Such a node appears once it has registered.
             let Some(mut next) = next else { continue };
+            next.proxy = next.proxy.filter(|_| self.abilities.runs_proxy);
             next.workload = departures.hold_back(&next.workload);
             if let Err(end) = self.send(next).await {
                 return end;
@@ -97,7 +98,10 @@ impl<'a> Sender<'a> {
             Some((sent, known)) if Arc::ptr_eq(&sent.workload, &next.workload) => *known,
             Some(_) | None => digest::of_workload(&next.workload),
         };
+        // An agent that knows proxies must not resume from the state of a leader that knew none.
+        let of_proxy = next.proxy.as_ref().map_or(0, |proxy| !proxy.digest);
         let digest = next.dataplane.digest.wrapping_add(of_workload);
+        let digest = digest.wrapping_add(of_proxy);
         let update = match (&self.sent, self.kept.take()) {
             (Some((sent, _)), _) => delta::diff(sent, &next, encodings),
             (None, Some((base, kept))) if kept == digest => {
@@ -111,6 +115,7 @@ impl<'a> Sender<'a> {
             // The sent workload is equal, but it would keep earlier versions of its pods in memory.
             if let Some((sent, _)) = &mut self.sent {
                 (sent.dataplane, sent.workload) = (next.dataplane, next.workload);
+                sent.proxy = next.proxy;
             }
             return Ok(());
         };
@@ -136,6 +141,7 @@ fn confirmation(base: Generation, generation: Generation) -> Update {
     };
     Update {
         shared: Bytes::new(),
+        proxy: Bytes::new(),
         own: Message::Delta(delta),
     }
 }

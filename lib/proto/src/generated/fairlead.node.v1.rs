@@ -71,7 +71,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -102,6 +102,8 @@ pub mod agent_message {
         NodeStorage(super::NodeStorage),
         #[prost(message, tag = "22")]
         StaticPods(super::StaticPods),
+        #[prost(message, tag = "23")]
+        ProxyStatus(super::ProxyStatus),
     }
 }
 /// The first message of a session.
@@ -139,6 +141,9 @@ pub struct Hello {
     /// The common names of the authorities that the node trusts. An agent that names none gets no `Authorities`.
     #[prost(string, repeated, tag = "12")]
     pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the agent can run a proxy. If not, it gets no routes and no TLS keys.
+    #[prost(bool, tag = "13")]
+    pub runs_proxy: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -163,7 +168,7 @@ pub struct BackendLoad {
     #[prost(uint32, tag = "2")]
     pub connections: u32,
 }
-/// What the maps hold. With an error the maps still hold `generation`, and `failed_generation`
+/// What the maps hold, and the proxy too unless it is broken. With an error the maps still hold `generation`, and `failed_generation`
 /// could not be applied.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -174,6 +179,17 @@ pub struct Acknowledgement {
     pub failed_generation: u64,
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
+}
+/// The state of the node's proxy, whenever it changes.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProxyStatus {
+    /// The node ports at which it listens. With none, the node gets no connections for it.
+    #[prost(uint32, repeated, tag = "1")]
+    pub ports: ::prost::alloc::vec::Vec<u32>,
+    /// A fault without a key is about the process.
+    #[prost(message, repeated, tag = "2")]
+    pub faults: ::prost::alloc::vec::Vec<crate::proxy::Fault>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -358,6 +374,10 @@ pub struct Snapshot {
     /// What policies say of this node's pods, and of the node itself.
     #[prost(message, repeated, tag = "7")]
     pub policies: ::prost::alloc::vec::Vec<SubjectPolicy>,
+    /// The proxy's whole state, without a generation; empty on a node that runs none. A leader that knows no proxies
+    /// leaves it out, and the proxy then keeps its state.
+    #[prost(message, optional, tag = "8")]
+    pub proxy: ::core::option::Option<crate::proxy::Update>,
 }
 /// A change from `base_generation`, which the agent must hold (acknowledged or in the queue).
 #[allow(clippy::all)]
@@ -430,6 +450,9 @@ pub struct Delta {
     /// Identities.
     #[prost(fixed64, repeated, tag = "30")]
     pub removed_policies: ::prost::alloc::vec::Vec<u64>,
+    /// Without a generation.
+    #[prost(message, optional, tag = "31")]
+    pub proxy: ::core::option::Option<crate::proxy::Update>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -560,7 +583,8 @@ pub struct EndpointKey {
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
 }
-/// A pod that has addresses of its own, on whatever node, or is about to get some.
+/// A pod that has addresses of its own, on whatever node, or is about to get some. An endpoint with the key
+/// "kube-system/fairlead-proxy:NODE:VPC" is a leg of that node's proxy, which its agent must connect.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Endpoint {

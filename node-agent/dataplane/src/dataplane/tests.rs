@@ -441,7 +441,7 @@ fn unknown_view_is_refused_with_the_names_of_those_there_are() {
     fixture.open(async |dataplane| {
         let views = View::ALL
             .iter()
-            .filter(|view| !matches!(view, View::Trace | View::Dns | View::Images));
+            .filter(|view| view.is_of_dataplane() && **view != View::Trace);
         for name in views.map(|view| view.name()) {
             dataplane
                 .view(name, &json!({"address": "10.244.1.5"}))

@@ -296,6 +296,33 @@ impl Ipam {
         Ok(lease)
     }
 
+    /// Gives `uid` a lease for these addresses of `vpc`, unless it has a lease. [`Self::allocate`] must be unable to
+    /// pick them: each lies outside the node's ranges and blocks, or is the first of one.
+    pub fn reserve(
+        &mut self,
+        uid: &str,
+        namespace: &Path,
+        vpc: u32,
+        addresses: &[IpAddr],
+    ) -> Result<(), Error> {
+        if self.record.leases.contains_key(uid) {
+            return Ok(());
+        }
+        let subnet = Subnet {
+            vpc,
+            name: String::new(),
+        };
+        let lease = Lease {
+            addresses: addresses.to_vec(),
+            namespace: namespace.to_owned(),
+            alias: self.next_alias(&subnet)?,
+            subnet,
+        };
+        self.change(|record| {
+            record.leases.insert(uid.to_owned(), lease);
+        })
+    }
+
     /// The lease of `uid`.
     pub fn lease(&self, uid: &str) -> Option<&Lease> {
         self.record.leases.get(uid)

@@ -3,7 +3,7 @@
 //! The kernel gives the host's sockets ephemeral ports from `net.ipv4.ip_local_port_range`. If a
 //! pod's connection used the same port towards the same destination, one connection would receive
 //! the other's replies. Pods therefore use the ports outside that range, except for reserved ports
-//! (`net.ipv4.ip_local_reserved_ports`), node ports and tunnel ports.
+//! (`net.ipv4.ip_local_reserved_ports`), node ports, tunnel ports and the ports of the proxy.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -12,6 +12,7 @@ use fairlead_dataplane_common::maps::{
     NAT_PORT_MAX, NAT_PORT_MIN, SNAT_PORT_MAX, SNAT_PORT_MIN, SOURCE_PORT_MIN, USUAL_PORT_MIN,
 };
 use fairlead_dataplane_common::{PortPlan, protocol};
+use fairlead_proto::LISTENER_PORTS;
 
 /// Kubernetes' node port range. The programs treat packets to these ports as requests.
 const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;
@@ -70,7 +71,7 @@ impl SourcePorts {
             host.leaves(*port) && !NODE_PORTS.contains(port) && !tunnels.contains(port)
         };
         let usual: Vec<u16> = (USUAL_PORT_MIN..=u16::MAX).filter(is_free).collect();
-        let below = || (SOURCE_PORT_MIN..USUAL_PORT_MIN).filter(is_free);
+        let below = || (LISTENER_PORTS.end() + 1..USUAL_PORT_MIN).filter(is_free);
         let is_translated = |port: &u16| (NAT_PORT_MIN..=NAT_PORT_MAX).contains(port);
         let mut further: Vec<u16> = below().filter(|port| !is_translated(port)).collect();
         further.extend(below().filter(is_translated));
@@ -164,7 +165,7 @@ mod tests {
             (
                 "the kernel's default",
                 ("32768\t60999\n", "\n"),
-                "1024-4788, 4790-6079, 6081-29999, 61000-65535",
+                "2048-4788, 4790-6079, 6081-29999, 61000-65535",
             ),
             (
                 "some are reserved",

@@ -185,6 +185,7 @@ impl Node {
             received_generation: self.received.0,
             received_digest: self.received.1,
             follows_members: false,
+            runs_proxy: false,
             authorities: Vec::new(),
         };
         let (sender, receiver) = mpsc::channel(64);

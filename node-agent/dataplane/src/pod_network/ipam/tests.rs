@@ -174,3 +174,20 @@ fn damaged_record_is_an_error_and_is_left_as_it_is() {
         assert_eq!(fs::read(&path).unwrap(), damaged.as_bytes());
     }
 }
+
+#[test]
+fn reserved_address_needs_no_block_and_costs_pods_none() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut ipam = ipam(&directory, &["10.244.1.0/30"]);
+    for (uid, vpc, address) in [("default", 0, "10.244.1.0"), ("tenant", 7, "169.254.192.1")] {
+        let addresses = [address.parse().unwrap()];
+        ipam.reserve(uid, Path::new("/run/netns/leg"), vpc, &addresses)
+            .unwrap();
+        assert_eq!(give(&mut ipam, uid), address);
+    }
+    assert_eq!(give(&mut ipam, "a"), "10.244.1.1");
+    assert_eq!(give(&mut ipam, "b"), "10.244.1.2");
+    let reopened = Ipam::open(directory.path()).unwrap();
+    let lease = reopened.lease("tenant").unwrap();
+    assert_eq!((lease.subnet.vpc, lease.alias), (7, 1));
+}

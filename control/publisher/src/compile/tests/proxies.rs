@@ -1,0 +1,139 @@
+//! An Ingress on its way to the nodes.
+
+use fairlead_api::{
+    kinds,
+    network::{ENTRANCE_LABEL, PROXY_PORTS},
+};
+use fairlead_ingress::{Compiler, NodePorts};
+use fairlead_proto::proxy::item::Value as Kind;
+
+use super::*;
+
+/// An Ingress for the Service `shop/web`, its entrance, and a proxy on `n1` alone. The listeners have no ports yet.
+fn served() -> Cache {
+    let mut cache = cluster();
+    let class = json!({"metadata": {"name": "door", "uid": "u"}, "spec": {"controller": "fairlead.io/proxy"}});
+    set(&mut cache.ingress_classes, class);
+    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let ingress = json!({
+        "metadata": {"name": "web", "namespace": "shop"},
+        "spec": {"ingressClassName": "door", "defaultBackend": backend},
+    });
+    set(&mut cache.ingresses, ingress);
+    let settings =
+        json!({"metadata": {"name": "default"}, "spec": {"nodeSelector": {"role": "edge"}}});
+    set(&mut cache.proxy_settings, settings);
+    let mut edge = json!(node("n1", "198.18.0.101", "10.244.0.0/24"));
+    edge["metadata"]["labels"] = json!({"role": "edge"});
+    edge["metadata"]["annotations"] = json!({PROXY_PORTS: "1025"});
+    set(&mut cache.nodes, edge);
+    let owner = json!({"apiVersion": "v1", "kind": "IngressClass", "name": "door", "uid": "u", "controller": true});
+    let service = json!({
+        "metadata": {
+            "name": "ingress-door", "namespace": "kube-system",
+            "labels": {ENTRANCE_LABEL: "true"}, "ownerReferences": [owner],
+        },
+        "spec": {"type": "LoadBalancer", "clusterIP": "10.96.0.8", "ports": [{"name": "proxy-80", "port": 80}]},
+        "status": {"loadBalancer": {"ingress": [{"ip": "198.18.100.2"}]}},
+    });
+    set(&mut cache.services, service);
+    cache
+}
+
+fn allocate(cache: &mut Cache) {
+    let ports = NodePorts::default().allocate(&Compiler::default().update(cache).entrances);
+    let json = Serialized(serde_json::to_vec(&ports.config_map()).unwrap().into());
+    let key = NodePorts::name().key(&kinds::CONFIG_MAP);
+    cache.others.set(&key, Some(Arc::new(json)));
+}
+
+fn published(cache: &Cache, memory: &mut Memory) -> Compiled {
+    let mut cache = cache.clone();
+    memory.compile_proxies(&mut cache);
+    compiled_with(&cache, memory)
+}
+
+#[test]
+fn only_selected_nodes_get_listeners_and_endpoints() {
+    let (mut cache, mut memory) = (served(), Memory::default());
+    published(&cache, &mut memory);
+    assert!(memory.absorb_unused_objects(&cache));
+    allocate(&mut cache);
+    assert!(!memory.absorb_unused_objects(&cache));
+    let proxies = published(&cache, &mut memory).proxies;
+    assert_eq!(proxies, published(&cache, &mut Memory::default()).proxies);
+    assert!(proxies.of_node("n2").items.is_empty());
+    let (mut listeners, mut endpoints) = (Vec::new(), 0);
+    for item in proxies.of_node("n1").items.values() {
+        if let Some(Kind::Listener(listener)) = &item.value {
+            listeners.push((listener.node_port, listener.addresses.join(",")));
+        } else if let Some(Kind::Upstream(upstream)) = &item.value {
+            endpoints += upstream.endpoints.len();
+        }
+    }
+    assert!(
+        listeners.contains(&(1025, "198.18.100.2".to_owned())),
+        "{listeners:?}"
+    );
+    assert!(endpoints > 0);
+}
+
+#[test]
+fn stored_slice_does_not_lead_an_entrance_elsewhere() {
+    let mut cache = served();
+    allocate(&mut cache);
+    let slice = json!({
+        "metadata": {"name": "edited", "namespace": "kube-system", "labels": {SERVICE_LABEL: "ingress-door"}},
+        "addressType": "IPv4", "ports": [{"name": "proxy-80", "port": 22}],
+        "endpoints": [{"addresses": ["198.18.0.102"], "nodeName": "n2"}],
+    });
+    set(&mut cache.endpoint_slices, slice);
+    let compiled = published(&cache, &mut Memory::default());
+    let mut services = compiled.dataplane.services.values();
+    let entrance = services.find(|one| one.name == "ingress-door").unwrap();
+    let backends = entrance
+        .backends
+        .iter()
+        .map(|one| (one.node.as_str(), one.port));
+    assert_eq!(Vec::from_iter(backends), [("n1", 1025)]);
+}
+
+#[test]
+fn tenant_gets_a_leg_and_only_endpoints_of_its_subnets() {
+    let (mut cache, mut memory) = (served(), Memory::default());
+    allocate(&mut cache);
+    set(
+        &mut cache.vpcs,
+        json!({"metadata": {"name": "red"}, "status": {"vni": 7}}),
+    );
+    let labels = json!({"net.fairlead.io/vpc": "red"});
+    set(
+        &mut cache.namespaces,
+        json!({"metadata": {"name": "shop", "labels": labels}}),
+    );
+    for (name, range, is_reached) in [
+        ("other", "10.0.0.0/24", false),
+        ("own", "10.244.0.0/16", true),
+    ] {
+        let spec = json!({"vpc": "red", "cidrs": [range]});
+        set(
+            &mut cache.subnets,
+            json!({"metadata": {"name": name}, "spec": spec}),
+        );
+        let compiled = published(&cache, &mut memory);
+        let names = compiled
+            .dataplane
+            .endpoints
+            .keys()
+            .map(|(_, name)| name.as_str());
+        let legs = Vec::from_iter(names.filter(|name| name.contains(':')));
+        assert_eq!(legs, ["fairlead-proxy:n1:0", "fairlead-proxy:n1:7"]);
+        let mut routes = compiled.dataplane.routes.values();
+        assert!(routes.any(|route| route.origin == "proxy/n1"));
+        let items = compiled.proxies.of_node("n1").items;
+        let has_endpoints = items.values().any(|item| {
+            matches!(&item.value, Some(Kind::Upstream(upstream)) if !upstream.endpoints.is_empty())
+        });
+        assert_eq!(has_endpoints, is_reached, "{name}");
+    }
+}

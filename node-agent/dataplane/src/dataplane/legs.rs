@@ -1,0 +1,36 @@
+//! Connects the proxy's legs: network namespaces that are pods to the dataplane, but have given addresses.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use super::Dataplane;
+use crate::Error;
+
+impl Dataplane {
+    /// Connects the namespace at `netns` to `vpc`, and creates it if needed. No pod may have one of `addresses`, and
+    /// the VPC must route them to this node. A repeated call repairs any missing part, and keeps the first addresses.
+    pub async fn attach_leg(
+        &self,
+        vpc: u32,
+        addresses: &[IpAddr],
+        netns: &Path,
+    ) -> Result<(), Error> {
+        let uid = uid(vpc);
+        self.pods.reserve(&uid, netns, vpc, addresses)?;
+        self.attach_pod(&uid, netns).await.map(drop)
+    }
+
+    /// Disconnects the leg in `vpc`, if there is one, and removes its namespace.
+    pub async fn detach_leg(&self, vpc: u32, netns: &Path) -> Result<(), Error> {
+        self.detach_pod(&uid(vpc), netns).await
+    }
+
+    /// The addresses of the leg in `vpc`, if it is connected.
+    pub fn leg_addresses(&self, vpc: u32) -> Option<Vec<IpAddr>> {
+        self.pods.addresses(&uid(vpc))
+    }
+}
+
+fn uid(vpc: u32) -> String {
+    format!("proxy-leg-{vpc}")
+}

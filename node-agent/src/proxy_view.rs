@@ -1,0 +1,151 @@
+//! What the agent tells people, Prometheus and autoscalers about the proxy's routes.
+//!
+//! The items hold TLS keys, password hashes and the values of headers. No reply contains an item: each is built field by field.
+
+mod metrics;
+mod rates;
+mod routes;
+#[cfg(test)]
+mod tests;
+mod trace;
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use fairlead_proto::{
+    node::ProxyStatus,
+    proxy::{Route, Traffic, Upstream, item},
+};
+use fairlead_proxy_handle::{Items, ProxyHandle};
+use fairlead_views::{query, usage::RouteRate};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use self::rates::Rates;
+
+/// Reports on one node's proxy.
+pub(crate) struct ProxyView {
+    proxy: Arc<ProxyHandle>,
+    node: String,
+    rates: Mutex<Rates>,
+    /// A trace compiles all routes, so only one runs at a time.
+    turn_to_trace: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl ProxyView {
+    const SAMPLE_PERIOD: Duration = Duration::from_secs(2);
+
+    pub(crate) fn new(proxy: Arc<ProxyHandle>, node: String) -> Self {
+        Self {
+            proxy,
+            node,
+            rates: Mutex::default(),
+            turn_to_trace: Arc::default(),
+        }
+    }
+
+    /// Samples the routes' counters while the proxy listens. Never returns.
+    pub(crate) async fn keep_rates(&self) {
+        let mut status = self.proxy.status();
+        while status.wait_for(listens).await.is_ok() {
+            while let Some(traffic) = self.traffic().await {
+                self.rates().sample(&traffic, Instant::now());
+                sleep(Self::SAMPLE_PERIOD).await;
+            }
+            *self.rates() = Rates::default();
+            sleep(Self::SAMPLE_PERIOD).await;
+        }
+        std::future::pending().await
+    }
+
+    /// The view `http`.
+    pub(crate) async fn routes(&self, query: query::Http) -> Result<Value, String> {
+        let traffic = self.traffic().await.unwrap_or_default();
+        let (items, rates, node) = (self.proxy.items(), self.rates().clone(), self.node.clone());
+        let object = query.object;
+        aside(move || {
+            json!(routes::list(
+                &items,
+                &traffic,
+                &rates,
+                &node,
+                object.as_deref()
+            ))
+        })
+        .await
+    }
+
+    /// The view `http-trace`.
+    pub(crate) async fn trace(&self, query: query::HttpTrace) -> Result<Value, String> {
+        let turn = Arc::clone(&self.turn_to_trace).lock_owned().await;
+        let items = self.proxy.items();
+        aside(move || {
+            let _turn = turn;
+            trace::follow(&items, &query).map(|trace| json!(trace))
+        })
+        .await?
+    }
+
+    /// In Prometheus' format. Empty unless the proxy listens.
+    pub(crate) async fn metrics(&self) -> Result<String, String> {
+        let Some(traffic) = self.traffic().await else {
+            return Ok(String::new());
+        };
+        let items = self.proxy.items();
+        aside(move || metrics::page(&items, &traffic)).await
+    }
+
+    /// The rates for autoscalers. They must not take an unknown rate for 0, so that is an error.
+    pub(crate) async fn route_rates(&self) -> Result<Vec<RouteRate>, String> {
+        let status = self.proxy.status().borrow().clone();
+        if status.is_some() && !listens(&status) {
+            return Ok(Vec::new());
+        }
+        let (items, rates) = (self.proxy.items(), self.rates().clone());
+        let rates = aside(move || rates.by_backend(&items)).await?;
+        rates.ok_or_else(|| "the proxy's rates are not yet known".to_owned())
+    }
+
+    /// Does not wait for a proxy that is known to be broken.
+    async fn traffic(&self) -> Option<Traffic> {
+        let is_listening = listens(&self.proxy.status().borrow());
+        if !is_listening {
+            return None;
+        }
+        self.proxy.traffic().await
+    }
+
+    fn rates(&self) -> MutexGuard<'_, Rates> {
+        self.rates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn listens(status: &Option<ProxyStatus>) -> bool {
+    status.as_ref().is_some_and(|known| !known.ports.is_empty())
+}
+
+/// Runs work that grows with the number of routes on a blocking thread.
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+    let made = tokio::task::spawn_blocking(work).await;
+    made.map_err(|_panicked| "the view could not be made: the agent's log says why".to_owned())
+}
+
+fn value<'a>(items: &'a Items, key: &str) -> Option<&'a item::Value> {
+    items.get(key)?.value.as_ref()
+}
+
+fn route<'a>(items: &'a Items, key: &str) -> Option<&'a Route> {
+    match value(items, key)? {
+        item::Value::Route(route) => Some(route),
+        _ => None,
+    }
+}
+
+fn upstream<'a>(items: &'a Items, key: &str) -> Option<&'a Upstream> {
+    match value(items, key)? {
+        item::Value::Upstream(upstream) => Some(upstream),
+        _ => None,
+    }
+}
