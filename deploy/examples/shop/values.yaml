@@ -9,6 +9,11 @@ web:
   requestsPerSecond: 2000
   cpuPercent: 400
 
+ingress:
+  host: shop.example
+  # A Secret with the host's certificate. Until it exists, the proxy shows a self-signed one.
+  tlsSecret: shop-tls
+
 database:
   image: redis:7
   password: change-me

@@ -1,5 +1,5 @@
 //! As much of HTTP/1.1 (RFC 9112) as a server of one answer needs: request heads, keep-alive,
-//! bodies that are skipped.
+//! bodies of a known length.
 
 /// A request head beyond this is refused with 431.
 pub(crate) const HEAD_BYTES_MAX: usize = 16 * 1024;
@@ -17,6 +17,8 @@ pub(crate) struct Head {
     pub(crate) path: String,
     /// Whether the answer carries no body (HEAD).
     pub(crate) head_only: bool,
+    /// Whether the method is POST.
+    pub(crate) is_post: bool,
     /// Whether the client means to send another request on the connection.
     pub(crate) keep_alive: bool,
     /// Bytes of the head, including the empty line.
@@ -78,6 +80,7 @@ pub(crate) fn parse(input: &[u8]) -> Result<Option<Head>, Refusal> {
     Ok(Some(Head {
         path: target.split('?').next().unwrap_or_default().to_owned(),
         head_only: method == "HEAD",
+        is_post: method == "POST",
         keep_alive,
         head_bytes: end + 4,
         body_bytes,
@@ -121,7 +124,7 @@ mod tests {
         assert_eq!(head.path, "/a");
         assert_eq!(head.body_bytes, 3);
         assert_eq!(head.head_bytes, input.len() - 3);
-        assert!(head.keep_alive);
+        assert!(head.keep_alive && head.is_post);
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) fn plain(address: SocketAddr) -> SocketAddr {
 }
 
 /// `text` as a JSON string, quotes included.
-fn json_string(text: &str) -> String {
+pub(crate) fn json_string(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for character in text.chars() {

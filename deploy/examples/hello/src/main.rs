@@ -5,6 +5,7 @@
 //! own address arrived with it. `/healthz` answers `ok` for probes, and `/echo` upgrades the
 //! connection to one that sends back what it gets. On the UDP port of the same number
 //! every datagram is answered with `{"pod", "node", "client", "said"}`: the same, and what it said.
+//! With a database, `/orders` lists the example shop's orders, and a POST adds one.
 //!
 //! It knows nothing of Fairlead: it is an ordinary program to put in a container, small enough to
 //! be the whole image (link it statically), and able to be pid 1 of it.
@@ -14,6 +15,7 @@
 mod datagrams;
 mod http;
 mod identity;
+mod orders;
 mod server;
 mod sys;
 
@@ -24,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::Identity;
+use orders::Orders;
 use server::Server;
 
 const USAGE: &str = "\
@@ -36,6 +39,8 @@ Environment:
   POD_NAME   name to answer with [default: HOSTNAME, then the host's name]
   NODE_NAME  node to answer with [default: empty]
   DRAIN      seconds that open connections may go on after SIGTERM [default: 0]
+  DATABASE   HOST:PORT of a Redis that keeps the list at /orders [default: none]
+  DATABASE_PASSWORD  its password [default: none]
 ";
 
 fn main() -> ExitCode {
@@ -78,7 +83,11 @@ fn main() -> ExitCode {
     }
     let identity = Arc::new(identity());
     datagrams::answer(socket, Arc::clone(&identity));
-    let server = Server::start(listener, identity);
+    let orders = variable("DATABASE").map(|address| Orders {
+        address,
+        password: variable("DATABASE_PASSWORD"),
+    });
+    let server = Server::start(listener, identity, orders);
     let name = signals.wait();
     log(format_args!(
         "hello: {name}, finishing {} connections",
@@ -109,8 +118,11 @@ fn listen(port: u16) -> std::io::Result<(TcpListener, UdpSocket)> {
     Ok((listener, socket))
 }
 
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
 fn identity() -> Identity {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     Identity {
         pod: variable("POD_NAME")
             .or_else(|| variable("HOSTNAME"))

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::http;
 use crate::identity::{Identity, plain};
+use crate::orders::Orders;
 
 /// More connections at once than this wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 4096;
@@ -18,11 +19,12 @@ const CONNECTIONS_MAX: usize = 4096;
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// How long `stop` waits for answers in progress.
 const FINISH_MAX: Duration = Duration::from_secs(10);
-/// A connection's thread only parses and formats; the default of 2 MiB is address space wasted.
-const STACK_BYTES: usize = 128 * 1024;
+/// A connection's thread only parses, formats and resolves a name; the default of 2 MiB is address space wasted.
+const STACK_BYTES: usize = 256 * 1024;
 
 struct Shared {
     identity: Arc<Identity>,
+    orders: Option<Orders>,
     stopping: AtomicBool,
     /// Every open connection, so that `stop` can end the idle ones.
     connections: Mutex<HashMap<u64, TcpStream>>,
@@ -39,12 +41,17 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts accepting on `listener`.
-    pub(crate) fn start(listener: TcpListener, identity: Arc<Identity>) -> Self {
+    pub(crate) fn start(
+        listener: TcpListener,
+        identity: Arc<Identity>,
+        orders: Option<Orders>,
+    ) -> Self {
         let address = listener
             .local_addr()
             .expect("a bound listener has an address");
         let shared = Arc::new(Shared {
             identity,
+            orders,
             stopping: AtomicBool::new(false),
             connections: Mutex::new(HashMap::new()),
             ended: Condvar::new(),
@@ -174,6 +181,9 @@ fn converse(mut stream: TcpStream, client: SocketAddr, shared: &Shared) -> std::
                 return Ok(());
             }
         }
+        let orders = shared.orders.as_ref().filter(|_| head.path == "/orders");
+        let order = head.is_post.then(|| &input[head.head_bytes..request_bytes]);
+        let listed = orders.map(|orders| orders.answer(order));
         input.drain(..request_bytes);
         if head.path == "/echo" {
             stream.write_all(http::SWITCH_TO_ECHO)?;
@@ -181,11 +191,16 @@ fn converse(mut stream: TcpStream, client: SocketAddr, shared: &Shared) -> std::
             return std::io::copy(&mut &stream, &mut &stream).map(drop);
         }
         let keep_alive = head.keep_alive && !shared.stopping.load(Ordering::SeqCst);
-        let (content_type, body) = match head.path.as_str() {
-            "/healthz" => ("text/plain", "ok\n"),
-            _ => ("application/json", answer.as_str()),
+        let (status, content_type, body) = match &listed {
+            Some(Ok(list)) => ("200 OK", "application/json", list.as_str()),
+            Some(Err(error)) => {
+                crate::log(format_args!("hello: cannot use the database: {error}"));
+                ("503 Service Unavailable", "text/plain", "no database\n")
+            }
+            None if head.path == "/healthz" => ("200 OK", "text/plain", "ok\n"),
+            None => ("200 OK", "application/json", answer.as_str()),
         };
-        let response = http::response("200 OK", content_type, body, head.head_only, keep_alive);
+        let response = http::response(status, content_type, body, head.head_only, keep_alive);
         stream.write_all(&response)?;
         if !keep_alive {
             return Ok(());

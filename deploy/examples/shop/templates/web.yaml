@@ -9,12 +9,32 @@ spec:
   ports:
     - {name: http, port: 80, targetPort: http}
 ---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  tls:
+    - hosts: [{{ .Values.ingress.host | quote }}]
+      secretName: {{ .Values.ingress.tlsSecret }}
+  rules:
+    - host: {{ .Values.ingress.host | quote }}
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service:
+                name: {{ .Release.Name }}
+                port: {name: http}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}-web
 data:
   GREETING: {{ .Values.web.greeting | quote }}
+  DATABASE: {{ .Release.Name }}-db:6379
   # After SIGTERM, open connections may take this many seconds to end.
   DRAIN: "20"
 ---
@@ -49,6 +69,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: DATABASE_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ .Release.Name }}-db, key: password}
           readinessProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
