@@ -1,0 +1,100 @@
+//! The server behind the proxies. It does as little as HTTP/1.1 allows for requests without a body.
+
+use std::{io, net::Ipv4Addr, sync::LazyLock};
+
+use anyhow::Result;
+use memchr::memmem::Finder;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpSocket, TcpStream},
+};
+
+pub(crate) const PORT: u16 = 8000;
+pub(crate) const SMALL_BYTES: usize = 1 << 10;
+pub(crate) const LARGE_BYTES: usize = 1 << 20;
+/// Its answer has [`LARGE_BYTES`]. That of other paths has [`SMALL_BYTES`].
+pub(crate) const LARGE_PATH: &str = "/large";
+/// It is answered with 400 unless the request has all of [`FORWARDED`].
+pub(crate) const CHECK_PATH: &str = "/check";
+
+const FORWARDED: [&str; 5] = [
+    "x-forwarded-for: 127.0.0.1",
+    "x-forwarded-host: ",
+    "x-forwarded-port: ",
+    "x-forwarded-proto: http",
+    "x-real-ip: 127.0.0.1",
+];
+
+pub(crate) static HEAD_END: LazyLock<Finder> = LazyLock::new(|| Finder::new("\r\n\r\n"));
+static SMALL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", SMALL_BYTES));
+static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", LARGE_BYTES));
+static REFUSAL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("400 Bad Request", 0));
+
+/// Serves in tasks of the current runtime.
+pub(crate) fn start() -> Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_nodelay(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, PORT).into())?;
+    let listener = socket.listen(4096)?;
+    tokio::spawn(async move {
+        // If this ends, the clients' requests fail.
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve(stream));
+        }
+    });
+    Ok(())
+}
+
+async fn serve(mut stream: TcpStream) -> io::Result<()> {
+    let mut head = Vec::with_capacity(1024);
+    while stream.read_buf(&mut head).await? > 0 {
+        if head.ends_with(HEAD_END.needle()) {
+            stream.write_all(answer_to(&head)).await?;
+            // The client puts this field last. Proxies do not pass it on.
+            if head.ends_with(b"Connection: close\r\n\r\n") {
+                break;
+            }
+            head.clear();
+        }
+    }
+    Ok(())
+}
+
+fn answer_to(head: &[u8]) -> &'static [u8] {
+    let path = head.split(|&byte| byte == b' ').nth(1).unwrap_or_default();
+    if path == LARGE_PATH.as_bytes() {
+        return &LARGE;
+    }
+    if path == CHECK_PATH.as_bytes() {
+        let head = String::from_utf8_lossy(head).to_ascii_lowercase();
+        if !FORWARDED.iter().all(|field| head.contains(field)) {
+            return &REFUSAL;
+        }
+    }
+    &SMALL
+}
+
+fn answer(status: &str, bytes: usize) -> Vec<u8> {
+    let head = format!(
+        "HTTP/1.1 {status}\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
+         Content-Type: application/octet-stream\r\nContent-Length: {bytes}\r\n\r\n"
+    );
+    (head + &"x".repeat(bytes)).into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn check_fails_without_any_one_forwarded_header() {
+        let head =
+            |fields: &[&str]| format!("GET /check HTTP/1.1\r\n{}\r\n\r\n", fields.join("\r\n"));
+        assert_eq!(answer_to(head(&FORWARDED).as_bytes()), *SMALL);
+        for missing in 0..FORWARDED.len() {
+            let mut fields = FORWARDED.to_vec();
+            fields.remove(missing);
+            assert_eq!(answer_to(head(&fields).as_bytes()), *REFUSAL);
+        }
+    }
+}

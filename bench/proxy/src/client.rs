@@ -1,0 +1,91 @@
+//! The client. It must cost less than any proxy, so it sends prepared bytes, and reads only an answer's status and length.
+
+mod http1;
+mod http2;
+
+use std::{net::Ipv4Addr, sync::Arc};
+
+use anyhow::{Result, ensure};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, BufReader},
+    net::TcpStream,
+};
+use tokio_rustls::TlsConnector;
+
+pub(crate) use self::{http1::Http1, http2::Http2};
+use crate::{backend, tls::HOST};
+
+const USER_AGENT: &str = "Mozilla/5.0 (X11; Linux x86_64) bench-proxy";
+
+/// A port of the loopback, and the TLS that it expects.
+#[derive(Clone)]
+pub(crate) struct Door {
+    pub(crate) port: u16,
+    pub(crate) tls: Option<TlsConnector>,
+}
+
+/// A GET, and the size of its answer's body.
+#[derive(Clone)]
+pub(crate) struct Request {
+    path: Arc<str>,
+    http1: Arc<[u8]>,
+    body_bytes: usize,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+impl Door {
+    /// The backend itself.
+    pub(crate) const FLOOR: Self = Self {
+        port: backend::PORT,
+        tls: None,
+    };
+
+    async fn open(&self, buffer_bytes: usize) -> Result<Box<dyn Stream>> {
+        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await?;
+        let Some(tls) = &self.tls else {
+            return Ok(Box::new(socket));
+        };
+        // Only with TLS does a write follow another without an answer in between.
+        socket.set_nodelay(true)?;
+        // By itself, rustls reads 4 KiB at a time.
+        let socket = BufReader::with_capacity(buffer_bytes, socket);
+        Ok(Box::new(tls.connect(HOST.try_into()?, socket).await?))
+    }
+}
+
+impl Request {
+    /// With `is_last`, it asks the server to close the connection.
+    pub(crate) fn new(host: &str, path: &str, is_last: bool) -> Self {
+        let close = if is_last { "Connection: close\r\n" } else { "" };
+        let http1 = format!(
+            "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: {USER_AGENT}\r\nAccept: */*\r\n{close}\r\n"
+        );
+        Self {
+            path: path.into(),
+            http1: http1.as_bytes().into(),
+            body_bytes: match path {
+                backend::LARGE_PATH => backend::LARGE_BYTES,
+                _ => backend::SMALL_BYTES,
+            },
+        }
+    }
+
+    /// The usual one.
+    pub(crate) fn small(is_last: bool) -> Self {
+        Self::new(HOST, "/p0/small", is_last)
+    }
+
+    /// Enough for `count` small answers, and a good step for large ones.
+    fn buffer_bytes(&self, count: usize) -> usize {
+        (4 * self.body_bytes * count).min(128 << 10)
+    }
+
+    fn check_length(&self, bytes: usize) -> Result<()> {
+        let expected = self.body_bytes;
+        ensure!(bytes == expected, "{bytes} bytes came, not {expected}");
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! A connection with HTTP/1.1.
+
+use anyhow::{Context, Result, ensure};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::{Door, Request, Stream};
+use crate::backend::HEAD_END;
+
+pub(crate) struct Http1 {
+    stream: Box<dyn Stream>,
+    buffer: Vec<u8>,
+}
+
+impl Http1 {
+    /// For requests that are like `request`.
+    pub(crate) async fn open(door: &Door, request: &Request) -> Result<Self> {
+        let bytes = request.buffer_bytes(1);
+        Ok(Self {
+            stream: door.open(bytes).await?,
+            buffer: Vec::with_capacity(bytes),
+        })
+    }
+
+    /// Fails unless the answer is a 200 with the backend's body.
+    pub(crate) async fn get(&mut self, request: &Request) -> Result<()> {
+        let (status, bytes) = self.ask(request).await?;
+        ensure!(status == 200, "{} got the status {status}", request.path);
+        request.check_length(bytes)
+    }
+
+    /// The answer's status, and the size of its body.
+    pub(crate) async fn ask(&mut self, request: &Request) -> Result<(u16, usize)> {
+        self.stream.write_all(&request.http1).await?;
+        self.stream.flush().await?;
+        self.buffer.clear();
+        let head_bytes = loop {
+            self.read().await?;
+            if let Some(at) = HEAD_END.find(&self.buffer) {
+                break at + HEAD_END.needle().len();
+            }
+        };
+        let head = &self.buffer[..head_bytes];
+        let (status, length) =
+            parse(head).with_context(|| format!("understand {}", head.escape_ascii()))?;
+        let mut bytes = self.buffer.len() - head_bytes;
+        while bytes < length {
+            self.buffer.clear();
+            bytes += self.read().await?;
+        }
+        Ok((status, bytes))
+    }
+
+    /// Waits until the server has closed the connection, with or without TLS's alert.
+    pub(crate) async fn closed(mut self) {
+        self.buffer.clear();
+        let _end = self.stream.read_buf(&mut self.buffer).await;
+    }
+
+    async fn read(&mut self) -> Result<usize> {
+        let count = self.stream.read_buf(&mut self.buffer).await?;
+        ensure!(count > 0, "the connection was closed");
+        Ok(count)
+    }
+}
+
+/// The status and the `Content-Length`.
+fn parse(head: &[u8]) -> Option<(u16, usize)> {
+    const NAME: &[u8] = b"content-length: ";
+    let status = str::from_utf8(head.get(9..12)?).ok()?.parse().ok()?;
+    let mut lines = memchr::memchr_iter(b'\n', head).map(|at| &head[at + 1..]);
+    let value = lines.find_map(|line| {
+        let (name, rest) = line.split_at_checked(NAME.len())?;
+        name.eq_ignore_ascii_case(NAME).then_some(rest)
+    })?;
+    let digits = &value[..memchr::memchr(b'\r', value)?];
+    Some((status, str::from_utf8(digits).ok()?.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn head_needs_a_status_and_a_length() {
+        for (fields, expected) in [
+            ("200 OK\r\nContent-Length: 12", Some((200, 12))),
+            (
+                "502 No\r\na: 1\r\ncontent-length: 0\r\nb: 2",
+                Some((502, 0)),
+            ),
+            ("200 OK\r\nX-Content-Length: 12", None),
+            ("200 OK\r\nTransfer-Encoding: chunked", None),
+        ] {
+            let head = format!("HTTP/1.1 {fields}\r\n\r\n");
+            assert_eq!(parse(head.as_bytes()), expected, "{fields}");
+        }
+    }
+}

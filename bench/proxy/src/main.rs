@@ -1,0 +1,143 @@
+//! The speed and the memory of `fairlead-proxy`, beside nginx, HAProxy and Traefik. bench/results.md has the method.
+//!
+//! The proxies take turns on one CPU. This program is their client and their backend, in one thread on another CPU.
+
+#![forbid(unsafe_code)]
+
+mod backend;
+mod client;
+mod latency;
+mod machine;
+mod memory;
+mod process;
+mod proxies;
+mod rates;
+mod routes;
+mod sample;
+mod tls;
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Result, bail};
+use bench_figures::Output;
+use clap::{Parser, ValueEnum};
+use serde_json::{Map, Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::{
+    proxies::{Bench, Kind},
+    sample::Pace,
+};
+
+/// Measures proxies for HTTP and TLS. It needs root and two CPUs.
+#[derive(Parser)]
+#[command(name = "bench-proxy")]
+struct Options {
+    /// Measure these parts only.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    part: Vec<Part>,
+    /// Measure these rows only, in the part `rates`.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    row: Vec<rates::Row>,
+    /// Measure these proxies only.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    proxy: Vec<Kind>,
+    /// How long each sample takes.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(50..=60_000))]
+    milliseconds: u64,
+    /// How many samples each figure has; the median counts.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=99))]
+    rounds: u8,
+    /// Requests a second, in the part `latency`.
+    #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
+    rate: u32,
+    /// Idle clients, in the part `memory`.
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(100..=10_000))]
+    clients: u32,
+    /// Fairlead's proxy [default: fairlead-proxy beside this program].
+    #[arg(long, value_name = "FILE")]
+    fairlead: Option<PathBuf>,
+    /// The folder with nginx, haproxy and traefik [default: those on the PATH].
+    #[arg(long, value_name = "FOLDER")]
+    peers: Option<PathBuf>,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Requests a second, and the proxy's CPU time for each.
+    Rates,
+    /// The time of a request at a fixed rate.
+    Latency,
+    /// The memory of an idle proxy, and of its idle clients.
+    Memory,
+    /// Fairlead with 10,000 routes: the cost of a request, and the time of a change.
+    Routes,
+}
+
+fn main() -> Result<()> {
+    let options = Options::parse();
+    let cpus = machine::prepare()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        // Dropping the measurement ends the proxies. They have process groups of their own, and miss the signal.
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            measured = measure(&options, cpus) => measured,
+            _ = interrupt.recv() => bail!("interrupted"),
+            _ = terminate.recv() => bail!("terminated"),
+        }
+    })
+}
+
+async fn measure(options: &Options, cpus: machine::Cpus) -> Result<()> {
+    backend::start()?;
+    let bench = Bench::new(cpus, options.fairlead.clone(), options.peers.clone())?;
+    let kinds = chosen(&options.proxy);
+    let pace = Pace {
+        time: Duration::from_millis(options.milliseconds),
+        rounds: options.rounds,
+    };
+    let (mut results, mut tables) = (Map::new(), Vec::new());
+    results.insert("versions".to_owned(), json!(bench.versions(&kinds)?));
+    for part in chosen(&options.part) {
+        let (name, figures) = match part {
+            Part::Rates => {
+                let rates = rates::measure(&bench, &kinds, &chosen(&options.row), pace).await?;
+                tables.extend(rates::tables(&rates));
+                ("rates", json!(rates))
+            }
+            Part::Latency => {
+                let delays = latency::measure(&bench, &kinds, options.rate, pace).await?;
+                tables.push(latency::table(&delays));
+                ("latency", json!(delays))
+            }
+            Part::Memory => {
+                let footprints = memory::measure(&bench, &kinds, options.clients).await?;
+                tables.push(memory::table(&footprints));
+                ("memory", json!(footprints))
+            }
+            Part::Routes if kinds.contains(&Kind::Fairlead) => {
+                let routes = routes::measure(&bench, pace).await?;
+                tables.extend(routes.tables());
+                ("routes", json!(routes))
+            }
+            Part::Routes => continue,
+        };
+        results.insert(name.to_owned(), figures);
+    }
+    let results = Value::Object(results);
+    options.output.save("proxy", &results)?;
+    options.output.print(&results, &tables)
+}
+
+/// Each once, in their usual order. Naming none chooses all.
+fn chosen<T: ValueEnum + PartialEq>(named: &[T]) -> Vec<T> {
+    let is_chosen = |one: &&T| named.is_empty() || named.contains(one);
+    let all = T::value_variants().iter();
+    all.filter(is_chosen).cloned().collect()
+}

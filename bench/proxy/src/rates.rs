@@ -1,0 +1,160 @@
+//! Requests a second under full load, and the proxy's CPU time for each.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use bench_figures::table::{Table, grouped};
+use clap::ValueEnum;
+use serde::Serialize;
+
+use crate::{
+    backend::LARGE_PATH,
+    client::{Door, Request},
+    proxies::{Bench, Kind, Protocol},
+    sample::{Load, Manner, Pace, Sample},
+    tls::HOST,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Row {
+    HttpKept,
+    HttpNew,
+    TlsKept,
+    TlsNew,
+    Http2,
+    HttpDownload,
+    TlsDownload,
+    Http2Download,
+}
+
+/// The medians of one row.
+#[derive(Serialize)]
+pub(crate) struct Rates {
+    row: Row,
+    /// Without a proxy. The backend speaks only plain HTTP/1.1.
+    floor: Option<Sample>,
+    proxies: BTreeMap<Kind, Sample>,
+}
+
+impl Row {
+    fn title(self) -> &'static str {
+        match self {
+            Self::HttpKept => "HTTP, kept",
+            Self::HttpNew => "HTTP, new connections",
+            Self::TlsKept => "TLS, kept",
+            Self::TlsNew => "TLS, new connections",
+            Self::Http2 => "HTTP/2 over TLS",
+            Self::HttpDownload => "1 MiB, HTTP",
+            Self::TlsDownload => "1 MiB, TLS",
+            Self::Http2Download => "1 MiB, HTTP/2",
+        }
+    }
+
+    fn protocol(self) -> Protocol {
+        match self {
+            Self::HttpKept | Self::HttpNew | Self::HttpDownload => Protocol::Http,
+            Self::TlsKept | Self::TlsNew | Self::TlsDownload => Protocol::Tls,
+            Self::Http2 | Self::Http2Download => Protocol::Http2,
+        }
+    }
+
+    /// 64 small requests at a time, or 8 large ones.
+    pub(crate) fn load(self, door: Door) -> Load {
+        let (small, large) = (Request::small(false), Request::new(HOST, LARGE_PATH, false));
+        let (manner, connections, request) = match self {
+            Self::HttpKept | Self::TlsKept => (Manner::Kept, 64, small),
+            Self::HttpNew | Self::TlsNew => (Manner::New, 64, Request::small(true)),
+            Self::Http2 => (Manner::Http2 { streams: 8 }, 8, small),
+            Self::HttpDownload | Self::TlsDownload => (Manner::Kept, 8, large),
+            Self::Http2Download => (Manner::Http2 { streams: 2 }, 4, large),
+        };
+        Load {
+            door,
+            manner,
+            connections,
+            requests: [request].into(),
+        }
+    }
+}
+
+pub(crate) async fn measure(
+    bench: &Bench,
+    kinds: &[Kind],
+    rows: &[Row],
+    pace: Pace,
+) -> Result<Vec<Rates>> {
+    let proxies = bench.start_all(kinds).await?;
+    let mut all = Vec::new();
+    for &row in rows {
+        eprintln!("measure: {}", row.title());
+        let (mut floor, mut samples) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for _ in 0..pace.rounds {
+            if row.protocol() == Protocol::Http {
+                floor.push(row.load(Door::FLOOR).sample(None, pace.time).await?);
+            }
+            for proxy in &proxies {
+                let load = row.load(proxy.door(row.protocol()));
+                let sample = load.sample(Some(proxy.pid()), pace.time).await;
+                let sample = sample.with_context(|| proxy.describe())?;
+                samples.entry(proxy.kind).or_default().push(sample);
+            }
+        }
+        let medians = (samples.iter()).map(|(kind, samples)| (*kind, Sample::median(samples)));
+        all.push(Rates {
+            row,
+            floor: (!floor.is_empty()).then(|| Sample::median(&floor)),
+            proxies: medians.collect(),
+        });
+    }
+    Ok(all)
+}
+
+pub(crate) fn tables(all: &[Rates]) -> [Table; 2] {
+    let rate = |sample: &Sample| grouped(sample.requests_per_s.round() as u64);
+    let speeds = table(
+        "Requests a second (in brackets: Fairlead's, divided by this)",
+        all,
+        ("no proxy", |rates| rates.floor.as_ref().map(rate)),
+        rate,
+        |ours, theirs| ours.requests_per_s / theirs.requests_per_s,
+    );
+    let costs = table(
+        "The proxy's CPU time for a request, µs (in brackets: this, divided by Fairlead's)",
+        all,
+        ("client and backend", |rates| {
+            let first = rates.proxies.values().next()?;
+            Some(format!("{:.1}", first.load_cpu_us))
+        }),
+        |sample| format!("{:.1}", sample.cpu_us),
+        |ours, theirs| theirs.cpu_us / ours.cpu_us,
+    );
+    [speeds, costs]
+}
+
+/// A column for each proxy, and a last one.
+fn table(
+    title: &'static str,
+    all: &[Rates],
+    (last_title, last): (&str, impl Fn(&Rates) -> Option<String>),
+    figure: impl Fn(&Sample) -> String,
+    lead: impl Fn(&Sample, &Sample) -> f64,
+) -> Table {
+    let kinds = all.iter().take(1).flat_map(|rates| rates.proxies.keys());
+    let names = kinds.map(|kind| kind.name());
+    let mut table = Table::new(title, [""].into_iter().chain(names).chain([last_title]));
+    for rates in all {
+        let mut cells = vec![rates.row.title().to_owned()];
+        for (kind, sample) in &rates.proxies {
+            cells.push(match rates.proxies.get(&Kind::Fairlead) {
+                Some(ours) if *kind != Kind::Fairlead => {
+                    format!("{} ({:.2})", figure(sample), lead(ours, sample))
+                }
+                Some(_) | None => figure(sample),
+            });
+        }
+        cells.push(last(rates).unwrap_or_default());
+        table.add(cells);
+    }
+    table
+}

@@ -1,0 +1,166 @@
+//! One turn of one server under full load.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    client::{Door, Http1, Http2, Request},
+    process::cpu_time,
+};
+
+/// The time for connections to open and for pools to fill, which does not count.
+pub(crate) const WARM_UP: Duration = Duration::from_millis(200);
+/// How long the last answers may take.
+const FINISH_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy)]
+pub(crate) struct Pace {
+    /// Of one sample.
+    pub(crate) time: Duration,
+    pub(crate) rounds: u8,
+}
+
+/// What the clients do. Each sends its next request as soon as it has an answer.
+#[derive(Clone)]
+pub(crate) struct Load {
+    pub(crate) door: Door,
+    pub(crate) manner: Manner,
+    pub(crate) connections: usize,
+    /// They are sent in turn. HTTP/2 repeats the first.
+    pub(crate) requests: Arc<[Request]>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Manner {
+    Kept,
+    /// A connection for each request.
+    New,
+    Http2 {
+        streams: usize,
+    },
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(crate) struct Sample {
+    pub(crate) requests_per_s: f64,
+    /// The proxy's CPU time for a request.
+    pub(crate) cpu_us: f64,
+    /// That of the client and the backend together. If it is the larger one, they limit the rate.
+    pub(crate) load_cpu_us: f64,
+}
+
+#[derive(Default)]
+struct Progress {
+    begun: AtomicUsize,
+    answered: AtomicUsize,
+    is_over: AtomicBool,
+}
+
+impl Sample {
+    /// Each figure's own.
+    pub(crate) fn median(samples: &[Self]) -> Self {
+        let of = |figure: fn(&Self) -> f64| percentile(samples.iter().map(figure), 50);
+        Self {
+            requests_per_s: of(|sample| sample.requests_per_s),
+            cpu_us: of(|sample| sample.cpu_us),
+            load_cpu_us: of(|sample| sample.load_cpu_us),
+        }
+    }
+}
+
+impl Load {
+    /// `proxy` is the id of the process behind the door, unless that is the backend. Any failed request is an error.
+    pub(crate) async fn sample(&self, proxy: Option<u32>, time: Duration) -> Result<Sample> {
+        let progress = Arc::new(Progress::default());
+        let clients = (0..self.connections).map(|_| self.clone().run(Arc::clone(&progress)));
+        let clients: JoinSet<_> = clients.collect();
+        let read = || {
+            let cpu = proxy.map_or(Ok(Duration::ZERO), cpu_time)?;
+            let times = (Instant::now(), cpu, cpu_time(std::process::id())?);
+            anyhow::Ok((progress.answered.load(Relaxed), times))
+        };
+        sleep(WARM_UP).await;
+        let (answered_before, before) = read()?;
+        sleep(time).await;
+        let (answered, after) = read()?;
+        progress.is_over.store(true, Relaxed);
+        finish(clients).await?;
+        ensure!(answered > answered_before, "no request was answered");
+        let count = (answered - answered_before) as f64;
+        let us_each = |time: Duration| time.as_secs_f64() * 1e6 / count;
+        Ok(Sample {
+            requests_per_s: count / (after.0 - before.0).as_secs_f64(),
+            cpu_us: us_each(after.1.saturating_sub(before.1)),
+            load_cpu_us: us_each(after.2.saturating_sub(before.2)),
+        })
+    }
+
+    async fn run(self, progress: Arc<Progress>) -> Result<()> {
+        let (door, first) = (&self.door, &self.requests[0]);
+        let goes_on = || !progress.is_over.load(Relaxed);
+        let next = || &self.requests[progress.begun.fetch_add(1, Relaxed) % self.requests.len()];
+        let count = |answers| progress.answered.fetch_add(answers, Relaxed);
+        match self.manner {
+            Manner::Kept => {
+                let mut connection = Http1::open(door, first).await?;
+                while goes_on() {
+                    connection.get(next()).await?;
+                    count(1);
+                }
+            }
+            Manner::New => {
+                while goes_on() {
+                    let mut connection = Http1::open(door, first).await?;
+                    connection.get(next()).await?;
+                    connection.closed().await;
+                    count(1);
+                }
+            }
+            Manner::Http2 { streams } => {
+                let mut connection = Http2::open(door, first, streams).await?;
+                while goes_on() {
+                    count(connection.step(streams).await?);
+                }
+                connection.finish().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The results of clients that are about to end.
+pub(crate) async fn finish<T: 'static>(clients: JoinSet<Result<T>>) -> Result<Vec<T>> {
+    let results = timeout(FINISH_MAX, clients.join_all()).await;
+    (results.context("an answer is missing")?.into_iter()).collect()
+}
+
+/// By the nearest rank. There must be a value.
+pub(crate) fn percentile(values: impl IntoIterator<Item = f64>, percent: usize) -> f64 {
+    let mut values: Vec<f64> = values.into_iter().collect();
+    values.sort_by(f64::total_cmp);
+    values[(values.len() * percent).div_ceil(100) - 1]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentile_is_the_value_at_the_nearest_rank() {
+        let of = |count: u32, percent| percentile((1..=count).rev().map(f64::from), percent);
+        assert_eq!([of(1, 50), of(5, 50), of(5, 99)], [1.0, 3.0, 5.0]);
+        assert_eq!([of(200, 99), of(200, 100)], [198.0, 200.0]);
+    }
+}

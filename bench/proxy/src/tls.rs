@@ -1,0 +1,91 @@
+//! The certificate that all proxies serve, and the client's side of TLS.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
+    client::{
+        Resumption,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    },
+    crypto::ring,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    version::TLS13,
+};
+use tokio_rustls::TlsConnector;
+
+pub(crate) const HOST: &str = "h0000.bench.example";
+
+/// ECDSA with P-256, for [`HOST`].
+pub(crate) struct Certificate {
+    pub(crate) chain_pem: String,
+    pub(crate) key_pem: String,
+    der: CertificateDer<'static>,
+}
+
+/// Accepts one certificate. It checks no signature, which would cost the client more than the handshake costs a proxy.
+#[derive(Debug)]
+struct Expected(CertificateDer<'static>);
+
+impl Certificate {
+    pub(crate) fn new() -> Result<Self> {
+        let made = rcgen::generate_simple_self_signed([HOST.to_owned()])?;
+        Ok(Self {
+            chain_pem: made.cert.pem(),
+            key_pem: made.signing_key.serialize_pem(),
+            der: made.cert.der().clone(),
+        })
+    }
+
+    /// It leaves a proxy no choice: TLS 1.3, X25519, AES-128-GCM, a full handshake, and `protocol`.
+    pub(crate) fn connector(&self, protocol: &str) -> Result<TlsConnector> {
+        let mut provider = ring::default_provider();
+        provider.kx_groups = vec![ring::kx_group::X25519];
+        provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
+        let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Expected(self.der.clone())))
+            .with_no_client_auth();
+        config.resumption = Resumption::disabled();
+        config.alpn_protocols = vec![protocol.into()];
+        Ok(Arc::new(config).into())
+    }
+}
+
+impl ServerCertVerifier for Expected {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let verified = (*leaf == self.0).then(ServerCertVerified::assertion);
+        verified.ok_or_else(|| Error::General("the proxy serves another certificate".to_owned()))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _message: &[u8],
+        _leaf: &CertificateDer<'_>,
+        _signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Err(Error::General("TLS 1.2 was not offered".to_owned()))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _message: &[u8],
+        _leaf: &CertificateDer<'_>,
+        _signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
+    }
+}
