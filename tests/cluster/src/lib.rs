@@ -6,6 +6,7 @@
 
 mod answering;
 mod holder;
+mod ingress_report;
 mod kept;
 mod machine;
 mod netctl;
@@ -16,6 +17,7 @@ mod upstream;
 
 pub use answering::Answering;
 pub use holder::Holding;
+pub use ingress_report::{ConnectionKind, IngressReport};
 pub use kept::{KeptTraffic, check_lives};
 pub use machine::Machine;
 pub use netctl::{check_netctl, netctl, netctl_json};

@@ -225,7 +225,12 @@ fn end_the_cluster(a: &Machine) -> Result<()> {
 fn boot(workspace: &Workspace, router: &NetNs, name: &str, host: u8) -> Result<Machine> {
     let machine = Machine::boot(&workspace.tools().with_file_name("debian"))?;
     machine.run(&format!("hostname {name}"))?;
-    for program in ["fairlead", "fairlead-control", "fairlead-agent"] {
+    for program in [
+        "fairlead",
+        "fairlead-control",
+        "fairlead-agent",
+        "fairlead-proxy",
+    ] {
         machine.put(&workspace.binary(program)?, "/usr/local/bin")?;
     }
     for unit in fs::read_dir(workspace.root().join("deploy/systemd"))? {

@@ -3,6 +3,7 @@
 mod api_address;
 mod backups;
 mod bad_input;
+mod certificates;
 mod clients;
 mod credentials;
 mod datagrams;
@@ -10,6 +11,9 @@ mod dns;
 mod dual_stack;
 mod east_west;
 mod images;
+mod ingress;
+mod ingress_load;
+mod ingress_networks;
 mod inside;
 mod installer;
 mod kubectl;

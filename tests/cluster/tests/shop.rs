@@ -1,4 +1,4 @@
-//! The example shop of docs/shop.md, through its life: helm, the autoscaler, a drain and a node's death.
+//! The example shop of docs/shop.md, through its life: helm, orders over HTTPS, the autoscaler, a drain and a node's death.
 
 use std::fs;
 use std::path::Path;
@@ -29,6 +29,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "policies_and_roles_admit_only_its_own_parts",
         check: access,
+    },
+    Step {
+        name: "order_over_https_outlives_the_web_and_database_pods",
+        check: order,
     },
     Step {
         name: "it_grows_is_upgraded_rolled_back_and_drained_under_load",
@@ -124,7 +128,6 @@ fn install(cluster: &mut Cluster) -> Result<()> {
         &format!("install shop deploy/examples/shop --create-namespace --set {SCALING}"),
     )?;
     ensure!(redis(cluster, "GET schema")? == "1");
-    redis(cluster, "RPUSH orders first")?;
     kubectl(cluster, "create job backup --from cronjob/shop-backup")?;
     wait_for(cluster, "job/backup", ".status.succeeded", |count| {
         count == "1"
@@ -170,6 +173,24 @@ fn access(cluster: &mut Cluster) -> Result<()> {
         );
     }
     kubectl(cluster, "delete pod stranger").map(drop)
+}
+
+fn order(cluster: &mut Cluster) -> Result<()> {
+    let certificate = cluster.make_certificate("shop", "shop.example")?;
+    cluster.store_certificate("shop", "shop-tls", &certificate)?;
+    let vip = cluster.wait_for_ingress("shop", "shop")?;
+    let orders = || cluster.wait_for_https(&certificate, &vip, "/orders");
+    check_contains(&orders()?, &["[]"])?;
+    // A failed POST is not repeated, because it might have been stored.
+    let placed = cluster.https(&certificate, &vip, "/orders", Some("first"))?;
+    check_contains(&placed, &[r#"["first"]"#])?;
+    ensure!(redis(cluster, "LRANGE orders 0 -1")? == "first");
+
+    // Each of these waits until the old pods have ended.
+    kubectl(cluster, "delete pods -l app.kubernetes.io/name=web")?;
+    kubectl(cluster, "delete pod shop-db-0")?;
+    cluster.wait_published("shop", "shop", &Progress::quiet())?;
+    check_contains(&orders()?, &[r#"["first"]"#])
 }
 
 fn under_load(cluster: &mut Cluster) -> Result<()> {

@@ -3,6 +3,7 @@
 mod application;
 mod baseline;
 mod fixture;
+mod https;
 mod layout;
 mod network;
 mod node;
@@ -25,6 +26,7 @@ use serde::de::DeserializeOwned;
 pub use application::Published;
 pub use baseline::Baseline;
 pub use fixture::TestCluster;
+pub use https::Certificate;
 pub use layout::{CLIENT, CLIENT_V6, Layout, address, address_v6, client_of};
 pub use pod::PodProcess;
 pub use remains::Remains;

@@ -2,6 +2,7 @@
 //! join, run.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -249,8 +250,17 @@ impl Cluster {
     }
 
     pub(super) fn start_agent(&mut self, node: Host) -> Result<()> {
+        let program = self.workspace.binary("fairlead-agent")?;
+        self.start_agent_from(node, &program)
+    }
+
+    /// Starts a node's agent, which must not be running, from this file. The agent runs the proxy beside it.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub fn start_agent_from(&mut self, node: Host, program: &Path) -> Result<()> {
         let process = self
-            .launch(node, self.workspace.binary("fairlead-agent")?)?
+            .launch(node, program)?
             .arguments(["run", "--data-dir"])
             .arguments([self.layout.data(node)])
             .start(&self.layout.log(node))?;
