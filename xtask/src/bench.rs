@@ -14,7 +14,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use testbed::table::Style;
 use testbed::{Progress, Workspace};
 
-use crate::{build, cargo, image, setup};
+use crate::{build, cargo, dist, image, setup};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Subject {
@@ -47,6 +47,13 @@ pub(crate) enum Subject {
     },
     /// How fast pods start and what they cost a node, in the embedded runtime and in containerd.
     Pods(pods::Options),
+    /// Requests a second, delays and memory of the proxy for HTTP, beside nginx, HAProxy and Traefik; the cost of
+    /// 10,000 routes.
+    Proxy {
+        /// `--part rates`, `--row tls-new`, `--proxy fairlead,nginx`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Pods a second that the scheduler binds to 5,000 simulated nodes, and the time of a decision.
     Scheduler {
         /// `--workload basic,spread`, `--nodes 500`, `--json`, `--markdown`; `-- --help` lists them.
@@ -130,6 +137,7 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
     match subject {
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
+        Subject::Proxy { arguments } => proxy(workspace, progress, arguments),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
         Subject::Api { arguments } => with_peer("bench-api", "comparison", arguments),
         Subject::Failover { arguments } => with_peer("bench-failover", "faults", arguments),
@@ -141,12 +149,35 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
 
 /// Whether these arguments of a benchmark include its `part` that compares with Kubernetes.
 fn compares(arguments: &[OsString], part: &str) -> bool {
-    let has = |text| {
-        arguments
-            .iter()
-            .any(|one| one.to_string_lossy().contains(text))
-    };
+    let has = |text| mention(arguments, text);
     !has("--help") && !has("--kubernetes") && (!has("--part") || has(part))
+}
+
+fn mention(arguments: &[OsString], text: &str) -> bool {
+    (arguments.iter()).any(|one| one.to_string_lossy().contains(text))
+}
+
+fn proxy(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> Result<()> {
+    let has = |text: &str| mention(arguments, text);
+    let mut arguments = arguments.to_vec();
+    if !has("--help") && !has("--peers") {
+        setup::ensure_proxies(workspace, progress, |name| !has("--proxy") || has(name))?;
+        arguments.extend(["--peers".into(), workspace.tools().into()]);
+    }
+    // As it is shipped, like its peers. The whole workspace would also give its tokio a test clock.
+    let packages = "--package fairlead-proxy --package bench-proxy";
+    cargo::run(
+        workspace,
+        &format!("build --profile {} {packages}", dist::PROFILE),
+    )?;
+    progress.step(format!("measure: {}", machine::describe(workspace)));
+    run_built(
+        "bench-proxy",
+        dist::PROFILE,
+        workspace,
+        progress,
+        &arguments,
+    )
 }
 
 /// Where figures are written as JSON.
@@ -171,8 +202,17 @@ fn separate(
         workspace,
         &format!("build --release --workspace --bin {chosen}"),
     )?;
-    let name = programs[0];
-    let release = workspace.clone().with_profile("release");
+    run_built(programs[0], "release", workspace, progress, arguments)
+}
+
+fn run_built(
+    name: &str,
+    profile: &str,
+    workspace: &Workspace,
+    progress: &Progress,
+    arguments: &[OsString],
+) -> Result<()> {
+    let release = workspace.clone().with_profile(profile);
     let results = results_folder(workspace)?;
     let mut program = Command::new(release.binary(name)?);
     program.arg("--output").arg(&results);

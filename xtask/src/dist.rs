@@ -13,10 +13,16 @@ use testbed::{Progress, Workspace};
 use crate::{cargo, setup};
 
 /// The profile of Cargo.toml that makes small programs.
-const PROFILE: &str = "release-small";
+pub(crate) const PROFILE: &str = "release-small";
 
 /// The programs of a deployment. The eBPF object is inside the agent.
-const PROGRAMS: [&str; 4] = ["fairlead", "fairlead-control", "fairlead-agent", "netctl"];
+const PROGRAMS: [&str; 5] = [
+    "fairlead",
+    "fairlead-control",
+    "fairlead-agent",
+    "fairlead-proxy",
+    "netctl",
+];
 
 /// Folders and files of the work tree that are copied as they are, and where to.
 const COPIED: [(&str, &str); 5] = [

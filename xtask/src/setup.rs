@@ -13,6 +13,7 @@ pub(crate) mod kernels;
 mod kubectl;
 mod kubernetes;
 mod packages;
+mod proxies;
 mod registry;
 mod seaweedfs;
 pub(crate) mod server;
@@ -179,6 +180,28 @@ const NEED_OF_BENCH_API: Need = Need {
     install: kubernetes::install_api_server,
 };
 
+/// The peers that only `bench proxy` needs.
+const NEEDS_OF_BENCH_PROXY: [Need; 3] = [
+    Need {
+        name: "nginx",
+        purpose: "a proxy to compare with, in target/tools/bin/nginx",
+        find: |workspace| proxies::find_debians(workspace, "nginx"),
+        install: |workspace| proxies::install_debians(workspace, "nginx"),
+    },
+    Need {
+        name: "haproxy",
+        purpose: "a proxy to compare with, in target/tools/bin/haproxy",
+        find: |workspace| proxies::find_debians(workspace, "haproxy"),
+        install: |workspace| proxies::install_debians(workspace, "haproxy"),
+    },
+    Need {
+        name: "traefik",
+        purpose: "a proxy to compare with, in target/tools/bin/traefik",
+        find: proxies::find_traefik,
+        install: proxies::install_traefik,
+    },
+];
+
 /// The tool that only the upload of backups needs.
 const NEED_OF_BACKUPS: Need = Need {
     name: "seaweedfs",
@@ -188,7 +211,7 @@ const NEED_OF_BACKUPS: Need = Need {
 };
 
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 11] = [
+const NEEDS_OF_TESTS: [Need; 12] = [
     Need {
         name: "cargo-nextest",
         purpose: "runs the tests",
@@ -242,6 +265,12 @@ const NEEDS_OF_TESTS: [Need; 11] = [
         purpose: "uses Kubernetes' library for Go, in target/tools/bin/client-go",
         find: client_go::find,
         install: client_go::install,
+    },
+    Need {
+        name: "pebble",
+        purpose: "an ACME issuer, with a name server for its challenges",
+        find: |_| packages::find(&["pebble"]),
+        install: |_| packages::install(&["pebble"]),
     },
     Need {
         name: "debootstrap",
@@ -313,6 +342,24 @@ pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> R
 /// It could not be installed; the error says what to do.
 pub(crate) fn ensure_kube_apiserver(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide([&NEED_OF_BENCH_API], workspace, progress, false)
+}
+
+/// Finds or installs those peers of `bench proxy` whose names are wanted, and reports only what changed.
+///
+/// # Errors
+/// One could not be installed; the error says what to do.
+pub(crate) fn ensure_proxies(
+    workspace: &Workspace,
+    progress: &Progress,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<()> {
+    let needs = NEEDS_OF_BENCH_PROXY.iter();
+    provide(
+        needs.filter(|need| is_wanted(need.name)),
+        workspace,
+        progress,
+        false,
+    )
 }
 
 /// Finds or installs the S3 server for the upload of backups, and reports only what changed.

@@ -4,11 +4,17 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use testbed::cluster::{Cluster, DEFAULT_NAME, Host, Published, Remains, Spec, client_of};
+use serde_json::Value;
+use testbed::cluster::{
+    Certificate, Cluster, DEFAULT_NAME, Host, Published, Remains, Spec, client_of,
+};
 use testbed::traffic::Report;
 use testbed::{Progress, Workspace};
 
 use crate::{build, setup, table};
+
+/// The name under which an Ingress serves the example.
+const HOST: &str = "hello.example";
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -27,7 +33,7 @@ pub(crate) struct Options {
 }
 
 /// Builds, starts a cluster, deploys the example with kubectl, sends it requests and says who
-/// answered.
+/// answered. Then serves it by name over HTTPS.
 ///
 /// # Errors
 /// A step failed. What was started stays, for looking at.
@@ -81,8 +87,30 @@ fn bring_up(spec: Spec, requests: u64, workspace: &Workspace, progress: &Progres
         );
         progress.step(format!("up: {} of {requests} answered at {vip}", report.ok));
     }
-    println!("\n{}", what_next(&cluster, &published));
+    let certificate = cluster.make_certificate("hello", HOST)?;
+    let ingress_vip = serve_by_name(&cluster, &certificate, progress)?;
+    let next = what_next(&cluster, &published, &certificate, &ingress_vip);
+    println!("\n{next}");
     Ok(())
+}
+
+/// Gives the example an Ingress with TLS, checks that a pod answers through it, and returns its VIP.
+fn serve_by_name(
+    cluster: &Cluster,
+    certificate: &Certificate,
+    progress: &Progress,
+) -> Result<String> {
+    let create = format!("-n hello create ingress hello --rule {HOST}/*=hello:80,tls=hello-tls");
+    progress.step(format!("kubectl {create}"));
+    cluster.store_certificate("hello", "hello-tls", certificate)?;
+    cluster.kubectl()?.ok(&create)?;
+    let vip = cluster.wait_for_ingress("hello", "hello")?;
+    let body = cluster.wait_for_https(certificate, &vip, "/")?;
+    let answer: Value = serde_json::from_str(&body).unwrap_or_default();
+    let pod = answer["pod"].as_str();
+    let pod = pod.with_context(|| format!("https://{HOST}/ answered {body:?}"))?;
+    progress.step(format!("up: {pod} answered https://{HOST}/ at {vip}"));
+    Ok(vip)
 }
 
 fn who_answered(report: &Report) -> String {
@@ -109,7 +137,12 @@ fn who_answered(report: &Report) -> String {
     )
 }
 
-fn what_next(cluster: &Cluster, published: &Published) -> String {
+fn what_next(
+    cluster: &Cluster,
+    published: &Published,
+    certificate: &Certificate,
+    ingress_vip: &str,
+) -> String {
     let kubeconfig = cluster.layout().kubeconfig();
     let workspace = cluster.workspace();
     let relative = |path: &std::path::Path| {
@@ -123,16 +156,18 @@ fn what_next(cluster: &Cluster, published: &Published) -> String {
     format!(
         "The cluster is running. Try:\n  \
          export KUBECONFIG=$PWD/{kubeconfig} PATH=$PWD/{tools}:$PWD/{binaries}:$PATH\n  \
-         kubectl get pods,services -n hello -o wide\n  \
+         kubectl get pods,services,ingresses -n hello -o wide\n  \
          kubectl scale deployment/hello -n hello --replicas 5\n  \
          netctl status\n  \
          netctl service ls\n  \
          cargo xtask exec{name} client -- curl -s http://{vip}/\n  \
+         cargo xtask exec{name} client -- curl -s --resolve {HOST}:443:{ingress_vip} --cacert $PWD/{certificate} https://{HOST}/\n  \
          cargo xtask status\n  \
          cargo xtask down{name}",
         kubeconfig = relative(&kubeconfig),
         tools = relative(&workspace.tools()),
         binaries = relative(workspace.binaries()),
         vip = published.vip,
+        certificate = relative(&certificate.file),
     )
 }

@@ -66,10 +66,13 @@ const PACKAGES: [Package; 4] = [
             "fairlead-registry.service",
             "fairlead-standalone.service",
         ],
-        files: &[(
-            "examples/standalone.yaml",
-            "usr/share/fairlead/services.yaml",
-        )],
+        files: &[
+            (
+                "examples/standalone.yaml",
+                "usr/share/fairlead/services.yaml",
+            ),
+            ("bin/fairlead-proxy", "usr/bin/fairlead-proxy"),
+        ],
     },
     Package {
         name: "netctl",
@@ -171,9 +174,12 @@ fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<()> {
 
 /// Writes what dpkg wants to know: deb-control(5).
 fn describe(package: &Package, tree: &Path, version: &str, architecture: &str) -> Result<()> {
-    let program = tree.join("usr/bin").join(package.name);
-    let versions = probe("readelf", &["--version-info", &program.to_string_lossy()])
-        .context("run readelf, of the package binutils")?;
+    let mut versions = String::new();
+    for program in fs::read_dir(tree.join("usr/bin")).context("list the package's programs")? {
+        let program = program?.path();
+        versions += &probe("readelf", &["--version-info", &program.to_string_lossy()])
+            .context("run readelf, of the package binutils")?;
+    }
     let control = tree.join("DEBIAN");
     let needs = package.needs.iter();
     let needs = String::from_iter(needs.map(|name| format!(", {name} (>= {version})")));

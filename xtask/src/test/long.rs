@@ -31,6 +31,8 @@ pub(super) enum Part {
     Kills,
     /// Rollouts under 100,000 requests, beside nftables, and datagrams while pods and agents change.
     Rollouts,
+    /// 100,000 requests through an Ingress, while its routes, certificate, proxies and pods change.
+    Ingress,
     /// Every path between pods of four VPCs, kept connections through failures, and the example shop.
     Combinations,
     /// Interrupted and reversed takeovers and growths of the maps.
@@ -85,6 +87,7 @@ pub(super) fn run(
             Part::Rollouts => {
                 at_full_size("package(cluster-tests) & test(/^(rollouts|datagrams)::/)")
             }
+            Part::Ingress => at_full_size("package(cluster-tests) & test(/^ingress_load::/)"),
             Part::Combinations => at_full_size(COMBINATIONS),
             Part::Takeovers => at_full_size(TAKEOVERS),
             Part::Sizes => at_full_size(

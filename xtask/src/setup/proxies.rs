@@ -1,0 +1,55 @@
+//! The peers of `bench proxy`. Debian's are only unpacked, because installing them would start services.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use testbed::Workspace;
+
+use super::{conda::Program, packages, tools::version_of};
+use crate::cargo::probe;
+
+/// What nginx and HAProxy link, beyond the libraries of a minimal Debian.
+const LIBRARIES: &[&str] = &["libssl3", "liblua5.3-0", "libopentracing-c-wrapper0"];
+
+const TRAEFIK: Program = Program {
+    name: "traefik",
+    package: "traefik=3.7.1=h1266ff2_0",
+    sha256: "d7c2a9516e14603c86653449dbca21a8cdad7169c6a434d2178be9d36f81f158",
+    version: |program| version_of(program, &["version"]),
+};
+
+/// Finds `nginx` or `haproxy`.
+pub(super) fn find_debians(workspace: &Workspace, name: &str) -> Option<String> {
+    // nginx prints its version as an error, so only the exit status counts.
+    probe(workspace.tools().join(name), &["-v"]).map(|_| format!("Debian's {name}"))
+}
+
+/// # Errors
+/// Debian's packages are out of reach.
+pub(super) fn install_debians(workspace: &Workspace, name: &str) -> Result<()> {
+    if packages::find(LIBRARIES).is_none() {
+        packages::install(LIBRARIES)?;
+    }
+    let folder = super::fresh_folder(workspace, "proxies")?;
+    packages::unpack(workspace, name, &folder)?;
+    let program = workspace.tools().join(name);
+    fs::create_dir_all(workspace.tools())
+        .and_then(|()| fs::rename(folder.join("usr/sbin").join(name), &program))
+        .and_then(|()| fs::remove_dir_all(&folder))
+        .with_context(|| format!("place {}", program.display()))
+}
+
+pub(super) fn find_traefik(workspace: &Workspace) -> Option<String> {
+    TRAEFIK.find(workspace)
+}
+
+/// # Errors
+/// micromamba is missing, or conda-forge is out of reach.
+pub(super) fn install_traefik(workspace: &Workspace) -> Result<()> {
+    ensure!(
+        TRAEFIK.install(workspace)?,
+        "put micromamba on the PATH, or {}",
+        TRAEFIK.package
+    );
+    Ok(())
+}
