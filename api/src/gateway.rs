@@ -47,7 +47,7 @@ macro_rules! kind {
         pub struct $name {
             /// Its name, labels and annotations.
             pub metadata: ObjectMeta,
-            /// What is asked for.
+            /// The desired state.
             pub spec: $spec,
             /// The paths of the fields that `spec` lacks, such as `spec.rules[0].sessionPersistence`.
             pub unknown_fields: Vec<String>,

@@ -1,4 +1,4 @@
-//! What an Ingress asks of the proxy: its class, its annotations and its paths.
+//! An Ingress's demands on the proxy: its class, its annotations and its paths.
 
 mod options;
 mod path;

@@ -1,4 +1,4 @@
-//! What the agent tells people, Prometheus and autoscalers about the proxy's routes.
+//! Reports on the proxy's routes, for people, Prometheus and autoscalers.
 //!
 //! The items hold TLS keys, password hashes and the values of headers. No reply contains an item: each is built field by field.
 

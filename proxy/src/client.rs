@@ -33,7 +33,7 @@ pub(crate) struct Client {
     pub(crate) upgraded: Cell<Option<Box<Tunnel>>>,
 }
 
-/// What the TLS handshake showed.
+/// The results of the TLS handshake.
 pub(crate) struct Tls {
     /// In lower case. Empty if the client sent none.
     pub(crate) server_name: String,

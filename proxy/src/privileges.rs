@@ -1,4 +1,4 @@
-//! What the process does with root's rights before it gives them up.
+//! The process's last uses of root's rights, and giving them up.
 
 use anyhow::{Context as _, Result};
 use caps::CapSet;

@@ -67,7 +67,7 @@ pub struct Options {
     drain_seconds: u32,
 }
 
-/// What the agent's requests act on.
+/// The state that the agent's requests act on.
 struct Process {
     compiler: Compiler,
     sockets: Sockets,

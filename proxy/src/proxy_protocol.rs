@@ -11,7 +11,7 @@ const V2_PROXY: u8 = 0x21;
 const V2_TCP4: u8 = 0x11;
 const V2_TCP6: u8 = 0x21;
 
-/// What a connection's first bytes are.
+/// The meaning of a connection's first bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// More bytes must decide.

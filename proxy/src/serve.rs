@@ -45,7 +45,7 @@ use crate::{
     upstream::{self, Forward},
 };
 
-/// What all workers share. It outlives every state.
+/// The resources of all workers. They outlive every state.
 pub(crate) struct Shared {
     /// The zero of the limiter's times.
     started: Instant,
@@ -57,13 +57,13 @@ pub(crate) struct Shared {
     access_log: Option<Arc<AccessLog>>,
 }
 
-/// What the requests of one worker share.
+/// The resources of one worker's requests.
 pub(crate) struct Local {
     shared: Arc<Shared>,
     lines: Option<Lines>,
 }
 
-/// What the requests of one connection share.
+/// The facts that one connection's requests share.
 #[derive(Default)]
 pub(crate) struct Memo {
     peer: OnceCell<Peer>,

@@ -59,7 +59,7 @@ pub(crate) fn millis(value: u32) -> Option<Duration> {
 }
 
 impl Limits {
-    /// What hyper may hold for a connection or a stream in each direction. A whole head must fit.
+    /// The most that hyper may hold for a connection or a stream in each direction. A whole head must fit.
     pub(crate) fn buffer_bytes(&self) -> usize {
         self.header_bytes_max.max(64 << 10)
     }

@@ -128,7 +128,7 @@ impl Keys {
         self.certificates.get(key)
     }
 
-    /// What `site` asks of clients' certificates.
+    /// The demands of `site` on clients' certificates.
     pub(crate) fn authority(&self, site: &Site) -> Result<Option<&Arc<ClientAuthority>>, Closed> {
         match site.spec.client_authentication {
             Some(_) => self.authorities.get(&site.key).map(Some).ok_or(Closed),

@@ -35,7 +35,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// After so many connections a worker turns to its other tasks, and leaves the rest to workers with less to do.
 const ACCEPT_BATCH: usize = 8;
 
-/// What all threads share.
+/// The state that all threads share.
 pub(crate) struct Common {
     pub(crate) serving: Arc<serve::Shared>,
     pub(crate) dialer: Dialer,
@@ -44,7 +44,7 @@ pub(crate) struct Common {
     pub(crate) connections: AtomicUsize,
 }
 
-/// What the tasks of one thread share.
+/// The state that the tasks of one thread share.
 pub(crate) struct Worker {
     pub(crate) common: Arc<Common>,
     pub(crate) serving: serve::Local,

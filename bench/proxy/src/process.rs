@@ -1,4 +1,4 @@
-//! What a process uses, by `/proc`.
+//! A process's usage, by `/proc`.
 
 use std::{fs, time::Duration};
 

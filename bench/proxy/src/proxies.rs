@@ -50,7 +50,7 @@ pub(crate) enum Kind {
     Traefik,
 }
 
-/// What a client speaks.
+/// A client's protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Http,
@@ -59,7 +59,7 @@ pub(crate) enum Protocol {
     Http2,
 }
 
-/// What all proxies of a run share.
+/// The setting that all proxies of a run share.
 pub(crate) struct Bench {
     cpus: Cpus,
     fairlead: PathBuf,

@@ -22,7 +22,7 @@ const PATHS: usize = 10;
 const CHANGES: usize = 200;
 /// A prime. Steps of this size visit all routes, and not in the order in which they lie in memory.
 const STRIDE: usize = 7_919;
-/// What a changed route answers.
+/// A changed route's answer.
 const CHANGED_STATUS: u16 = 418;
 
 #[derive(Serialize)]

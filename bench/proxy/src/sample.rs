@@ -32,7 +32,7 @@ pub(crate) struct Pace {
     pub(crate) rounds: u8,
 }
 
-/// What the clients do. Each sends its next request as soon as it has an answer.
+/// The clients' load. Each sends its next request as soon as it has an answer.
 #[derive(Clone)]
 pub(crate) struct Load {
     pub(crate) door: Door,

@@ -51,7 +51,7 @@ pub struct Certifier {
     memories: Mutex<HashMap<String, Memory>>,
 }
 
-/// What a new leader may forget.
+/// State that a new leader may forget.
 #[derive(Default)]
 struct Memory {
     advice: BTreeMap<String, Advice>,

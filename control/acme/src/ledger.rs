@@ -1,4 +1,4 @@
-//! What a namespace has asked of the issuer lately. All times are seconds since 1970.
+//! A namespace's recent requests to the issuer. All times are seconds since 1970.
 
 use std::collections::BTreeMap;
 

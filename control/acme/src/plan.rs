@@ -40,7 +40,7 @@ pub(crate) struct Reach {
     pub(crate) is_serving: bool,
 }
 
-/// What the issuer has said about a certificate's renewal.
+/// The issuer's advice on a certificate's renewal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Advice {
     pub(crate) window: Option<(i64, i64)>,

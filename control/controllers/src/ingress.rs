@@ -54,7 +54,7 @@ struct Compiled {
     slices: BTreeMap<ObjectName, Vec<Arc<EndpointSlice>>>,
 }
 
-/// What the compiling task and the workers share.
+/// The state that the compiling task and the workers share.
 struct Shared {
     context: Context,
     compiled: watch::Sender<Arc<Compiled>>,

@@ -1,4 +1,4 @@
-//! What changed between two compilations.
+//! The changes between two compilations.
 
 use fairlead_objects::{Cache, ObjectName};
 

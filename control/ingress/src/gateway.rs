@@ -60,7 +60,7 @@ pub(crate) struct Gateways {
     held: BTreeMap<Source, Held>,
     /// The Gateways of our classes.
     fronts: BTreeMap<ObjectName, Front>,
-    /// What their statuses were made from.
+    /// The sources of their statuses.
     observed: BTreeMap<ObjectName, Observed>,
     /// The ListenerSets that name each Gateway.
     sets: Links<ObjectName>,
@@ -71,7 +71,7 @@ pub(crate) struct Gateways {
     direct: BTreeMap<Source, Direct>,
 }
 
-/// What one compilation still has to do.
+/// The remaining work of one compilation.
 #[derive(Default)]
 struct Work {
     objects: BTreeSet<Source>,

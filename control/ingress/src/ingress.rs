@@ -62,7 +62,7 @@ struct Entry {
     held: Held,
 }
 
-/// What must be compiled again.
+/// The parts that must be compiled again.
 #[derive(Default)]
 struct Outdated {
     hosts: HashSet<HostName>,

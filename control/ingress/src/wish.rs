@@ -16,7 +16,7 @@ pub(crate) const OF_CERT_MANAGER: [&str; 3] = [
     "kubernetes.io/tls-acme",
 ];
 
-/// What one Ingress, Gateway or ListenerSet wants, whether or not its Secrets exist.
+/// The certificates that one Ingress, Gateway or ListenerSet wants, whether or not its Secrets exist.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wish {
     /// Where its hosts are served.

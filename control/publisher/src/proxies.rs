@@ -32,7 +32,7 @@ pub(crate) struct Proxies {
     nodes: Arc<BTreeSet<String>>,
 }
 
-/// What the last compilation has made, and from what.
+/// The last compilation's results and their sources.
 #[derive(Default)]
 pub(crate) struct Memory {
     compiler: Compiler,

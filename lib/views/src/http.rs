@@ -92,7 +92,7 @@ pub struct Endpoint {
     pub ejected_by: Vec<String>,
 }
 
-/// What a node's proxy would do with a request.
+/// The way of a request through a node's proxy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Trace {

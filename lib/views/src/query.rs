@@ -224,7 +224,7 @@ views! {
         object,
     }
 
-    /// What the node's proxy would do with a request. `None` on a node without a proxy.
+    /// The way of a request through the node's proxy. `None` on a node without a proxy.
     HttpTrace = "http-trace" -> Option<http::Trace> {
         /// With the scheme `http` or `https`. Required.
         url,

@@ -1,4 +1,4 @@
-//! What the rest of the agent learns about the proxy.
+//! The proxy's state, for the rest of the agent.
 
 use std::{collections::BTreeMap, io, time::Duration};
 

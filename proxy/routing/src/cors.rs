@@ -23,7 +23,7 @@ pub struct Cors {
 enum Origin {
     Any,
     Exact(String),
-    /// What comes before the `*`, and after it.
+    /// The text before the `*`, and after it.
     Wildcard(String, String),
 }
 

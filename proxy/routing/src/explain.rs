@@ -1,4 +1,4 @@
-//! What the proxy would do with a request, for people.
+//! Explains to people how the proxy would handle a request.
 
 mod certificate;
 mod words;
@@ -62,7 +62,7 @@ pub struct Explanation {
     pub status: Option<u16>,
     /// How the request ends.
     pub outcome: String,
-    /// What is amiss on the way, and how to learn more.
+    /// Problems on the way, and how to learn more.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
 }

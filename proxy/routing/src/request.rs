@@ -1,4 +1,4 @@
-//! What routes see of a request.
+//! The parts of a request that routes match.
 
 use std::{borrow::Cow, net::Ipv6Addr};
 

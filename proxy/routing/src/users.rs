@@ -32,7 +32,7 @@ struct User {
     confirmed: OnceLock<Digest>,
 }
 
-/// What a request's credentials come to.
+/// The verdict on a request's credentials.
 pub enum Login {
     /// They are missing or malformed.
     Refused,

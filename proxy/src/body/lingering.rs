@@ -36,7 +36,7 @@ pub(crate) struct Arrival(oneshot::Receiver<()>);
 /// An answer whose last frame waits for the request's body.
 struct Held {
     body: Body,
-    /// What the body gave last.
+    /// The body's last result.
     last: Option<Option<Frame<Bytes>>>,
     arrival: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }

@@ -18,7 +18,7 @@ const DRAIN_IDLE: Duration = Duration::from_secs(10);
 const CANCELS_MAX: u32 = 500;
 const CANCEL_WINDOW: Duration = Duration::from_secs(10);
 
-/// What a connection's task, its stream and its requests share.
+/// The state that a connection's task, its stream and its requests share.
 pub(super) struct Session {
     pub(super) client: Rc<Client>,
     pub(super) limits: Limits,

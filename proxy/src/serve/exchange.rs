@@ -21,7 +21,7 @@ use crate::{
     upstream::{Failure, Forward, Outcome},
 };
 
-/// What the answer needs to know of its request.
+/// The facts about a request that its answer needs.
 pub(super) struct Exchange<'a> {
     connection: &'a Rc<Client>,
     table: &'a Table,

@@ -1,4 +1,4 @@
-//! What a site asks of clients' certificates.
+//! A site's demands on clients' certificates.
 
 use std::{fmt::Write as _, io, sync::Arc};
 

@@ -17,7 +17,7 @@ type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 /// If it is dropped before its end, its connection is closed or its stream is reset.
 pub(crate) struct Answer(Option<Box<Exchange>>);
 
-/// What an attempt holds until its answer has ended.
+/// The resources that an attempt holds until its answer has ended.
 pub(super) struct Exchange {
     pub(super) feed: Feed,
     pub(super) clock: Clock,

@@ -108,7 +108,7 @@ impl Upstream {
         }
     }
 
-    /// Of the endpoints that have had a request. `key` is the upstream's.
+    /// The counts of the endpoints that have had a request. `key` is the upstream's.
     pub(crate) fn traffic(&self, key: &str) -> impl Iterator<Item = EndpointTraffic> {
         let all = self.endpoints.iter();
         let used = all.filter(|e| e.requests.load(Relaxed) > 0 || e.active.load(Relaxed) > 0);

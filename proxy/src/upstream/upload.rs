@@ -33,7 +33,7 @@ pub(super) struct Upload {
 
 struct Shared {
     body: Body,
-    /// Of the whole body.
+    /// The size of the whole body.
     size: SizeHint,
     /// All frames so far, unless they became too many.
     kept: Option<Vec<Bytes>>,

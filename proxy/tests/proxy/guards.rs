@@ -1,4 +1,4 @@
-//! What a request must pass before it reaches a pod.
+//! The checks that a request must pass before it reaches a pod.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use fairlead_proto::proxy::{

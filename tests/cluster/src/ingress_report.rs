@@ -1,4 +1,4 @@
-//! What the program `ingress-load` reports.
+//! The report of the program `ingress-load`.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub enum ConnectionKind {
     WebSocket,
 }
 
-/// What became of a load's requests. A call and a message each count as a request.
+/// The outcomes of a load's requests. A call and a message each count as a request.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct IngressReport {
     /// The requests and their failures.

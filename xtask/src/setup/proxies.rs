@@ -8,7 +8,7 @@ use testbed::Workspace;
 use super::{conda::Program, packages, tools::version_of};
 use crate::cargo::probe;
 
-/// What nginx and HAProxy link, beyond the libraries of a minimal Debian.
+/// The libraries that nginx and HAProxy need beyond those of a minimal Debian.
 const LIBRARIES: &[&str] = &["libssl3", "liblua5.3-0", "libopentracing-c-wrapper0"];
 
 const TRAEFIK: Program = Program {

@@ -53,7 +53,7 @@ pub(super) struct Parent {
     pub(super) identity: Identity,
 }
 
-/// What a Gateway shows to backends that speak TLS.
+/// A Gateway's identity towards backends that speak TLS.
 #[derive(Clone, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Identity {
     #[default]
@@ -182,7 +182,7 @@ pub(super) fn no_valid_listener() -> Problem {
     )
 }
 
-/// What is wrong with a Gateway outside its listeners.
+/// A Gateway's faults outside its listeners.
 fn refusal(gateway: &Gateway, class: &GatewayClass) -> Option<Problem> {
     let spec = &gateway.spec;
     if class::refusal(class).is_some() {

@@ -1,4 +1,4 @@
-//! What the compilation of an object reads besides the object, and which of that has changed.
+//! The other inputs of an object's compilation, and their changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -42,7 +42,7 @@ pub(super) struct Slot {
     pub(super) site: Option<String>,
 }
 
-/// What clients send first. Listeners can share a port only if they agree on it.
+/// The kind of a client's first bytes. Listeners can share a port only if they agree on it.
 #[derive(Clone, Copy, PartialEq)]
 enum Wire {
     Http,

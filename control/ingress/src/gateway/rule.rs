@@ -1,4 +1,4 @@
-//! What a rule does with the requests that match it: filters, backends, time-outs and retries.
+//! A rule's actions: filters, backends, time-outs and retries.
 
 use fairlead_api::{
     duration::parse_go_nanos,

@@ -36,7 +36,7 @@ pub(super) struct Host {
 /// The rules for one path, the winner first. The number is a rule's place among its Ingress's rules for the host.
 type Claims = BTreeMap<(Rank, Age, usize), Arc<Reading>>;
 
-/// What holds for all Ingresses of a host, each with the Ingress that decided it.
+/// The settings for all Ingresses of a host, each with the Ingress that decided it.
 #[derive(Default, PartialEq)]
 pub(super) struct Terms {
     /// The namespace of the oldest Ingress.

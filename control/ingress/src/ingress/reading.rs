@@ -1,4 +1,4 @@
-//! What one Ingress asks for, without regard to the others.
+//! One Ingress's demands, without regard to the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +52,7 @@ pub(super) struct Reading {
     pub(super) wish: Option<(Wish, Vec<IngressTLS>)>,
 }
 
-/// What an Ingress asks of one host.
+/// An Ingress's demands on one host.
 #[derive(Clone, Default)]
 pub(super) struct HostRequest {
     pub(super) rules: Vec<Rule>,

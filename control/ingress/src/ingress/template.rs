@@ -1,4 +1,4 @@
-//! What an Ingress's annotations mean for its routes. An error stops the Ingress.
+//! The effect of an Ingress's annotations on its routes. An error stops the Ingress.
 
 use fairlead_api::ingress::{Finding, Key, Options, Url, is_token};
 use fairlead_objects::ObjectName;

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Node;
 
 use crate::entrance::listening_ports;
 
-/// What entrances need to know of a node.
+/// The facts about a node that entrances need.
 #[derive(PartialEq)]
 pub(super) struct ProxyNode {
     pub(super) name: String,

@@ -1,4 +1,4 @@
-//! What agents report about their proxies.
+//! Agents' reports about their proxies.
 
 use fairlead_api::network::PROXY_PORTS;
 use fairlead_ingress::Source;

@@ -49,7 +49,7 @@ pub(super) enum Piece {
     End,
 }
 
-/// What a head says about its body and its connection.
+/// A head's statements about its body and its connection.
 #[derive(Default)]
 struct Framing {
     length: Option<u64>,

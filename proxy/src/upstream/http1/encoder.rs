@@ -23,7 +23,7 @@ use crate::{
 };
 
 const LINE_END: &[u8] = b"\r\n";
-/// What a kept connection holds of a large head's space.
+/// After a large head, a kept connection's buffer shrinks to this size.
 const KEPT_BYTES_MAX: usize = 4 << 10;
 /// They frame, route or authenticate a request, so they cannot follow its body (RFC 9110 §6.5.1).
 static NO_TRAILERS: [HeaderName; 12] = [
@@ -260,7 +260,7 @@ mod tests {
         Body::boxed(StreamBody::new(frames))
     }
 
-    /// What follows the request line, with `|` for a line's end.
+    /// The text after the request line, with `|` for a line's end.
     fn encode(headers: &'static str, body: Body) -> Option<String> {
         let (mut head, ()) = Request::put("http://a?b").body(()).unwrap().into_parts();
         head.headers = fields(headers);

@@ -35,7 +35,7 @@ pub(crate) enum Connection {
     WebSocket(WebSocket),
 }
 
-/// What became of a request that did not fail.
+/// The outcome of a request that did not fail.
 pub(crate) enum Outcome {
     /// It was answered, and the connection stays.
     Answered,
