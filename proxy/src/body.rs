@@ -12,7 +12,7 @@ use bytes::Bytes;
 use hyper::body::{Frame, Incoming, SizeHint};
 
 pub(crate) use self::lingering::Lingering;
-use crate::upstream::Answer;
+use crate::{pipe::Pipe, serve::Watched, upstream::Answer};
 
 /// A body from any source. The usual ones need no allocation.
 #[derive(Default)]
@@ -25,6 +25,7 @@ pub(crate) enum Body {
     Http2(Lingering),
     /// From an endpoint.
     Answer(Answer),
+    Watched(Box<Watched>),
     Boxed(Pin<Box<dyn hyper::body::Body<Data = Bytes, Error = BodyError>>>),
 }
 
@@ -48,6 +49,28 @@ impl Body {
     ) -> Self {
         Self::Boxed(Box::pin(body))
     }
+
+    /// The length of its rest, if all of that comes unchanged from a socket.
+    pub(crate) fn bytes_to_splice(&self) -> Option<u64> {
+        match self {
+            Self::Answer(body) => body.bytes_to_splice(),
+            Self::Watched(watched) => watched.body.bytes_to_splice(),
+            _ => None,
+        }
+    }
+
+    /// Moves some of those bytes into an empty pipe, and tells how many.
+    pub(crate) fn poll_splice(
+        &mut self,
+        cx: &mut Context<'_>,
+        pipe: &mut Pipe,
+    ) -> Poll<Result<usize, BodyError>> {
+        match self {
+            Self::Answer(body) => body.poll_splice(cx, pipe),
+            Self::Watched(body) => body.poll_splice(cx, pipe),
+            _ => unreachable!("it has no bytes to splice"),
+        }
+    }
 }
 
 impl hyper::body::Body for Body {
@@ -65,6 +88,7 @@ impl hyper::body::Body for Body {
             Self::Http1(body) => Pin::new(body).poll_frame(cx).map_err(BodyError::Client),
             Self::Http2(body) => body.poll_frame(cx),
             Self::Answer(body) => Pin::new(body).poll_frame(cx),
+            Self::Watched(body) => body.poll_frame(cx),
             Self::Boxed(body) => body.as_mut().poll_frame(cx),
         }
     }
@@ -76,6 +100,7 @@ impl hyper::body::Body for Body {
             Self::Http1(body) => body.is_end_stream(),
             Self::Http2(body) => body.rest().is_none_or(Incoming::is_end_stream),
             Self::Answer(body) => body.is_end_stream(),
+            Self::Watched(watched) => watched.body.is_end_stream(),
             Self::Boxed(body) => body.is_end_stream(),
         }
     }
@@ -87,6 +112,7 @@ impl hyper::body::Body for Body {
             Self::Http1(body) => body.size_hint(),
             Self::Http2(body) => (body.rest()).map_or(SizeHint::with_exact(0), Incoming::size_hint),
             Self::Answer(body) => body.size_hint(),
+            Self::Watched(watched) => watched.body.size_hint(),
             Self::Boxed(body) => body.size_hint(),
         }
     }

@@ -1,6 +1,7 @@
 //! A client's connection, from its first byte to the protocol that serves it.
 
 mod batch;
+mod download;
 mod framing;
 mod http1;
 mod http2;

@@ -14,6 +14,7 @@ mod descriptors;
 mod dial;
 mod handover;
 mod hop;
+mod pipe;
 mod port;
 mod privileges;
 mod process;

@@ -30,6 +30,7 @@ use fairlead_proto::proxy::Traffic;
 use fairlead_routing::{Limiter, Peer, Permit, Table};
 use http::{Response, request::Parts};
 
+pub(crate) use self::watched::Watched;
 use self::{
     access_log::{AccessLog, Lines},
     compression::Compressors,

@@ -46,6 +46,14 @@ impl Stream {
         }
     }
 
+    /// The socket, unless TLS lies above it.
+    pub(crate) fn socket(&self) -> Option<&TcpStream> {
+        match &self.transport {
+            Transport::Plain(socket, _) => Some(socket),
+            Transport::Tls(_) => None,
+        }
+    }
+
     /// Makes `bytes` the next to be read.
     pub(crate) fn put_back(&mut self, bytes: Bytes) {
         if !self.unread.is_empty() {

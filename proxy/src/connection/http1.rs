@@ -7,6 +7,7 @@ use hyper_util::rt::TokioIo;
 use tokio::{io::AsyncWriteExt, time::timeout};
 
 use super::{
+    download::Download,
     framing::Framing,
     request,
     session::{Session, Watch},
@@ -22,6 +23,7 @@ const LINGER_MAX: Duration = Duration::from_secs(5);
 /// Why hyper is no longer polled.
 enum Pause {
     Idle,
+    Download(Box<Download>),
     Finished,
     Failed,
     Expired,
@@ -46,6 +48,11 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             if let Poll::Ready(result) = Pin::new(&mut *connection).poll(cx) {
                 return Poll::Ready(result.map_or(Pause::Failed, |()| Pause::Finished));
             }
+            if session.is_flushed.get()
+                && let Some(download) = session.download.take()
+            {
+                return Poll::Ready(Pause::Download(download));
+            }
             let is_idle = session.requests_open.get() == 0
                 && session.is_flushed.get()
                 && session.has_no_input();
@@ -69,6 +76,11 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             // Anything but empty lines would be the rest of a body, which must not be taken for a request.
             Pause::Idle if unparsed.trim_ascii().is_empty() => {}
             Pause::Idle | Pause::Failed => break false,
+            Pause::Download(mut download) => {
+                if !Box::pin(download.send(session, watch, &mut wire.stream)).await {
+                    return;
+                }
+            }
             Pause::Finished => match session.client.upgraded.take() {
                 // The endpoint's 101 is the last that hyper wrote.
                 Some(tunnel) if wire.is_intact() => {

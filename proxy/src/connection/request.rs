@@ -16,7 +16,7 @@ use http::{
 };
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
-use super::session::Session;
+use super::{download::Download, session::Session};
 use crate::{
     body::{Body, BodyError, Lingering},
     client::{Client, Tls},
@@ -28,10 +28,12 @@ use crate::{
 pub(super) struct Reply {
     body: Body,
     open: Open,
+    /// Whether the connection has no TLS, and goes on with another request after this answer.
+    may_splice: bool,
 }
 
 /// Counts a request in its session.
-struct Open {
+pub(super) struct Open {
     session: Rc<Session>,
     is_answered: bool,
     is_waiting: bool,
@@ -45,6 +47,10 @@ pub(super) fn answer(
     let mut open = Open::new(session);
     let connection = request.headers().get(CONNECTION);
     let is_last = connection.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"));
+    let is_kept = request.version() == Version::HTTP_11
+        && (request.headers().get_all(CONNECTION).iter())
+            .all(|value| value.as_bytes().eq_ignore_ascii_case(b"keep-alive"));
+    let may_splice = is_kept && session.client.tls.is_none() && request.body().is_end_stream();
     session.is_last.set(is_last);
     let normalised = normalise(&mut request);
     let is_http1 = request.version() < Version::HTTP_2;
@@ -85,7 +91,12 @@ pub(super) fn answer(
             arrival.hold(response.body_mut());
         }
         open.is_answered = true;
-        Ok(response.map(|body| Reply { body, open }))
+        let may_splice = may_splice && Download::suits(&response);
+        Ok(response.map(|body| Reply {
+            body,
+            open,
+            may_splice,
+        }))
     }
 }
 
@@ -166,16 +177,23 @@ fn refusal(status: StatusCode) -> Response<Body> {
 impl Open {
     fn new(session: &Rc<Session>) -> Self {
         session.requests_begun.update(|count| count + 1);
+        let mut open = Self::answered(session);
+        open.is_answered = false;
+        open
+    }
+
+    /// Continues the count of a request whose answer hyper has begun.
+    pub(super) fn answered(session: &Rc<Session>) -> Self {
         session.requests_open.update(|count| count + 1);
         session.has_moved.set(true);
         Self {
             session: Rc::clone(session),
-            is_answered: false,
+            is_answered: true,
             is_waiting: false,
         }
     }
 
-    fn set_waiting(&mut self, is_waiting: bool) {
+    pub(super) fn set_waiting(&mut self, is_waiting: bool) {
         let was_waiting = std::mem::replace(&mut self.is_waiting, is_waiting);
         let count = &self.session.answers_waiting;
         count.set(count.get() + u32::from(is_waiting) - u32::from(was_waiting));
@@ -194,6 +212,27 @@ impl Drop for Open {
     }
 }
 
+impl Reply {
+    /// Leaves the rest of the body to `http1`, if it can. Returns whether that has happened by now.
+    fn hand_over(&mut self, cx: &Context<'_>) -> bool {
+        let session = &self.open.session;
+        if session.download.borrow().is_some() {
+            return true;
+        }
+        let taking = || Download::take(&mut self.body);
+        let Some(download) = session.has_no_input().then(taking).flatten() else {
+            return false;
+        };
+        session.download.replace(Some(download));
+        session.is_flushed.set(false);
+        // Nobody polls the body and its time-outs until the client has taken the head.
+        self.open.set_waiting(true);
+        // hyper may return without another flush, and no socket has this task's waker yet.
+        cx.waker().wake_by_ref();
+        true
+    }
+}
+
 impl hyper::body::Body for Reply {
     type Data = Bytes;
     type Error = BodyError;
@@ -202,6 +241,9 @@ impl hyper::body::Body for Reply {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        if self.may_splice && self.hand_over(cx) {
+            return Poll::Pending;
+        }
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         if frame.is_ready() || self.open.is_waiting {
             self.open.set_waiting(frame.is_ready());
@@ -210,7 +252,7 @@ impl hyper::body::Body for Reply {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.is_end_stream() && self.open.session.download.borrow().is_none()
     }
 
     fn size_hint(&self) -> SizeHint {

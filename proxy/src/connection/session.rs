@@ -1,7 +1,7 @@
 //! The progress of a connection that carries HTTP, and the limits on it.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     rc::Rc,
     task::{Context, Poll},
     time::Duration,
@@ -9,6 +9,7 @@ use std::{
 
 use tokio::time::Instant;
 
+use super::download::Download;
 use crate::{alarm::Alarm, client::Client, state::Limits};
 
 /// While a port drains, a connection without a request is closed after this. Until then its next answer can announce
@@ -35,6 +36,8 @@ pub(super) struct Session {
     pub(super) is_flushed: Cell<bool>,
     /// HTTP/1 only: whether the client wants the connection closed after the current answer.
     pub(super) is_last: Cell<bool>,
+    /// HTTP/1 only: the rest of the current answer, which waits until hyper has written its start.
+    pub(super) download: RefCell<Option<Box<Download>>>,
     /// Whether the client needs another handshake.
     pub(super) is_outdated: Cell<bool>,
     /// The `State::serial` by which that was last checked.
@@ -63,6 +66,7 @@ impl Session {
             answers_waiting: Cell::new(0),
             is_flushed: Cell::new(true),
             is_last: Cell::new(false),
+            download: RefCell::new(None),
             is_outdated: Cell::new(false),
             checked_serial: Cell::new(None),
             head_began: Cell::new(None),

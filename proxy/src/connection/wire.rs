@@ -67,6 +67,10 @@ impl AsyncRead for Wire {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        // hyper is about to be dropped, and a further request would be lost with it.
+        if this.session.download.borrow().is_some() {
+            return Poll::Pending;
+        }
         let start = buf.filled().len();
         if this.refusal.is_none() {
             ready!(Pin::new(&mut this.stream).poll_read(cx, buf))?;

@@ -7,16 +7,19 @@ use std::{
 
 use bytes::Bytes;
 use fairlead_routing::Permit;
-use hyper::body::{Frame, SizeHint};
+use hyper::body::{Body as _, Frame};
 
 use super::entry::Entry;
-use crate::body::{Body, BodyError};
+use crate::{
+    body::{Body, BodyError},
+    pipe::Pipe,
+};
 
 pub(super) type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 
 /// An answer's body. Its end writes the line of the access log, and ends the request for the rate limit.
-pub(super) struct Watched {
-    body: Body,
+pub(crate) struct Watched {
+    pub(crate) body: Body,
     entry: Option<Box<Entry>>,
     _permit: Option<Permit>,
 }
@@ -29,36 +32,37 @@ pub(super) struct Limited {
 
 impl Watched {
     pub(super) fn wrap(body: Body, entry: Option<Box<Entry>>, _permit: Option<Permit>) -> Body {
-        Body::boxed(Self {
+        Body::Watched(Box::new(Self {
             body,
             entry,
             _permit,
-        })
+        }))
     }
-}
 
-impl hyper::body::Body for Watched {
-    type Data = Bytes;
-    type Error = BodyError;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+    pub(crate) fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
         let polled = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        match (&mut self.entry, &polled) {
-            (Some(entry), Some(Ok(frame))) => entry.bytes += length(frame),
-            (Some(entry), Some(Err(error))) => {
-                entry.text("bodyError", error.to_string().as_bytes())
-            }
-            (None, _) | (_, None) => {}
+        if let Some(frame) = &polled {
+            self.note(frame.as_ref().map(length));
         }
         Poll::Ready(polled)
     }
 
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+    pub(crate) fn poll_splice(
+        &mut self,
+        cx: &mut Context<'_>,
+        pipe: &mut Pipe,
+    ) -> Poll<Result<usize, BodyError>> {
+        let filled = ready!(self.body.poll_splice(cx, pipe));
+        self.note(filled.as_ref().map(|&count| count as u64));
+        Poll::Ready(filled)
     }
 
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+    fn note(&mut self, bytes: Result<u64, &BodyError>) {
+        match (&mut self.entry, bytes) {
+            (Some(entry), Ok(bytes)) => entry.bytes += bytes,
+            (Some(entry), Err(error)) => entry.text("bodyError", error.to_string().as_bytes()),
+            (None, _) => {}
+        }
     }
 }
 

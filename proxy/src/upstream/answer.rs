@@ -10,7 +10,10 @@ use bytes::Bytes;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
 use super::{Pool, clock::Clock, endpoint::Lease, http1, http2};
-use crate::body::{Body, BodyError};
+use crate::{
+    body::{Body, BodyError},
+    pipe::Pipe,
+};
 
 type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 
@@ -71,6 +74,38 @@ impl Exchange {
             connection.alarm = self.clock.alarm;
             pool.put_http1(&self.lease.0, connection);
         }
+    }
+}
+
+impl Answer {
+    pub(crate) fn bytes_to_splice(&self) -> Option<u64> {
+        match &self.0.as_ref()?.feed {
+            Feed::Http1(connection, _) => connection.bytes_to_splice(),
+            Feed::Http2 { .. } => None,
+        }
+    }
+
+    pub(crate) fn poll_splice(
+        &mut self,
+        cx: &mut Context<'_>,
+        pipe: &mut Pipe,
+    ) -> Poll<Result<usize, BodyError>> {
+        let Some(Exchange {
+            feed: Feed::Http1(connection, _),
+            clock,
+            ..
+        }) = self.0.as_deref_mut()
+        else {
+            unreachable!("it has no bytes to splice");
+        };
+        let polled = ready!(clock.limit(cx, |cx| connection.poll_splice(cx, pipe)));
+        let filled = (polled.filter(|_| !clock.is_over())).ok_or(BodyError::TimedOut)?;
+        let count = filled.map_err(|error| BodyError::Endpoint(error.into()))?;
+        clock.note_progress();
+        if let Some(exchange) = self.0.take_if(|exchange| exchange.feed.has_ended()) {
+            exchange.finish();
+        }
+        Poll::Ready(Ok(count))
     }
 }
 

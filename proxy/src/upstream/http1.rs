@@ -25,7 +25,7 @@ use self::{
     encoder::Encoder,
 };
 use super::upload::Source;
-use crate::{alarm::Alarm, state::Limits, stream::Stream};
+use crate::{alarm::Alarm, pipe::Pipe, state::Limits, stream::Stream};
 
 /// The space for one read: at first, and once a read has filled it.
 const READ_BYTES_MIN: usize = 8 << 10;
@@ -109,6 +109,31 @@ impl Connection {
     /// The bytes of the body that are yet to come, if that is known.
     pub(super) fn bytes_left(&self) -> Option<u64> {
         self.decoder.bytes_left()
+    }
+
+    /// The same, if the request is sent, and the socket has yet to deliver all of them.
+    pub(super) fn bytes_to_splice(&self) -> Option<u64> {
+        let is_bare = self.stream.socket().is_some() && self.stream.ahead().is_empty();
+        (self.bytes_left()).filter(|_| is_bare && self.input.is_empty() && self.encoder.is_done())
+    }
+
+    /// Moves some of those bytes into an empty pipe.
+    pub(super) fn poll_splice(
+        &mut self,
+        cx: &mut Context<'_>,
+        pipe: &mut Pipe,
+    ) -> Poll<Result<usize, Error>> {
+        let (Some(socket), Some(left)) = (self.stream.socket(), self.bytes_to_splice()) else {
+            unreachable!("it has no bytes to splice");
+        };
+        Poll::Ready(match ready!(pipe.poll_fill(cx, socket, left)) {
+            Ok(0) => Err(Error::Closed(None)),
+            Ok(count) => {
+                self.decoder.skip(count as u64);
+                Ok(count)
+            }
+            Err(error) => Err(Error::Closed(Some(error))),
+        })
     }
 
     /// Ends an exchange. Returns whether another may follow.

@@ -2,6 +2,7 @@
 
 mod access_log;
 mod bad_input;
+mod downloads;
 mod filters;
 mod guards;
 mod harness;

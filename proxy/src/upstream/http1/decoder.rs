@@ -182,6 +182,13 @@ impl Decoder {
         Some(left)
     }
 
+    /// Counts bytes of a body with a length that have bypassed the input.
+    pub(super) fn skip(&mut self, count: u64) {
+        if let Part::Body(left) = &mut self.part {
+            *left -= count;
+        }
+    }
+
     /// Whether the answer is complete, and the endpoint takes another request.
     pub(super) fn is_reusable(&self) -> bool {
         self.is_kept && self.bytes_left() == Some(0)
