@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use rustls::{
-    ServerConfig,
+    ServerConfig, ServerConnection,
     server::{Accepted, Acceptor, ClientHello},
 };
 use tokio::io::AsyncWriteExt;
@@ -13,6 +13,8 @@ use crate::stream::Stream;
 
 /// A ClientHello has at most 64 KiB, but a client could spread it over ever more records.
 const BYTES_MAX: usize = 80 << 10;
+/// Holds the records for one read from an endpoint, so that one system call sends them.
+const SEND_BYTES_MAX: usize = 244 << 10;
 
 /// A ClientHello that is still ahead in its stream, so that it can be answered or passed on.
 pub(crate) struct Hello {
@@ -59,6 +61,8 @@ impl Hello {
     ) -> io::Result<TlsStream<Stream>> {
         stream.skip(self.length);
         let start = StartHandshake::from_parts(self.accepted, stream);
-        start.into_stream(Arc::new(config)).await
+        let limit =
+            |connection: &mut ServerConnection| connection.set_buffer_limit(Some(SEND_BYTES_MAX));
+        start.into_stream_with(Arc::new(config), limit).await
     }
 }

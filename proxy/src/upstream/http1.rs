@@ -12,7 +12,7 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use http::{Method, Response, request::Parts};
 use hyper::body::Frame;
 use tokio::{
@@ -27,9 +27,9 @@ use self::{
 use super::upload::Source;
 use crate::{alarm::Alarm, pipe::Pipe, state::Limits, stream::Stream};
 
-/// The space for one read: at first, and once a read has filled it.
+/// The space for one read: at first, and once a read has filled it. 240 KiB with TLS's overhead make four full segments.
 const READ_BYTES_MIN: usize = 8 << 10;
-const READ_BYTES_MAX: usize = 128 << 10;
+const READ_BYTES_MAX: usize = 240 << 10;
 
 pub(super) struct Connection {
     /// Lent to each attempt, so that requests share one timer.
@@ -162,7 +162,8 @@ impl Connection {
     /// Once the last answer's bytes are dropped, `reserve` uses their space again.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Error>> {
         self.input.reserve(self.read_bytes);
-        let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx));
+        let mut space = (&mut self.input).limit(self.read_bytes);
+        let read = ready!(pin!(self.stream.read_buf(&mut space)).poll(cx));
         let count = read.map_err(|error| Error::Closed(Some(error)))?;
         if count >= self.read_bytes {
             self.read_bytes = READ_BYTES_MAX;
