@@ -26,6 +26,7 @@ mod store;
 mod stream;
 mod tls;
 mod tunnel;
+mod turn;
 mod upstream;
 mod worker;
 

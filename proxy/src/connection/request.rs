@@ -22,6 +22,7 @@ use crate::{
     client::{Client, Tls},
     hop, serve,
     state::State,
+    turn,
 };
 
 /// An answer's body, which keeps its request open.
@@ -74,6 +75,9 @@ pub(super) fn answer(
             Ok(()) if is_outdated(session, &state) => refusal(StatusCode::MISDIRECTED_REQUEST),
             Ok(()) => serve::serve(client, &state, &mut head, &mut body).await,
         };
+        if is_http1 {
+            turn::after_others().await;
+        }
         if is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             client.upgraded.take();
             if normalised.is_err() || session.should_end() {

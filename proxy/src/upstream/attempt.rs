@@ -19,7 +19,7 @@ use super::{
     retries::Miss,
     upload::{Source, Upload},
 };
-use crate::{alarm::Alarm, body::Body, client::Client, hop, tls};
+use crate::{alarm::Alarm, body::Body, client::Client, hop, tls, turn};
 
 pub(super) struct Attempt<'a> {
     pub(super) client: &'a Client,
@@ -83,6 +83,7 @@ impl Attempt<'_> {
     ) -> Answered {
         let mut clock = Clock::new(&self.limits, source, mem::take(&mut connection.alarm));
         connection.begin(head, source);
+        turn::after_others().await;
         let answered = poll_fn(|cx| clock.limit(cx, |cx| connection.poll_head(cx))).await;
         let answer = answered
             .ok_or_else(|| timed_out(source))?
