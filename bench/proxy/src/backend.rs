@@ -1,11 +1,17 @@
 //! The server behind the proxies. It does as little as HTTP/1.1 allows for requests without a body.
 
-use std::{io, net::Ipv4Addr, sync::LazyLock};
+use std::{
+    fs::File,
+    io::{self, Write},
+    net::Ipv4Addr,
+    sync::LazyLock,
+};
 
 use anyhow::Result;
 use memchr::memmem::Finder;
+use nix::sys::sendfile::sendfile;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt, Interest},
     net::{TcpSocket, TcpStream},
 };
 
@@ -28,6 +34,10 @@ const FORWARDED: [&str; 5] = [
 pub(crate) static HEAD_END: LazyLock<Finder> = LazyLock::new(|| Finder::new("\r\n\r\n"));
 static SMALL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", SMALL_BYTES));
 static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", LARGE_BYTES));
+static LARGE_FILE: LazyLock<File> = LazyLock::new(|| {
+    let written = tempfile::tempfile().and_then(|mut file| file.write_all(&LARGE).map(|()| file));
+    written.expect("the temporary folder takes 1 MiB")
+});
 static REFUSAL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("400 Bad Request", 0));
 
 /// Serves in tasks of the current runtime.
@@ -49,13 +59,26 @@ async fn serve(mut stream: TcpStream) -> io::Result<()> {
     let mut head = Vec::with_capacity(1024);
     while stream.read_buf(&mut head).await? > 0 {
         if head.ends_with(HEAD_END.needle()) {
-            stream.write_all(answer_to(&head)).await?;
+            match answer_to(&head) {
+                large if large.len() > LARGE_BYTES => send_large(&stream).await?,
+                answer => stream.write_all(answer).await?,
+            }
             // The client puts this field last. Proxies do not pass it on.
             if head.ends_with(b"Connection: close\r\n\r\n") {
                 break;
             }
             head.clear();
         }
+    }
+    Ok(())
+}
+
+/// Without a copy, as a server of files does.
+async fn send_large(stream: &TcpStream) -> io::Result<()> {
+    let mut sent = 0;
+    while let left @ 1.. = LARGE.len() - sent as usize {
+        let send = || Ok(sendfile(stream, &*LARGE_FILE, Some(&mut sent), left)?);
+        stream.async_io(Interest::WRITABLE, send).await?;
     }
     Ok(())
 }
