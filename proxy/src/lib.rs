@@ -14,6 +14,8 @@ mod descriptors;
 mod dial;
 mod handover;
 mod hop;
+#[cfg(test)]
+mod mutation;
 mod pipe;
 mod port;
 mod privileges;

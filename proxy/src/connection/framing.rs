@@ -165,6 +165,7 @@ fn number(digits: &[u8], radix: u32) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mutation::check_any_split;
 
     const CHUNKED: &str = "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
 
@@ -195,6 +196,32 @@ mod tests {
         ] {
             assert_eq!(scan(&text.repeat(2)), Ok(2), "{text:?}");
         }
+    }
+
+    #[test]
+    fn damaged_requests_are_the_same_in_any_pieces() {
+        let samples = [
+            "|GET / HTTP/1.1|Host: a||",
+            "POST / HTTP/1.1|Content-Length: 5||a|b\n",
+            "POST / HTTP/1.1|Content-Length: 000000000000000000000000000001||a",
+            &format!("{CHUNKED}1;a=b|a|A|0123456789|0|Sum: 1||"),
+        ];
+        let results = check_any_split(&samples, |pieces| {
+            let (mut framing, mut offset) = (Framing::new(), 0);
+            for piece in pieces {
+                if let Err(Refused(at)) = framing.scan(piece) {
+                    return Err((framing.heads(), offset + at));
+                }
+                offset += piece.len();
+            }
+            Ok((
+                framing.heads(),
+                framing.is_in_head(),
+                framing.is_between_requests(),
+            ))
+        });
+        assert!(results.contains(&Ok((2, false, true))));
+        assert!(results.iter().any(Result::is_err));
     }
 
     #[test]
