@@ -6,6 +6,7 @@
 //!
 //! Refuses to know: Kubernetes' types, the control plane, and how clients' packets reach the node.
 
+mod admission;
 mod alarm;
 mod body;
 mod client;

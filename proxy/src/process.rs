@@ -1,13 +1,6 @@
 //! The process: its start, the agent's requests, and its end.
 
-use std::{
-    net::IpAddr,
-    num::NonZero,
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-    thread,
-    time::Duration,
-};
+use std::{net::IpAddr, num::NonZero, path::PathBuf, sync::Arc, thread, time::Duration};
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -21,6 +14,7 @@ use tokio::{
 };
 
 use crate::{
+    admission::Admission,
     dial::Dialer,
     handover::{self, Predecessors},
     privileges, serve,
@@ -120,7 +114,7 @@ fn start(
             .into(),
         dialer: Dialer::open(options.legs.as_deref()).context("cannot open the legs' folder")?,
         drain_max: Duration::from_secs(options.drain_seconds.into()),
-        connections: 0.into(),
+        admission: Admission::default(),
     });
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
     let count = (options.threads).map_or(cpus.min(THREADS_DEFAULT_MAX), NonZero::get);
@@ -243,7 +237,7 @@ impl Process {
         let upstreams = state.upstreams.iter();
         Traffic {
             endpoints: (upstreams.flat_map(|(key, upstream)| upstream.traffic(key))).collect(),
-            open_connections: self.common.connections.load(Ordering::Relaxed) as u64,
+            open_connections: self.common.admission.open_connections() as u64,
             ..self.common.serving.traffic(&state.table)
         }
     }

@@ -4,13 +4,10 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     io, mem,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     pin::pin,
     rc::Rc,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::Arc,
     thread,
     time::Duration,
 };
@@ -24,7 +21,8 @@ use tokio::{
 };
 
 use crate::{
-    connection, dial::Dialer, port::Port, serve, sockets::Socket, state::State, upstream::Pool,
+    admission::Admission, connection, dial::Dialer, port::Port, serve, sockets::Socket,
+    state::State, upstream::Pool,
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -40,8 +38,7 @@ pub(crate) struct Common {
     pub(crate) serving: Arc<serve::Shared>,
     pub(crate) dialer: Dialer,
     pub(crate) drain_max: Duration,
-    /// The open connections of clients.
-    pub(crate) connections: AtomicUsize,
+    pub(crate) admission: Admission,
 }
 
 /// The state that the tasks of one thread share.
@@ -70,7 +67,7 @@ struct Acceptor {
 pub(crate) struct Spawn;
 
 /// Counts a client's connection.
-struct Counted(Rc<Worker>);
+struct Counted(Rc<Worker>, IpAddr);
 
 impl Workers {
     pub(crate) fn start(
@@ -221,7 +218,7 @@ impl Worker {
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
                     accepted => accepted?,
                 };
-                let Some(counted) = Counted::admit(self) else {
+                let Some(counted) = Counted::admit(self, peer.ip()) else {
                     continue;
                 };
                 let port = Rc::clone(port);
@@ -236,18 +233,23 @@ impl Worker {
 }
 
 impl Counted {
-    /// `None` if the proxy has as many connections as it may.
-    fn admit(worker: &Rc<Worker>) -> Option<Self> {
-        let others = worker.common.connections.fetch_add(1, Relaxed);
-        worker.connections.update(|count| count + 1);
-        let counted = Self(Rc::clone(worker));
-        (others < worker.state.borrow().limits.connections_max).then_some(counted)
+    /// `None` if the proxy has no connection left for this peer.
+    fn admit(worker: &Rc<Worker>, peer: IpAddr) -> Option<Self> {
+        let state = worker.state.borrow();
+        let is_trusted = state.table.trusted_networks().contains(peer);
+        let admission = &worker.common.admission;
+        admission
+            .admit(peer, is_trusted, state.limits.connections_max)
+            .then(|| {
+                worker.connections.update(|count| count + 1);
+                Self(Rc::clone(worker), peer)
+            })
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.0.common.connections.fetch_sub(1, Relaxed);
+        self.0.common.admission.release(self.1);
         self.0.connections.update(|count| count - 1);
     }
 }

@@ -40,7 +40,7 @@ pub use explain::{Explanation, Question, QuestionError, Step, TargetAccount, exp
 pub use filters::{Filters, HeaderChanges, Mirror, Redirect};
 pub use forward_authentication::ForwardAuthentication;
 pub use guards::{Guards, Stop};
-pub use limiter::{Limiter, Permit, RateLimit};
+pub use limiter::{Limiter, Permit, RateLimit, client_network};
 pub use networks::Networks;
 pub use pattern::{Pattern, PatternError};
 pub use peer::{Client, Peer, remove_lookalikes};

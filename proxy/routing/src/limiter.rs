@@ -62,6 +62,14 @@ struct Account {
     running: u32,
 }
 
+/// The address under which a client is counted. An IPv6 client is its /64 network, all of which one machine can use.
+pub fn client_network(client: IpAddr) -> IpAddr {
+    match client.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
 impl RateLimit {
     pub(crate) fn new(spec: &proto::RateLimit, origin: &Origin) -> Result<Self, Unusable> {
         let multiplier = match spec.burst_multiplier {
@@ -86,8 +94,8 @@ impl RateLimit {
 }
 
 impl Limiter {
-    /// Counts a request of `client`. `now` is the time since any fixed moment. An IPv6 client is its /64 network, all
-    /// of which one machine can use. There is a permit if the limit counts concurrent requests.
+    /// Counts a request of `client`'s [network](client_network). `now` is the time since any fixed moment. There is a
+    /// permit if the limit counts concurrent requests.
     ///
     /// # Errors
     /// The request exceeds a limit and was not counted. The error is how long the client should wait.
@@ -100,10 +108,7 @@ impl Limiter {
         if limit.exempt.contains(client) {
             return Ok(None);
         }
-        let client = match client.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address @ IpAddr::V4(_) => address,
-        };
+        let client = client_network(client);
         let origin = limit.origin;
         let key = Key { origin, client };
         let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);

@@ -3,7 +3,7 @@
 use fairlead_proto::proxy::Settings;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
 };
 
 use crate::harness::*;
@@ -197,6 +197,33 @@ async fn connections_above_the_limit_are_closed() {
     drop(first);
     until(async || proxy.traffic().await.open_connections == 0).await;
     assert_eq!(proxy.get("/").await.status, 200);
+}
+
+#[tokio::test]
+async fn client_with_nearly_all_connections_leaves_the_rest_to_others() {
+    let pod = Pod::start("a").await;
+    let mut settings = Settings {
+        connections_max: 20,
+        ..Settings::default()
+    };
+    let mut proxy = proxy_with(&pod, settings.clone()).await;
+    let (at, mut held) = (proxy.at(HTTP), Vec::new());
+    let mut is_served = async |source: [u8; 4]| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((source, 0).into()).unwrap();
+        let mut stream = socket.connect(at).await.unwrap();
+        let _closed = stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        let first = in_time(stream.read_u8()).await;
+        held.push(stream);
+        first.is_ok()
+    };
+    for count in 0..20 {
+        assert_eq!(is_served([127, 0, 0, 2]).await, count < 18, "{count}");
+    }
+    assert!(is_served([127, 0, 0, 3]).await);
+    settings.trusted_networks = vec!["127.0.0.2/32".to_owned()];
+    proxy.put([item("settings", settings)]).await;
+    assert!(is_served([127, 0, 0, 2]).await);
 }
 
 #[tokio::test]
