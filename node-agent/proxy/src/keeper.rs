@@ -144,10 +144,14 @@ impl Keeper {
             sent = wanted.items;
             // If the saved state was unusable, only the predecessor can serve until the control plane answers.
             if sent.is_some() || reply.generation > 0 {
-                let retired = timeout(ANSWER_MAX, self.supervisor.retire_predecessor()).await;
-                if !matches!(retired, Ok(Ok(()))) {
-                    tracing::warn!("the previous proxy does not stop: end its process");
-                }
+                let retiring = self.supervisor.retire_predecessor();
+                let retiring = tokio::spawn(async move {
+                    if let Err(error) = retiring.await {
+                        tracing::warn!(%error, "the previous proxy does not stop: end its process");
+                    }
+                });
+                // One that hangs is killed later, which updates must not wait for.
+                let _goes_on = timeout(ANSWER_MAX, retiring).await;
             }
             tokio::select! {
                 _ = self.wanted.changed() => {}

@@ -17,7 +17,7 @@ use crate::{
     protocol::{self, Control, Frames, Hello},
 };
 
-/// How long a daemon may take to greet, or to end.
+/// How long a daemon may take to greet, to take the order to stop, or to end.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A connection to a daemon. Dropping it leaves the daemon running.
@@ -138,8 +138,14 @@ impl Connection {
         Ok(())
     }
 
+    /// Kills a daemon that does not take the order.
     pub(crate) async fn stop(mut self) -> io::Result<()> {
-        self.request::<()>(&Control { stop: true }).await?;
+        let replied = timeout(WAIT_MAX, self.request::<()>(&Control { stop: true })).await;
+        let Ok(reply) = replied else {
+            tracing::warn!("a daemon does not take the order to stop; killing it");
+            return self.kill().await;
+        };
+        reply?;
         // The daemon holds the connection until it ends, or takes no new work.
         timeout(WAIT_MAX, self.closed()).await?;
         Ok(())

@@ -96,16 +96,19 @@ impl Supervisor {
         self.start(&ours).await
     }
 
-    /// Ends the daemon that [`connect`](Self::connect) has replaced, if any.
+    /// Ends the daemon that [`connect`](Self::connect) has replaced, if any. Kills one that does not answer within 10 s.
     ///
     /// # Errors
     /// It does not end.
-    pub async fn retire_predecessor(&mut self) -> io::Result<()> {
-        if let Some(predecessor) = self.predecessor.take() {
-            predecessor.stop().await?;
-            tracing::info!("{} has been replaced", self.daemon.name);
+    pub fn retire_predecessor(&mut self) -> impl Future<Output = io::Result<()>> + use<> {
+        let (predecessor, name) = (self.predecessor.take(), self.daemon.name);
+        async move {
+            if let Some(predecessor) = predecessor {
+                predecessor.stop().await?;
+                tracing::info!("{name} has been replaced");
+            }
+            Ok(())
         }
-        Ok(())
     }
 
     /// Logs a failure, and waits until the next [`connect`](Self::connect) is due.

@@ -140,6 +140,25 @@ async fn daemon_of_another_file_serves_until_it_is_retired() {
     assert_eq!(pid(&mut new).await, successor);
 }
 
+#[tokio::test]
+async fn daemon_that_hangs_while_it_is_replaced_is_killed() {
+    let mut site = Site::new();
+    let mut old = site.supervisor().connect().await.unwrap();
+    site.daemon
+        .arguments
+        .extend(["--address", "a"].map(std::ffi::OsString::from));
+    let mut supervisor = site.supervisor().minding("--address");
+    supervisor.connect().await.unwrap();
+    let hung = pid(&mut old).await;
+    kill(hung, Signal::SIGSTOP).unwrap();
+    let retired = timeout(DEADLINE, supervisor.retire_predecessor()).await;
+    if retired.is_err() {
+        kill(hung, Signal::SIGKILL).unwrap();
+    }
+    retired.unwrap().unwrap();
+    timeout(DEADLINE, old.closed()).await.unwrap();
+}
+
 /// The bytes are those that the DNS of release 0.1.0 sends and expects.
 #[tokio::test]
 async fn daemon_of_the_first_release_is_replaced() {
