@@ -79,7 +79,7 @@ pub(crate) async fn run(
         start(EndpointsController::default(), &context, &mut tasks),
         start(GateController, &context, &mut tasks),
         start(AutoscalerController::default(), &context, &mut tasks),
-        start(NodeDnsController, &context, &mut tasks),
+        start(NodeDnsController::default(), &context, &mut tasks),
         start(LoadBalancerController, &context, &mut tasks),
         start(ServiceCidrController, &context, &mut tasks),
         start(NamespaceController::default(), &context, &mut tasks),

@@ -1,10 +1,16 @@
 //! The endpoints of `kube-system/kube-dns`: the DNS process on each node. The Service is local to nodes, so each
 //! node's pods use only their own node's process.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use fairlead_api::cluster_dns::{NODE_PORT, SERVICE_NAME, SERVICE_NAMESPACE};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
+use futures::future::join_all;
 use k8s_openapi::{
     api::{
         core::v1::{Node, ObjectReference},
@@ -12,6 +18,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
+use tokio::time::Instant;
 
 use super::{
     apply,
@@ -22,9 +29,20 @@ use crate::controller::{Context, Controller, Outcome, everything};
 const MANAGED_BY: &str = "node-dns.fairlead.io";
 /// How many endpoints a slice may have.
 const ENDPOINTS_MAX: usize = 1_000;
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The controller of kube-dns' EndpointSlices.
-pub(crate) struct NodeDnsController;
+#[derive(Default)]
+pub(crate) struct NodeDnsController {
+    /// The end of the [`pause`] after the last change.
+    resumes: Mutex<Option<Instant>>,
+}
+
+impl NodeDnsController {
+    fn resumes(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.resumes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl Controller for NodeDnsController {
     const NAME: &'static str = "node-dns";
@@ -49,6 +67,12 @@ impl Controller for NodeDnsController {
     }
 
     async fn reconcile(&self, context: &Context, _all: &ObjectName) -> Result<Outcome, WriteError> {
+        let (mut outcome, now) = (Outcome::default(), Instant::now());
+        let resumes = *self.resumes();
+        if let Some(resumes) = resumes.filter(|resumes| *resumes > now) {
+            outcome.again_after(resumes - now);
+            return Ok(outcome);
+        }
         let cache = context.cache();
         let present: Vec<&EndpointSlice> = cache
             .endpoint_slices
@@ -56,12 +80,24 @@ impl Controller for NodeDnsController {
             .map(|slice| &**slice)
             .filter(|slice| is_ours(slice))
             .collect();
-        let mut outcome = Outcome::default();
-        for action in plan(cache.nodes.iter().map(|node| &**node), &present) {
-            outcome.wrote(apply(context, action).await?);
+        let actions = plan(cache.nodes.iter().map(|node| &**node), &present);
+        // Written together, the slices usually reach the nodes in one state.
+        let writes = Vec::from_iter(actions.into_iter().map(|action| apply(context, action)));
+        for written in join_all(writes).await {
+            outcome.wrote(written?);
+        }
+        if outcome.written.is_some() {
+            *self.resumes() = Some(Instant::now() + pause(cache.nodes.count()));
         }
         Ok(outcome)
     }
+}
+
+/// The least time between two changes of the slices. A change sends the list of all nodes to every node, so its cost
+/// grows with the square of their number.
+fn pause(nodes: usize) -> Duration {
+    let microseconds = (nodes as u64).saturating_pow(2);
+    Duration::from_micros(microseconds).min(PAUSE_MAX)
 }
 
 fn is_ours(slice: &EndpointSlice) -> bool {
@@ -206,6 +242,19 @@ mod tests {
             other => panic!("{other:?}"),
         });
         slices.collect()
+    }
+
+    #[test]
+    fn only_a_large_cluster_waits_noticeably_between_changes() {
+        for (nodes, ms) in [
+            (3, 0),
+            (100, 10),
+            (1_000, 1_000),
+            (5_000, 25_000),
+            (16_000, 30_000),
+        ] {
+            assert_eq!(pause(nodes).as_millis(), ms, "{nodes} nodes");
+        }
     }
 
     #[test]
