@@ -5,8 +5,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use fairlead_api::FamilyRanges;
+use fairlead_api::{FamilyRanges, Revision};
 use fairlead_objects::{About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError};
+use futures::future::join_all;
 use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use k8s_openapi::api::core::v1::Node;
 
@@ -14,6 +15,9 @@ use crate::{
     controller::{Context, Controller, Outcome, everything},
     node_prefix,
 };
+
+/// How many nodes are written at a time. Concurrent writes share a round of the consensus.
+const WRITES_MAX: usize = 128;
 
 /// The controller of nodes' pod ranges.
 #[derive(Default)]
@@ -52,6 +56,7 @@ impl Controller for PodCidrController {
             &mut *self.starved.lock().unwrap_or_else(PoisonError::into_inner),
             starved.map(|part| part.node.clone()).collect(),
         );
+        let mut given = Vec::new();
         for Part { node: name, ranges } in parts {
             let Some(ranges) = ranges else {
                 if let Some(node) = cache.nodes.get(&name).filter(|_| !told.contains(&name)) {
@@ -68,15 +73,45 @@ impl Controller for PodCidrController {
                 }
                 continue;
             };
-            let change = |node: &mut Node| {
-                let spec = node.spec.get_or_insert_default();
-                spec.pod_cidr = ranges.first().map(ToString::to_string);
-                spec.pod_cidrs = Some(ranges.iter().map(ToString::to_string).collect());
-            };
-            outcome.wrote(context.writer.update::<Node>(&name, None, change).await?);
+            given.push((name, ranges));
         }
-        Ok(outcome)
+        let mut failure = None;
+        for batch in given.chunks(WRITES_MAX) {
+            let writes = Vec::from_iter(
+                batch
+                    .iter()
+                    .map(|(name, ranges)| give(context, name, ranges)),
+            );
+            for written in join_all(writes).await {
+                match written {
+                    Ok(revision) => outcome.wrote(revision),
+                    Err(WriteError::Missing(_)) => {}
+                    Err(cause) => failure = Some(cause),
+                }
+            }
+            if failure.is_some() {
+                break;
+            }
+        }
+        // The pass after a failure must also see which ranges are taken.
+        if let Some(revision) = outcome.written {
+            context.informer.reached(revision).await;
+        }
+        failure.map_or(Ok(outcome), Err)
     }
+}
+
+async fn give(
+    context: &Context,
+    name: &ObjectName,
+    ranges: &[IpNetwork],
+) -> Result<Option<Revision>, WriteError> {
+    let change = |node: &mut Node| {
+        let spec = node.spec.get_or_insert_default();
+        spec.pod_cidr = ranges.first().map(ToString::to_string);
+        spec.pod_cidrs = Some(ranges.iter().map(ToString::to_string).collect());
+    };
+    context.writer.update::<Node>(name, None, change).await
 }
 
 /// What one node is given.
