@@ -31,6 +31,8 @@ pub(crate) async fn run(context: Context) {
             .take(BATCH_MAX)
             .cloned()
             .collect();
+        // During the pause it would keep the old version of every object that changes.
+        drop(snapshot);
         let is_rest = expired.len() == BATCH_MAX;
         if !expired.is_empty() {
             remove(&context, &expired).await;

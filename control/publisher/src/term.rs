@@ -38,7 +38,7 @@ pub(crate) struct Term<'a> {
 impl Term<'_> {
     /// Compiles after every change that matters, until dropped or the store closes.
     pub(crate) async fn publish(&self) {
-        let base = loop {
+        let snapshot = loop {
             match self.shared.store.linearizable().await {
                 Ok(snapshot) => break snapshot,
                 Err(cause) => {
@@ -53,6 +53,9 @@ impl Term<'_> {
         let predecessor_heard = self.shared.store.leadership().borrow().predecessor_heard;
         self.shared.liveness.begin(predecessor_heard);
         self.shared.departures.begin();
+        let (base, mut identities) = (snapshot.revision(), Identities::load(&snapshot));
+        // For the whole term it would keep the old version of every object that changes.
+        drop(snapshot);
         let (informer, config) = (&self.shared.informer, &self.shared.config);
         let pending = Arc::new(PendingChanges::default());
         let observed = Arc::clone(&pending);
@@ -62,8 +65,7 @@ impl Term<'_> {
         pending.demand_compilation();
         let compiling = async {
             // An empty cache would empty every node.
-            informer.reached(base.revision()).await;
-            let mut identities = Identities::load(&base);
+            informer.reached(base).await;
             let mut memory = Memory::default();
             let mut earliest = Instant::now();
             loop {
@@ -92,9 +94,9 @@ impl Term<'_> {
         tokio::select! {
             () = compiling => {}
             () = self.announce(informer) => {}
-            () = self.mark_silence(informer, base.revision()) => {}
+            () = self.mark_silence(informer, base) => {}
             () = self.let_pods_go() => {}
-            () = self.report_set_aside(informer, base.revision()) => {}
+            () = self.report_set_aside(informer, base) => {}
         }
     }
 
