@@ -49,6 +49,9 @@ fn abridge(spec: &mut PodSpec) {
     for container in first.chain(&mut spec.containers) {
         (container.command, container.args) = (None, None);
         (container.env, container.env_from) = (None, None);
+        (container.volume_mounts, container.image_pull_policy) = (None, None);
+        container.termination_message_path = None;
+        container.termination_message_policy = None;
     }
 }
 
@@ -63,7 +66,8 @@ mod tests {
         let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
         let container = json!({
             "name": "web", "command": ["a"], "args": ["b"], "env": [{"name": "C"}], "envFrom": [{"prefix": "D"}],
-            "ports": [{"containerPort": 80}],
+            "ports": [{"containerPort": 80}], "volumeMounts": [{"name": "a", "mountPath": "/a"}],
+            "imagePullPolicy": "Never", "terminationMessagePath": "/end", "terminationMessagePolicy": "File",
         });
         let spec = json!({
             "initContainers": [container], "containers": [container],

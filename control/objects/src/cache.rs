@@ -315,8 +315,9 @@ cache! {
     namespaces: Namespace,
     /// Nodes.
     nodes: Node,
-    /// Pods, without what only their nodes read: the containers' `command`, `args`, `env` and `envFrom`, and the
-    /// volumes of the types `configMap`, `secret`, `downwardAPI` and `projected`. [`Cache::stored_spec`] has those.
+    /// Pods, without what only their nodes read: the containers' `command`, `args`, `env`, `envFrom`,
+    /// `volumeMounts`, `imagePullPolicy` and `terminationMessage…`, and the volumes of the types `configMap`, `secret`,
+    /// `downwardAPI` and `projected`. [`Cache::stored_spec`] has those.
     pods: Pod,
     /// Services.
     services: Service,

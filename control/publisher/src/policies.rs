@@ -253,7 +253,8 @@ impl Memory {
             churn.nodes.insert(node.to_owned());
         }
         let same = known.filter(|known| **known == endpoint);
-        let endpoint = same.unwrap_or_else(|| Arc::new(endpoint));
+        // A copy has no spare room in its lists and texts.
+        let endpoint = same.unwrap_or_else(|| Arc::new(endpoint.clone()));
         self.endpoints.insert((name.namespace, name.name), endpoint);
     }
 

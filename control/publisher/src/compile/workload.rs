@@ -52,7 +52,7 @@ pub(super) fn compile_node(
         objects: storage::objects(input.cache, node),
         ..Workload::default()
     };
-    let mut referenced = BTreeSet::new();
+    let (mut pods, mut referenced) = (Vec::new(), BTreeSet::new());
     for pod in input.cache.pods_on(&name) {
         let object = pod.object_name();
         let Some(home) = networks.home(input.cache, &object.namespace) else {
@@ -70,9 +70,11 @@ pub(super) fn compile_node(
             (published.vpc, published.subnet) = (home.vpc, home.subnet);
         }
         referenced.extend(published.references.iter().cloned());
-        workload.pods.insert(key, published);
+        pods.push((key, published));
         referenced.extend(storage::secrets(input.cache, pod));
     }
+    // Inserting sorted keys one by one would leave the tree's nodes half empty.
+    workload.pods = BTreeMap::from_iter(pods);
     let mut references = BTreeSet::new();
     for object in referenced {
         let key = references::store_key(&object);
