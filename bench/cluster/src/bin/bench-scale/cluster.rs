@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use bench_api::{Call, Connection, Control, send_all};
+use bench_api::{Call, Connection, Control, Login, send_all};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -17,7 +17,10 @@ const PODS_PER_SERVICE: u32 = 6;
 const SERVICES_MAX: u32 = 10_000;
 const SERVICES_PER_NAMESPACE: u32 = 100;
 const CONNECTIONS: usize = 128;
-const TIMEOUT: Duration = Duration::from_secs(900);
+/// Each new state goes to all nodes, so nodes that connect together cost the least.
+const CONNECTING_MAX: usize = 256;
+const TIMEOUT: Duration = Duration::from_secs(1_800);
+const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
 /// The slices of the benchmark's Services.
 pub(crate) const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=bench";
@@ -45,19 +48,64 @@ pub(crate) fn pod(service: u32, replica: u32, nodes: u32) -> (String, u32) {
 /// Returns when all nodes hold a state in which all pods are ready.
 pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
     eprintln!("prepare: {nodes} nodes");
-    let (token, login) = (control.token()?.parse()?, &control.login);
+    let (token, began) = (control.token()?.parse()?, Instant::now());
     let join = |number| Node::join(number, nodes as usize, control.node_endpoints(), &token);
-    let joining = stream::iter(0..nodes).map(join);
-    let started = joining.buffered(CONNECTIONS).map_ok(|(node, handle)| {
+    let joining = stream::iter(0..nodes).map(join).buffered(CONNECTIONS);
+    let joined: Vec<(Node, Handle)> = joining.try_collect().await?;
+    let (waiting, handles): (Vec<Node>, Vec<Handle>) = joined.into_iter().unzip();
+    eprintln!(
+        "prepare: all have certificates after {:.0?}",
+        began.elapsed()
+    );
+    let filled = async {
+        connect(waiting, &handles).await?;
+        eprintln!("prepare: all have ranges after {:.0?}", began.elapsed());
+        create_objects(&control.login, nodes, &handles).await
+    };
+    let progress = async {
+        loop {
+            sleep(PROGRESS_PERIOD).await;
+            print_progress(control, &handles, began);
+        }
+    };
+    tokio::select! {
+        filled = filled => filled?,
+        () = progress => {}
+    }
+    Ok(handles)
+}
+
+/// Returns when all nodes have their ranges.
+async fn connect(nodes: Vec<Node>, handles: &[Handle]) -> Result<()> {
+    for (number, node) in nodes.into_iter().enumerate() {
+        if let Some(earlier) = number.checked_sub(CONNECTING_MAX) {
+            let has_session = || !handles[earlier].record().sessions.is_empty();
+            until("all nodes have sessions", has_session).await?;
+        }
         tokio::spawn(node.live());
-        handle
-    });
-    let handles: Vec<Handle> = started.try_collect().await?;
+    }
     until("all nodes have ranges", || {
         handles.iter().all(|node| node.record().has_pod_range)
     })
-    .await?;
+    .await
+}
 
+/// More sessions than nodes show that the machine is overloaded.
+fn print_progress(control: &Control, nodes: &[Handle], began: Instant) {
+    let (mut sessions, mut ranges, mut pods) = (0, 0, 0);
+    for record in nodes.iter().map(Handle::record) {
+        sessions += record.sessions.len();
+        ranges += usize::from(record.has_pod_range);
+        pods += record.pods;
+    }
+    let megabytes = control.resident_bytes().unwrap_or(0) / 1_000_000;
+    eprintln!(
+        "prepare: after {:.0?}: {sessions} sessions, {ranges} ranges, {pods} pods; the first member has {megabytes} MB",
+        began.elapsed()
+    );
+}
+
+async fn create_objects(login: &Login, nodes: u32, handles: &[Handle]) -> Result<()> {
     let (groups, services) = (nodes * SERVICES_PER_NODE, services(nodes));
     let namespaces = (0..groups)
         .step_by(SERVICES_PER_NAMESPACE as usize)
@@ -75,6 +123,8 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
     send_all(login, "Services", creations.collect(), CONNECTIONS).await?;
 
     let (mut api, began) = (Connection::open(login).await?, Instant::now());
+    // A list of all slices takes CPU from the members.
+    let pause = Duration::from_millis(4) * nodes.max(500);
     let newest = loop {
         let slices = api.json(Call::get(SLICES)).await?;
         let slices = slices["items"].as_array().map_or(&[][..], Vec::as_slice);
@@ -90,7 +140,7 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
         }
         ensure!(began.elapsed() < TIMEOUT, "only {ready} pods are ready");
         eprintln!("prepare: {ready} pods are ready");
-        sleep(Duration::from_secs(2)).await;
+        sleep(pause).await;
     };
     // No slice shows the pods without a Service.
     while !api.json(Call::get(PENDING_POD)).await?["items"][0].is_null() {
@@ -100,8 +150,7 @@ pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
     until("all nodes are current", || {
         handles.iter().all(|node| node.reached(newest).is_some())
     })
-    .await?;
-    Ok(handles)
+    .await
 }
 
 pub(crate) fn revision(object: &Value) -> u64 {

@@ -27,6 +27,9 @@ struct Options {
     /// The sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_value = "250,1000", value_parser = clap::value_parser!(u32).range(200..=5_000))]
     nodes: Vec<u32>,
+    /// Runs one member instead of three, for a small machine. The leader's death is then not measured.
+    #[arg(long)]
+    one_member: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -42,7 +45,7 @@ struct Outcome {
     /// Of one core, as in `churn`.
     idle_cpu_percent: f64,
     churn: Churn,
-    failover: Failover,
+    failover: Option<Failover>,
 }
 
 fn main() -> Result<()> {
@@ -59,14 +62,14 @@ fn main() -> Result<()> {
     let outcomes: Vec<Outcome> = options
         .nodes
         .iter()
-        .map(|nodes| measure(*nodes))
+        .map(|nodes| measure(*nodes, options.one_member))
         .collect::<Result<_>>()?;
     let results = json!(outcomes);
     options.output.save("scale", &results)?;
     options.output.print(&results, &[table(&outcomes)])
 }
 
-fn measure(nodes: u32) -> Result<Outcome> {
+fn measure(nodes: u32, is_alone: bool) -> Result<Outcome> {
     let ranges = [
         "--cluster-cidr",
         "10.128.0.0/9",
@@ -74,8 +77,10 @@ fn measure(nodes: u32) -> Result<Outcome> {
         "198.18.100.0/24",
     ];
     let mut control = Control::start_with(&ranges, &[])?;
-    control.grow()?;
-    control.grow()?;
+    if !is_alone {
+        control.grow()?;
+        control.grow()?;
+    }
     control.run(async || {
         let handles = cluster::fill(&control, nodes).await?;
         let leader = phases::settle(&control, &handles).await?;
@@ -96,9 +101,17 @@ fn measure(nodes: u32) -> Result<Outcome> {
             peak_resident_bytes: leader.peak_resident_bytes()?,
             idle_cpu_percent,
             churn,
-            failover: phases::failover(&control, &leader, &handles).await?,
+            failover: if is_alone {
+                None
+            } else {
+                Some(phases::failover(&control, &leader, &handles).await?)
+            },
         })
     })
+}
+
+fn of_failover(outcome: &Outcome, cell: fn(&Failover) -> String) -> String {
+    outcome.failover.as_ref().map(cell).unwrap_or_default()
 }
 
 fn table(outcomes: &[Outcome]) -> Table {
@@ -139,16 +152,16 @@ fn table(outcomes: &[Outcome]) -> Table {
     });
     add("p99 ms", "1,000", |one| one.churn.p99_ms.to_string());
     add("leader's death to last session, ms", "3,000", |one| {
-        grouped(one.failover.sessions_ms)
+        of_failover(one, |it| grouped(it.sessions_ms))
     });
     add("to last acknowledgement, ms", "", |one| {
-        grouped(one.failover.current_ms)
+        of_failover(one, |it| grouped(it.current_ms))
     });
     add("nodes that needed a snapshot", "", |one| {
-        one.failover.snapshots.to_string()
+        of_failover(one, |it| it.snapshots.to_string())
     });
     add("VIPs moved", "0", |one| {
-        format!("{} of {}", one.failover.vips_moved, one.failover.vips)
+        of_failover(one, |it| format!("{} of {}", it.vips_moved, it.vips))
     });
     table
 }

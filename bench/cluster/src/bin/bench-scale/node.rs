@@ -43,6 +43,8 @@ pub(crate) struct Record {
     pub(crate) acknowledgements: Vec<(u64, Instant)>,
     pub(crate) snapshots: usize,
     pub(crate) has_pod_range: bool,
+    /// How many pods it has started.
+    pub(crate) pods: usize,
 }
 
 pub(crate) struct Node {
@@ -263,6 +265,7 @@ impl Node {
         let report = status(&metadata, address, true);
         let name = metadata.name.clone();
         self.pods.insert(name, (metadata, address, report.clone()));
+        lock(&self.record).pods += 1;
         Ok(Some(report))
     }
 }
