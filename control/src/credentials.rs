@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context;
 use fairlead_credentials::{Gate, Trust, rotation};
-use fairlead_metrics::{Page, Type, labels};
+use fairlead_metrics::{Page, Type};
 use fairlead_objects::api_address;
 use fairlead_outbound::FrontProxy;
 use fairlead_pki::{Leaf, Validity};
@@ -109,7 +109,7 @@ impl Credentials {
         let issued = Arc::clone(&self.issued.borrow());
         for (certificate, end) in issued.ends(&self.layout) {
             let since_1970 = end.duration_since(SystemTime::UNIX_EPOCH);
-            let labels = labels(&[("certificate", certificate)]);
+            let labels = [("certificate", certificate)];
             family.sample(&labels, since_1970.unwrap_or_default().as_secs());
         }
     }

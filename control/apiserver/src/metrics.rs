@@ -11,9 +11,9 @@ use std::{
 
 use fairlead_api::{catalog::Catalog, resource::Subresource};
 use fairlead_metrics::{
-    CONTENT_TYPE, Histogram, Page,
+    CONTENT_TYPE, Histogram, Label, Page,
     Type::{self, Counter, Gauge},
-    labels, write_process,
+    write_process,
 };
 use fairlead_store::Key;
 use http::{Method, StatusCode};
@@ -32,6 +32,10 @@ const DURATION_BOUNDS_S: [f64; 25] = [
     6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0,
 ];
 
+/// The labels of a request. [`describe`] joins their values by commas, which no served name contains.
+#[rustfmt::skip]
+const LABELS: [&str; 8] = ["component", "dry_run", "group", "resource", "scope", "subresource", "verb", "version"];
+
 /// The numbers of this member's requests.
 #[derive(Default)]
 pub(crate) struct Metrics {
@@ -43,7 +47,7 @@ pub(crate) struct Metrics {
 
 struct Series {
     durations: Arc<Histogram>,
-    codes: BTreeMap<u16, u64>,
+    codes: BTreeMap<StatusCode, u64>,
 }
 
 /// A request until its answer begins.
@@ -78,8 +82,9 @@ impl Metrics {
         let all: BTreeMap<_, _> = self.series().iter().map(copy).collect();
         let mut family = page.family("apiserver_request_total", Counter, "Answered requests.");
         for (labels, (_, codes)) in &all {
+            let labels = named(labels);
             for (code, count) in codes {
-                family.sample(&format!("code=\"{code}\",{labels}"), count);
+                family.sample_with(&[("code", code.as_str())], &labels, count);
             }
         }
         let (name, help) = (
@@ -88,7 +93,7 @@ impl Metrics {
         );
         let mut family = page.family(name, Type::Histogram, help);
         for (labels, (durations, _)) in &all {
-            family.histogram(labels, durations);
+            family.histogram(&named(labels), durations);
         }
         let (name, help) = (
             "apiserver_current_inflight_requests",
@@ -96,7 +101,7 @@ impl Metrics {
         );
         let mut family = page.family(name, Gauge, help);
         for (kind, count) in ["readOnly", "mutating"].into_iter().zip(&self.inflight) {
-            family.sample(&labels(&[("request_kind", kind)]), count.load(Relaxed));
+            family.sample(&[("request_kind", kind)], count.load(Relaxed));
         }
     }
 }
@@ -111,7 +116,7 @@ impl Inflight<'_> {
             codes: BTreeMap::new(),
         });
         series.durations.observe(duration);
-        *series.codes.entry(code.as_u16()).or_default() += 1;
+        *series.codes.entry(code).or_default() += 1;
     }
 }
 
@@ -121,7 +126,7 @@ impl Drop for Inflight<'_> {
     }
 }
 
-/// A request's labels. They name only what this server serves, so a client cannot invent series.
+/// The values of a request's [`LABELS`]. They name only what this server serves, so a client cannot invent series.
 pub(crate) fn describe<B>(catalog: &Catalog, request: &http::Request<B>) -> String {
     let query = request
         .uri()
@@ -173,25 +178,14 @@ pub(crate) fn describe<B>(catalog: &Catalog, request: &http::Request<B>) -> Stri
             }
         }
     }
-    labels(&[
-        (
-            "component",
-            if plural.is_empty() { "" } else { "apiserver" },
-        ),
-        (
-            "dry_run",
-            query
-                .get("dryRun")
-                .filter(|given| *given == "All")
-                .unwrap_or_default(),
-        ),
-        ("group", group),
-        ("resource", plural),
-        ("scope", scope),
-        ("subresource", subresource),
-        ("verb", verb),
-        ("version", version),
-    ])
+    let component = if plural.is_empty() { "" } else { "apiserver" };
+    let dry_run = query.get("dryRun").filter(|given| *given == "All");
+    let dry_run = dry_run.unwrap_or_default();
+    format!("{component},{dry_run},{group},{plural},{scope},{subresource},{verb},{version}")
+}
+
+fn named(values: &str) -> Vec<Label<'_>> {
+    LABELS.into_iter().zip(values.split(',')).collect()
 }
 
 /// `/metrics`.
@@ -208,7 +202,7 @@ pub(crate) async fn scrape(api: &Api) -> Response {
         let mut page = Page::default();
         let mut family = page.family("apiserver_storage_objects", Gauge, "Stored objects.");
         for (resource, count) in counts.collect::<BTreeMap<_, _>>() {
-            family.sample(&labels(&[("resource", &resource)]), count);
+            family.sample(&[("resource", resource.as_str())], count);
         }
         write_process(&mut page);
         page
@@ -216,10 +210,10 @@ pub(crate) async fn scrape(api: &Api) -> Response {
     let mut page = counting.await.unwrap_or_default();
     let help = "The size of all stored objects.";
     page.family("fairlead_store_size_bytes", Gauge, help)
-        .sample("", api.store.bytes());
+        .sample(&[], api.store.bytes());
     let help = "The size at which growth is refused.";
     page.family("fairlead_store_quota_bytes", Gauge, help)
-        .sample("", api.store.quota_bytes());
+        .sample(&[], api.store.quota_bytes());
     api.metrics.write(&mut page);
     api.fairness.write_metrics(&mut page);
     (api.write_metrics)(&mut page);
@@ -263,9 +257,7 @@ mod tests {
             ("INVENTED", "/apis/a/b/c?dryRun=d", ",,,,,,other,"),
         ] {
             let request = http::Request::builder().method(method).uri(uri).body(());
-            let labels = describe(&catalog, &request.unwrap());
-            let values: Vec<_> = labels.split('"').skip(1).step_by(2).collect();
-            assert_eq!(values.join(","), expected);
+            assert_eq!(describe(&catalog, &request.unwrap()), expected);
         }
     }
 }

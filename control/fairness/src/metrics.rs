@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use fairlead_metrics::{
     Histogram, Page,
     Type::{self, Counter, Gauge},
-    labels,
 };
 
 use crate::{Rejection, configuration::Configuration, dispatcher::Limits};
@@ -50,10 +49,10 @@ pub(crate) fn write(configuration: &Configuration, page: &mut Page) {
             ("flow_schema", &*schema.name),
             ("priority_level", &*schema.level),
         ];
-        (labels(&names), &*schema.counters)
+        (names, &*schema.counters)
     });
     let flows: Vec<_> = flows.collect();
-    let mut per_flow = |name, kind, help: &str, read: fn(&Counters) -> u64| {
+    let mut per_flow = |name, kind, help: &'static str, read: fn(&Counters) -> u64| {
         let mut family = page.family(name, kind, help);
         for (labels, counters) in &flows {
             family.sample(labels, read(counters));
@@ -78,20 +77,20 @@ pub(crate) fn write(configuration: &Configuration, page: &mut Page) {
         for (rejection, reason) in REASONS {
             let count = counters.rejected[rejection as usize].load(Relaxed);
             if count > 0 {
-                family.sample(&format!("{labels},reason=\"{reason}\""), count);
+                family.sample_with(labels, &[("reason", reason)], count);
             }
         }
     }
     let name = "apiserver_flowcontrol_request_wait_duration_seconds";
     let mut family = page.family(name, Type::Histogram, "How long requests waited to run.");
-    for (labels, counters) in flows.iter().filter(|(_, it)| it.waits.count() > 0) {
-        family.histogram(&format!("execute=\"true\",{labels}"), &counters.waits);
+    for ([schema, level], counters) in flows.iter().filter(|(_, it)| it.waits.count() > 0) {
+        family.histogram(&[("execute", "true"), *schema, *level], &counters.waits);
     }
 
-    let mut per_level = |name, help: &str, read: fn(&Limits) -> u32| {
+    let mut per_level = |name, help: &'static str, read: fn(&Limits) -> u32| {
         let mut family = page.family(name, Gauge, help);
         for (level, limits) in &configuration.levels {
-            family.sample(&labels(&[("priority_level", level)]), read(limits));
+            family.sample(&[("priority_level", level)], read(limits));
         }
     };
     let name = "apiserver_flowcontrol_nominal_limit_seats";

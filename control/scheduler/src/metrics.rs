@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_metrics::{Histogram, Page, Type, labels};
+use fairlead_metrics::{Histogram, Page, Type};
 
 const BOUNDS_S: &[f64] = &[
     0.000_05, 0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0,
@@ -48,7 +48,7 @@ impl SchedulerMetrics {
             Type::Histogram,
             "The time to choose a node, or victims.",
         )
-        .histogram("", &self.decisions);
+        .histogram(&[], &self.decisions);
         let mut attempts = page.family(
             "scheduler_schedule_attempts_total",
             Type::Counter,
@@ -58,7 +58,7 @@ impl SchedulerMetrics {
             ("scheduled", &self.placed),
             ("unschedulable", &self.refused),
         ] {
-            attempts.sample(&labels(&[("result", result)]), count.load(Relaxed));
+            attempts.sample(&[("result", result)], count.load(Relaxed));
         }
     }
 }

@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::Context;
 use fairlead_backup::{NewFile, in_background, remove};
-use fairlead_metrics::{Page, Type, labels};
+use fairlead_metrics::{Page, Type};
 use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot};
 use jiff::Timestamp;
@@ -42,9 +42,9 @@ impl Successes {
     pub(super) fn write_metrics(&self, schedule: &Schedule, page: &mut Page) {
         let name = "fairlead_backup_last_success_timestamp_seconds";
         let mut family = page.family(name, Type::Gauge, "The last scheduled backup.");
-        family.sample(&labels(&[("to", "disk")]), self.written.load(Relaxed));
+        family.sample(&[("to", "disk")], self.written.load(Relaxed));
         if schedule.upload.is_some() {
-            family.sample(&labels(&[("to", "s3")]), self.uploaded.load(Relaxed));
+            family.sample(&[("to", "s3")], self.uploaded.load(Relaxed));
         }
     }
 }

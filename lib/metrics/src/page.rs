@@ -1,125 +1,135 @@
-//! The text exposition format, version 0.0.4.
+//! The answer to one scrape, in the text format 0.0.4.
 
-use std::fmt::Display;
+use std::{fmt, mem};
 
-use crate::Histogram;
+use crate::{Histogram, Number, samples::Samples};
 
-/// The media type of a [`Page`].
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Samples are encoded in batches, so that their buffers stay in the processor's cache.
+const BATCH_SAMPLES: usize = 256;
+/// A streamed page passes its text on when it has this much.
+const PART_BYTES: usize = 64 * 1024;
 
-/// The answer to one scrape.
-#[derive(Debug, Default)]
-pub struct Page(String);
+/// A label's name and value. The value may be any text.
+pub type Label<'a> = (&'static str, &'a str);
+
+type Sink = Box<dyn FnMut(Option<String>) + Send>;
+
+/// The answer to one scrape. Pages without a common metric can be joined as texts.
+#[derive(Default)]
+pub struct Page {
+    text: String,
+    /// The newest metric's samples that are not in the text yet.
+    open: Option<Samples>,
+    sink: Option<Sink>,
+}
 
 /// The type of a metric.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// It only grows.
+    /// It only grows. Its name must end in `_total`.
     Counter,
-    /// It goes up and down.
+    /// It goes up and down. It may have any name.
     Gauge,
     /// A [`Histogram`].
     Histogram,
+    /// For a counter whose established name lacks `_total`, such as `node_vmstat_pgmajfault`.
+    Untyped,
 }
 
-/// Takes the samples of one metric, which the format wants together.
+/// Takes the samples of one metric, which the format wants together. No two may have the same labels.
 #[derive(Debug)]
-pub struct Family<'a> {
-    page: &'a mut Page,
-    name: &'static str,
-}
+pub struct Family<'a>(&'a mut Page);
 
 impl Page {
-    /// Begins a metric. `help` is one line without backslashes.
-    pub fn family(&mut self, name: &'static str, kind: Type, help: &str) -> Family<'_> {
-        let kind = match kind {
-            Type::Counter => "counter",
-            Type::Gauge => "gauge",
-            Type::Histogram => "histogram",
+    /// Lets `write` fill a page that is never whole in memory. `sink` gets its parts, and then `None`.
+    pub fn stream(
+        sink: impl FnMut(Option<String>) + Send + 'static,
+        write: impl FnOnce(&mut Self),
+    ) {
+        let mut page = Self {
+            sink: Some(Box::new(sink)),
+            ..Self::default()
         };
-        self.0 += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        Family { page: self, name }
+        write(&mut page);
+        let mut sink = page.sink.take().expect("only this function takes it");
+        let rest = page.finish();
+        if !rest.is_empty() {
+            sink(Some(rest));
+        }
+        sink(None);
+    }
+
+    /// Begins a metric. `name` is the whole name, with its unit and `_total`.
+    pub fn family(&mut self, name: &'static str, kind: Type, help: &'static str) -> Family<'_> {
+        self.replace_open(Some(Samples::new(name, kind, help)));
+        Family(self)
     }
 
     /// The text.
-    pub fn finish(self) -> String {
-        self.0
+    pub fn finish(mut self) -> String {
+        self.replace_open(None);
+        self.text
+    }
+
+    /// The open metric's samples, with space for another.
+    fn batch(&mut self) -> &mut Samples {
+        if let Some(full) = self.open.as_ref().filter(|it| it.count() >= BATCH_SAMPLES) {
+            let next = full.continuation();
+            self.replace_open(Some(next));
+        }
+        self.open.as_mut().expect("a family has opened it")
+    }
+
+    fn replace_open(&mut self, next: Option<Samples>) {
+        if let Some(samples) = mem::replace(&mut self.open, next) {
+            samples.append_to(&mut self.text);
+        }
+        if let Some(sink) = &mut self.sink
+            && self.text.len() >= PART_BYTES
+        {
+            let next = String::with_capacity(2 * PART_BYTES);
+            sink(Some(mem::replace(&mut self.text, next)));
+        }
+    }
+}
+
+impl fmt::Debug for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Page").finish_non_exhaustive()
     }
 }
 
 impl Family<'_> {
-    /// Adds a sample. `labels` is empty or comes from [`labels`].
-    pub fn sample(&mut self, labels: &str, value: impl Display) {
-        self.line("", labels, &value);
+    /// Adds a sample.
+    pub fn sample(&mut self, labels: &[Label<'_>], value: impl Number) {
+        self.sample_with(labels, &[], value);
+    }
+
+    /// Adds a sample that has the labels of both lists.
+    pub fn sample_with(&mut self, labels: &[Label<'_>], more: &[Label<'_>], value: impl Number) {
+        self.0.batch().push(labels, more, value.to_f64());
     }
 
     /// Adds the buckets, the sum and the count of a histogram.
-    pub fn histogram(&mut self, labels: &str, histogram: &Histogram) {
-        self.buckets(
-            labels,
-            histogram.bounds_s,
-            histogram.counts(),
-            histogram.sum_s(),
-        );
+    pub fn histogram(&mut self, labels: &[Label<'_>], histogram: &Histogram) {
+        let (bounds_s, sum_s) = (histogram.bounds_s, histogram.sum_s());
+        self.buckets(labels, bounds_s, histogram.counts(), sum_s);
     }
 
     /// Adds a histogram that was counted elsewhere. `counts` has one number for each bound and one for the rest, and is
     /// not cumulative.
     pub fn buckets(
         &mut self,
-        labels: &str,
+        labels: &[Label<'_>],
         bounds_s: &[f64],
         counts: impl Iterator<Item = u64>,
         sum_s: f64,
     ) {
-        let separator = if labels.is_empty() { "" } else { "," };
-        let mut total = 0;
-        for (index, count) in counts.enumerate() {
-            total += count;
-            let bound = bounds_s
-                .get(index)
-                .map_or("+Inf".to_owned(), |bound| bound.to_string());
-            self.line(
-                "_bucket",
-                &format!("{labels}{separator}le=\"{bound}\""),
-                &total,
-            );
-        }
-        self.line("_sum", labels, &sum_s);
-        self.line("_count", labels, &total);
+        let bounds = bounds_s.iter().copied().chain([f64::INFINITY]);
+        self.0
+            .batch()
+            .push_histogram(labels, bounds.zip(counts), sum_s);
     }
-
-    fn line(&mut self, suffix: &str, labels: &str, value: &dyn Display) {
-        let name = self.name;
-        self.page.0 += &match labels {
-            "" => format!("{name}{suffix} {value}\n"),
-            labels => format!("{name}{suffix}{{{labels}}} {value}\n"),
-        };
-    }
-}
-
-/// `a="1",b="2"`, with the values escaped.
-pub fn labels(pairs: &[(&str, &str)]) -> String {
-    let length = pairs
-        .iter()
-        .map(|(name, value)| name.len() + value.len() + 4);
-    let mut text = String::with_capacity(length.sum());
-    for (name, value) in pairs {
-        if !text.is_empty() {
-            text.push(',');
-        }
-        text.push_str(name);
-        text.push_str("=\"");
-        for character in value.chars() {
-            match character {
-                '\n' => text.push_str("\\n"),
-                '\\' | '"' => text.extend(['\\', character]),
-                _ => text.push(character),
-            }
-        }
-        text.push('"');
-    }
-    text
 }
 
 #[cfg(test)]
@@ -135,21 +145,74 @@ mod tests {
             histogram.observe(Duration::from_millis(ms));
         }
         let mut page = Page::default();
-        page.family("g", Type::Gauge, "G.").sample("", 7);
-        let labels = labels(&[("a", "\"\n")]);
-        page.family("h", Type::Histogram, "H.")
-            .histogram(&labels, &histogram);
-        let expected = r#"# HELP g G.
-# TYPE g gauge
-g 7
-# HELP h H.
+        let mut family = page.family("h", Type::Histogram, "H.");
+        family.histogram(&[("a", "\"\n\\")], &histogram);
+        family.buckets(&[], &[0.000_05], [4, 1].into_iter(), 0.5);
+        let expected = r#"# HELP h H.
 # TYPE h histogram
-h_bucket{a="\"\n",le="0.5"} 1
-h_bucket{a="\"\n",le="1"} 2
-h_bucket{a="\"\n",le="+Inf"} 3
-h_sum{a="\"\n"} 3.25
-h_count{a="\"\n"} 3
+h_bucket{a="\"\n\\",le="0.5"} 1
+h_bucket{a="\"\n\\",le="1"} 2
+h_bucket{a="\"\n\\",le="+Inf"} 3
+h_sum{a="\"\n\\"} 3.25
+h_count{a="\"\n\\"} 3
+h_bucket{le="0.00005"} 4
+h_bucket{le="+Inf"} 5
+h_sum 0.5
+h_count 5
 "#;
         assert_eq!(page.finish(), expected);
+    }
+
+    /// Kubernetes' parser takes a sample for untyped unless its `TYPE` line has the whole name.
+    #[test]
+    fn names_and_types_are_written_as_given() {
+        for (name, kind, word) in [
+            ("a_total", Type::Counter, "counter"),
+            ("a_total", Type::Gauge, "gauge"),
+            ("a_info", Type::Gauge, "gauge"),
+            ("a_OutSegs", Type::Untyped, "untyped"),
+        ] {
+            let mut page = Page::default();
+            page.family(name, kind, "A.").sample(&[], 7);
+            let expected = format!("# HELP {name} A.\n# TYPE {name} {word}\n{name} 7\n");
+            assert_eq!(page.finish(), expected);
+        }
+    }
+
+    #[test]
+    fn whole_numbers_have_no_fraction() {
+        for (value, text) in [
+            (3.0, "3"),
+            (-3.0, "-3"),
+            (0.25, "0.25"),
+            (1_790_000_000.0, "1790000000"),
+            (f64::INFINITY, "+Inf"),
+            (f64::NAN, "NaN"),
+        ] {
+            let mut page = Page::default();
+            let mut family = page.family("g", Type::Gauge, "G.");
+            family.sample_with(&[("a", "")], &[("b", "é")], value);
+            let line = format!("g{{a=\"\",b=\"é\"}} {text}");
+            assert_eq!(page.finish().lines().last(), Some(&*line));
+        }
+    }
+
+    #[test]
+    fn long_metric_has_one_header_and_comes_in_small_parts() {
+        let (sender, parts) = std::sync::mpsc::channel();
+        let sink = move |part| sender.send(part).unwrap();
+        let mut expected = "# HELP a A.\n# TYPE a gauge\n".to_owned();
+        Page::stream(sink, |page| {
+            let mut family = page.family("a", Type::Gauge, "A.");
+            for number in 0..20_000 {
+                family.sample(&[("n", number.to_string().as_str())], number);
+                expected += &format!("a{{n=\"{number}\"}} {number}\n");
+            }
+        });
+        let mut parts = Vec::from_iter(parts);
+        assert_eq!(parts.pop(), Some(None));
+        let parts = Vec::from_iter(parts.into_iter().map(Option::unwrap));
+        assert!(parts.iter().all(|part| part.len() < 2 * PART_BYTES));
+        assert!(parts.concat() == expected);
     }
 }

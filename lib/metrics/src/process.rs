@@ -33,7 +33,7 @@ pub fn write_process(page: &mut Page) {
     ];
     for (name, kind, help, value) in metrics {
         if let Some(value) = value {
-            page.family(name, kind, help).sample("", value);
+            page.family(name, kind, help).sample(&[], value);
         }
     }
 }

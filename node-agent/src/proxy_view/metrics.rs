@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use fairlead_metrics::{Page, Type, labels};
+use fairlead_metrics::{Label, Page, Type};
 use fairlead_proto::proxy::{RouteTraffic, Traffic};
 use fairlead_proxy_handle::Items;
 
@@ -10,6 +10,7 @@ use fairlead_proxy_handle::Items;
 pub(super) const RULES_MAX: usize = 500;
 /// The label `rule` may hold a path, which can have any length.
 const RULE_CHARS_MAX: usize = 200;
+const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 pub(super) fn page(items: &Items, traffic: &Traffic) -> String {
     let mut rules = Vec::from_iter(by_labels(items, traffic));
@@ -21,8 +22,8 @@ pub(super) fn page(items: &Items, traffic: &Traffic) -> String {
     let help = "Requests by rule and class of status.";
     let mut family = page.family("fairlead_proxy_requests_total", Type::Counter, help);
     for (labels, counts) in &rules {
-        for (count, class) in counts.statuses.iter().zip(1..) {
-            family.sample(&format!("{labels},code=\"{class}xx\""), count);
+        for (count, class) in counts.statuses.iter().zip(CLASSES) {
+            family.sample_with(labels, &[("code", class)], count);
         }
     }
     let name = "fairlead_proxy_request_duration_seconds";
@@ -39,35 +40,36 @@ pub(super) fn page(items: &Items, traffic: &Traffic) -> String {
         Type::Counter,
         help,
     )
-    .sample("", traffic.unmatched);
+    .sample(&[], traffic.unmatched);
     let help = "Open connections of clients.";
     page.family("fairlead_proxy_open_connections", Type::Gauge, help)
-        .sample("", traffic.open_connections);
+        .sample(&[], traffic.open_connections);
     let help = "Endpoints that the proxy avoids, because they kept failing.";
     let ejected = traffic.endpoints.iter().filter(|one| one.ejected);
     page.family("fairlead_proxy_ejected_endpoints", Type::Gauge, help)
-        .sample("", ejected.count());
+        .sample(&[], ejected.count());
     let help = "Rules with requests that this page leaves out.";
     page.family("fairlead_proxy_omitted_rules", Type::Gauge, help)
-        .sample("", omitted);
+        .sample(&[], omitted);
     page.finish()
 }
 
 /// One rule may have several routes, such as a canary's. Prometheus refuses a page that repeats a series.
-fn by_labels(items: &Items, traffic: &Traffic) -> BTreeMap<String, RouteTraffic> {
-    let mut sums = BTreeMap::<String, RouteTraffic>::new();
+fn by_labels<'a>(items: &'a Items, traffic: &'a Traffic) -> BTreeMap<[Label<'a>; 4], RouteTraffic> {
+    let mut sums = BTreeMap::<_, RouteTraffic>::new();
     for counts in &traffic.routes {
         let route = super::route(items, &counts.key);
         let Some(origin) = route.and_then(|route| route.origin.as_ref()) else {
             continue;
         };
-        let rule: String = origin.rule.chars().take(RULE_CHARS_MAX).collect();
-        let labels = labels(&[
+        let cut = origin.rule.char_indices().nth(RULE_CHARS_MAX);
+        let rule = cut.map_or(origin.rule.as_str(), |(end, _)| &origin.rule[..end]);
+        let labels = [
             ("kind", origin.kind.as_str()),
             ("namespace", origin.namespace.as_str()),
             ("name", origin.name.as_str()),
-            ("rule", rule.as_str()),
-        ]);
+            ("rule", rule),
+        ];
         let sum = sums.entry(labels).or_default();
         add(&mut sum.statuses, &counts.statuses);
         add(&mut sum.durations, &counts.durations);

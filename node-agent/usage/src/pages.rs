@@ -1,7 +1,7 @@
 //! Kubelet's pages for Prometheus, under the names and labels that published dashboards ask for.
 
 use fairlead_metrics::Type::{self, Counter, Gauge};
-use fairlead_metrics::{Page, labels, write_process};
+use fairlead_metrics::{Label, Page, write_process};
 
 use crate::sample::Interface;
 use crate::{Counters, Filesystem, Sample};
@@ -67,14 +67,14 @@ pub(crate) fn agent(sample: &Sample) -> String {
         Gauge,
         "Pods with a running container.",
     )
-    .sample("", sample.pods.len());
+    .sample(&[], sample.pods.len());
     page.family("kubelet_running_containers", Gauge, "Running containers.")
-        .sample(r#"container_state="running""#, containers);
+        .sample(&[("container_state", "running")], containers);
     let claims = sample.pods.iter().flat_map(|pod| {
         pod.place.volumes.iter().filter_map(|volume| {
             let claim = ("persistentvolumeclaim", volume.claim.as_deref()?);
             Some((
-                labels(&[("namespace", &pod.place.namespace), claim]),
+                vec![("namespace", &*pod.place.namespace), claim],
                 volume.filesystem?,
             ))
         })
@@ -97,9 +97,9 @@ pub(crate) fn resource(sample: &Sample) -> String {
     let pods = sample.pods.iter().map(|pod| {
         let names = [
             ("namespace", &*pod.place.namespace),
-            ("pod", &pod.place.name),
+            ("pod", &*pod.place.name),
         ];
-        (labels(&names), pod.counters)
+        (names.to_vec(), pod.counters)
     });
     let renamed = |cpu, memory| {
         [
@@ -115,7 +115,7 @@ pub(crate) fn resource(sample: &Sample) -> String {
         "pod_cpu_usage_seconds_total",
         "pod_memory_working_set_bytes",
     );
-    write(&mut page, &of_node, &[(String::new(), machine)]);
+    write(&mut page, &of_node, &[(Vec::new(), machine)]);
     write(&mut page, &of_pods, &Vec::from_iter(pods));
     let containers = container_rows(sample, false);
     write(&mut page, &[CPU, MEMORY], &containers);
@@ -137,32 +137,32 @@ pub(crate) fn containers(sample: &Sample) -> String {
             let place = &pod.place;
             let names = [
                 ("interface", &*one.name),
-                ("namespace", &place.namespace),
-                ("pod", &place.name),
+                ("namespace", &*place.namespace),
+                ("pod", &*place.name),
             ];
-            (labels(&names), one.clone())
+            (names.to_vec(), one.clone())
         })
     });
     write(&mut page, &NETWORK, &Vec::from_iter(interfaces));
     page.finish()
 }
 
-fn container_rows(sample: &Sample, with_image: bool) -> Vec<(String, Counters)> {
+fn container_rows(sample: &Sample, with_image: bool) -> Vec<(Vec<Label<'_>>, Counters)> {
     let rows = sample.pods.iter().flat_map(|pod| {
         pod.containers().map(move |(place, counters)| {
             let names = [
                 ("container", &*place.name),
-                ("namespace", &pod.place.namespace),
-                ("pod", &pod.place.name),
-                ("image", &place.image),
+                ("namespace", &*pod.place.namespace),
+                ("pod", &*pod.place.name),
+                ("image", &*place.image),
             ];
-            (labels(&names[..3 + usize::from(with_image)]), *counters)
+            (names[..3 + usize::from(with_image)].to_vec(), *counters)
         })
     });
     rows.collect()
 }
 
-fn write<T>(page: &mut Page, metrics: &[Metric<T>], rows: &[(String, T)]) {
+fn write<T>(page: &mut Page, metrics: &[Metric<T>], rows: &[(Vec<Label<'_>>, T)]) {
     for (name, kind, help, read) in metrics {
         let mut family = page.family(name, *kind, help);
         for (labels, row) in rows {

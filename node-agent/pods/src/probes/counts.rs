@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use fairlead_metrics::{Family, labels};
+use fairlead_metrics::Family;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::pod::ProbeKind;
@@ -43,7 +43,7 @@ impl ProbeCounts {
                 ("probe_type", *kind),
                 ("result", *result),
             ];
-            family.sample(&labels(&names), count);
+            family.sample(&names, count);
         }
     }
 }
