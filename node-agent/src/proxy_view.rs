@@ -23,13 +23,14 @@ use fairlead_views::{query, usage::RouteRate};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use self::rates::Rates;
+use self::{metrics::ShownRules, rates::Rates};
 
 /// Reports on one node's proxy.
 pub(crate) struct ProxyView {
     proxy: Arc<ProxyHandle>,
     node: String,
     rates: Mutex<Rates>,
+    shown_rules: Arc<Mutex<ShownRules>>,
     /// A trace compiles all routes, so only one runs at a time.
     turn_to_trace: Arc<tokio::sync::Mutex<()>>,
 }
@@ -42,6 +43,7 @@ impl ProxyView {
             proxy,
             node,
             rates: Mutex::default(),
+            shown_rules: Arc::new(Mutex::new(ShownRules::new(metrics::RULES_MAX))),
             turn_to_trace: Arc::default(),
         }
     }
@@ -93,8 +95,12 @@ impl ProxyView {
         let Some(traffic) = self.traffic().await else {
             return Ok(String::new());
         };
-        let items = self.proxy.items();
-        aside(move || metrics::page(&items, &traffic)).await
+        let (items, shown) = (self.proxy.items(), Arc::clone(&self.shown_rules));
+        aside(move || {
+            let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+            metrics::page(&items, &traffic, &mut shown)
+        })
+        .await
     }
 
     /// The rates for autoscalers. They must not take an unknown rate for 0, so that is an error.

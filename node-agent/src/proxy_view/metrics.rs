@@ -1,8 +1,8 @@
 //! The proxy's part of the node's page `/metrics`.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::collections::BTreeMap;
 
-use fairlead_metrics::{Label, Page, Type};
+use fairlead_metrics::{Label, Page, Shown, Type};
 use fairlead_proto::proxy::{RouteTraffic, Traffic};
 use fairlead_proxy_handle::Items;
 
@@ -12,11 +12,17 @@ pub(super) const RULES_MAX: usize = 500;
 const RULE_CHARS_MAX: usize = 200;
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
-pub(super) fn page(items: &Items, traffic: &Traffic) -> String {
-    let mut rules = Vec::from_iter(by_labels(items, traffic));
-    rules.sort_by_cached_key(|(_, counts)| Reverse(counts.statuses.iter().sum::<u64>()));
-    let omitted = rules.len().saturating_sub(RULES_MAX);
-    rules.truncate(RULES_MAX);
+/// The labels' values of the rules that have series.
+pub(super) type ShownRules = Shown<[String; 4]>;
+
+pub(super) fn page(items: &Items, traffic: &Traffic, shown: &mut ShownRules) -> String {
+    let key = |labels: &[Label<'_>; 4]| labels.map(|(_, value)| value.to_owned());
+    let mut rules = by_labels(items, traffic);
+    let requests: BTreeMap<_, u64> = (rules.iter())
+        .map(|(labels, counts)| (key(labels), counts.statuses.iter().sum()))
+        .collect();
+    let omitted = shown.update(|rule| requests.contains_key(rule), requests.clone());
+    rules.retain(|labels, _| shown.contains(&key(labels)));
 
     let mut page = Page::default();
     let help = "Requests by rule and class of status.";

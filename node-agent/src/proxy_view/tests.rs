@@ -219,7 +219,8 @@ fn rate_follows_the_counter_through_a_restart_and_ends_at_zero() {
 fn routes_of_one_rule_share_their_series() {
     let mut items = shop();
     put(&mut items, "canary", rule("cart"));
-    let page = metrics::page(&items, &counted(&[("cart", 8), ("canary", 2)]));
+    let traffic = counted(&[("cart", 8), ("canary", 2)]);
+    let page = metrics::page(&items, &traffic, &mut ShownRules::new(1));
     let labels = r#"kind="HTTPRoute",namespace="shop",name="web",rule="cart""#;
     let page = page.replace(labels, "L").replace("fairlead_proxy_", "");
     let samples = Vec::from_iter(page.lines().filter(|line| !line.starts_with('#')));
@@ -241,15 +242,19 @@ omitted_rules 0"#;
 }
 
 #[test]
-fn only_the_busiest_rules_have_series() {
+fn busiest_rules_get_series_and_keep_them() {
     let mut items = Items::new();
     let names = Vec::from_iter((0..metrics::RULES_MAX + 2).map(|index| format!("r{index}")));
     for name in &names {
         put(&mut items, name, rule(name));
     }
-    let requests = Vec::from_iter(names.iter().map(String::as_str).zip(0..));
-    let page = metrics::page(&items, &counted(&requests));
-    assert_eq!(page.matches("_count{").count(), metrics::RULES_MAX);
-    assert!(page.contains("\"r2\"") && !page.contains("\"r1\""));
-    assert!(page.ends_with("fairlead_proxy_omitted_rules 2\n"));
+    let mut requests = Vec::from_iter(names.iter().map(String::as_str).zip(0..));
+    let mut shown = ShownRules::new(metrics::RULES_MAX);
+    for requests_of_r1 in [1, 1_000_000] {
+        requests[1].1 = requests_of_r1;
+        let page = metrics::page(&items, &counted(&requests), &mut shown);
+        assert_eq!(page.matches("_count{").count(), metrics::RULES_MAX);
+        assert!(page.contains("\"r2\"") && !page.contains("\"r1\""));
+        assert!(page.ends_with("fairlead_proxy_omitted_rules 2\n"));
+    }
 }
