@@ -29,7 +29,7 @@ use fairlead_plan::policies::{CutOff, Extent};
 use fairlead_plan::probing::Proofs;
 use fairlead_plan::sweep::Swept;
 use fairlead_plan::tables::moving::Seconds;
-use fairlead_types::{BackendId, Generation, NodeName, ServiceId};
+use fairlead_types::{Generation, NodeName, ServiceId};
 use tokio::sync::{Notify, watch};
 
 use self::traits::PodTraits;
@@ -61,9 +61,8 @@ pub(crate) struct State {
     /// The origin of [`Self::now`].
     pub(crate) started: Instant,
     drains: Drains,
-    /// The backends' connection counts on this node at the last sweep, for schedulers that use
-    /// them.
-    connections: HashMap<BackendId, u32>,
+    /// The counts of the last sweep.
+    pub(crate) swept: Swept,
     /// The policy revision, which advances with each policy plan. It starts at a random value,
     /// because flow entries outlive the agent.
     revision: u32,
@@ -116,7 +115,7 @@ impl State {
             policies_left_out: LeftOut::default(),
             started: Instant::now(),
             drains: Drains::default(),
-            connections: HashMap::new(),
+            swept: Swept::default(),
             revision: RandomState::new().hash_one(()) as u32,
             pod_names: HashMap::new(),
             pod_traits: HashMap::new(),

@@ -88,6 +88,12 @@ pub struct Swept {
     pub flows: usize,
     /// The number of removed flow entries.
     pub removed: usize,
+    /// The number of entries that the sweep found in `nat`.
+    pub translations: usize,
+    /// The same for `affinity`.
+    pub affinities: usize,
+    /// The same for `snat_in`.
+    pub masqueraded: usize,
     /// The number of remaining entries per service. Services without entries are omitted.
     pub tracked: HashMap<ServiceId, u32>,
     /// The number of open connections per backend, if its scheduler counts them. Backends without
@@ -115,6 +121,14 @@ impl Swept {
             return None;
         }
         self.hashes.get(&service).map(Vec::as_slice)
+    }
+
+    /// The counts alone. The hashes may take megabytes.
+    pub fn without_hashes(self) -> Self {
+        Self {
+            hashes: HashMap::new(),
+            ..self
+        }
     }
 
     /// Counts a flow entry that the sweep keeps.

@@ -4,6 +4,7 @@
 mod announcing;
 mod flows;
 mod loads;
+mod metrics;
 mod observing;
 mod orphans;
 mod servers;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fairlead_dataplane_common::{EndpointKey, maps};
+use fairlead_metrics::Page;
 use fairlead_types::VpcId;
 use fairlead_views::flows::Event;
 use fairlead_views::status::Attachments;
@@ -22,6 +23,7 @@ use crate::state::shared::lock;
 use crate::telemetry::rates::Rates;
 use crate::telemetry::sampler;
 use crate::trace::{self, Hook, Packet, Uplink};
+use crate::view::metrics::{self, Activity, Selection};
 use crate::view::{
     self, drops, events, flows, names, network, policies, route, services, status, vpcs,
 };
@@ -33,6 +35,7 @@ pub(super) struct Viewer {
     pins: PathBuf,
     rates: Arc<Mutex<Rates>>,
     sampling: JoinHandle<()>,
+    selection: Mutex<Selection>,
 }
 
 impl fmt::Debug for Viewer {
@@ -59,6 +62,7 @@ impl Viewer {
             pins,
             rates,
             sampling: tokio::spawn(sampling),
+            selection: Mutex::default(),
         })
     }
 }
@@ -114,6 +118,35 @@ impl Dataplane {
     pub fn traffic(&self) -> Vec<Traffic> {
         let rates = self.rates();
         services::traffic(&lock(&self.state), &rates)
+    }
+
+    /// The packet path's metrics, in Prometheus' format. The call blocks.
+    pub fn metrics(&self) -> Result<String, Error> {
+        let selection = self.viewer.selection.lock();
+        let mut selection = selection.unwrap_or_else(PoisonError::into_inner);
+        let activity = self.activity()?;
+        let mut page = Page::default();
+        let traffic = {
+            let state = lock(&self.state);
+            metrics::write_node(&mut page, &state)?;
+            selection.read(&state, &activity)?
+        };
+        traffic.write(&mut page);
+        Ok(page.finish())
+    }
+
+    /// Finds the services and backends that have counted something, without holding the state's lock.
+    fn activity(&self) -> Result<Activity, Error> {
+        let (tables, last_slot) = {
+            let mut state = lock(&self.state);
+            let services = state.observed.services(state.observed.active());
+            let last_slot = services.iter().map(|(slot, _)| slot).max();
+            (state.loaded.readers()?, last_slot)
+        };
+        let services = tables.used_services(last_slot.map_or(0, |slot| slot + 1))?;
+        let rates = self.viewer.rates.lock();
+        let backends = rates.unwrap_or_else(PoisonError::into_inner).used();
+        Ok(Activity { services, backends })
     }
 
     /// Finds a VPC by name or VNI.

@@ -1,9 +1,10 @@
 //! Reads the maps for plans and views.
 
 use std::collections::{BTreeMap, HashMap};
+use std::os::fd::AsFd;
 
 use aya::Pod;
-use aya::maps::{HashMap as HashTable, MapData, PerCpuArray};
+use aya::maps::{HashMap as HashTable, IterableMap, MapData, PerCpuArray};
 use fairlead_dataplane_common::{
     BackendStats, Counter, DropReason, DropSample, DropStats, EndpointEntry, EndpointKey,
     FlowEntry, FlowKey, LoadEntry, NatEntry, ServiceStats, TrackEntry, maps as names,
@@ -13,6 +14,7 @@ use fairlead_plan::tables::lut;
 use super::Tables;
 use super::access::collect;
 use super::error::Error;
+use crate::kernel::sys;
 
 impl Tables {
     /// The elements of a range of the LUT.
@@ -81,6 +83,26 @@ impl Tables {
             sum = sum.plus_backend(&self.stats_of_backend(backend)?);
         }
         Ok(sum)
+    }
+
+    /// The service slots below `end` that have counts of their own, each with their sum.
+    pub(crate) fn used_services(&self, end: u32) -> Result<Vec<(u32, u64)>, Error> {
+        /// Slots per system call. Each slot has one set of counters per CPU.
+        const BATCH: u32 = 1_024;
+        let map = self.service_stats.map().fd();
+        let mut used = Vec::new();
+        for first in (0..end).step_by(BATCH as usize) {
+            let count = BATCH.min(end - first);
+            let stats = sys::read_per_cpu::<ServiceStats>(map.as_fd(), first, count as usize);
+            let stats = stats.map_err(Error::of("read", names::SERVICE_STATS))?;
+            let sums = (0..count).map(|index| {
+                let of_cpus = stats.of(index as usize).iter();
+                let counts = of_cpus.map(|it| it.packets + it.connections + it.drops + it.resets);
+                (first + index, counts.sum::<u64>())
+            });
+            used.extend(sums.filter(|(_, sum)| *sum > 0));
+        }
+        Ok(used)
     }
 
     /// A backend's counters, summed over all CPUs.

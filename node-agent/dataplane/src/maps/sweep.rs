@@ -53,8 +53,9 @@ pub(crate) fn sweep(maps: &SweptMaps, rules: &Rules, jiffies: &Jiffies) -> io::R
     // A packet may have arrived since the entry was read.
     swept.removed += maps.flows.remove_idle(&expired)?;
     translations.sweep(maps, rules, jiffies)?;
-    sweep_affinity(&maps.affinity, rules)?;
-    masqueraded::sweep(maps, jiffies)?;
+    swept.translations = translations.by_flow.len();
+    swept.affinities = sweep_affinity(&maps.affinity, rules)?;
+    swept.masqueraded = masqueraded::sweep(maps, jiffies)?;
     Ok(swept)
 }
 
@@ -132,10 +133,15 @@ fn flow_of(key: &FlowKey, entry: &NatEntry) -> FlowKey {
     }
 }
 
-fn sweep_affinity(affinity: &Entries<AffinityKey, AffinityEntry>, rules: &Rules) -> io::Result<()> {
+/// Returns the number of entries that it found.
+fn sweep_affinity(
+    affinity: &Entries<AffinityKey, AffinityEntry>,
+    rules: &Rules,
+) -> io::Result<usize> {
     let now = sys::coarse_now()?;
-    let mut expired = Vec::new();
+    let (mut expired, mut found) = (Vec::new(), 0);
     affinity.for_each_batch(|batch| {
+        found += batch.len();
         for (key, entry) in batch {
             let lifetime = rules.affinity_lifetime(key, entry);
             let age = now.saturating_sub(Duration::from_nanos(entry.seen_ns));
@@ -147,7 +153,7 @@ fn sweep_affinity(affinity: &Entries<AffinityKey, AffinityEntry>, rules: &Rules)
     for (key, seen) in expired {
         affinity.remove_if(&key, |entry| entry.seen_ns == seen)?;
     }
-    Ok(())
+    Ok(found)
 }
 
 #[cfg(test)]

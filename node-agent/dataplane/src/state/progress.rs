@@ -113,13 +113,13 @@ impl State {
         let counts = counts.collect();
         self.loaded.tables.set_flow_counts(swept.flows, &counts)?;
         let actions = self.progress(self.now(), Some(&swept), PROGRESS_MAX);
-        self.connections = swept.connections;
+        self.swept = swept.without_hashes();
         actions
     }
 
     /// The backends' connection counts on this node, for services whose scheduler uses them.
     pub(crate) fn connections(&self) -> &HashMap<BackendId, u32> {
-        &self.connections
+        &self.swept.connections
     }
 
     /// Records the backends' connection counts on other nodes, and writes them to `loads`.

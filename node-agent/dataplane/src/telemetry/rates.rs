@@ -131,6 +131,15 @@ impl Rates {
         }
     }
 
+    /// The slots that had counted anything at the last sample, each with the sum of its packets and connections.
+    pub(crate) fn used(&self) -> Vec<(u32, u64)> {
+        let sums = self.backends.iter().map(|(slot, (_, estimator))| {
+            let stats = estimator.last.stats;
+            (*slot, stats.packets + stats.connections)
+        });
+        sums.filter(|(_, sum)| *sum > 0).collect()
+    }
+
     /// The rates of the backend `id` in `slot`. Zero before its first sample.
     pub fn of_backend(&self, slot: u32, id: u32) -> Rate {
         match self.backends.get(&slot) {

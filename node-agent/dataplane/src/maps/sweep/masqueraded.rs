@@ -12,11 +12,13 @@ use super::REMOVALS_MAX;
 use crate::kernel::jiffies::Jiffies;
 use crate::maps::SweptMaps;
 
-pub(super) fn sweep(maps: &SweptMaps, jiffies: &Jiffies) -> io::Result<()> {
+/// Returns the number of entries that it found in `snat_in`.
+pub(super) fn sweep(maps: &SweptMaps, jiffies: &Jiffies) -> io::Result<usize> {
     let now = jiffies.now()?;
     let is_over = |protocol, marks, seen| claim(protocol, marks, jiffies.age(seen, now)) == OVER;
-    let mut over = Vec::new();
+    let (mut over, mut found) = (Vec::new(), 0);
     maps.snat_in.for_each_batch(|batch| {
+        found += batch.len();
         let ended = batch
             .iter()
             .filter(|(key, entry)| is_over(key.protocol, entry.marks, entry.seen_jiffies));
@@ -39,7 +41,7 @@ pub(super) fn sweep(maps: &SweptMaps, jiffies: &Jiffies) -> io::Result<()> {
         }
         maps.snat_in.remove(reply)?;
     }
-    Ok(())
+    Ok(found)
 }
 
 /// The flow (pod → outside) whose replies match this entry of `snat_in`.

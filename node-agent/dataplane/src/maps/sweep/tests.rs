@@ -209,7 +209,7 @@ fn translated_flow_lives_while_either_side_sends() {
     translate(2, 1_000, &mut fixture);
     translate(3, 1_000, &mut fixture);
     translate(4, 1, &mut fixture);
-    fixture.sweep();
+    assert_eq!(fixture.sweep().translations, 4);
     assert_eq!(fixture.tracked(), [1]);
     let left = fixture
         .tables
@@ -284,6 +284,7 @@ fn client_is_forgotten_when_its_affinity_ends() {
     }
     fixture.sweep();
     assert_eq!(fixture.tables.affinity.iter().count(), expected);
+    assert_eq!(fixture.sweep().affinities, expected);
 }
 
 #[test]
@@ -381,7 +382,7 @@ fn masqueraded_flow_goes_with_its_end_and_not_for_its_silence() {
         fixture.tables.snat_in.insert(reply, back, 0).unwrap();
         fixture.tables.snat_out.insert(sent, as_node, 0).unwrap();
     }
-    fixture.sweep();
+    assert_eq!(fixture.sweep().masqueraded, cases.len());
     for (port, (marks, seconds, stays)) in (61_000..).zip(cases) {
         let sent = fixture.tables.snat_out.get(&outside(443, port), 0);
         assert_eq!(sent.is_ok(), stays, "marks {marks}, {seconds} s");
