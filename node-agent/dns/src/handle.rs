@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use fairlead_metrics::{Page, Type};
 use fairlead_proto::node::DnsName;
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use serde_json::Value;
@@ -30,7 +31,9 @@ use crate::{
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// How long a view may take. It may have to ask an upstream server.
 const VIEW_MAX: Duration = Duration::from_secs(6);
-/// The most views that wait for the process.
+/// How long a scrape waits for the process. Scrapers wait for 10 s.
+const METRICS_MAX: Duration = Duration::from_secs(2);
+/// The most views and scrapes that wait for the process.
 const VIEWS_MAX: usize = 16;
 
 /// The agent's handle to the DNS process. A task keeps the process running until this is dropped.
@@ -56,8 +59,8 @@ struct Names {
 }
 
 struct Asked {
-    what: Bytes,
-    answer: oneshot::Sender<Result<Value, String>>,
+    command: Command,
+    answer: oneshot::Sender<Response>,
 }
 
 impl DnsHandle {
@@ -143,17 +146,32 @@ impl DnsHandle {
     /// # Errors
     /// A sentence for people.
     pub async fn view(&self, parameters: &Value) -> Result<Value, String> {
-        let (answer, answered) = oneshot::channel();
-        let asked = Asked {
-            what: Bytes::from(parameters.to_string()),
-            answer,
+        let command = Command {
+            view: Some(Bytes::from(parameters.to_string())),
+            ..Command::default()
         };
-        let away = || "the DNS of this node does not run: the agent's log says why".to_owned();
-        self.views.try_send(asked).map_err(|_| away())?;
-        match timeout(VIEW_MAX, answered).await {
-            Ok(Ok(view)) => view,
-            Ok(Err(_)) | Err(_) => Err(away()),
-        }
+        let away = "the DNS of this node does not run: the agent's log says why";
+        read(&self.ask(command, VIEW_MAX).await.ok_or(away)?)
+    }
+
+    /// The process's metrics in Prometheus' format, and whether it answered.
+    pub async fn metrics(&self) -> String {
+        let command = Command {
+            metrics: true,
+            ..Command::default()
+        };
+        let response = self.ask(command, METRICS_MAX).await;
+        let mut page = Page::default();
+        let help = "Whether the DNS process answered the agent.";
+        page.family("fairlead_dns_up", Type::Gauge, help)
+            .sample(&[], response.is_some());
+        page.finish() + &response.unwrap_or_default().metrics
+    }
+
+    async fn ask(&self, command: Command, wait_max: Duration) -> Option<Response> {
+        let (answer, answered) = oneshot::channel();
+        self.views.try_send(Asked { command, answer }).ok()?;
+        timeout(wait_max, answered).await.ok()?.ok()
     }
 
     /// Ends the process that is found at this socket, if there is one, and waits until it has ended.
@@ -233,10 +251,9 @@ async fn talk(
                 let Some(question) = question else {
                     return Ok(());
                 };
-                let command = Command { view: Some(question.what), ..Command::default() };
-                let view = connection.request(&command).await?;
+                let response = connection.request(&question.command).await?;
                 // Whoever asked may be gone.
-                let _nobody_waits = question.answer.send(read(&view));
+                let _nobody_waits = question.answer.send(response);
             }
             error = connection.closed() => return Err(error),
         }

@@ -138,6 +138,13 @@ impl Process {
         {
             return failed(error.to_string());
         }
+        if command.metrics {
+            let cached = self.resolver.upstream.cached();
+            return Response {
+                metrics: self.resolver.counters.page(cached),
+                ..Response::default()
+            };
+        }
         let Some(asked) = command.view else {
             return Response::default();
         };

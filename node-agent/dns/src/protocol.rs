@@ -20,6 +20,9 @@ pub(crate) struct Command {
     /// The agent's [`Config`](crate::Config), as JSON.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub(crate) config: Option<Bytes>,
+    /// Asks for [`Response::metrics`].
+    #[prost(bool, tag = "5")]
+    pub(crate) metrics: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -30,6 +33,9 @@ pub(crate) struct Response {
     /// What there is to look at, as JSON.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) view: Bytes,
+    /// In Prometheus' format, which the agent passes on unread. A process of an earlier release sends none.
+    #[prost(string, tag = "3")]
+    pub(crate) metrics: String,
 }
 
 /// [`Changes`] on their way; whole ones also as they are kept in a file.
@@ -150,4 +156,30 @@ pub(crate) fn keep(path: &Path, changes: Changes) -> io::Result<()> {
     io::Write::write_all(&mut &file, &bytes)?;
     file.sync_all()?;
     fs::rename(&beside, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Both messages as they were before the metrics. They differ only in fields that this test leaves empty.
+    #[derive(Clone, PartialEq, Message)]
+    struct Earlier {
+        #[prost(bytes = "bytes", tag = "2")]
+        view: Bytes,
+    }
+
+    #[test]
+    fn earlier_process_ignores_the_request_for_metrics() {
+        let command = Command {
+            metrics: true,
+            ..Command::default()
+        };
+        let seen = Earlier::decode(&command.encode_to_vec()[..]).unwrap();
+        assert_eq!(seen, Earlier::default());
+        let view = Bytes::from_static(b"{}");
+        let sent = Earlier { view }.encode_to_vec();
+        assert_eq!(Response::decode(&sent[..]).unwrap().metrics, "");
+        assert!(!Command::decode(&sent[..]).unwrap().metrics);
+    }
 }

@@ -264,7 +264,7 @@ impl Resolver {
                 return Step::Nothing;
             }
             Err(Unanswered::Refused(response, code)) => {
-                self.counters.add_response(code);
+                self.counters.add_response(None, code);
                 return Step::Response(response);
             }
         };
@@ -329,7 +329,7 @@ impl Resolver {
             reply.rotate(kind, rand::random());
         }
         reply.answers.truncate(ANSWERS_MAX);
-        self.counters.add_response(reply.code);
+        self.counters.add_response(Some(kind), reply.code);
         let (bytes, is_cut) = request.response(reply, transport);
         if is_cut {
             self.counters.add(Counter::Truncated);

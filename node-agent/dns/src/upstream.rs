@@ -183,6 +183,13 @@ impl Upstream {
             return Reply::error(ResponseCode::ServFail);
         };
         self.counters.add(Counter::Forwarded);
+        let started = Instant::now();
+        let reply = self.ask_in_turn(request, query).await;
+        self.counters.add_forwarding(started.elapsed());
+        reply
+    }
+
+    async fn ask_in_turn(&self, request: &Request, query: &Query) -> Reply {
         let servers = match self.settings().1.servers_for(query.name()) {
             Some(stub) => self.without_own(stub.to_vec()),
             None => self.servers(),

@@ -308,6 +308,42 @@ async fn answer_too_large_for_a_datagram_is_whole_over_tcp() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn metrics_outlive_the_agent() {
+    let node = Node::new();
+    let first = node.handle();
+    first.update(whole()).unwrap();
+    node.wait_for(WEB, 1, ResponseCode::NoError).await;
+    // The node has no upstream server.
+    node.exchange_tcp(&[query(API), query("example.org.")]);
+    drop(first);
+    let second = node.handle();
+    let deadline = Instant::now() + TIMEOUT;
+    let page = loop {
+        let page = second.metrics().await;
+        if page.contains("\nfairlead_dns_up 1\n") {
+            break page;
+        }
+        assert!(Instant::now() < deadline, "{page}");
+    };
+    for line in [
+        r#"fairlead_dns_queries_total{protocol="tcp"} 2"#,
+        r#"fairlead_dns_responses_total{type="A",rcode="NXDOMAIN"} 1"#,
+        "fairlead_dns_forward_duration_seconds_count 1",
+    ] {
+        assert!(page.lines().any(|one| one == line), "{line}: {page}");
+    }
+    node.end(second).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn scrape_does_not_wait_for_a_process_that_cannot_start() {
+    let node = Node::new();
+    let program = node.folder.path().join("absent");
+    let handle = DnsHandle::start(program.into(), node.config());
+    assert!(handle.metrics().await.ends_with("\nfairlead_dns_up 0\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cut_answers_have_all_addresses_in_turn() {
     let node = Node::new();
     let handle = node.handle();
