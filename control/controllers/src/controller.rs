@@ -76,7 +76,7 @@ impl Context {
 
 /// One reconcile loop. It maps changes to objects, and reconciles each object.
 pub(crate) trait Controller: Send + Sync + 'static {
-    /// For logs.
+    /// For logs and metrics. No two controllers have the same.
     const NAME: &'static str;
     /// How many objects it works on at a time.
     const WORKERS: usize = 2;
@@ -112,7 +112,7 @@ pub(crate) fn start<C: Controller>(
     tasks: &mut JoinSet<()>,
 ) -> Route {
     let controller = Arc::new(controller);
-    let queue = Arc::new(WorkQueue::new());
+    let queue = Arc::new(WorkQueue::new(C::NAME, &context.config.queues));
     let context = Context {
         writer: context
             .writer

@@ -92,13 +92,14 @@ pub(crate) async fn run(context: Context) {
         .filter(|service| EntranceName::of_service(service).is_some());
     lock(&pending.services).extend(made.map(|service| service.object_name()));
     drop(cache);
+    let queues = context.config.queues.clone();
     let shared = &Shared {
         context,
         compiled: watch::Sender::default(),
-        entrances: WorkQueue::new(),
-        statuses: WorkQueue::new(),
-        notices: WorkQueue::new(),
-        certificates: WorkQueue::new(),
+        entrances: WorkQueue::new("ingress-entrance", &queues),
+        statuses: WorkQueue::new("ingress-status", &queues),
+        notices: WorkQueue::new("ingress-notice", &queues),
+        certificates: WorkQueue::new("ingress-certificate", &queues),
         abandoned: Mutex::default(),
     };
     let mut tasks: Vec<BoxFuture<'_, ()>> = vec![Box::pin(shared.compile(&pending))];

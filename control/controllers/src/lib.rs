@@ -31,6 +31,7 @@ mod pod_cidr;
 mod pod_garbage;
 mod policy_status;
 mod queue;
+mod queue_metrics;
 mod replica_set;
 mod replication_controller;
 mod resource_quota;
@@ -56,7 +57,7 @@ use fairlead_store::Store;
 use futures::future::BoxFuture;
 use ipnetwork::IpNetwork;
 
-pub use crate::bootstrap::publish_members;
+pub use crate::{bootstrap::publish_members, queue_metrics::QueueMetrics};
 
 /// What the operator decided about the cluster.
 #[derive(Clone, Debug)]
@@ -85,6 +86,8 @@ pub struct Config {
     pub ended_pods_max: usize,
     /// How often each autoscaler reads its metrics.
     pub autoscaler_period: Duration,
+    /// Where the controllers show their queues.
+    pub queues: QueueMetrics,
 }
 
 /// How fast pods leave nodes that are not ready, zone by zone. The defaults are those of upstream's
@@ -134,6 +137,7 @@ impl Config {
             event_lifetime: Duration::from_secs(3600),
             ended_pods_max: 12_500,
             autoscaler_period: Duration::from_secs(15),
+            queues: QueueMetrics::default(),
         }
     }
 }

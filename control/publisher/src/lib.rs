@@ -24,6 +24,7 @@ mod identities;
 mod legs;
 mod liveness;
 mod loads;
+mod metrics;
 mod names;
 mod networks;
 mod nodes;

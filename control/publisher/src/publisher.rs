@@ -1,6 +1,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fairlead_api::{Generation, NodeName};
+use fairlead_metrics::Page;
 use fairlead_objects::Informer;
 use fairlead_proto::node::node_server::NodeServer;
 use fairlead_store::Store;
@@ -68,6 +69,11 @@ impl Publisher {
     /// How far each node is.
     pub fn status(&self) -> Vec<NodeProgress> {
         self.shared.progress.list(self.generation())
+    }
+
+    /// Adds its families to a page, if this member publishes.
+    pub fn write_metrics(&self, page: &mut Page) {
+        crate::metrics::write(&self.shared, page);
     }
 
     /// The generation of the newest state; 0 while this member publishes none.

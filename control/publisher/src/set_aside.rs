@@ -25,6 +25,10 @@ pub(crate) struct Problem {
 pub(crate) struct SetAside(OrdMap<(&'static str, ObjectName), (About, Problem)>);
 
 impl SetAside {
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Records an object's problem, or that it has none.
     pub(crate) fn set<K: Object>(&mut self, object: &K, problem: Option<Problem>) {
         let key = (K::KIND, object.object_name());

@@ -9,6 +9,7 @@ use std::{
 
 use fairlead_access::token::Tokens;
 use fairlead_api::Generation;
+use fairlead_metrics::Histogram;
 use fairlead_objects::{Informer, Recorder, Writer};
 use fairlead_proto::node::{AgentMessage, Hello, OpenTunnel};
 use fairlead_store::Store;
@@ -25,6 +26,7 @@ use crate::{
     departures::Departures,
     liveness::{Contact, Limits, Liveness},
     loads::Loads,
+    metrics::COMPILE_BOUNDS_S,
     progress::Progress,
     renewals,
     reports::Reports,
@@ -60,6 +62,7 @@ pub(crate) struct Shared {
     pub(crate) encodings: Encodings,
     pub(crate) liveness: Liveness,
     pub(crate) loads: Loads,
+    pub(crate) compilations: Histogram,
     began: Instant,
 }
 
@@ -86,6 +89,7 @@ impl Shared {
             encodings: Encodings::default(),
             liveness: Liveness::new(limits),
             loads: Loads::default(),
+            compilations: Histogram::new(COMPILE_BOUNDS_S),
             began: Instant::now(),
             informer,
             config,

@@ -208,7 +208,7 @@ impl Term<'_> {
         identities: &mut Identities,
         memory: &mut Memory,
     ) -> Result<(), crate::identities::Error> {
-        let mut cache = informer.cache();
+        let (mut cache, begun) = (informer.cache(), Instant::now());
         step_aside(|| memory.compile_proxies(&mut cache));
         let before = memory.cluster().filter(|_| !identities.is_short());
         let wanted = step_aside_if(before.is_none(), || compile::wanted(&cache, before));
@@ -235,6 +235,7 @@ impl Term<'_> {
             services = compiled.dataplane.services.len(),
             "compiled"
         );
+        self.shared.compilations.observe(begun.elapsed());
         self.shared.departures.record(&compiled);
         self.shared.states.send_replace(Some(Arc::new(compiled)));
         Ok(())

@@ -29,6 +29,7 @@ mod key;
 mod log;
 mod member;
 mod merging;
+mod metrics;
 mod names;
 mod namespace_sizes;
 mod peer_service;

@@ -1,7 +1,8 @@
 mod members;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
+use fairlead_metrics::Page;
 use fairlead_proto::raft::raft_server::RaftServer;
 use fairlead_types::Revision;
 use futures::future::BoxFuture;
@@ -20,6 +21,7 @@ use crate::{
     consensus::{Consensus, Parts},
     data_dir::DataDir,
     log::Log,
+    metrics::{self, Commits},
     names::Names,
     peer_service::Service,
     proposals::Proposals,
@@ -48,6 +50,7 @@ struct Shared {
     consensus: Consensus,
     network: Network,
     proposals: Proposals,
+    commits: Commits,
     reads: ReadIndex,
     log: Log,
     snapshots: Arc<Snapshots>,
@@ -136,6 +139,7 @@ impl Store {
             consensus,
             network,
             proposals: Proposals::new(),
+            commits: Commits::new(),
             log: disk.log,
             snapshots: disk.snapshots,
             background_tasks: background_tasks.abort_handle(),
@@ -233,19 +237,30 @@ impl Store {
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<Committed, CommitError>> {
         Box::pin(async move {
+            let begun = Instant::now();
             let proposal = self.shared.proposals.begin(transaction).await;
-            match self.shared.consensus.propose(proposal.command()).await? {
-                Outcome::Applied(committed) => Ok(committed),
-                Outcome::Refused(refusal) => Err(CommitError::Conflict {
+            let result = match self.shared.consensus.propose(proposal.command()).await {
+                Ok(Outcome::Applied(committed)) => Ok(committed),
+                Ok(Outcome::Refused(refusal)) => Err(CommitError::Conflict {
                     key: refusal.key,
                     expected: refusal.expected,
                     actual: refusal.actual,
                 }),
-                Outcome::Forgotten | Outcome::NoCommand => Err(CommitError::Unavailable(
+                Ok(Outcome::Forgotten | Outcome::NoCommand) => Err(CommitError::Unavailable(
                     "the outcome of the write is no longer known".to_owned(),
                 )),
-            }
+                Err(error) => Err(error),
+            };
+            self.shared.commits.record(begun.elapsed(), &result);
+            result
         })
+    }
+
+    /// Adds the `fairlead_store_` metrics to a page. It asks no other member, but reads the folders of this one.
+    pub fn write_metrics(&self, page: &mut Page) {
+        metrics::write_state(self, &self.shared.consensus, page);
+        self.shared.commits.write(page);
+        self.shared.log.write_metrics(page);
     }
 
     /// Sets how this member, while it leads, merges the puts that [allow it](Transaction::allow_merge). Only the first

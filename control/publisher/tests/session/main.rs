@@ -4,6 +4,7 @@ mod announcements;
 mod departures;
 mod fixture;
 mod members;
+mod metrics;
 mod resumption;
 mod service_cidrs;
 mod set_aside;

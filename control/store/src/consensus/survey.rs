@@ -35,6 +35,11 @@ impl Consensus {
         }
     }
 
+    /// The size of this member's files. It reads their folders.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        size(&self.shared.data_dir)
+    }
+
     /// This member's own answer.
     pub(crate) async fn describe(&self) -> Description {
         let data_dir = self.shared.data_dir.clone();

@@ -10,6 +10,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use fairlead_metrics::{Histogram, Page, Type};
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
@@ -26,6 +27,7 @@ use super::{
 };
 use crate::{
     Keys, OpenError,
+    metrics::BOUNDS_S,
     raft_types::{LogEntry, LogId, TypeConfig, Vote},
 };
 
@@ -37,6 +39,7 @@ const MESSAGE_BYTES: usize = 2 << 20;
 pub(crate) struct Log {
     contents: Arc<RwLock<LogContents>>,
     writer: Arc<WriterThread>,
+    fsyncs: Arc<Histogram>,
 }
 
 /// Ends with the last clone of the log.
@@ -63,7 +66,8 @@ impl Log {
                 break (contents, segments, disk);
             }
         };
-        let writer = Writer::new(segments, disk);
+        let fsyncs = Arc::new(Histogram::new(BOUNDS_S));
+        let writer = Writer::new(segments, disk, Arc::clone(&fsyncs));
         let (jobs, queue) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("store-log".to_owned())
@@ -76,6 +80,7 @@ impl Log {
         Ok(Self {
             contents: Arc::new(RwLock::new(contents)),
             writer: Arc::new(writer),
+            fsyncs,
         })
     }
 
@@ -98,6 +103,12 @@ impl Log {
     pub(crate) fn is_pristine(&self) -> bool {
         let contents = self.contents();
         contents.vote.is_none() && contents.last().is_none()
+    }
+
+    pub(crate) fn write_metrics(&self, page: &mut Page) {
+        let name = "fairlead_store_fsync_duration_seconds";
+        page.family(name, Type::Histogram, "The times to make a frame durable.")
+            .histogram(&[], &self.fsyncs);
     }
 
     /// Writes what is left and stops; the log can then be opened again.

@@ -1,9 +1,13 @@
 use std::{
     io, mem,
-    sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError},
-    time::Duration,
+    sync::{
+        Arc,
+        mpsc::{Receiver, RecvTimeoutError, TryRecvError},
+    },
+    time::{Duration, Instant},
 };
 
+use fairlead_metrics::Histogram;
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 use tracing::error;
@@ -40,12 +44,17 @@ pub(super) enum Done {
 pub(super) struct Writer {
     segments: Segments,
     disk: Disk,
+    fsyncs: Arc<Histogram>,
 }
 
 impl Writer {
     /// Continues where `segments` end. `disk` must have performed all their planned steps.
-    pub(super) fn new(segments: Segments, disk: Disk) -> Self {
-        Self { segments, disk }
+    pub(super) fn new(segments: Segments, disk: Disk, fsyncs: Arc<Histogram>) -> Self {
+        Self {
+            segments,
+            disk,
+            fsyncs,
+        }
     }
 
     /// Writes until every sender is gone, then what is left.
@@ -56,7 +65,7 @@ impl Writer {
             let more = batch.collect(jobs);
             let Batch { records, waiting } = mem::take(&mut batch);
             if failure.is_none()
-                && let Err(e) = self.disk.perform(&self.segments.write(&records))
+                && let Err(e) = self.write(&records)
             {
                 error!(segment = %self.segments.current().display(), error = %e, "the log cannot be written; this member stops");
                 failure = Some((e.kind(), e.to_string()));
@@ -71,6 +80,15 @@ impl Writer {
                 return;
             }
         }
+    }
+
+    fn write(&mut self, records: &[Record]) -> io::Result<()> {
+        let (steps, begun) = (self.segments.write(records), Instant::now());
+        self.disk.perform(&steps)?;
+        if !steps.is_empty() {
+            self.fsyncs.observe(begun.elapsed());
+        }
+        Ok(())
     }
 }
 

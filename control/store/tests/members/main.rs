@@ -5,6 +5,7 @@ mod elections;
 mod encryption;
 mod joining;
 mod merging;
+mod metrics;
 mod reading;
 mod restoring;
 mod sizes;
