@@ -11,6 +11,7 @@ use std::{
 use anyhow::Context;
 use fairlead_api::cluster_dns;
 use fairlead_apiserver::Nodes;
+use fairlead_controllers::QueueMetrics;
 use fairlead_credentials::{Caller, Trust};
 use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
@@ -124,7 +125,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let publishing = publisher.clone();
     let until_stopped = stopped(stop.clone());
     let mut publisher_task = tokio::spawn(async move { publishing.run(until_stopped).await });
-    let connected: Arc<dyn Nodes> = Arc::new(ConnectedNodes(publisher));
+    let connected: Arc<dyn Nodes> = Arc::new(ConnectedNodes(publisher.clone()));
     let outbound = Outbound::new(
         store.clone(),
         fairlead_outbound::Config {
@@ -144,12 +145,14 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         },
         stopped(stop.clone()),
     ));
+    let (queues, cluster) = (QueueMetrics::default(), config.cluster.clone());
+    let shown = queues.clone();
     let mut controllers = workers.spawn(run_controllers(
         store.clone(),
         registry.clone(),
-        informer,
+        informer.clone(),
         outbound.clone(),
-        config.cluster.clone(),
+        move |trust| controllers_config(cluster.clone(), trust, shown.clone()),
         credentials.trust(),
         stop.clone(),
     ));
@@ -162,9 +165,12 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         version: API_VERSION.to_owned(),
         write_metrics: Box::new(move |page| {
             scheduler_metrics.write(page);
+            queues.write(page);
+            publisher.write_metrics(page);
             backups.write_metrics(page);
             credentials.write_metrics(page);
         }),
+        informer: Some(informer),
         kind_in_list_items: options.has_kind_in_list_items(),
         audit,
         oidc,
@@ -214,12 +220,12 @@ async fn run_controllers(
     registry: Registry,
     informer: Informer,
     outbound: Outbound,
-    cluster: Cluster,
+    configure: impl Fn(&Trust) -> fairlead_controllers::Config,
     mut trust: watch::Receiver<Arc<Trust>>,
     stop: watch::Receiver<bool>,
 ) {
     loop {
-        let config = controllers_config(cluster.clone(), &trust.borrow_and_update());
+        let config = configure(&trust.borrow_and_update());
         let running = fairlead_controllers::run(
             store.clone(),
             registry.clone(),
@@ -330,7 +336,11 @@ fn cluster_dns(config: &Config) -> ClusterDns {
     }
 }
 
-fn controllers_config(cluster: Cluster, trust: &Trust) -> fairlead_controllers::Config {
+fn controllers_config(
+    cluster: Cluster,
+    trust: &Trust,
+    queues: QueueMetrics,
+) -> fairlead_controllers::Config {
     let Cluster {
         cluster_cidr,
         service_cidr,
@@ -343,6 +353,7 @@ fn controllers_config(cluster: Cluster, trust: &Trust) -> fairlead_controllers::
         aggregator_ca_pem: Some(trust.peers.trusted_pem()),
         // The member has loaded it before.
         client_authority: trust.cluster.signer().ok().map(Arc::new),
+        queues,
         ..fairlead_controllers::Config::new(cluster_cidr, service_cidr, vip_pools, root_ca)
     }
 }

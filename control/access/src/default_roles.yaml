@@ -188,7 +188,7 @@
   rules:
     - verbs: [get]
       nonResourceURLs: [/healthz, "/healthz/*", /livez, "/livez/*", /readyz, "/readyz/*", /metrics, /metrics/slis,
-        /flagz, /statusz]
+        /metrics/state, /flagz, /statusz]
     - verbs: [get]
       apiGroups: [""]
       resources: [nodes/metrics]

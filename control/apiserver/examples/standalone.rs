@@ -86,6 +86,7 @@ async fn main() -> anyhow::Result<()> {
         registry: fairlead_registry::Registry::default(),
         service_cidr: "10.96.0.0/16".parse()?,
         write_metrics: Box::new(|_| {}),
+        informer: None,
         version: concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION")).to_owned(),
         kind_in_list_items: false,
         audit: None,

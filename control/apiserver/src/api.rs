@@ -10,7 +10,11 @@ use fairlead_store::{CommitError, Member, Snapshot, Store};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Nodes, access::Oidc, aggregation::Aggregation, discovery::Discovery, metrics::Metrics,
+    Nodes,
+    access::Oidc,
+    aggregation::Aggregation,
+    discovery::Discovery,
+    metrics::{Metrics, state::StatePages},
     versions::View,
 };
 
@@ -43,6 +47,7 @@ pub(crate) struct Api {
     pub(crate) fairness: Fairness,
     pub(crate) metrics: Metrics,
     pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,
+    pub(crate) state_pages: Option<StatePages>,
     /// Cancelled at shutdown: watches and followed logs end then.
     pub(crate) stopping: CancellationToken,
 }

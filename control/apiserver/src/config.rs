@@ -4,6 +4,7 @@ use fairlead_access::{audit::AuditLog, oidc::Provider};
 use fairlead_api::FamilyRanges;
 use fairlead_credentials::{Gate, Trust};
 use fairlead_metrics::Page;
+use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
 
@@ -27,6 +28,8 @@ pub struct Config {
     pub outbound: Outbound,
     /// Adds the member's other figures to `/metrics`.
     pub write_metrics: Box<dyn Fn(&mut Page) + Send + Sync>,
+    /// The source of `/metrics/state`. It must be running. Without it, the path is not served.
+    pub informer: Option<Informer>,
     /// Whether the items of every list have `kind` and `apiVersion`. Kubernetes gives them only to custom kinds.
     pub kind_in_list_items: bool,
     /// Where requests are recorded, if anywhere.

@@ -1,5 +1,7 @@
 //! Counts requests, and answers `/metrics`.
 
+pub(crate) mod state;
+
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
@@ -15,6 +17,7 @@ use fairlead_metrics::{
     Type::{self, Counter, Gauge},
     write_process,
 };
+use fairlead_registry::step_aside;
 use fairlead_store::Key;
 use http::{Method, StatusCode};
 
@@ -149,6 +152,7 @@ pub(crate) fn describe<B>(catalog: &Catalog, request: &http::Request<B>) -> Stri
         Target::Path(path) => {
             subresource = root::PATHS
                 .into_iter()
+                .chain([state::PATH])
                 .find(|own| *own == path)
                 .unwrap_or_default()
         }
@@ -188,36 +192,34 @@ fn named(values: &str) -> Vec<Label<'_>> {
     LABELS.into_iter().zip(values.split(',')).collect()
 }
 
-/// `/metrics`.
-pub(crate) async fn scrape(api: &Api) -> Response {
-    let (catalog, snapshot) = (api.registry.catalog(), api.store.snapshot());
-    let counting = tokio::task::spawn_blocking(move || {
-        let stored = catalog
-            .stored()
-            .filter(|resource| resource.review.is_none());
-        let counts = stored.map(|resource| {
-            let prefix = Key::prefix(&resource.group, &resource.plural, None);
-            (resource.qualified_plural(), snapshot.count(&prefix, None))
-        });
+/// `/metrics`. It counts objects and reads files, so other tasks leave this thread meanwhile.
+pub(crate) fn scrape(api: &Api) -> Response {
+    let text = step_aside(|| {
         let mut page = Page::default();
-        let mut family = page.family("apiserver_storage_objects", Gauge, "Stored objects.");
-        for (resource, count) in counts.collect::<BTreeMap<_, _>>() {
-            family.sample(&[("resource", resource.as_str())], count);
-        }
+        write_objects(api, &mut page);
         write_process(&mut page);
-        page
+        api.store.write_metrics(&mut page);
+        api.metrics.write(&mut page);
+        api.fairness.write_metrics(&mut page);
+        (api.write_metrics)(&mut page);
+        page.finish()
     });
-    let mut page = counting.await.unwrap_or_default();
-    let help = "The size of all stored objects.";
-    page.family("fairlead_store_size_bytes", Gauge, help)
-        .sample(&[], api.store.bytes());
-    let help = "The size at which growth is refused.";
-    page.family("fairlead_store_quota_bytes", Gauge, help)
-        .sample(&[], api.store.quota_bytes());
-    api.metrics.write(&mut page);
-    api.fairness.write_metrics(&mut page);
-    (api.write_metrics)(&mut page);
-    response::whole(StatusCode::OK, CONTENT_TYPE, page.finish())
+    response::whole(StatusCode::OK, CONTENT_TYPE, text)
+}
+
+fn write_objects(api: &Api, page: &mut Page) {
+    let (catalog, snapshot) = (api.registry.catalog(), api.store.snapshot());
+    let stored = catalog
+        .stored()
+        .filter(|resource| resource.review.is_none());
+    let counts = stored.map(|resource| {
+        let prefix = Key::prefix(&resource.group, &resource.plural, None);
+        (resource.qualified_plural(), snapshot.count(&prefix, None))
+    });
+    let mut family = page.family("apiserver_storage_objects", Gauge, "Stored objects.");
+    for (resource, count) in counts.collect::<BTreeMap<_, _>>() {
+        family.sample(&[("resource", resource.as_str())], count);
+    }
 }
 
 #[cfg(test)]

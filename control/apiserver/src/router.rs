@@ -207,7 +207,8 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
         [endpoint @ ("healthz" | "livez" | "readyz"), check @ ..] if check.len() <= 1 => {
             health::answer(api, &request.query, endpoint, check.first().copied()).await
         }
-        ["metrics"] => Ok(metrics::scrape(api).await),
+        ["metrics"] => Ok(metrics::scrape(api)),
+        ["metrics", "state"] => metrics::state::scrape(api).await,
         ["fairlead", "v1", "members"] => Ok(members::list(api).await),
         ["fairlead", "v1", "status"] => nodes::status(api).await,
         ["fairlead", "v1", "nodes", node, view] => nodes::view(api, request, node, view).await,

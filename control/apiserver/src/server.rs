@@ -24,8 +24,13 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::farewell::{Farewell, LINGER};
 use crate::{
-    Config, Nodes, access::Oidc, aggregation::Aggregation, api::Api, discovery::Discovery,
-    metrics::Metrics, router,
+    Config, Nodes,
+    access::Oidc,
+    aggregation::Aggregation,
+    api::Api,
+    discovery::Discovery,
+    metrics::{Metrics, state::StatePages},
+    router,
 };
 
 /// A client that sends no head of a request by then is cut off.
@@ -88,6 +93,7 @@ async fn run(
         fairness: Fairness::new(store.clone()),
         metrics: Metrics::default(),
         write_metrics: config.write_metrics,
+        state_pages: config.informer.map(StatePages::new),
         oidc: config.oidc.map(Oidc::new).map(Arc::new),
         audit: config.audit.map(Arc::new),
         trust: config.trust,

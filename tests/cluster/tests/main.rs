@@ -18,6 +18,7 @@ mod inside;
 mod installer;
 mod kubectl;
 mod matrix;
+mod member_metrics;
 mod network_policy;
 mod node;
 mod packages;

@@ -240,6 +240,7 @@ impl Server {
             trust: None,
             service_cidr: setting.service_cidr.parse().unwrap(),
             write_metrics: Box::new(|_| {}),
+            informer: None,
             version: "1.37.0+fairlead-test".to_owned(),
             outbound: outbound.clone(),
             kind_in_list_items: setting.kind_in_list_items,

@@ -1,0 +1,128 @@
+//! Answers `/metrics/state`. The page of a large cluster has tens of megabytes, so it is sent while it is written.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use fairlead_api::status::Status;
+use fairlead_metrics::{CONTENT_TYPE, Page};
+use fairlead_objects::Informer;
+use futures::{Stream, StreamExt, stream};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, mpsc},
+    time::{Instant, timeout, timeout_at},
+};
+
+use crate::{
+    api::Api,
+    response::{self, Response},
+};
+
+pub(crate) const PATH: &str = "/metrics/state";
+
+/// Enough for a pair of Prometheus servers. Each page takes a thread and a CPU.
+const PAGES_MAX: usize = 2;
+/// Lets the writer go on while the connection sends.
+const PARTS_AHEAD: usize = 8;
+/// kube-prometheus' time-out for this scrape. A slower client would keep others from their turn.
+const TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The source of the pages.
+pub(crate) struct StatePages {
+    informer: Informer,
+    turns: Arc<Semaphore>,
+}
+
+impl StatePages {
+    pub(crate) fn new(informer: Informer) -> Self {
+        let turns = Arc::new(Semaphore::new(PAGES_MAX));
+        Self { informer, turns }
+    }
+}
+
+pub(crate) async fn scrape(api: &Api) -> Result<Response, Status> {
+    let pages = api.state_pages.as_ref().ok_or_else(Status::unknown_path)?;
+    // Scrapes may reach different members. One that lags would make counters fall, which Prometheus takes for a reset.
+    let revision = api.latest().await?.revision();
+    let ready = async {
+        pages.informer.reached(revision).await;
+        Arc::clone(&pages.turns).acquire_owned().await
+    };
+    let Ok(Ok(turn)) = timeout(TIME_MAX, ready).await else {
+        let message = "this member is busy with other scrapes or with recent writes: try again";
+        return Err(Status::unavailable(message));
+    };
+    let cache = pages.informer.cache();
+    let parts = parts(TIME_MAX, move |page| {
+        fairlead_state_metrics::write(&cache, page);
+        drop(turn);
+    });
+    Ok(response::stream(CONTENT_TYPE, parts))
+}
+
+/// Runs `write` on a thread of its own. The parts end with an error unless all were taken within `time_max`.
+fn parts(
+    time_max: Duration,
+    write: impl FnOnce(&mut Page) + Send + 'static,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+    // `None` follows the last part.
+    let (sender, receiver) = mpsc::channel::<Option<Bytes>>(PARTS_AHEAD);
+    let (runtime, deadline) = (Handle::current(), Instant::now() + time_max);
+    // Dropped at the first failure, so that no later part follows a gap.
+    let mut sender = Some(sender);
+    let send = move |part: Option<String>| {
+        let Some(open) = sender.take() else { return };
+        let sending = async { timeout_at(deadline, open.send(part.map(Bytes::from))).await };
+        if matches!(runtime.block_on(sending), Ok(Ok(()))) {
+            sender = Some(open);
+        }
+    };
+    tokio::task::spawn_blocking(move || Page::stream(send, write));
+    let parts = stream::unfold(Some(receiver), |receiver| async move {
+        let mut receiver = receiver?;
+        match receiver.recv().await {
+            Some(Some(part)) => Some((Ok(part), Some(receiver))),
+            Some(None) => None,
+            None => Some((Err(io::Error::other("the page was cut short")), None)),
+        }
+    });
+    parts.fuse()
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_metrics::Type;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Makes more parts than [`PARTS_AHEAD`].
+    fn long(page: &mut Page) {
+        let (mut family, filling) = (page.family("a", Type::Gauge, "A."), "x".repeat(200));
+        for number in 0..10_000 {
+            family.sample(&[("b", filling.as_str())], number);
+        }
+    }
+
+    #[tokio::test]
+    async fn parts_make_up_the_whole_page() {
+        let parts: Vec<_> = parts(TIME_MAX, long).map(Result::unwrap).collect().await;
+        let mut whole = Page::default();
+        long(&mut whole);
+        assert!(parts.len() > PARTS_AHEAD);
+        assert!(parts.concat() == whole.finish().as_bytes());
+    }
+
+    #[tokio::test]
+    async fn stalled_client_frees_the_thread_and_gets_an_error() {
+        let (written, has_written) = oneshot::channel();
+        let parts = parts(Duration::from_millis(10), move |page| {
+            long(page);
+            written.send(()).unwrap();
+        });
+        has_written.await.unwrap();
+        let parts: Vec<_> = parts.collect().await;
+        assert_eq!(parts.len(), PARTS_AHEAD + 1);
+        assert!(parts[PARTS_AHEAD].is_err());
+    }
+}

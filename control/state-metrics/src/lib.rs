@@ -1,0 +1,32 @@
+//! The cluster's objects as metrics, under the names and labels of kube-state-metrics 2.19.
+//!
+//! A page is a pure function of one [`Cache`]. Nothing is kept between scrapes, so a cluster that nobody scrapes pays
+//! nothing. `docs/metrics.md` lists the names, and a test compares it with the page.
+//!
+//! Refuses to know: HTTP, the store, clocks.
+
+#![forbid(unsafe_code)]
+
+mod jobs;
+mod namespaces;
+mod nodes;
+mod objects;
+mod pods;
+mod resources;
+#[cfg(test)]
+mod tests;
+mod volumes;
+mod workloads;
+
+use fairlead_metrics::Page;
+use fairlead_objects::Cache;
+
+/// Writes all `kube_` metrics. It computes for several microseconds a pod, so call it off a runtime's threads.
+pub fn write(cache: &Cache, page: &mut Page) {
+    namespaces::write(cache, page);
+    nodes::write(cache, page);
+    workloads::write(cache, page);
+    jobs::write(cache, page);
+    volumes::write(cache, page);
+    pods::write(cache, page);
+}
