@@ -27,13 +27,15 @@ pub use fairlead_podspec::{
 };
 pub use fairlead_runtime::cni::{cni_main, is_cni_call};
 pub use fairlead_runtime::{
-    ClusterDns, Config, Eviction, NetworkError, PodNetwork, RuntimeError, RuntimeSettings,
-    Settings, Shutdown, Swap, Topology, allocatable, missing_capabilities, node_info,
-    node_resources,
+    ClusterDns, Config, Eviction, KeptLogs, NetworkError, PodNetwork, RuntimeError,
+    RuntimeSettings, Settings, Shutdown, Swap, Topology, allocatable, missing_capabilities,
+    node_info, node_resources,
 };
 pub use fairlead_shim::{SHIM_ARGUMENT, protect_agent, shim_main};
 pub use fairlead_volumes::{DriverInfo, TokenIssuer, TokenRequest};
 pub use logs::LogRequest;
+pub use logs::record::{PodLogs, RunLog};
+pub use logs::store::LogStore;
 pub use pods::{Availability, Error, Pods};
 pub use pressure::Pressure;
 pub use report::{Event, Report};

@@ -1,7 +1,10 @@
 //! Reading container logs back: the CRI format in, what the container wrote out.
 
 pub(crate) mod links;
+pub(crate) mod record;
+mod retention;
 mod rotation;
+pub(crate) mod store;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};

@@ -33,6 +33,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::Pressure;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
+use crate::logs::store::LogStore;
 use crate::logs::{self, LogRequest};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
@@ -194,6 +195,7 @@ impl Pods {
         let runtimes = Arc::new(Runtimes::new(&config, &images)?);
         let storage = Arc::new(open_storage(&config)?);
         let left_behind = leftovers::find(&config, &storage)?;
+        let logs = LogStore::open(&config.log_dir, |uid| left_behind.contains_key(uid));
         let (objects, followed) = watch::channel(Arc::default());
         let availability = watch::Sender::new(Availability::default());
         let (devices, registrar) = Devices::open(&config, availability.clone())
@@ -218,6 +220,7 @@ impl Pods {
             machine: Machine::probe(),
             layers_dir: images.layers_dir(),
             images,
+            logs: Arc::new(logs),
             config,
             runtimes,
             devices,
@@ -285,6 +288,11 @@ impl Pods {
     /// The node's images.
     pub fn images(&self) -> Arc<Images> {
         Arc::clone(&self.shared.images)
+    }
+
+    /// The logs of the node's pods, and of those that have left it.
+    pub fn log_store(&self) -> Arc<LogStore> {
+        Arc::clone(&self.shared.logs)
     }
 
     /// Says which pods the node has: all of them, each time, with all objects they refer to. Pods

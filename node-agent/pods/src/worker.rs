@@ -216,6 +216,8 @@ impl Worker {
                 .get_or_insert_with(|| termination.failure.clone());
         }
         let state = self.observe(&desired).await;
+        let logs = &self.cx.shared.logs;
+        logs.note(&self.cx.log_dir(), &desired.pod, &state.containers);
         if self.status.is_over(&desired.pod) && !state.alive {
             // Another pod or another node may need them.
             let freed = self.cx.shared.devices.release(&self.cx.uid);
@@ -412,7 +414,7 @@ impl Worker {
         Network::detach(cx).await
     }
 
-    /// Removes everything of the pod.
+    /// Removes everything of the pod but its logs.
     async fn tear_down(&mut self) -> Result<(), String> {
         let cx = &self.cx;
         let stopped = cx.runtime.stop_sandbox(&cx.uid).await;
@@ -423,10 +425,11 @@ impl Worker {
         // First, or the removal of the pod's directory would reach into its volumes.
         self.volumes.release(cx).await?;
         self.log_links.set(cx, &[]);
-        for dir in [cx.data_dir(), cx.log_dir()] {
-            remove_tree_if_any(&dir)
-                .map_err(|error| format!("cannot remove {}: {error}", dir.display()))?;
-        }
+        let dir = cx.data_dir();
+        remove_tree_if_any(&dir)
+            .map_err(|error| format!("cannot remove {}: {error}", dir.display()))?;
+        // Last, or the store would take a second attempt for the pod's return.
+        cx.shared.logs.depart(&cx.uid);
         Ok(())
     }
 

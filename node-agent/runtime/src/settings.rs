@@ -43,6 +43,8 @@ pub struct Settings {
     /// The node is under pressure, and evicts pods, while less than a threshold is available. A
     /// threshold of 0 turns its check off.
     pub eviction: Eviction,
+    /// The bounds for the logs of deleted pods and of containers' earlier runs. The oldest go first.
+    pub kept_logs: KeptLogs,
     /// How long pods may delay the machine's shutdown. If both times are 0, they do not delay it.
     pub shutdown: Shutdown,
 }
@@ -87,6 +89,20 @@ pub struct Eviction {
     pub hold_seconds: u32,
 }
 
+/// The bounds for the logs of deleted pods and of containers' earlier runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct KeptLogs {
+    /// How long a log stays. With 0, it stays only until the pipelines have sent it.
+    pub hours: u32,
+    /// How long a log stays that a pipeline has not sent, if that is longer.
+    pub unsent_hours: u32,
+    /// The disk space of all kept logs, as a quantity.
+    pub size: String,
+    /// The most runs of containers whose logs are kept.
+    pub runs: u32,
+}
+
 /// The time that pods get when the machine shuts down. With 0 in all, the agent does not take part.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -126,6 +142,7 @@ impl Default for Settings {
             cni_conf_dir: "/etc/cni/net.d".into(),
             cni_bin_dir: "/opt/cni/bin".into(),
             eviction: Eviction::default(),
+            kept_logs: KeptLogs::default(),
             shutdown: Shutdown::default(),
         }
     }
@@ -145,6 +162,17 @@ impl Default for Eviction {
     }
 }
 
+impl Default for KeptLogs {
+    fn default() -> Self {
+        Self {
+            hours: 24,
+            unsent_hours: 72,
+            size: "1Gi".to_owned(),
+            runs: 5000,
+        }
+    }
+}
+
 impl Settings {
     /// Whether nothing is set.
     pub fn is_default(&self) -> bool {
@@ -158,6 +186,7 @@ impl Config {
         let Settings {
             reserved,
             eviction,
+            kept_logs,
             default_runtime,
             allowed_unsafe_sysctls,
             ..
@@ -165,9 +194,10 @@ impl Config {
         let reserved_amounts = reserved
             .iter()
             .map(|(name, text)| (format!("reserved.{name}"), text));
-        for (field, text) in
-            reserved_amounts.chain([("eviction.memory".to_owned(), &eviction.memory)])
-        {
+        for (field, text) in reserved_amounts.chain([
+            ("eviction.memory".to_owned(), &eviction.memory),
+            ("kept_logs.size".to_owned(), &kept_logs.size),
+        ]) {
             if Quantity::parse(text).is_ok_and(|amount| !amount.is_negative()) {
                 continue;
             }

@@ -141,7 +141,7 @@ pub fn move_away(path: &Path, rotation: Rotation) -> io::Result<()> {
 }
 
 /// Removes the log at `path` and what was rotated out of it.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+pub fn remove(path: &Path) -> io::Result<()> {
     let rotated = match rotated(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,

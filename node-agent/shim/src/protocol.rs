@@ -9,7 +9,6 @@ use fairlead_stream::pod::StdioOptions;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::log_file;
 use crate::cgroup::PodCgroups;
 use crate::users::Users;
 
@@ -172,11 +171,10 @@ impl ContainerRecord {
             .join(format!("{}-{}", self.name, self.attempt))
     }
 
-    /// Removes what the run wrote outside that directory: its layer, logs and termination message.
+    /// Removes what the run wrote outside that directory: its layer and termination message. The agent keeps its log.
     pub fn remove_files(&self) -> io::Result<()> {
         remove_tree_if_any(&self.writable_dir)?;
-        remove_file_if_any(&self.termination_message)?;
-        log_file::remove(&self.log_path)
+        remove_file_if_any(&self.termination_message)
     }
 }
 

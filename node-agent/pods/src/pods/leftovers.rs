@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
 use crate::logs::links::{self, Links};
+use crate::logs::store::recorded_dirs;
 
 impl Pods {
     /// Stops every pod of the node and removes what is left of it: containers, networks, mounts,
@@ -53,6 +54,9 @@ impl Pods {
             }
             let path = config.pod_data_dir(&uid);
             remove_tree_if_any(&path).map_err(unusable(&path))?;
+        }
+        for logs in recorded_dirs(&config.log_dir) {
+            remove_tree_if_any(&logs).map_err(unusable(&logs))?;
         }
         // Last, because a runtime calls the plugin when it removes a pod.
         cni::server::uninstall(&config).map_err(Error::CniRemoval)?;

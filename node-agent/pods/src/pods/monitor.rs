@@ -12,6 +12,7 @@ use fairlead_usage::{
 use fairlead_views::usage::{Page, PageRequest, Usage};
 use fairlead_volumes::is_in_memory;
 use futures::future::join_all;
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -26,7 +27,7 @@ use crate::worker::{Shared, Termination};
 const END_WAIT: Duration = Duration::from_secs(3);
 
 impl Pods {
-    /// Samples the usage, evicts pods under pressure, and reports volumes that hang. Never returns.
+    /// Samples the usage, trims kept logs, evicts pods under pressure, and reports volumes that hang. Never returns.
     pub async fn monitor(&self) {
         tokio::join!(
             self.record_usage(),
@@ -119,6 +120,10 @@ impl Pods {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+            // First, so that no pod is evicted for the space of kept logs.
+            let shared = Arc::clone(&self.shared);
+            let trim = move || shared.logs.trim(&shared.config.settings, Timestamp::now());
+            let _panicked = spawn_blocking(trim).await;
             let mut left_for_pods_bytes = None;
             if config.settings.reserved.contains_key("memory") {
                 let pods = self.sample().await.pods;

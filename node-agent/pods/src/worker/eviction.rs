@@ -12,6 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Context, Desired, admission};
+use crate::logs::record::disk_bytes;
 use crate::pod::Failure;
 
 /// Time between two looks, as with kubelet's eviction manager.
@@ -21,6 +22,8 @@ const PERIOD: SignedDuration = SignedDuration::from_secs(10);
 #[derive(Debug, PartialEq, Eq)]
 struct Limit {
     paths: Vec<PathBuf>,
+    /// The logs of the runs that the runtime has. Kept logs of earlier runs count towards no pod's limit.
+    logs: Vec<PathBuf>,
     bytes: u64,
     /// What is said of a pod that is beyond it.
     message: String,
@@ -82,7 +85,8 @@ impl Eviction {
                     .paths
                     .iter()
                     .map(|path| fairlead_usage::tree_bytes(path));
-                used.sum::<u64>() > limit.bytes
+                let logs = limit.logs.iter().map(|path| disk_bytes(path));
+                used.chain(logs).sum::<u64>() > limit.bytes
             })
         });
         // An error is the runtime's end.
@@ -121,6 +125,7 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             .filter(|bytes| *bytes > 0)?;
         (!is_in_memory(volume)).then(|| Limit {
             paths: vec![data_dir.join("volumes").join(&volume.name)],
+            logs: Vec::new(),
             bytes,
             message: format!(
                 "Usage of EmptyDir volume {:?} exceeds the limit {:?}.",
@@ -131,7 +136,7 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
     let running = containers
         .iter()
         .filter(|container| matches!(container.phase, Phase::Running { .. }));
-    let containers = running.filter_map(|state| {
+    let running = running.filter_map(|state| {
         let record = &state.record;
         let (_, container) = roles(pod).find(|(_, container)| container.name == record.name)?;
         let limits = container.resources.as_ref()?.limits.as_ref()?;
@@ -141,12 +146,12 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             .try_into()
             .ok()
             .filter(|bytes| *bytes > 0)?;
-        let logs = record.log_path.parent().map(Path::to_owned);
+        let runs = containers
+            .iter()
+            .filter(|run| run.record.name == record.name);
         Some(Limit {
-            paths: [record.writable_dir.clone()]
-                .into_iter()
-                .chain(logs)
-                .collect(),
+            paths: vec![record.writable_dir.clone()],
+            logs: runs.map(|run| run.record.log_path.clone()).collect(),
             bytes,
             message: format!(
                 "Container {} exceeded its local ephemeral storage limit {:?}.",
@@ -154,7 +159,7 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             ),
         })
     });
-    volumes.chain(containers).collect()
+    volumes.chain(running).collect()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use crate::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
+use crate::logs::store::LogStore;
 use crate::report::Report;
 
 /// The node's services and settings.
@@ -21,6 +22,7 @@ pub(crate) struct Shared {
     pub(crate) devices: Devices,
     pub(crate) availability: watch::Sender<Availability>,
     pub(crate) images: Arc<Images>,
+    pub(crate) logs: Arc<LogStore>,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
