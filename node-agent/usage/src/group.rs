@@ -1,8 +1,10 @@
 //! The counters of one cgroup, of version 1 or 2.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+use crate::kernel_file::{field, number, read, try_read};
+use crate::sample::Detail;
 
 /// A cgroup.
 #[derive(Clone, Debug)]
@@ -47,10 +49,6 @@ pub struct Counters {
     pub faults: [u64; 2],
     /// The memory limit, if there is one.
     pub limit_bytes: Option<u64>,
-    /// Reads and writes of block devices.
-    pub operations: [u64; 2],
-    /// The bytes that those read and wrote.
-    pub transferred_bytes: [u64; 2],
 }
 
 impl Default for Group {
@@ -65,15 +63,19 @@ impl Group {
     /// # Errors
     /// The group is gone, or has no memory controller.
     pub fn counters(&self) -> io::Result<Counters> {
+        self.counters_for(Detail::All)
+    }
+
+    /// Opens only the files that `detail` needs. The other counters are 0.
+    pub(crate) fn counters_for(&self, detail: Detail) -> io::Result<Counters> {
         match self {
-            Self::Unified(dir) => unified(dir),
+            Self::Unified(dir) => unified(dir, detail),
             Self::Legacy {
                 cpu,
                 cpuacct,
                 memory,
-                blkio,
                 ..
-            } => legacy(cpu, cpuacct, memory, blkio),
+            } => legacy(cpu, cpuacct, memory, detail),
         }
     }
 
@@ -90,16 +92,10 @@ impl Group {
     }
 }
 
-fn unified(dir: &Path) -> io::Result<Counters> {
-    let usage_bytes = number(&fs::read_to_string(dir.join("memory.current"))?);
-    let [cpu, memory, io] = ["cpu.stat", "memory.stat", "io.stat"].map(|name| read(dir, name));
-    // A line is `8:0 rbytes=1 wbytes=2 rios=3 wios=4`.
-    let total = |key| {
-        io.split_whitespace()
-            .filter_map(|word| word.strip_prefix(key))
-            .map(number)
-            .sum()
-    };
+fn unified(dir: &Path, detail: Detail) -> io::Result<Counters> {
+    let usage_bytes = number(&try_read(dir, "memory.current")?);
+    let [cpu, memory] = ["cpu.stat", "memory.stat"].map(|name| read(dir, name));
+    let swap = read_if(detail >= Detail::Containers, dir, "memory.swap.current");
     Ok(Counters {
         cpu_ns: field(&cpu, "usage_usec") * 1000,
         periods: field(&cpu, "nr_periods"),
@@ -108,26 +104,21 @@ fn unified(dir: &Path) -> io::Result<Counters> {
         working_set_bytes: usage_bytes.saturating_sub(field(&memory, "inactive_file")),
         rss_bytes: field(&memory, "anon"),
         cache_bytes: field(&memory, "file"),
-        swap_bytes: number(&read(dir, "memory.swap.current")),
+        swap_bytes: number(&swap),
         faults: ["pgfault", "pgmajfault"].map(|name| field(&memory, name)),
-        limit_bytes: limit(&read(dir, "memory.max")),
-        operations: ["rios=", "wios="].map(total),
-        transferred_bytes: ["rbytes=", "wbytes="].map(total),
+        limit_bytes: limit(&read_if(detail == Detail::All, dir, "memory.max")),
     })
 }
 
-fn legacy(cpu: &Path, cpuacct: &Path, memory: &Path, blkio: &Path) -> io::Result<Counters> {
-    let usage_bytes = number(&fs::read_to_string(memory.join("memory.usage_in_bytes"))?);
-    let limit_bytes = limit(&read(memory, "memory.limit_in_bytes"));
-    let (cpu, memory) = (read(cpu, "cpu.stat"), read(memory, "memory.stat"));
-    // A line is `8:0 Read 1`.
-    let totals = |name| {
-        let text = read(blkio, name);
-        [" Read ", " Write "].map(|key| {
-            let values = text.lines().filter_map(|line| line.split_once(key));
-            values.map(|(_, value)| number(value)).sum()
-        })
-    };
+fn legacy(cpu: &Path, cpuacct: &Path, memory: &Path, detail: Detail) -> io::Result<Counters> {
+    let usage_bytes = number(&try_read(memory, "memory.usage_in_bytes")?);
+    let limit_bytes = limit(&read_if(
+        detail == Detail::All,
+        memory,
+        "memory.limit_in_bytes",
+    ));
+    let cpu = read_if(detail >= Detail::Containers, cpu, "cpu.stat");
+    let memory = read(memory, "memory.stat");
     Ok(Counters {
         cpu_ns: number(&read(cpuacct, "cpuacct.usage")),
         periods: field(&cpu, "nr_periods"),
@@ -139,8 +130,6 @@ fn legacy(cpu: &Path, cpuacct: &Path, memory: &Path, blkio: &Path) -> io::Result
         swap_bytes: field(&memory, "total_swap"),
         faults: ["total_pgfault", "total_pgmajfault"].map(|name| field(&memory, name)),
         limit_bytes,
-        operations: totals("blkio.throttle.io_serviced_recursive"),
-        transferred_bytes: totals("blkio.throttle.io_service_bytes_recursive"),
     })
 }
 
@@ -149,21 +138,12 @@ fn limit(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|bytes| *bytes < 1 << 62)
 }
 
-pub(crate) fn read(dir: &Path, name: &str) -> String {
-    fs::read_to_string(dir.join(name)).unwrap_or_default()
-}
-
-pub(crate) fn number(text: &str) -> u64 {
-    text.trim().parse().unwrap_or(0)
-}
-
-/// The number behind `name`, in lines of a name and a number.
-pub(crate) fn field(text: &str, name: &str) -> u64 {
-    let value = text.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some(name)).then(|| words.next())?
-    });
-    value.map_or(0, number)
+fn read_if(is_needed: bool, dir: &Path, name: &str) -> String {
+    if is_needed {
+        read(dir, name)
+    } else {
+        String::new()
+    }
 }
 
 #[cfg(test)]
@@ -187,20 +167,8 @@ mod tests {
                  total_pgfault 8\ntotal_pgmajfault 3\n\
                  total_rss 60\ntotal_cache 40\ntotal_swap 9\ntotal_inactive_file 30\n",
             ),
-            (
-                "io.stat",
-                "8:0 rbytes=10 wbytes=20 rios=1 wios=2\n8:1 rbytes=1 wbytes=0 rios=1 wios=0\n",
-            ),
-            (
-                "blkio.throttle.io_serviced_recursive",
-                "8:0 Read 1\n8:0 Write 2\n8:1 Read 1\nTotal 4\n",
-            ),
-            (
-                "blkio.throttle.io_service_bytes_recursive",
-                "8:0 Read 11\n8:0 Write 20\n",
-            ),
         ] {
-            fs::write(folder.path().join(name), text).unwrap();
+            std::fs::write(folder.path().join(name), text).unwrap();
         }
         let expected = Counters {
             cpu_ns: 7000,
@@ -213,11 +181,9 @@ mod tests {
             swap_bytes: 9,
             faults: [8, 3],
             limit_bytes: Some(200),
-            operations: [2, 2],
-            transferred_bytes: [11, 20],
         };
         let dir = folder.path();
-        assert_eq!(unified(dir).unwrap(), expected);
-        assert_eq!(legacy(dir, dir, dir, dir).unwrap(), expected);
+        assert_eq!(unified(dir, Detail::All).unwrap(), expected);
+        assert_eq!(legacy(dir, dir, dir, Detail::All).unwrap(), expected);
     }
 }

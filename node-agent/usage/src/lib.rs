@@ -10,12 +10,14 @@
 mod disk;
 mod group;
 mod history;
+mod kernel_file;
 mod pages;
 mod place;
 mod recorder;
 mod running;
 mod sample;
 mod summary;
+mod transfers;
 
 pub use disk::{Filesystem, tree_bytes};
 pub use group::{Counters, Group};

@@ -1,9 +1,14 @@
 //! Kubelet's pages for Prometheus, under the names and labels that published dashboards ask for.
 
+use std::collections::BTreeMap;
+use std::path::Path;
+
 use fairlead_metrics::Type::{self, Counter, Gauge};
 use fairlead_metrics::{Label, Page, write_process};
 
+use crate::kernel_file::read;
 use crate::sample::Interface;
+use crate::transfers::Transfers;
 use crate::{Counters, Filesystem, Sample};
 
 /// A metric's name, type and help, and how to read it.
@@ -23,7 +28,7 @@ const MEMORY: Metric<Counters> = (
 );
 
 #[rustfmt::skip]
-const CONTAINERS: [Metric<Counters>; 12] = [
+const CONTAINERS: [Metric<Counters>; 8] = [
     CPU,
     MEMORY,
     ("container_cpu_cfs_periods_total", Counter, "Periods of the CPU quota.", |it| it.periods as f64),
@@ -32,10 +37,14 @@ const CONTAINERS: [Metric<Counters>; 12] = [
     ("container_memory_rss", Gauge, "Anonymous memory in bytes.", |it| it.rss_bytes as f64),
     ("container_memory_cache", Gauge, "File cache in bytes.", |it| it.cache_bytes as f64),
     ("container_memory_swap", Gauge, "Swapped memory in bytes.", |it| it.swap_bytes as f64),
+];
+
+#[rustfmt::skip]
+const DISKS: [Metric<Transfers>; 4] = [
     ("container_fs_reads_total", Counter, "Reads of block devices.", |it| it.operations[0] as f64),
     ("container_fs_writes_total", Counter, "Writes to block devices.", |it| it.operations[1] as f64),
-    ("container_fs_reads_bytes_total", Counter, "Bytes read.", |it| it.transferred_bytes[0] as f64),
-    ("container_fs_writes_bytes_total", Counter, "Bytes written.", |it| it.transferred_bytes[1] as f64),
+    ("container_fs_reads_bytes_total", Counter, "Bytes read.", |it| it.bytes[0] as f64),
+    ("container_fs_writes_bytes_total", Counter, "Bytes written.", |it| it.bytes[1] as f64),
 ];
 
 #[rustfmt::skip]
@@ -59,9 +68,12 @@ const VOLUMES: [Metric<Filesystem>; 6] = [
 ];
 
 /// `/metrics`.
-pub(crate) fn agent(sample: &Sample) -> String {
+pub(crate) fn agent(sample: &Sample, node: &str) -> String {
     let mut page = Page::default();
-    let containers: usize = sample.pods.iter().map(|pod| pod.containers.len()).sum();
+    page.family("kubelet_node_name", Gauge, "The node's name.")
+        .sample(&[("node", node)], 1);
+    let places = sample.pods.iter().map(|pod| &pod.place);
+    let containers: usize = places.map(|place| place.containers.len()).sum();
     page.family(
         "kubelet_running_pods",
         Gauge,
@@ -80,7 +92,7 @@ pub(crate) fn agent(sample: &Sample) -> String {
         })
     });
     // Several pods may share a claim.
-    let claims: std::collections::BTreeMap<_, _> = claims.collect();
+    let claims: BTreeMap<_, _> = claims.collect();
     write(&mut page, &VOLUMES, &Vec::from_iter(claims));
     write_process(&mut page);
     page.finish()
@@ -130,8 +142,27 @@ pub(crate) fn resource(sample: &Sample) -> String {
 
 /// `/metrics/cadvisor`.
 pub(crate) fn containers(sample: &Sample) -> String {
+    let devices = device_paths(&read(Path::new("/proc"), "diskstats"));
+    containers_on(sample, &devices)
+}
+
+fn containers_on(sample: &Sample, devices: &BTreeMap<String, String>) -> String {
     let mut page = Page::default();
-    write(&mut page, &CONTAINERS, &container_rows(sample, true));
+    let containers = container_rows(sample, true);
+    write(&mut page, &CONTAINERS, &containers);
+    let transfers = sample.pods.iter().flat_map(|pod| &pod.transfers);
+    let mut disks = Vec::new();
+    for ((labels, _), by_device) in containers.iter().zip(transfers) {
+        let named = by_device.iter().map(|(number, transfers)| {
+            (devices.get(number).unwrap_or(number).as_str(), *transfers)
+        });
+        let idle = by_device.is_empty().then_some(("", Transfers::default()));
+        for (device, transfers) in named.chain(idle) {
+            let labels = labels.iter().copied().chain([("device", device)]);
+            disks.push((Vec::from_iter(labels), transfers));
+        }
+    }
+    write(&mut page, &DISKS, &disks);
     let interfaces = sample.pods.iter().flat_map(|pod| {
         pod.interfaces.iter().map(|one| {
             let place = &pod.place;
@@ -145,6 +176,16 @@ pub(crate) fn containers(sample: &Sample) -> String {
     });
     write(&mut page, &NETWORK, &Vec::from_iter(interfaces));
     page.finish()
+}
+
+/// `/dev/NAME` by `MAJOR:MINOR`, from proc_diskstats(5). Dashboards select a container's disks by these names.
+fn device_paths(diskstats: &str) -> BTreeMap<String, String> {
+    let devices = diskstats.lines().filter_map(|line| {
+        let mut words = line.split_ascii_whitespace();
+        let (major, minor, name) = (words.next()?, words.next()?, words.next()?);
+        Some((format!("{major}:{minor}"), format!("/dev/{name}")))
+    });
+    devices.collect()
 }
 
 fn container_rows(sample: &Sample, with_image: bool) -> Vec<(Vec<Label<'_>>, Counters)> {
@@ -173,4 +214,43 @@ fn write<T>(page: &mut Page, metrics: &[Metric<T>], rows: &[(Vec<Label<'_>>, T)]
 
 fn seconds(nanoseconds: u64) -> f64 {
     nanoseconds as f64 / 1e9
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transfers::ByDevice;
+    use crate::{ContainerPlace, PodSample};
+
+    #[test]
+    fn disks_have_the_names_that_dashboards_select() {
+        let transfers = Transfers {
+            operations: [3, 0],
+            ..Transfers::default()
+        };
+        let mut pod = PodSample {
+            containers: vec![Counters::default(); 2],
+            transfers: vec![
+                ByDevice::from([("8:0".to_owned(), transfers)]),
+                ByDevice::new(),
+            ],
+            ..PodSample::default()
+        };
+        pod.place.containers = Vec::from(["busy", "idle"].map(|name| ContainerPlace {
+            name: name.to_owned(),
+            ..ContainerPlace::default()
+        }));
+        let sample = Sample {
+            pods: vec![pod],
+            ..Sample::default()
+        };
+        let page = containers_on(&sample, &device_paths("   8       0 sda 1 2 3\n"));
+        let lines = page.lines();
+        let reads = lines.filter_map(|line| line.strip_prefix("container_fs_reads_total"));
+        let expected = [
+            r#"{container="busy",namespace="",pod="",image="",device="/dev/sda"} 3"#,
+            r#"{container="idle",namespace="",pod="",image="",device=""} 0"#,
+        ];
+        assert_eq!(Vec::from_iter(reads), expected);
+    }
 }

@@ -120,7 +120,10 @@ impl Recorder {
         data_dir: &Path,
     ) -> Box<dyn FnOnce(&Sample) -> String + Send> {
         match request.page {
-            Page::Agent => Box::new(pages::agent),
+            Page::Agent => {
+                let node = node.to_owned();
+                Box::new(move |sample| pages::agent(sample, &node))
+            }
             Page::Resource => Box::new(pages::resource),
             Page::Containers => Box::new(pages::containers),
             Page::RunningPods => Box::new(running::pods),

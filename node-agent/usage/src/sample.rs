@@ -2,13 +2,28 @@
 
 use std::path::Path;
 
+use fairlead_views::usage::Page;
 use jiff::Timestamp;
 
-use crate::group::{field, number, read};
+use crate::kernel_file::{field, number, read};
+use crate::transfers::ByDevice;
 use crate::{ContainerPlace, Counters, PodPlace};
 
 /// `/proc/stat` counts in hundredths of a second on every architecture that nodes run on.
 pub(crate) const TICK_NS: u64 = 10_000_000;
+
+/// How much of a pod a sample reads. Opening and reading files is most of a scrape's cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Detail {
+    /// No file.
+    Names,
+    /// Processor time and working set, of the pod and its containers.
+    Resource,
+    /// The containers' counters but their limits, their disks, and the pod's interfaces.
+    Containers,
+    /// Everything but the disks.
+    All,
+}
 
 /// A node and its pods.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +63,8 @@ pub struct PodSample {
     pub counters: Counters,
     /// In the order of the place's containers.
     pub(crate) containers: Vec<Counters>,
+    /// In the same order. Only [`Detail::Containers`] reads them.
+    pub(crate) transfers: Vec<ByDevice>,
     pub(crate) interfaces: Vec<Interface>,
 }
 
@@ -60,12 +77,31 @@ pub(crate) struct Interface {
 }
 
 impl Sample {
-    /// Reads about eight small files for each container.
+    /// Reads five small files for each container, and six for each pod.
     pub fn take(pods: Vec<PodPlace>) -> Self {
+        Self::read(pods, Detail::All)
+    }
+
+    /// Reads only the files that `page` needs.
+    pub fn take_for(page: Page, pods: Vec<PodPlace>) -> Self {
+        let detail = match page {
+            Page::Agent | Page::History | Page::RunningPods => Detail::Names,
+            Page::Resource => Detail::Resource,
+            Page::Containers => Detail::Containers,
+            Page::Summary => Detail::All,
+        };
+        Self::read(pods, detail)
+    }
+
+    fn read(pods: Vec<PodPlace>, detail: Detail) -> Self {
+        let pods = pods.into_iter();
         Self {
             time: Timestamp::now(),
-            machine: MachineSample::take(),
-            pods: pods.into_iter().filter_map(PodSample::take).collect(),
+            machine: match detail {
+                Detail::Resource | Detail::All => MachineSample::take(),
+                Detail::Names | Detail::Containers => MachineSample::default(),
+            },
+            pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail))),
         }
     }
 }
@@ -106,25 +142,30 @@ impl MachineSample {
 }
 
 impl PodSample {
-    fn take(mut place: PodPlace) -> Option<Self> {
-        let mut containers = Vec::new();
+    fn take(mut place: PodPlace, detail: Detail) -> Option<Self> {
+        if detail == Detail::Names {
+            return Some(Self {
+                place,
+                ..Self::default()
+            });
+        }
+        let mut sample = Self::default();
         // One may have ended this moment.
         place.containers.retain(|one| {
-            let counters = one.group.counters();
-            counters.map(|counters| containers.push(counters)).is_ok()
+            let counters = one.group.counters_for(detail);
+            counters.map(|it| sample.containers.push(it)).is_ok()
         });
         let pid = place.containers.first()?.pid;
-        let interfaces = if place.has_network {
-            interfaces(&read(Path::new("/proc"), &format!("{pid}/net/dev")))
+        if place.has_network && detail >= Detail::Containers {
+            sample.interfaces = interfaces(&read(Path::new("/proc"), &format!("{pid}/net/dev")));
+        }
+        if detail == Detail::Containers {
+            let groups = place.containers.iter().map(|one| &one.group);
+            sample.transfers = groups.map(|group| group.transfers()).collect();
         } else {
-            Vec::new()
-        };
-        Some(Self {
-            counters: place.group.counters().ok()?,
-            containers,
-            interfaces,
-            place,
-        })
+            sample.counters = place.group.counters_for(detail).ok()?;
+        }
+        Some(Self { place, ..sample })
     }
 
     pub(crate) fn containers(&self) -> impl Iterator<Item = (&ContainerPlace, &Counters)> {
@@ -140,9 +181,17 @@ impl PodSample {
     }
 }
 
-/// Reads the table of proc_net(5), without the loopback and the tunnel devices that were never used.
+/// As [`all_interfaces`], without the loopback and the tunnel devices that were never used.
 pub(crate) fn interfaces(table: &str) -> Vec<Interface> {
-    let parsed = table.lines().filter_map(|line| {
+    let is_used = |one: &Interface| one.name == "eth0" || one.received[0] + one.sent[0] > 0;
+    all_interfaces(table)
+        .filter(|one| one.name != "lo" && is_used(one))
+        .collect()
+}
+
+/// Reads the table of proc_net(5).
+pub(crate) fn all_interfaces(table: &str) -> impl Iterator<Item = Interface> {
+    table.lines().filter_map(|line| {
         let (name, columns) = line.split_once(':')?;
         let columns: Vec<u64> = columns.split_whitespace().map(number).collect();
         let four = |at: usize| {
@@ -158,16 +207,48 @@ pub(crate) fn interfaces(table: &str) -> Vec<Interface> {
             received: four(0)?,
             sent: four(8)?,
         })
-    });
-    let is_used = |one: &Interface| one.name == "eth0" || one.received[0] + one.sent[0] > 0;
-    parsed
-        .filter(|one| one.name != "lo" && is_used(one))
-        .collect()
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn page_opens_only_the_files_that_it_shows() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["memory.current", "memory.swap.current", "memory.max"] {
+            std::fs::write(dir.path().join(name), "7\n").unwrap();
+        }
+        std::fs::write(dir.path().join("io.stat"), "8:0 rios=1\n").unwrap();
+        let group = crate::Group::Unified(dir.path().to_owned());
+        let place = PodPlace {
+            containers: vec![ContainerPlace {
+                group: group.clone(),
+                ..ContainerPlace::default()
+            }],
+            group,
+            ..PodPlace::default()
+        };
+        // The pod's memory; its container's memory, swap, limit and disks.
+        for (page, expected) in [
+            (Page::Agent, (0, 0, 0, None, 0)),
+            (Page::Resource, (7, 7, 0, None, 0)),
+            (Page::Containers, (0, 7, 7, None, 1)),
+            (Page::Summary, (7, 7, 7, Some(7), 0)),
+        ] {
+            let pod = Sample::take_for(page, vec![place.clone()]).pods.remove(0);
+            let own = pod.containers.first().copied().unwrap_or_default();
+            let found = (
+                pod.counters.usage_bytes,
+                own.usage_bytes,
+                own.swap_bytes,
+                own.limit_bytes,
+                pod.transfers.iter().flatten().count(),
+            );
+            assert_eq!(found, expected, "{page:?}");
+        }
+    }
 
     #[test]
     fn only_real_interfaces_count() {

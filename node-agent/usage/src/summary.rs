@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::disk::tree_size;
-use crate::group::{field, number, read};
+use crate::kernel_file::{field, number, read};
 use crate::sample::{Interface, TICK_NS, interfaces};
 use crate::{Counters, Filesystem, PodSample, Sample};
 

@@ -51,7 +51,8 @@ impl Pods {
         if matches!(request.page, Page::Agent | Page::Summary) {
             self.measure_claims(&mut places).await;
         }
-        let rendered = spawn_blocking(move || render(&Sample::take(places)));
+        let page = request.page;
+        let rendered = spawn_blocking(move || render(&Sample::take_for(page, places)));
         rendered.await.unwrap_or_default()
     }
 

@@ -1,0 +1,66 @@
+//! Reads the small text files of cgroups, `/proc` and `/sys`.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// The kernel fills a read up to a page unless the file ends, and these files have short lines. So a shorter read is
+/// the last one.
+const SHORT_READ_BYTES: usize = 2_048;
+
+/// A file's text. Most take three system calls, where `fs::read_to_string` makes up to ten.
+pub(crate) fn try_read(dir: &Path, name: &str) -> io::Result<String> {
+    let mut file = File::open(dir.join(name))?;
+    let (mut text, mut buffer) = (String::new(), [0; 4_096]);
+    loop {
+        let count = file.read(&mut buffer)?;
+        text.push_str(&String::from_utf8_lossy(&buffer[..count]));
+        if count < SHORT_READ_BYTES {
+            return Ok(text);
+        }
+    }
+}
+
+/// As [`try_read`], but a file that cannot be read is empty.
+pub(crate) fn read(dir: &Path, name: &str) -> String {
+    try_read(dir, name).unwrap_or_default()
+}
+
+pub(crate) fn number(text: &str) -> u64 {
+    text.trim().parse().unwrap_or(0)
+}
+
+/// The number behind `name`, in lines of a name and a number.
+pub(crate) fn find_field(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| {
+        let rest = line.strip_prefix(name)?.strip_prefix([' ', '\t'])?;
+        rest.split_ascii_whitespace().next().map(number)
+    })
+}
+
+/// As [`find_field`], but a missing field is 0.
+pub(crate) fn field(text: &str, name: &str) -> u64 {
+    find_field(text, name).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_of_any_length_is_read_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        for length in [0, 1, 2_048, 4_096, 4_097, 10_000] {
+            let text = "x".repeat(length);
+            std::fs::write(dir.path().join("file"), &text).unwrap();
+            assert_eq!(read(dir.path(), "file"), text);
+        }
+    }
+
+    #[test]
+    fn field_is_found_by_its_whole_name() {
+        let text = "anon_thp 1\nanon 2\nVmRSS:\t   3 kB\n";
+        let found = ["anon", "VmRSS:", "file"].map(|name| find_field(text, name));
+        assert_eq!(found, [Some(2), Some(3), None]);
+    }
+}
