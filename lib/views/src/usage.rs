@@ -122,6 +122,8 @@ pub enum Page {
     Resource,
     /// Everything about containers, under cAdvisor's names.
     Containers,
+    /// The machine, under node-exporter's names.
+    Machine,
     /// Kubelet's summary, as JSON.
     Summary,
     /// The last day, as JSON.
@@ -132,10 +134,11 @@ pub enum Page {
 
 impl Page {
     /// Every page with its path.
-    pub const PATHS: [(Self, &str); 6] = [
+    pub const PATHS: [(Self, &str); 7] = [
         (Self::Agent, "metrics"),
         (Self::Resource, "metrics/resource"),
         (Self::Containers, "metrics/cadvisor"),
+        (Self::Machine, "metrics/node"),
         (Self::Summary, "stats/summary"),
         (Self::History, "stats/history"),
         (Self::RunningPods, "runningpods"),
@@ -145,7 +148,7 @@ impl Page {
     pub fn is_json(self) -> bool {
         match self {
             Self::Summary | Self::History | Self::RunningPods => true,
-            Self::Agent | Self::Resource | Self::Containers => false,
+            Self::Agent | Self::Resource | Self::Containers | Self::Machine => false,
         }
     }
 }

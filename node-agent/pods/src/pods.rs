@@ -229,6 +229,7 @@ impl Pods {
             issuer,
             storage,
             lookups: KeyedLocks::default(),
+            mount_lookups: KeyedLocks::default(),
             reports,
         });
         let roster = Mutex::new(Roster {

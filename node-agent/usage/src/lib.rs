@@ -1,16 +1,18 @@
-//! Reads the usage of a node and its pods from the kernel, keeps a day of it, and renders kubelet's pages.
+//! Reads the usage of a node and its pods from the kernel, keeps a day of it, and renders kubelet's and
+//! node-exporter's pages.
 //!
 //! The caller says where each pod is ([`PodPlace`]). A [`Sample`] reads all counters once, and a [`Recorder`] turns
 //! consecutive samples into rates and history.
 //!
 //! Refuses to know: pods' specs, runtimes, HTTP, timers.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)] // `machine::clock` is the exception
 
 mod disk;
 mod group;
 mod history;
 mod kernel_file;
+mod machine;
 mod pages;
 mod place;
 mod recorder;
@@ -21,6 +23,7 @@ mod transfers;
 
 pub use disk::{Filesystem, tree_bytes};
 pub use group::{Counters, Group};
+pub use machine::Mount;
 pub use place::{ContainerPlace, PodPlace, VolumePlace};
 pub use recorder::{PERIOD, Recorder};
 pub use sample::{MachineSample, PodSample, Sample};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_views::usage::{Page, PageRequest, PodUsage, Rates, Usage};
@@ -9,6 +10,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::history::Series;
+use crate::machine::{self, CpuTimes};
 use crate::{PodSample, Sample, pages, running, summary};
 
 /// The time between two samples.
@@ -25,6 +27,7 @@ pub struct Recorder {
     previous: Option<Sample>,
     latest: Usage,
     history: BTreeMap<Key, Series>,
+    cpu_times: Arc<CpuTimes>,
 }
 
 impl Recorder {
@@ -126,6 +129,10 @@ impl Recorder {
             }
             Page::Resource => Box::new(pages::resource),
             Page::Containers => Box::new(pages::containers),
+            Page::Machine => {
+                let cpu_times = Arc::clone(&self.cpu_times);
+                Box::new(move |sample| machine::page(Path::new("/"), sample, &cpu_times))
+            }
             Page::RunningPods => Box::new(running::pods),
             Page::Summary => {
                 let (usage, node, dir) =

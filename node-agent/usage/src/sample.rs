@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::kernel_file::{field, number, read};
 use crate::transfers::ByDevice;
-use crate::{ContainerPlace, Counters, PodPlace};
+use crate::{ContainerPlace, Counters, Mount, PodPlace};
 
 /// `/proc/stat` counts in hundredths of a second on every architecture that nodes run on.
 pub(crate) const TICK_NS: u64 = 10_000_000;
@@ -32,6 +32,8 @@ pub struct Sample {
     pub(crate) machine: MachineSample,
     /// The pods whose groups could be read.
     pub pods: Vec<PodSample>,
+    /// The machine's file systems. The caller adds them for [`Page::Machine`].
+    pub mounts: Vec<Mount>,
 }
 
 /// The whole machine.
@@ -85,7 +87,7 @@ impl Sample {
     /// Reads only the files that `page` needs.
     pub fn take_for(page: Page, pods: Vec<PodPlace>) -> Self {
         let detail = match page {
-            Page::Agent | Page::History | Page::RunningPods => Detail::Names,
+            Page::Agent | Page::Machine | Page::History | Page::RunningPods => Detail::Names,
             Page::Resource => Detail::Resource,
             Page::Containers => Detail::Containers,
             Page::Summary => Detail::All,
@@ -102,6 +104,7 @@ impl Sample {
                 Detail::Names | Detail::Containers => MachineSample::default(),
             },
             pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail))),
+            mounts: Vec::new(),
         }
     }
 }

@@ -47,12 +47,19 @@ impl Pods {
         let render = self
             .recorder()
             .page(request, config.node_name.as_str(), &config.data_dir);
-        let mut places = self.places().await;
-        if matches!(request.page, Page::Agent | Page::Summary) {
+        let page = request.page;
+        let (mut places, mounts) = match page {
+            Page::Machine => (Vec::new(), self.measure_mounts().await),
+            _ => (self.places().await, Vec::new()),
+        };
+        if matches!(page, Page::Agent | Page::Summary) {
             self.measure_claims(&mut places).await;
         }
-        let page = request.page;
-        let rendered = spawn_blocking(move || render(&Sample::take_for(page, places)));
+        let rendered = spawn_blocking(move || {
+            let mut sample = Sample::take_for(page, places);
+            sample.mounts = mounts;
+            render(&sample)
+        });
         rendered.await.unwrap_or_default()
     }
 

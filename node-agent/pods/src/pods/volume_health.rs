@@ -1,18 +1,19 @@
-//! Asks the file systems of mounted volumes for their figures, and tells a pod whose volume does not answer.
+//! Asks the file systems of volumes and of the machine for their figures, and tells a pod whose volume does not answer.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_usage::{Filesystem, PodPlace};
-use fairlead_volumes::RESPONSE_WAIT_MAX;
+use fairlead_usage::{Filesystem, Mount, PodPlace};
+use fairlead_volumes::{KeyedLocks, RESPONSE_WAIT_MAX};
 use futures::future::join_all;
 
 use super::Pods;
 use crate::report::{Event, Report};
 
-/// How long a page waits for a claim before it leaves the claim out. Scrapers wait for 10 s.
+/// How long a page waits for a file system before it leaves its figures out. Scrapers wait for 10 s.
 const PAGE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Pods {
@@ -21,13 +22,28 @@ impl Pods {
         let volumes = places.iter_mut().flat_map(|place| &mut place.volumes);
         let claims = volumes.filter(|volume| volume.claim.is_some());
         join_all(claims.map(|volume| async move {
-            volume.filesystem = self
-                .measure(&volume.path, PAGE_WAIT_MAX)
-                .await
-                .ok()
-                .flatten();
+            let measured = measure(&self.shared.lookups, &volume.path, PAGE_WAIT_MAX).await;
+            volume.filesystem = measured.ok().flatten();
         }))
         .await;
+    }
+
+    /// The machine's own mounts, with the figures of those that answer in time.
+    pub(super) async fn measure_mounts(&self) -> Vec<Mount> {
+        let config = Arc::clone(&self.shared.config);
+        let list = move || Mount::list(&[config.data_dir.as_path(), config.run_dir.as_path()]);
+        let mounts = tokio::task::spawn_blocking(list).await.unwrap_or_default();
+        join_all(mounts.into_iter().map(|mut mount| async move {
+            let measured = measure(
+                &self.shared.mount_lookups,
+                Path::new(&mount.path),
+                PAGE_WAIT_MAX,
+            )
+            .await;
+            mount.filesystem = measured.ok().flatten();
+            mount
+        }))
+        .await
     }
 
     /// Gives a running pod an event when one of its volumes stops answering, and when it answers again. Never returns.
@@ -42,7 +58,7 @@ impl Pods {
                 records.map(move |(name, record)| (place, name, record.path))
             });
             let asked = mounts.map(|(place, name, path)| async move {
-                let response = self.measure(&path, RESPONSE_WAIT_MAX).await;
+                let response = measure(&self.shared.lookups, &path, RESPONSE_WAIT_MAX).await;
                 (place, name, path, response.err())
             });
             let before = std::mem::take(&mut hanging);
@@ -74,13 +90,14 @@ impl Pods {
             }
         }
     }
+}
 
-    async fn measure(&self, path: &Path, wait_max: Duration) -> io::Result<Option<Filesystem>> {
-        let own = path.to_owned();
-        let measure = move || Filesystem::at(&own);
-        self.shared
-            .lookups
-            .attempt(path.to_owned(), wait_max, measure)
-            .await
-    }
+async fn measure(
+    lookups: &KeyedLocks<PathBuf>,
+    path: &Path,
+    wait_max: Duration,
+) -> io::Result<Option<Filesystem>> {
+    let own = path.to_owned();
+    let measure = move || Filesystem::at(&own);
+    lookups.attempt(path.to_owned(), wait_max, measure).await
 }

@@ -28,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) storage: Arc<Storage>,
     /// Looks into volumes, which may hang. The key is the volume's path on the node.
     pub(crate) lookups: KeyedLocks<PathBuf>,
+    /// Asks the machine's own file systems for their figures. A pod's lookup below one of them does not delay that.
+    pub(crate) mount_lookups: KeyedLocks<PathBuf>,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
 
+use fairlead_views::usage::{Page, PageRequest};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::json;
 
@@ -80,5 +81,24 @@ fn dead_file_system_holds_up_only_its_pods() {
         node.wait_until_gone(&part).await;
         drop(dead);
         node.wait_until_ready(&typed).await;
+    });
+}
+
+#[test]
+fn dead_file_system_does_not_hold_up_the_machines_page() {
+    on_node(|node| async move {
+        let dead = Dead::mount(node.config.data_dir.with_file_name("dead"));
+        let request = PageRequest {
+            page: Page::Machine,
+            namespace: None,
+            pod: None,
+        };
+        let page = node.pods.as_ref().unwrap().page(&request).await;
+        let path = dead.path.display();
+        let labels = format!(r#"{{device="dead",fstype="fuse",mountpoint="{path}"}}"#);
+        let error = format!("node_filesystem_device_error{labels} 1\n");
+        assert!(page.contains(&error), "{page}");
+        assert!(!page.contains(&format!("node_filesystem_size_bytes{labels}")));
+        assert!(page.contains("node_filesystem_size_bytes{"), "{page}");
     });
 }
