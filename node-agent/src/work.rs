@@ -89,13 +89,21 @@ impl Node {
         }
     }
 
-    /// One of kubelet's pages. The agent's own metrics include the proxy's.
+    /// One of kubelet's pages. The agent's own metrics include those of all its parts.
     pub(crate) async fn page(&self, request: &PageRequest) -> Result<String, String> {
-        let mut text = self.pods.page(request).await;
-        if request.page == Page::Agent {
-            text += &self.proxy_view.metrics().await?;
+        if request.page != Page::Agent {
+            return Ok(self.pods.page(request).await);
         }
-        Ok(text)
+        let dataplane = Arc::clone(&self.dataplane);
+        let (pods, packets, dns, proxy) = tokio::join!(
+            self.pods.page(request),
+            tokio::task::spawn_blocking(move || dataplane.metrics()),
+            self.dns.metrics(),
+            self.proxy_view.metrics(),
+        );
+        let packets = packets.map_err(|error| error.to_string())?;
+        let packets = packets.map_err(|error| error_chain(&error))?;
+        Ok([pods, packets, dns, self.pods.pull_metrics(), proxy?].concat())
     }
 
     /// Applies the newest desired state, again and again, until the sender is gone.

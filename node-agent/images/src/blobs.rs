@@ -21,6 +21,8 @@ const LOCK_POLL: Duration = Duration::from_millis(20);
 /// The directory of blobs. The agent and the node's registry share it.
 pub(crate) struct Blobs {
     pub(crate) dir: PathBuf,
+    /// The bytes that this process has received.
+    pub(crate) downloaded: AtomicU64,
 }
 
 /// How far a pull has come.
@@ -39,6 +41,7 @@ struct Download<'a> {
     /// Locked, and open for appending.
     file: &'a File,
     progress: &'a Progress,
+    downloaded: &'a AtomicU64,
 }
 
 impl Progress {
@@ -53,7 +56,10 @@ impl Blobs {
     pub(crate) fn open(store_dir: &Path) -> Result<Self, Error> {
         let dir = store_dir.join("blobs");
         fs::create_dir_all(&dir).map_err(cannot("make", &dir))?;
-        Ok(Self { dir })
+        Ok(Self {
+            dir,
+            downloaded: AtomicU64::new(0),
+        })
     }
 
     pub(crate) fn path(&self, digest: &Digest) -> PathBuf {
@@ -121,6 +127,7 @@ impl Blobs {
             path: &path,
             file: &file,
             progress,
+            downloaded: &self.downloaded,
         };
         download.run().await?;
         fs::rename(&path, complete).map_err(cannot("rename", &path))
@@ -181,8 +188,9 @@ impl Download<'_> {
             }
             file.write_all(&chunk).await.map_err(&unwritable)?;
             file.flush().await.map_err(&unwritable)?;
-            let received = &self.progress.received;
-            received.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            for counter in [&self.progress.received, self.downloaded] {
+                counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            }
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fs, io};
 
@@ -139,6 +140,11 @@ impl Images {
     /// The directory of unpacked layers.
     pub fn layers_dir(&self) -> PathBuf {
         self.dir.join(LAYERS_DIR)
+    }
+
+    /// The bytes of layers and configs that were received since the store was opened.
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.blobs.downloaded.load(Ordering::Relaxed)
     }
 
     /// Changes whenever an image has arrived.

@@ -19,6 +19,7 @@ mod pod;
 mod pods;
 mod pressure;
 mod probes;
+mod pull_counts;
 mod report;
 mod worker;
 

@@ -229,6 +229,7 @@ impl Pods {
             issuer,
             storage,
             lookups: KeyedLocks::default(),
+            pull_counts: Arc::default(),
             mount_lookups: KeyedLocks::default(),
             reports,
         });

@@ -63,6 +63,12 @@ impl Pods {
         rendered.await.unwrap_or_default()
     }
 
+    /// The metrics of image pulls, in Prometheus' format.
+    pub fn pull_metrics(&self) -> String {
+        let downloaded_bytes = self.shared.images.downloaded_bytes();
+        self.shared.pull_counts.page(downloaded_bytes)
+    }
+
     /// Kubelet's `/metrics/probes`.
     pub async fn probe_metrics(&self) -> String {
         let roster = self.roster.lock().await;

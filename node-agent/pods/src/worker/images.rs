@@ -285,9 +285,13 @@ impl Pulls {
         }
         let ended = self.ended.clone();
         let (sender, outcome) = oneshot::channel();
+        let counts = Arc::clone(&cx.shared.pull_counts);
         let task = tokio::spawn(async move {
+            let running = counts.begin();
+            let pulled = pull(&*store, &request, &events).await;
+            running.end(pulled.is_ok());
             // Nobody receives it if the pod has gone.
-            let _ = sender.send(pull(&*store, &request, &events).await);
+            let _ = sender.send(pulled);
             ended.send_replace(());
         });
         let task = task.abort_handle();

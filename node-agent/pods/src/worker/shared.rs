@@ -13,6 +13,7 @@ use crate::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
+use crate::pull_counts::PullCounts;
 use crate::report::Report;
 
 /// The node's services and settings.
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) availability: watch::Sender<Availability>,
     pub(crate) images: Arc<Images>,
     pub(crate) logs: Arc<LogStore>,
+    pub(crate) pull_counts: Arc<PullCounts>,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
