@@ -4,7 +4,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -17,23 +16,13 @@ use fairlead_plan::desired::inquiry::LocalBackends;
 use fairlead_proto::node::Event;
 use http::{Response, StatusCode, header};
 use http_body_util::Full;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::json;
-use tokio::{
-    net::TcpListener,
-    sync::{Semaphore, watch},
-    task::JoinHandle,
-};
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
-use crate::outbox::about_service;
+use crate::{outbox::about_service, plain_http};
 
 /// Between two attempts to open a port that somebody else has.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// How long a client may take for its request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Clients of one port at the same time; more wait.
-const CLIENTS_MAX: usize = 64;
 
 /// Tells of an event, from whatever task.
 pub(crate) type Notifier = Arc<dyn Fn(Event) + Send + Sync>;
@@ -98,38 +87,8 @@ impl Ports {
 
 async fn serve(at: SocketAddr, said: watch::Receiver<LocalBackends>, tell: Notifier) {
     let listener = bind(at, &said, &tell).await;
-    let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
-    // Connections end with the port: what is said there is nobody's any more.
-    let mut connections = tokio::task::JoinSet::new();
-    loop {
-        let Ok(permit) = Arc::clone(&clients).acquire_owned().await else {
-            return;
-        };
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%at, %error, "cannot accept at a health-check port");
-                tokio::time::sleep(RETRY_PAUSE).await;
-                continue;
-            }
-        };
-        let said = said.clone();
-        let service = service_fn(move |_request| {
-            let answer = answer(&said.borrow());
-            async move { Ok::<_, Infallible>(answer) }
-        });
-        let connection = hyper::server::conn::http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(REQUEST_TIMEOUT)
-            .keep_alive(false)
-            .serve_connection(TokioIo::new(stream), service);
-        connections.spawn(async move {
-            // A client that went away is its own affair.
-            let _ended = connection.await;
-            drop(permit);
-        });
-        while connections.try_join_next().is_some() {}
-    }
+    let answering = move |_request| std::future::ready(answer(&said.borrow()));
+    plain_http::serve(listener, answering).await;
 }
 
 /// Opens the port, and tries again for as long as somebody else has it.

@@ -20,6 +20,7 @@ mod network;
 mod node;
 mod node_logs;
 mod outbox;
+mod plain_http;
 mod pod_traits;
 mod proxy;
 mod proxy_view;

@@ -6,6 +6,7 @@ mod compile;
 mod field;
 mod file;
 mod ids;
+mod metrics_port;
 mod problem;
 mod watch;
 
@@ -26,6 +27,7 @@ use self::{
     compile::compile,
     field::Seed,
     file::{File, Invalid, Node},
+    metrics_port::MetricsPort,
     watch::Watch,
 };
 use crate::{health, socket, view::Views};
@@ -48,11 +50,12 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let mut balancer = Balancer {
         path: path.to_owned(),
         dataplane: Arc::clone(&dataplane),
+        metrics_port: MetricsPort::new(Arc::clone(&dataplane)),
         seed,
         node,
         text,
     };
-    balancer.apply(&file).await?;
+    balancer.take(&file).await?;
     // Who announces what is the file's to say: nobody else knows better.
     dataplane.set_in_session(true);
     tracing::info!(
@@ -117,6 +120,7 @@ pub(crate) async fn cleanup(path: &Path) -> anyhow::Result<()> {
 struct Balancer {
     path: PathBuf,
     dataplane: Arc<Dataplane>,
+    metrics_port: MetricsPort,
     seed: Seed,
     node: Node,
     text: String,
@@ -148,7 +152,7 @@ impl Balancer {
         self.text = text;
     }
 
-    async fn take(&self, file: &File) -> anyhow::Result<()> {
+    async fn take(&mut self, file: &File) -> anyhow::Result<()> {
         if file.node.value != self.node {
             return Err(Invalid {
                 path: self.path.clone(),
@@ -159,7 +163,35 @@ impl Balancer {
             }
             .into());
         }
-        self.apply(file).await
+        let before = self.metrics_port.address();
+        let taken = match self.move_metrics_port(file).await {
+            Ok(()) => self.apply(file).await,
+            Err(invalid) => Err(invalid.into()),
+        };
+        if taken.is_err()
+            && let Err(error) = self.metrics_port.move_to(before).await
+        {
+            tracing::error!(%error, "metrics: the previous address is lost too; name a free one");
+        }
+        taken
+    }
+
+    async fn move_metrics_port(&mut self, file: &File) -> Result<(), Invalid> {
+        let address = file.metrics.as_ref().map(|metrics| metrics.value);
+        match (self.metrics_port.move_to(address).await, &file.metrics) {
+            (Err(error), Some(metrics)) => Err(Invalid {
+                path: self.path.clone(),
+                line: metrics.referenced.line(),
+                column: metrics.referenced.column(),
+                field: "metrics".to_owned(),
+                problem: format!(
+                    "cannot listen at {}: {error}; name a free port at an address of this machine",
+                    metrics.value
+                ),
+            }),
+            // Closing cannot fail.
+            (Ok(()), _) | (_, None) => Ok(()),
+        }
     }
 
     async fn apply(&self, file: &File) -> anyhow::Result<()> {

@@ -55,6 +55,12 @@ struct Checker<'a> {
 impl<'a> Checker<'a> {
     fn check(mut self) -> Result<(), Invalid> {
         self.check_node(&self.file.node)?;
+        if let Some(metrics) = &self.file.metrics
+            && metrics.value.port() == 0
+        {
+            let problem = "needs a port from 1 to 65535";
+            return Err(self.invalid("metrics".to_owned(), metrics.referenced, problem));
+        }
         for (index, service) in self.file.services.iter().enumerate() {
             let at = format!("services[{index}]");
             self.check_names(&at, service)?;

@@ -3,7 +3,7 @@
 
 use std::{
     fmt,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
 };
 
@@ -53,6 +53,9 @@ impl fmt::Display for Invalid {
 pub(crate) struct File {
     /// This machine. A change needs a restart of the agent, which loses no packets.
     pub(crate) node: Spanned<Node>,
+    /// Where `/metrics` is served, without TLS or a login. Quote an IPv6 address [default: nowhere].
+    #[serde(default)]
+    pub(crate) metrics: Option<Spanned<SocketAddr>>,
     /// A service: ports that are balanced over the same servers.
     #[serde(default)]
     pub(crate) services: Vec<Service>,

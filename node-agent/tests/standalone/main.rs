@@ -3,6 +3,7 @@
 //! servers.
 
 mod client;
+mod metrics;
 mod modes;
 mod prefixes;
 mod server;

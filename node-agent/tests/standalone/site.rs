@@ -61,7 +61,7 @@ impl Family {
 pub(crate) struct Site {
     switch: NetNs,
     pub(crate) client: NetNs,
-    balancer: NetNs,
+    pub(crate) balancer: NetNs,
     pub(crate) servers: [Server; 2],
     /// The servers' segment; the client's is 0.
     pub(crate) segment: u8,

@@ -27,6 +27,15 @@ fn every_mistake_is_told_with_its_line_and_field() {
     let cases = [
         ("  backends: [{address: 192.0.2.21}]\n", "fine"),
         ("  backends: []\n", "fine"),
+        ("  backends: []\nmetrics: \"[::]:9646\"\n", "fine"),
+        (
+            "  backends: []\nmetrics: 192.0.2.11\n",
+            "10: metrics: invalid socket address syntax",
+        ),
+        (
+            "  backends: []\nmetrics: 192.0.2.11:0\n",
+            "10: metrics: needs a port from 1 to 65535",
+        ),
         (
             "  backend: []\n",
             "9: services[0].backend: unknown field `backend`, expected one of name, vips, \
