@@ -30,6 +30,10 @@ const STEPS: &[Step] = &[
         check: usage,
     },
     Step {
+        name: "metrics_show_the_machine_and_all_parts_of_the_agent",
+        check: metrics,
+    },
+    Step {
         name: "runtime_class_chooses_containerd",
         check: containerd,
     },
@@ -144,6 +148,30 @@ fn usage(cluster: &mut Cluster) -> Result<()> {
     }
     fs::remove_dir_all(cluster.layout().data(NODE).join("manifests"))?;
     cluster.wait_gone("pods", Deadline::seconds(90))
+}
+
+fn metrics(cluster: &mut Cluster) -> Result<()> {
+    let get = format!("get --raw /api/v1/nodes/{NODE}/proxy/metrics");
+    let agent = shows(cluster, &get, "fairlead_dns_up 1")?;
+    check_contains(
+        &agent,
+        &[
+            &format!("kubelet_node_name{{node=\"{NODE}\"}} 1"),
+            "fairlead_dropped_packets_total{reason=\"NoBackend\"}",
+            "fairlead_table_capacity_entries{table=\"flows\"}",
+            "fairlead_dns_responses_total{type=\"A\",rcode=\"NOERROR\"}",
+            "fairlead_image_pulls_total{result=\"failed\"}",
+        ],
+    )?;
+    ensure!(!agent.contains("\nfairlead_node_generation 0\n"), "{agent}");
+    check_contains(
+        &cluster.kubectl()?.ok(&format!("{get}/node"))?,
+        &[
+            "node_cpu_seconds_total{cpu=\"0\",mode=\"idle\"}",
+            "node_filesystem_avail_bytes{",
+            "node_network_receive_bytes_total{device=\"lo\"}",
+        ],
+    )
 }
 
 fn containerd(cluster: &mut Cluster) -> Result<()> {
