@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 pub mod dns;
+pub mod doctor;
 pub mod drops;
 pub mod flows;
 pub mod frame;
