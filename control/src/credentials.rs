@@ -18,6 +18,7 @@ use fairlead_objects::api_address;
 use fairlead_outbound::FrontProxy;
 use fairlead_pki::{Leaf, Validity};
 use fairlead_store::{Key, MemberId, Store};
+use fairlead_views::vitals::Certificate;
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tonic::transport::ClientTlsConfig;
 
@@ -103,11 +104,19 @@ impl Credentials {
         self.aggregator.subscribe()
     }
 
+    /// The certificates and authorities, for the doctor. It reads a file.
+    pub(crate) fn certificates(&self) -> Vec<Certificate> {
+        let issued = Arc::clone(&self.issued.borrow());
+        let all = issued.validities(&self.layout).into_iter();
+        all.map(|(name, valid)| Certificate::new(name, valid.begin, valid.end))
+            .collect()
+    }
+
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let name = "fairlead_certificate_expiration_timestamp_seconds";
         let mut family = page.family(name, Type::Gauge, "When a certificate expires.");
         let issued = Arc::clone(&self.issued.borrow());
-        for (certificate, end) in issued.ends(&self.layout) {
+        for (certificate, Validity { end, .. }) in issued.validities(&self.layout) {
             let since_1970 = end.duration_since(SystemTime::UNIX_EPOCH);
             let labels = [("certificate", certificate)];
             family.sample(&labels, since_1970.unwrap_or_default().as_secs());

@@ -20,6 +20,7 @@ mod options;
 mod rotate;
 mod run;
 mod token;
+mod vitals;
 mod withdrawal;
 mod workers;
 

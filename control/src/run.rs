@@ -35,6 +35,7 @@ use crate::{
     membership,
     nodes::ConnectedNodes,
     options::Options,
+    vitals,
     workers::Workers,
 };
 
@@ -96,6 +97,12 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         Arc::clone(&credentials),
         store.clone(),
     )?;
+    let own_vitals = vitals::source(
+        &layout.store(),
+        Arc::clone(&credentials),
+        Arc::clone(&backups),
+    );
+    store.answer_vitals_with(own_vitals);
     let registry = Registry::default();
     let informer = Informer::new(store.clone(), registry.clone());
     let following = informer.clone();

@@ -36,6 +36,7 @@ mod tokens;
 mod trouble;
 mod tunnel;
 mod view;
+mod vitals;
 mod work;
 
 use std::{

@@ -30,7 +30,7 @@ use tonic::{
 
 use crate::{
     config::Layout, desired::Update, loads::SentLoads, members::Members, node, renewal, rotation,
-    tunnel, work::Node,
+    tunnel, vitals, work::Node,
 };
 
 /// How often the control plane is told how busy backends are, at most.
@@ -216,7 +216,9 @@ impl Session {
         } = opened;
         let own = self.node.config.node_name.as_str();
         let rotation = self.rotation.subscribe();
+        let vitals = vitals::report(&self.node.dataplane, &self.layout, sender.clone());
         tokio::select! {
+            never = vitals => match never {},
             Err(error) = self.converse(channel, sender, stream, received) => Err(error),
             () = rotation::follow(rotation, client.clone(), &self.layout, own) => Ok(()),
             never = renewal::keep(client, &self.layout, own) => match never {},

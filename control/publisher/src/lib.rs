@@ -49,6 +49,7 @@ mod term;
 mod tokens;
 mod tunnel;
 mod update;
+mod vitals;
 
 pub use config::Config;
 pub use publisher::{Publisher, WaitError};

@@ -1,4 +1,4 @@
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use fairlead_api::{Generation, NodeName};
 use fairlead_metrics::Page;
@@ -6,7 +6,7 @@ use fairlead_objects::Informer;
 use fairlead_proto::node::node_server::NodeServer;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
-use fairlead_views::status::NodeProgress;
+use fairlead_views::{status::NodeProgress, vitals::Reading};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::info;
@@ -74,6 +74,11 @@ impl Publisher {
     /// Adds its families to a page, if this member publishes.
     pub fn write_metrics(&self, page: &mut Page) {
         crate::metrics::write(&self.shared, page);
+    }
+
+    /// The recent facts of each node for the doctor. Older agents send none.
+    pub fn vitals(&self) -> BTreeMap<String, Arc<Reading>> {
+        self.shared.vitals.current()
     }
 
     /// The generation of the newest state; 0 while this member publishes none.

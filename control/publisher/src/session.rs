@@ -257,6 +257,9 @@ async fn write(
         Message::StaticPods(pods) => reports.static_pods(&pods).await,
         Message::ProxyStatus(status) => reports.proxy_status(shared, status).await,
         Message::Event(event) => reports.event(&event).await,
-        Message::Acknowledgement(_) | Message::Hello(_) | Message::Loads(_) => Ok(()),
+        Message::Acknowledgement(_)
+        | Message::Hello(_)
+        | Message::Loads(_)
+        | Message::Vitals(_) => Ok(()),
     }
 }

@@ -34,6 +34,7 @@ use crate::{
     state::Compiled,
     tunnel::Tunnels,
     update::Encodings,
+    vitals::Vitals,
 };
 
 /// The metadata that names the leader's endpoint to an agent that dialled another member.
@@ -63,6 +64,7 @@ pub(crate) struct Shared {
     pub(crate) liveness: Liveness,
     pub(crate) loads: Loads,
     pub(crate) compilations: Histogram,
+    pub(crate) vitals: Vitals,
     began: Instant,
 }
 
@@ -90,6 +92,7 @@ impl Shared {
             liveness: Liveness::new(limits),
             loads: Loads::default(),
             compilations: Histogram::new(COMPILE_BOUNDS_S),
+            vitals: Vitals::default(),
             began: Instant::now(),
             informer,
             config,

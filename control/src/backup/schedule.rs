@@ -6,7 +6,7 @@ use std::{
     os::unix::fs::DirBuilderExt,
     path::Path,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
@@ -17,6 +17,7 @@ use fairlead_backup::{NewFile, in_background, remove};
 use fairlead_metrics::{Page, Type};
 use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot};
+use fairlead_views::vitals::Backups;
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
@@ -36,9 +37,23 @@ const SPARE_BYTES: u64 = 256 << 20;
 pub(super) struct Successes {
     written: AtomicI64,
     uploaded: AtomicI64,
+    /// Why the last write or upload failed. Empty once a backup has reached all its places.
+    error: Mutex<String>,
 }
 
 impl Successes {
+    pub(super) fn vitals(&self, schedule: &Schedule) -> Backups {
+        Backups {
+            interval_s: schedule.series.interval().as_secs(),
+            written_s: self.written.load(Relaxed),
+            error: self.error().clone(),
+        }
+    }
+
+    fn error(&self) -> MutexGuard<'_, String> {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn write_metrics(&self, schedule: &Schedule, page: &mut Page) {
         let name = "fairlead_backup_last_success_timestamp_seconds";
         let mut family = page.family(name, Type::Gauge, "The last scheduled backup.");
@@ -65,10 +80,11 @@ pub(super) async fn run(service: Arc<Service>, outbound: Outbound) {
     let mut written = newest.map(|time| series.name(time));
     loop {
         if let (Some(upload), Some(name)) = (&schedule.upload, written.take())
-            && upload_until(due, &outbound, schedule, upload, &name).await
+            && upload_until(due, &outbound, schedule, upload, &name, successes).await
         {
             let now_s = Timestamp::now().as_second();
             successes.uploaded.store(now_s, Relaxed);
+            successes.error().clear();
         }
         sleep_until(due).await;
         let now = Timestamp::now();
@@ -78,11 +94,15 @@ pub(super) async fn run(service: Arc<Service>, outbound: Outbound) {
             Ok(bytes) => {
                 info!(backup = %schedule.directory.join(&name).display(), bytes, "backup written");
                 successes.written.store(now.as_second(), Relaxed);
+                if schedule.upload.is_none() {
+                    successes.error().clear();
+                }
                 written = Some(name);
             }
             Err(error) => {
                 let (directory, error) = (schedule.directory.display(), format!("{error:#}"));
                 warn!(%directory, error, "the scheduled backup failed");
+                *successes.error() = format!("cannot write to {directory}: {error}");
                 due = due.min(Instant::now() + RETRY_AFTER);
             }
         }
@@ -138,6 +158,7 @@ async fn upload_until(
     schedule: &Schedule,
     upload: &Upload,
     name: &str,
+    successes: &Successes,
 ) -> bool {
     let (series, directory) = (&schedule.series, &schedule.directory);
     loop {
@@ -152,6 +173,7 @@ async fn upload_until(
         };
         let error = format!("{error:#}");
         warn!(backup = name, error, "the upload of a backup failed");
+        *successes.error() = format!("cannot upload: {error}");
         if Instant::now() + RETRY_AFTER >= due {
             return false;
         }

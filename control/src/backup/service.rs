@@ -10,6 +10,7 @@ use fairlead_backup::{Head, Writer};
 use fairlead_metrics::Page;
 use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot, Store};
+use fairlead_views::vitals::Backups;
 use jiff::Timestamp;
 
 use super::{Kit, Settings, schedule, socket};
@@ -45,6 +46,11 @@ impl Service {
         tokio::spawn(socket::serve(listener, Arc::clone(&service)));
         tokio::spawn(schedule::run(Arc::clone(&service), outbound));
         Ok(service)
+    }
+
+    /// `None` if the schedule is off.
+    pub(crate) fn vitals(&self) -> Option<Backups> {
+        Some(self.successes.vitals(self.settings.schedule.as_ref()?))
     }
 
     pub(crate) fn write_metrics(&self, page: &mut Page) {

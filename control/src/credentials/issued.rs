@@ -1,4 +1,4 @@
-use std::{net::IpAddr, sync::Arc, time::SystemTime};
+use std::{net::IpAddr, sync::Arc};
 
 use fairlead_client::Kubeconfig;
 use fairlead_pki::{Leaf, Validity};
@@ -64,8 +64,8 @@ impl Issued {
         self.authorities.renew_admin(&layout.admin_kubeconfig())
     }
 
-    /// When each certificate expires, by its name.
-    pub(super) fn ends(&self, layout: &Layout) -> Vec<(&'static str, SystemTime)> {
+    /// When each certificate is valid, by its name.
+    pub(super) fn validities(&self, layout: &Layout) -> Vec<(&'static str, Validity)> {
         let admin = Kubeconfig::load(&layout.admin_kubeconfig()).ok();
         let own = Own::ALL.map(|own| (own.name(), self.leaf(own).certificate_pem.as_str()));
         let authorities = [
@@ -76,7 +76,7 @@ impl Issued {
             .iter()
             .map(|admin| ("admin", admin.user.certificate_pem.as_str()));
         let all = own.into_iter().chain(authorities).chain(admin);
-        all.filter_map(|(name, pem)| Some((name, Validity::of_pem(pem)?.end)))
+        all.filter_map(|(name, pem)| Some((name, Validity::of_pem(pem)?)))
             .collect()
     }
 
@@ -169,7 +169,7 @@ mod tests {
         };
         for (authority, present) in saved() {
             let begin = Validity::of_pem(&present).unwrap().begin;
-            let begin = begin.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+            let begin = begin.duration_since(std::time::UNIX_EPOCH).unwrap();
             let refusal = refusal(authority, &present, Some(begin.as_secs() + 3600));
             let refusal = refusal.expect("strict clients refuse it");
             assert!(refusal.contains("Authority Key Identifier"), "{refusal}");

@@ -17,7 +17,7 @@ use std::{
     future::Future,
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -35,7 +35,7 @@ use tokio::{
 use self::intake::Intake;
 pub(crate) use self::membership::members_of;
 use crate::{
-    CommitError, Leadership, Member, MemberId, Merge, Timing,
+    CommitError, Leadership, Member, MemberId, Merge, Timing, VitalsSource,
     log::Log,
     names::Names,
     published::Published,
@@ -78,6 +78,7 @@ struct Shared {
     is_stopping: AtomicBool,
     /// Chooses the voters that confirm a read. It changes when they fail to.
     witness_turn: AtomicUsize,
+    vitals: OnceLock<VitalsSource>,
     data_dir: PathBuf,
 }
 
@@ -136,6 +137,7 @@ impl Consensus {
             cut_off: watch::Sender::new(false),
             is_stopping: AtomicBool::new(false),
             witness_turn: AtomicUsize::new(0),
+            vitals: OnceLock::new(),
             data_dir,
         };
         Self {

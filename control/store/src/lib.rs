@@ -57,7 +57,7 @@ pub use encryption::{HEADER_BYTES as SEAL_HEADER_BYTES, Keys, Seal};
 pub use error::{ChangeError, JoinError, OpenError, RevisionError, WatchError};
 pub use fairlead_types::RevisionedBytes;
 pub use key::Key;
-pub use member::{Answer, Description, Leadership, Member, MemberId, NamedMember};
+pub use member::{Answer, Description, Leadership, Member, MemberId, NamedMember, VitalsSource};
 pub use merging::Merge;
 pub use peer_service::Service as RaftService;
 pub use restore::{lock_data, restore};

@@ -99,6 +99,9 @@ pub struct Description {
     pub size_bytes: u64,
 }
 
+/// Makes the bytes that [`Store::vitals_of`](crate::Store::vitals_of) returns for this member. It may block.
+pub type VitalsSource = Box<dyn Fn() -> Vec<u8> + Send + Sync>;
+
 /// Who leads, as far as this member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {

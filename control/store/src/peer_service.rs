@@ -203,6 +203,11 @@ impl raft_server::Raft for Service {
         Ok(self.answer(&self.consensus.describe().await))
     }
 
+    async fn vitals(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
+        let () = self.open(request)?;
+        Ok(self.answer(&self.consensus.own_vitals().await))
+    }
+
     async fn remove_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let id = self.open(request)?;
         Ok(self.answer(&self.consensus.remove_member_as_leader(id).await))

@@ -38,6 +38,7 @@ pub mod status;
 pub mod trace;
 pub mod usage;
 mod values;
+pub mod vitals;
 
 pub use query::{Query, View};
 pub use values::{LOCAL_NODE, NameOrNumber, OrderedMap};

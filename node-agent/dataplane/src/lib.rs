@@ -46,3 +46,4 @@ pub use loader::default_capacities;
 pub use maps_only::MapsOnly;
 pub use memory::{return_unused_memory, share_heaps};
 pub use state::traits::PodTraits;
+pub use view::gauges::Gauges;

@@ -7,6 +7,7 @@ mod allowed;
 pub(crate) mod drops;
 pub(crate) mod events;
 pub(crate) mod flows;
+pub(crate) mod gauges;
 pub(crate) mod metrics;
 mod mode;
 pub(crate) mod names;

@@ -47,6 +47,7 @@ pub(super) async fn receive(
         heard = Instant::now();
         match message {
             Some(Message::Loads(changed)) => shared.loads.report(&node, &changed),
+            Some(Message::Vitals(vitals)) => shared.vitals.report(&node, &vitals.json),
             // If the queue is full, the next heartbeat tries again.
             Some(heartbeat @ Message::Heartbeat(_)) => {
                 if heard - renewed >= lease_renewal && queue.try_send(Box::new(heartbeat)).is_ok() {

@@ -7,7 +7,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use tonic::Code;
 
 use super::Consensus;
-use crate::{Answer, Description, Member, NamedMember};
+use crate::{Answer, Description, Member, NamedMember, VitalsSource};
 
 /// The election timeouts after which a member counts as silent.
 const PATIENCE_ELECTIONS: u32 = 4;
@@ -38,6 +38,28 @@ impl Consensus {
     /// The size of this member's files. It reads their folders.
     pub(crate) fn disk_bytes(&self) -> u64 {
         size(&self.shared.data_dir)
+    }
+
+    pub(crate) fn answer_vitals_with(&self, source: VitalsSource) {
+        let _set_before = self.shared.vitals.set(source);
+    }
+
+    pub(crate) async fn vitals_of(&self, member: &Member) -> Option<Vec<u8>> {
+        let patience = self.shared.timing.election * PATIENCE_ELECTIONS;
+        let asked = async {
+            if member.id == self.shared.member {
+                return self.own_vitals().await;
+            }
+            let peer = self.shared.network.peer(member.id, &member.endpoint);
+            peer.vitals(patience).await.ok()?
+        };
+        timeout(patience, asked).await.ok()?
+    }
+
+    pub(crate) async fn own_vitals(&self) -> Option<Vec<u8>> {
+        let this = self.clone();
+        let read = move || this.shared.vitals.get().map(|source| source());
+        spawn_blocking(read).await.ok()?
     }
 
     /// This member's own answer.

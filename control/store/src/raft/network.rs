@@ -278,6 +278,12 @@ impl Peer {
         answer(client.describe(self.ask(&(), within)).await)
     }
 
+    /// Asks for the member's facts for the doctor.
+    pub(crate) async fn vitals(&self, within: Duration) -> Result<Option<Vec<u8>>, Status> {
+        let mut client = self.client()?;
+        answer(client.vitals(self.ask(&(), within)).await)
+    }
+
     /// Asks to be added to the cluster, in place of `replaces`.
     pub(crate) async fn add_member(
         &self,

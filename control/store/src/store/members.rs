@@ -5,7 +5,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::Store;
-use crate::{Answer, ChangeError, JoinError, Member, MemberId, NamedMember, names};
+use crate::{Answer, ChangeError, JoinError, Member, MemberId, NamedMember, VitalsSource, names};
 
 impl Store {
     /// As [`join`](Self::join), through the first of `endpoints` that helps. Once this member has copied the state,
@@ -89,6 +89,16 @@ impl Store {
     /// The members now, and again whenever they may have changed. It ends when the store stops.
     pub fn follow_members(&self) -> BoxStream<'static, Vec<Member>> {
         self.shared.consensus.follow_members()
+    }
+
+    /// Sets this member's answer to [`vitals_of`](Self::vitals_of). Only the first call counts.
+    pub fn answer_vitals_with(&self, source: VitalsSource) {
+        self.shared.consensus.answer_vitals_with(source);
+    }
+
+    /// Asks a member for its facts. `None` if it is silent, has none, or is of an earlier version.
+    pub fn vitals_of<'a>(&'a self, member: &'a Member) -> BoxFuture<'a, Option<Vec<u8>>> {
+        Box::pin(self.shared.consensus.vitals_of(member))
     }
 
     /// Asks each member how it is. It needs no quorum, and waits at most four election timeouts.

@@ -71,7 +71,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -104,6 +104,8 @@ pub mod agent_message {
         StaticPods(super::StaticPods),
         #[prost(message, tag = "23")]
         ProxyStatus(super::ProxyStatus),
+        #[prost(message, tag = "40")]
+        Vitals(super::Vitals),
     }
 }
 /// The first message of a session.
@@ -150,6 +152,14 @@ pub struct Hello {
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {}
+/// The node's facts for the doctor, when a session begins and every 30 s.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Vitals {
+    /// `fairlead_views::vitals::Vitals` as JSON.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub json: ::prost::bytes::Bytes,
+}
 /// How many connections backends have, of the services whose scheduler counts them (lc, wlc, sed, nq).
 /// From an agent: on its node; from the control plane: on all other nodes together. Only what
 /// changed; a backend that was never named has none.

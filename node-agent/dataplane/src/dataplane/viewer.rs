@@ -25,7 +25,7 @@ use crate::telemetry::sampler;
 use crate::trace::{self, Hook, Packet, Uplink};
 use crate::view::metrics::{self, Activity, Selection};
 use crate::view::{
-    self, drops, events, flows, names, network, policies, route, services, status, vpcs,
+    self, drops, events, flows, gauges, names, network, policies, route, services, status, vpcs,
 };
 use crate::{Error, loader, object};
 
@@ -147,6 +147,13 @@ impl Dataplane {
         let rates = self.viewer.rates.lock();
         let backends = rates.unwrap_or_else(PoisonError::into_inner).used();
         Ok(Activity { services, backends })
+    }
+
+    /// The figures for the doctor. The call blocks.
+    pub fn gauges(&self) -> Result<gauges::Gauges, Error> {
+        let state = lock(&self.state);
+        let status = status::status(&state, self.config.node_name.as_str(), self.attachments())?;
+        gauges::gauges(&state, &status)
     }
 
     /// Finds a VPC by name or VNI.

@@ -1,0 +1,36 @@
+//! This member's facts for the doctor.
+
+use std::{path::Path, sync::Arc, time::SystemTime};
+
+use fairlead_store::VitalsSource;
+use fairlead_views::vitals::{Disk, Vitals};
+
+use crate::{backup, credentials::Credentials};
+
+pub(crate) fn source(
+    store_dir: &Path,
+    credentials: Arc<Credentials>,
+    backups: Arc<backup::Service>,
+) -> VitalsSource {
+    let store_dir = store_dir.to_owned();
+    Box::new(move || {
+        let vitals = Vitals {
+            disk: disk(&store_dir),
+            certificates: credentials.certificates(),
+            backups: backups.vitals(),
+            ..Vitals::default()
+        };
+        vitals.encode(SystemTime::now())
+    })
+}
+
+fn disk(path: &Path) -> Option<Disk> {
+    let disk = rustix::fs::statvfs(path).ok()?;
+    Some(Disk {
+        path: path.display().to_string(),
+        capacity_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+        available_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        inodes: disk.f_files,
+        inodes_free: disk.f_favail,
+    })
+}

@@ -1,0 +1,161 @@
+//! A machine's facts for the doctor. Agents and members send them as JSON.
+//!
+//! Every field has a default, so machines of different versions understand each other.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+
+/// The longest JSON that is read. The leader keeps one [`Reading`] for each node.
+const JSON_BYTES_MAX: usize = 16 << 10;
+
+/// The facts of an agent or a member. Times are counted from 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Vitals {
+    /// The machine's clock when it sent them.
+    pub time_ms: Option<i64>,
+    /// The file system of the data directory.
+    pub disk: Option<Disk>,
+    /// The certificates that the program depends on.
+    pub certificates: Vec<Certificate>,
+    /// A member's schedule of backups. `None` if it has none.
+    pub backups: Option<Backups>,
+    /// A node's tables that are at least half full.
+    pub tables: Vec<Table>,
+    /// The lowest MTU of a node's uplinks.
+    pub mtu: Option<u32>,
+    /// A node's drops since its last report, by reason.
+    pub drops: Vec<Rate>,
+    /// The flows that a node could not track since its last report, by counter.
+    pub untracked: Vec<Rate>,
+}
+
+/// A file system. One without a limit has 0 in all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Disk {
+    /// A directory in it.
+    pub path: String,
+    /// Its size.
+    pub capacity_bytes: u64,
+    /// The space that an unprivileged user can still write.
+    pub available_bytes: u64,
+    /// All inodes.
+    pub inodes: u64,
+    /// The free ones.
+    pub inodes_free: u64,
+}
+
+/// The validity of a certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Certificate {
+    /// Its purpose, such as `api`. An authority's name ends in `ca`.
+    pub name: String,
+    /// Its first second.
+    pub begin_s: i64,
+    /// Its last second.
+    pub end_s: i64,
+}
+
+impl Certificate {
+    /// A certificate that is valid from `begin` to `end`.
+    pub fn new(name: &str, begin: SystemTime, end: SystemTime) -> Self {
+        Self {
+            name: name.to_owned(),
+            begin_s: unix_ms(begin) / 1000,
+            end_s: unix_ms(end) / 1000,
+        }
+    }
+}
+
+/// The state of a member's scheduled backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Backups {
+    /// The time between two backups.
+    pub interval_s: u64,
+    /// When the newest was written; 0 if none is known.
+    pub written_s: i64,
+    /// Why the last attempt to write or upload one failed; empty after a success.
+    pub error: String,
+}
+
+/// The fill level of one of a node's tables.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Table {
+    /// Its contents, such as `backends`.
+    pub name: String,
+    /// Entries in use.
+    pub used: u64,
+    /// The maximum number of entries.
+    pub capacity: u64,
+}
+
+/// How fast a counter grows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Rate {
+    /// The name of the drop reason or the counter.
+    pub name: String,
+    /// Rounded up, so it is never 0.
+    pub per_minute: u64,
+}
+
+/// [`Vitals`] as the leader received them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reading {
+    /// The facts.
+    pub vitals: Vitals,
+    /// How far the sender's clock is ahead of the leader's. A delay on the way lowers it.
+    pub clock_ahead_ms: Option<i64>,
+}
+
+impl Reading {
+    /// Reads JSON that was sent at the leader's time `sent`. `None` if it is malformed or too long.
+    pub fn decode(json: &[u8], sent: SystemTime) -> Option<Self> {
+        if json.len() > JSON_BYTES_MAX {
+            return None;
+        }
+        let vitals: Vitals = serde_json::from_slice(json).ok()?;
+        let clock_ahead_ms = vitals.time_ms.map(|own| own.saturating_sub(unix_ms(sent)));
+        Some(Self {
+            vitals,
+            clock_ahead_ms,
+        })
+    }
+}
+
+impl Vitals {
+    /// The JSON for [`Reading::decode`], with the time `now`.
+    pub fn encode(mut self, now: SystemTime) -> Vec<u8> {
+        self.time_ms = Some(unix_ms(now));
+        serde_json::to_vec(&self).expect("the keys are strings")
+    }
+}
+
+fn unix_ms(time: SystemTime) -> i64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn other_versions_are_read_and_rubbish_is_not() {
+        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        let own = Reading::decode(&Vitals::default().encode(at(107)), at(100)).unwrap();
+        assert_eq!(own.clock_ahead_ms, Some(7000));
+        let other = Reading::decode(br#"{"mtu":1500,"later":[1]}"#, at(100)).unwrap();
+        assert_eq!((other.vitals.mtu, other.clock_ahead_ms), (Some(1500), None));
+        assert_eq!(Reading::decode(b"7", at(100)), None);
+        let long = format!("{{{}}}", " ".repeat(JSON_BYTES_MAX));
+        assert_eq!(Reading::decode(long.as_bytes(), at(100)), None);
+    }
+}

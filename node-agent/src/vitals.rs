@@ -1,0 +1,105 @@
+//! Sends the node's facts for the doctor.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use fairlead_config::read;
+use fairlead_dataplane::Dataplane;
+use fairlead_pki::Validity;
+use fairlead_proto::node::{self, AgentMessage, agent_message::Message};
+use fairlead_usage::Filesystem;
+use fairlead_views::vitals::{Certificate, Disk, Rate, Vitals};
+use tokio::{
+    sync::mpsc,
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+use crate::config::Layout;
+
+const PERIOD: Duration = Duration::from_secs(30);
+
+/// Counters by name.
+type Counts = BTreeMap<&'static str, u64>;
+
+/// Reports at once, and then after each [`PERIOD`]. The first report has no rates.
+pub(crate) async fn report(
+    dataplane: &Arc<Dataplane>,
+    layout: &Layout,
+    sender: mpsc::Sender<AgentMessage>,
+) -> Infallible {
+    let mut last: Option<(Instant, Counts, Counts)> = None;
+    loop {
+        let (dataplane, layout) = (Arc::clone(dataplane), layout.clone());
+        if let Ok((mut vitals, gauges)) =
+            spawn_blocking(move || (of_files(&layout), dataplane.gauges())).await
+        {
+            match gauges {
+                Ok(gauges) => {
+                    (vitals.tables, vitals.mtu) = (gauges.tables, gauges.mtu);
+                    // The leader decodes and keeps the report of every node.
+                    vitals.tables.retain(|it| it.used >= it.capacity / 2);
+                    if let Some((then, drops, untracked)) = &last {
+                        vitals.drops = rates(drops, &gauges.drops, then.elapsed());
+                        vitals.untracked = rates(untracked, &gauges.untracked, then.elapsed());
+                    }
+                    last = Some((Instant::now(), gauges.drops, gauges.untracked));
+                }
+                Err(error) => tracing::debug!(%error, "the maps cannot be read for the doctor"),
+            }
+            let json = vitals.encode(SystemTime::now()).into();
+            let message = Some(Message::Vitals(node::Vitals { json }));
+            // A report that waited would show a wrong clock, and another follows.
+            let _full = sender.try_send(AgentMessage { message });
+        }
+        sleep(PERIOD).await;
+    }
+}
+
+fn of_files(layout: &Layout) -> Vitals {
+    let pem = read(&layout.certificate()).unwrap_or_default();
+    let own = Validity::of_pem(&pem).map(|valid| Certificate::new("node", valid.begin, valid.end));
+    Vitals {
+        disk: Filesystem::at(layout.root()).map(|disk| Disk {
+            path: layout.root().display().to_string(),
+            capacity_bytes: disk.capacity_bytes,
+            available_bytes: disk.available_bytes,
+            inodes: disk.inodes,
+            inodes_free: disk.inodes_free,
+        }),
+        certificates: own.into_iter().collect(),
+        ..Vitals::default()
+    }
+}
+
+/// The counters that have grown. New maps begin at 0, which is no growth.
+fn rates(before: &Counts, now: &Counts, elapsed: Duration) -> Vec<Rate> {
+    let grown = now.iter().filter_map(|(name, count)| {
+        let more = count.checked_sub(*before.get(name)?)?;
+        (more > 0).then(|| Rate {
+            name: (*name).to_owned(),
+            per_minute: more.saturating_mul(60).div_ceil(elapsed.as_secs().max(1)),
+        })
+    });
+    grown.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_counters_that_grew_have_a_rate() {
+        let before = Counts::from([("grown", 5), ("reset", 9), ("still", 3)]);
+        let now = Counts::from([("grown", 6), ("reset", 1), ("still", 3)]);
+        let expected = Rate {
+            name: "grown".to_owned(),
+            per_minute: 1,
+        };
+        assert_eq!(rates(&before, &now, Duration::from_secs(90)), [expected]);
+    }
+}
