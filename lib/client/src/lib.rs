@@ -36,7 +36,7 @@ pub use profile::Profile;
 
 use self::api::Api;
 
-/// How long one request may take.
+/// How long one request may take by default.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest reply that is read.
 const REPLY_SIZE_MAX: usize = 256 << 20;
@@ -45,6 +45,7 @@ const REPLY_SIZE_MAX: usize = 256 << 20;
 #[derive(Clone)]
 pub struct Client {
     target: Target,
+    limit: Duration,
 }
 
 #[derive(Clone)]
@@ -83,12 +84,14 @@ pub enum Error {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// No reply in time.
-    #[error("no reply to {method} {path} in {} s", REQUEST_TIMEOUT.as_secs())]
+    #[error("no reply to {method} {path} in {} s", limit.as_secs())]
     Timeout {
         /// The request's method.
         method: Method,
         /// The request's path.
         path: String,
+        /// The time that it was given.
+        limit: Duration,
     },
     /// The server refused, with the message of its `Status`.
     #[error("{message}")]
@@ -119,6 +122,7 @@ impl Client {
         let api = Api::new(profile).map_err(Error::Kubeconfig)?;
         Ok(Self {
             target: Target::Api(Arc::new(api)),
+            limit: REQUEST_TIMEOUT,
         })
     }
 
@@ -126,7 +130,23 @@ impl Client {
     pub fn socket(socket: &Path) -> Self {
         Self {
             target: Target::Socket(socket.to_owned()),
+            limit: REQUEST_TIMEOUT,
         }
+    }
+
+    /// Gives each request this long, instead of 30 s. The time to log in does not count.
+    #[must_use]
+    pub fn within(self, limit: Duration) -> Self {
+        Self { limit, ..self }
+    }
+
+    /// `GET path`, the reply as text.
+    ///
+    /// # Errors
+    /// When there is no reply, or it is a refusal.
+    pub async fn get_text(&self, path: &str) -> Result<String, Error> {
+        let reply = self.exchange(Method::GET, path, None, self.limit).await?;
+        Ok(String::from_utf8_lossy(&reply).into_owned())
     }
 
     /// `GET path`, the reply as JSON.
@@ -166,8 +186,7 @@ impl Client {
     /// # Errors
     /// When there is no reply, or it is a refusal.
     pub async fn post_slow(&self, path: &str, body: &Value) -> Result<Value, Error> {
-        self.exchange(Method::POST, path, Some(body), Duration::MAX)
-            .await
+        self.clone().within(Duration::MAX).post(path, body).await
     }
 
     async fn request(
@@ -176,7 +195,14 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, Error> {
-        self.exchange(method, path, body, REQUEST_TIMEOUT).await
+        let reply = self
+            .exchange(method.clone(), path, body, self.limit)
+            .await?;
+        serde_json::from_slice(&reply).map_err(|error| Error::Http {
+            method,
+            path: path.to_owned(),
+            source: error.into(),
+        })
     }
 
     /// The time to log in does not count towards `limit`.
@@ -186,7 +212,7 @@ impl Client {
         path: &str,
         body: Option<&Value>,
         limit: Duration,
-    ) -> Result<Value, Error> {
+    ) -> Result<Bytes, Error> {
         let dial = |target: String| move |source| Error::Dial { target, source };
         let reply = match &self.target {
             Target::Api(api) => {
@@ -223,7 +249,11 @@ impl Client {
         };
         reply.unwrap_or_else(|_| {
             let path = path.to_owned();
-            Err(Error::Timeout { method, path })
+            Err(Error::Timeout {
+                method,
+                path,
+                limit,
+            })
         })
     }
 }
@@ -234,7 +264,7 @@ async fn send<S>(
     method: &Method,
     path: &str,
     body: Option<&Value>,
-) -> Result<Value, Error>
+) -> Result<Bytes, Error>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -272,7 +302,7 @@ where
     if !code.is_success() {
         return Err(refusal(code, &reply));
     }
-    serde_json::from_slice(&reply).map_err(|error| http(error.into()))
+    Ok(reply)
 }
 
 fn refusal(code: StatusCode, reply: &[u8]) -> Error {
