@@ -13,6 +13,7 @@ use fairlead_api::cluster_dns;
 use fairlead_apiserver::Nodes;
 use fairlead_controllers::QueueMetrics;
 use fairlead_credentials::{Caller, Trust};
+use fairlead_doctor::{Doctor, NodeFacts};
 use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
 use fairlead_proto::node::{ClusterDns, Parameters};
@@ -132,6 +133,11 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let publishing = publisher.clone();
     let until_stopped = stopped(stop.clone());
     let mut publisher_task = tokio::spawn(async move { publishing.run(until_stopped).await });
+    let sessions = publisher.clone();
+    let node_facts = Arc::new(move || NodeFacts {
+        progress: sessions.status(),
+        readings: sessions.vitals(),
+    });
     let connected: Arc<dyn Nodes> = Arc::new(ConnectedNodes(publisher.clone()));
     let outbound = Outbound::new(
         store.clone(),
@@ -154,6 +160,10 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     ));
     let (queues, cluster) = (QueueMetrics::default(), config.cluster.clone());
     let shown = queues.clone();
+    let doctor = Doctor::default();
+    // The member serves on if the doctor fails. netctl then says that nothing was examined.
+    workers.spawn(doctor.run(informer.clone(), node_facts, stopped(stop.clone())));
+    let asked = doctor.clone();
     let mut controllers = workers.spawn(run_controllers(
         store.clone(),
         registry.clone(),
@@ -176,8 +186,10 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
             publisher.write_metrics(page);
             backups.write_metrics(page);
             credentials.write_metrics(page);
+            doctor.write_metrics(page);
         }),
         informer: Some(informer),
+        findings: Box::new(move |namespace| asked.answer(namespace)),
         kind_in_list_items: options.has_kind_in_list_items(),
         audit,
         oidc,

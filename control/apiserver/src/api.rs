@@ -48,6 +48,7 @@ pub(crate) struct Api {
     pub(crate) metrics: Metrics,
     pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,
     pub(crate) state_pages: Option<StatePages>,
+    pub(crate) findings: crate::Findings,
     /// Cancelled at shutdown: watches and followed logs end then.
     pub(crate) stopping: CancellationToken,
 }

@@ -7,6 +7,10 @@ use fairlead_metrics::Page;
 use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
+use fairlead_views::doctor::Finding;
+
+/// Gives the doctor's findings for a namespace, or for the cluster. `None` before the leader's first round.
+pub type Findings = Box<dyn Fn(Option<&str>) -> Option<Vec<Finding>> + Send + Sync>;
 
 /// What an API server is started with.
 pub struct Config {
@@ -30,6 +34,8 @@ pub struct Config {
     pub write_metrics: Box<dyn Fn(&mut Page) + Send + Sync>,
     /// The source of `/metrics/state`. It must be running. Without it, the path is not served.
     pub informer: Option<Informer>,
+    /// Answers `/fairlead/v1/findings`.
+    pub findings: Findings,
     /// Whether the items of every list have `kind` and `apiVersion`. Kubernetes gives them only to custom kinds.
     pub kind_in_list_items: bool,
     /// Where requests are recorded, if anywhere.

@@ -8,6 +8,7 @@ pub(crate) mod create;
 pub(crate) mod delete;
 pub(crate) mod delete_collection;
 pub(crate) mod evict;
+pub(crate) mod findings;
 pub(crate) mod get;
 pub(crate) mod health;
 pub(crate) mod list;

@@ -34,7 +34,7 @@ mod server;
 mod versions;
 mod write;
 
-pub use config::Config;
+pub use config::{Config, Findings};
 pub use fairlead_outbound::Nodes;
 pub use front_proxy::FRONT_PROXY_USER;
 pub use handlers::authorities::AUTHORITIES_PATH;

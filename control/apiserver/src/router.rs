@@ -23,8 +23,9 @@ use crate::{
     fairness,
     front_proxy::{self, Sender},
     handlers::{
-        authorities, bind, connect, create, delete, delete_collection, evict, get, health, list,
-        log, members, nodes, patch, proxy, review, root, scale, token, update, usage, watch,
+        authorities, bind, connect, create, delete, delete_collection, evict, findings, get,
+        health, list, log, members, nodes, patch, proxy, review, root, scale, token, update, usage,
+        watch,
     },
     metrics,
     query::Query,
@@ -202,6 +203,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Err(Status::method_not_allowed());
     }
+    if let Some(namespace) = findings::namespace_of(path) {
+        return findings::list(api, Some(namespace));
+    }
     match segments.as_slice() {
         [] => Ok(root::index(api)),
         [endpoint @ ("healthz" | "livez" | "readyz"), check @ ..] if check.len() <= 1 => {
@@ -209,6 +213,7 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
         }
         ["metrics"] => Ok(metrics::scrape(api)),
         ["metrics", "state"] => metrics::state::scrape(api).await,
+        ["fairlead", "v1", "findings"] => findings::list(api, None),
         ["fairlead", "v1", "members"] => Ok(members::list(api).await),
         ["fairlead", "v1", "status"] => nodes::status(api).await,
         ["fairlead", "v1", "nodes", node, view] => nodes::view(api, request, node, view).await,

@@ -97,6 +97,7 @@ async fn run(
         oidc: config.oidc.map(Oidc::new).map(Arc::new),
         audit: config.audit.map(Arc::new),
         trust: config.trust,
+        findings: config.findings,
         store,
         nodes,
         service_cidr: config.service_cidr,

@@ -58,7 +58,8 @@ impl Informer {
         }
     }
 
-    pub(crate) fn store(&self) -> &Store {
+    /// The store that it follows.
+    pub fn store(&self) -> &Store {
         &self.shared.store
     }
 

@@ -11,7 +11,7 @@ use crate::named_enum::named_enum;
 use crate::{dns, drops, flows, http, images, network, policies, services, status, trace};
 
 /// Names and addresses stay as they are, because the sockets of older agents decode nothing.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+pub(crate) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')

@@ -17,6 +17,18 @@ pub(super) fn selector(
     FieldSelector::parse(path.resource(catalog)?, text).ok()
 }
 
+/// The permission that opens a namespace's findings.
+pub(super) fn list_pods(namespace: &str) -> Action<'_> {
+    let pods = Objects {
+        group: "",
+        resource: "pods",
+        subresource: "",
+        namespace,
+        name: "",
+    };
+    Action::Resource("list", pods)
+}
+
 pub(super) fn on_objects<'a>(
     path: ObjectPath<'a>,
     method: &Method,

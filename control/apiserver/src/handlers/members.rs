@@ -3,6 +3,7 @@
 use fairlead_api::status::Status;
 use fairlead_store::{Answer, ChangeError, Description, MemberId, NamedMember};
 use http::StatusCode;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -22,9 +23,13 @@ pub const HAND_OVER_PATH: &str = "/fairlead/v1/members/hand-over";
 
 /// The members, in the order of their names.
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct MemberList {
     /// One for each member.
     pub members: Vec<MemberRow>,
+    /// When this member last had a leader, in RFC 3339, if it has none now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_lost_at: Option<String>,
 }
 
 /// One member. A silent member, and one of an earlier version, has no lag, size or version.
@@ -58,14 +63,15 @@ struct Choice {
 /// [`MEMBERS_PATH`].
 pub(crate) async fn list(api: &Api) -> Response {
     let survey = api.store.survey().await;
-    let leader = api
-        .store
-        .leadership()
-        .borrow()
-        .leader
-        .as_ref()
-        .map(|leader| leader.id);
-    response::json_value(StatusCode::OK, &json!(rows(&survey, leader)))
+    let leadership = api.store.leadership().borrow().clone();
+    let leader = leadership.leader.map(|leader| leader.id);
+    let heard = leadership.predecessor_heard.filter(|_| leader.is_none());
+    let lost_at = heard.and_then(|heard| Timestamp::now().checked_sub(heard.elapsed()).ok());
+    let list = MemberList {
+        members: rows(&survey, leader),
+        leader_lost_at: lost_at.map(|time| format!("{time:.0}")),
+    };
+    response::json_value(StatusCode::OK, &json!(list))
 }
 
 /// [`REMOVAL_PATH`].
@@ -112,7 +118,7 @@ fn status(error: ChangeError) -> Status {
 }
 
 /// `leader` is the one that this member knows. It counts only for a member that cannot say so itself.
-fn rows(survey: &[(NamedMember, Answer)], leader: Option<MemberId>) -> MemberList {
+fn rows(survey: &[(NamedMember, Answer)], leader: Option<MemberId>) -> Vec<MemberRow> {
     let described = survey.iter().filter_map(|(_, answer)| description(answer));
     let newest = described.map(|it| it.applied).max().unwrap_or(0);
     let rows = survey.iter().map(|(NamedMember { name, member }, answer)| {
@@ -140,9 +146,7 @@ fn rows(survey: &[(NamedMember, Answer)], leader: Option<MemberId>) -> MemberLis
             version: described.map(|it| it.version.clone()),
         }
     });
-    MemberList {
-        members: rows.collect(),
-    }
+    rows.collect()
 }
 
 fn description(answer: &Answer) -> Option<&Description> {

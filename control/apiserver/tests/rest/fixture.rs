@@ -18,7 +18,10 @@ use fairlead_pki::{Authority, CONTROL_SERVER_NAME, Clients, Leaf, Subject, Usage
 use fairlead_registry::Registry;
 use fairlead_store::{Limits, MemberId, Store, Timing};
 use fairlead_stream::Stream;
-use fairlead_views::status::NodeProgress;
+use fairlead_views::{
+    doctor::{Finding, Severity},
+    status::NodeProgress,
+};
 use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -87,6 +90,18 @@ impl Nodes for ScriptedNodes {
             lag_ms: 0,
             error: String::new(),
         }]
+    }
+}
+
+/// A finding that shows which namespace was asked for.
+fn finding(namespace: Option<&str>) -> Finding {
+    Finding {
+        check: "CrashLoop".to_owned(),
+        severity: Severity::Warning,
+        subject: fairlead_views::doctor::Subject::new("Pod", namespace.unwrap_or_default(), "web"),
+        message: String::new(),
+        remedy: String::new(),
+        since: String::new(),
     }
 }
 
@@ -246,6 +261,7 @@ impl Server {
             kind_in_list_items: setting.kind_in_list_items,
             audit: setting.audit,
             oidc: setting.oidc,
+            findings: Box::new(|namespace| Some(vec![finding(namespace)])),
         };
         let (stop, stopped) = oneshot::channel();
         let serving = tokio::spawn({

@@ -13,6 +13,7 @@ mod encodings;
 mod evictions;
 mod external_ips;
 mod fairness;
+mod findings;
 mod fixture;
 mod front_proxy;
 mod gateway_api;

@@ -1,0 +1,70 @@
+//! The checks, which are pure, and how long each waits.
+
+mod machines;
+mod members;
+mod nodes;
+mod pods;
+mod rollouts;
+mod senders;
+mod services;
+#[cfg(test)]
+mod tests;
+mod versions;
+
+use fairlead_views::doctor::Check;
+use jiff::SignedDuration;
+
+use crate::{facts::Facts, symptom::Symptom};
+
+/// All symptoms. A check gives at most one for each subject.
+pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 8] = [
+        members::check,
+        machines::check,
+        versions::check,
+        nodes::check,
+        services::check,
+        pods::check,
+        rollouts::check,
+        senders::check,
+    ];
+    let mut found = Vec::new();
+    for check in checks {
+        check(facts, &mut found);
+    }
+    found
+}
+
+/// How long a symptom must last to become a finding. `docs/troubleshooting.md` states these times.
+pub(crate) fn grace(check: Check) -> SignedDuration {
+    use Check::*;
+    SignedDuration::from_mins(match check {
+        ControlPlaneUnreachable | NoQuorum | NotExamined => 0,
+        StoreFilling | BackupsOff | VersionsDiffer | TableFilling => 0,
+        MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
+        ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
+        CrashLoop | ServiceWithoutAddress => 2,
+        MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,
+        LogPipelineFailing | NotifierFailing => 5,
+        EvenMembers | BackupFailing | PodStuck | RolloutStuck => 10,
+    })
+}
+
+/// How long a finding stays after its last symptom. A machine's facts are missing for a moment when its program
+/// restarts, or when the leader changes.
+pub(crate) fn linger(check: Check) -> SignedDuration {
+    use Check::*;
+    let is_of_machine = matches!(
+        check,
+        DiskFilling
+            | CertificateExpiring
+            | BackupFailing
+            | ClockSkewed
+            | NodeBehind
+            | TableFilling
+            | FlowsUntracked
+            | PacketsDropped
+            | MtuDiffers
+    );
+    SignedDuration::from_mins(is_of_machine.into())
+}

@@ -1,0 +1,458 @@
+//! Each case changes a healthy cluster in one way, and names the findings that follow at once or after an hour.
+
+use std::sync::Arc;
+
+use control_fixtures::{ago, now, patched, pod, workload};
+use fairlead_objects::{Object, Table};
+use fairlead_store::{Answer, Description};
+use fairlead_views::{
+    doctor::{Check, Subject},
+    vitals::{Certificate, Reading},
+};
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+
+use super::examine;
+use crate::{
+    facts::{Facts, MemberFacts, Sender},
+    ledger::Ledger,
+};
+
+const DAY_S: i64 = 24 * 3600;
+
+fn put<K: Object>(table: &mut Table<K>, object: K) {
+    table.set(object.object_name(), Some(Arc::new(object)));
+}
+
+fn reading(patch: Value) -> Reading {
+    let healthy = json!({
+        "disk": {"path": "/d", "capacityBytes": 100_u64 << 30, "availableBytes": 50_u64 << 30},
+        "backups": {"intervalS": 3600}, "mtu": 1500,
+    });
+    Reading {
+        vitals: patched(healthy, &[patch]),
+        clock_ahead_ms: Some(0),
+    }
+}
+
+fn description() -> Description {
+    Description {
+        version: "0.3.0".to_owned(),
+        is_leader: false,
+        is_cut_off: false,
+        is_stopping: false,
+        applied: 5000,
+        size_bytes: 0,
+    }
+}
+
+fn put_node(facts: &mut Facts, name: &str, patch: Value) {
+    let status = json!({
+        "conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": "v0.3.0-fairlead"},
+    });
+    let node = json!({"metadata": {"name": name, "creationTimestamp": ago(1)}, "status": status});
+    put(&mut facts.objects.nodes, patched(node, &[patch]));
+}
+
+fn put_service(facts: &mut Facts, patch: Value) {
+    let service = json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": {"selector": {"app": "web"}}});
+    put(&mut facts.objects.services, patched(service, &[patch]));
+}
+
+fn put_endpoints(facts: &mut Facts, endpoints: Value) {
+    let metadata = json!({"namespace": "shop", "name": "web-1", "labels": {"kubernetes.io/service-name": "web"}});
+    let slice = json!({"metadata": metadata, "addressType": "IPv4", "endpoints": endpoints});
+    put(&mut facts.objects.endpoint_slices, patched(slice, &[]));
+}
+
+fn healthy() -> Facts {
+    let mut facts = Facts {
+        now: now(),
+        store_bytes: 1 << 20,
+        quota_bytes: 100 << 20,
+        ..Facts::default()
+    };
+    facts
+        .members
+        .extend(["a", "b", "c"].map(|name| MemberFacts {
+            name: name.to_owned(),
+            is_voter: true,
+            answer: Answer::Described(description()),
+            reading: Some(reading(json!({}))),
+        }));
+    for name in ["n1", "n2", "n3"] {
+        put_node(&mut facts, name, json!({}));
+        facts
+            .nodes
+            .readings
+            .insert(name.to_owned(), Arc::new(reading(json!({}))));
+    }
+    put(&mut facts.objects.pods, pod("web-1", &[]));
+    put_service(&mut facts, json!({}));
+    put_endpoints(&mut facts, json!([{"addresses": ["10.0.0.1"]}]));
+    facts
+}
+
+/// Asserts the findings after `minutes` of the same symptoms. Each expected line is a prefix.
+#[track_caller]
+fn after(minutes: i64, change: impl FnOnce(&mut Facts), expected: &[&str]) {
+    let (mut facts, mut ledger) = (healthy(), Ledger::default());
+    change(&mut facts);
+    ledger.advance(examine(&facts), now());
+    let report = ledger.advance(examine(&facts), now() + SignedDuration::from_mins(minutes));
+    let findings = report.findings().into_iter();
+    let lines = findings.map(|it| {
+        format!(
+            "{} {} {}: {}",
+            it.severity, it.check, it.subject, it.message
+        )
+    });
+    let lines: Vec<_> = lines.collect();
+    let mut pairs = lines.iter().zip(expected);
+    assert!(
+        lines.len() == expected.len() && pairs.all(|(line, start)| line.starts_with(start)),
+        "{lines:#?}"
+    );
+}
+
+#[track_caller]
+fn lasting(change: impl FnOnce(&mut Facts), expected: &[&str]) {
+    after(60, change, expected);
+}
+
+#[track_caller]
+fn on_node(patch: Value, expected: &[&str]) {
+    let change = |facts: &mut Facts| {
+        facts
+            .nodes
+            .readings
+            .insert("n1".to_owned(), Arc::new(reading(patch)));
+    };
+    lasting(change, expected);
+}
+
+fn unready(seconds: i64, container: Value) -> Value {
+    let ready = json!({"type": "Ready", "status": "False", "lastTransitionTime": ago(seconds)});
+    let base = json!({"name": "c", "image": "", "imageID": "", "ready": false, "restartCount": 0});
+    let container: Value = patched(base, &[container]);
+    json!({"status": {"conditions": [ready], "containerStatuses": [container]}})
+}
+
+fn no_image(seconds: i64) -> Value {
+    let waiting = json!({"reason": "ImagePullBackOff", "message": "not found"});
+    unready(seconds, json!({"state": {"waiting": waiting}}))
+}
+
+#[test]
+fn healthy_cluster_has_no_symptom_even_with_older_programs() {
+    let mut facts = healthy();
+    assert!(examine(&facts).is_empty());
+    facts.nodes.readings.clear();
+    (facts.members[0].answer, facts.members[0].reading) = (Answer::Older, None);
+    assert!(examine(&facts).is_empty());
+}
+
+#[test]
+fn passing_states_are_no_findings() {
+    let change = |facts: &mut Facts| {
+        put_node(facts, "joined", json!({"status": null}));
+        facts.members[2].answer = Answer::Silent;
+        put_endpoints(facts, json!([]));
+        put(&mut facts.objects.pods, pod("web-1", &[no_image(45)]));
+        let rolling = json!({"spec": {"replicas": 3}, "status": {"replicas": 1}});
+        put(&mut facts.objects.stateful_sets, workload(&[rolling]));
+    };
+    after(0, change, &[]);
+}
+
+#[test]
+fn members_are_checked() {
+    lasting(
+        |facts| facts.members[2].answer = Answer::Silent,
+        &[
+            "critical MemberDown Member c: It does not answer the leader. 2 of 3 voters serve. One more",
+        ],
+    );
+    let behind = Answer::Described(Description {
+        applied: 1,
+        ..description()
+    });
+    lasting(
+        |facts| facts.members[1].answer = behind,
+        &["warning MemberBehind Member b: This voter is 4999"],
+    );
+    lasting(|facts| facts.members.truncate(2), &["info EvenMembers"]);
+    lasting(
+        |facts| facts.store_bytes = 96 << 20,
+        &["critical StoreFilling"],
+    );
+    for (backups, expected) in [
+        (
+            json!({"error": "no space"}),
+            "It has no backup yet. The last attempt failed: no space",
+        ),
+        (
+            json!({"writtenS": ago(3 * DAY_S).as_second()}),
+            "Its newest backup is 3d old.",
+        ),
+    ] {
+        lasting(
+            |facts| facts.members[0].reading = Some(reading(json!({"backups": backups}))),
+            &[&format!("warning BackupFailing Member a: {expected}")],
+        );
+    }
+    let off = |member: &mut MemberFacts| member.reading = Some(reading(json!({"backups": null})));
+    lasting(|facts| off(&mut facts.members[0]), &[]);
+    lasting(
+        |facts| facts.members.iter_mut().for_each(off),
+        &["info BackupsOff"],
+    );
+}
+
+#[test]
+fn only_an_unsupported_skew_of_versions_needs_a_person() {
+    for (version, severity) in [
+        ("0.2.0", "info"),
+        ("0.3.1", "info"),
+        ("0.1.0", "warning"),
+        ("0.4.0", "warning"),
+    ] {
+        let patch =
+            json!({"status": {"nodeInfo": {"kubeletVersion": format!("v{version}-fairlead")}}});
+        lasting(
+            |facts| put_node(facts, "n1", patch),
+            &[&format!(
+                "{severity} VersionsDiffer Cluster: Members run 0.3.0 (a, b, c). Agents run"
+            )],
+        );
+    }
+}
+
+#[test]
+fn disks_and_certificates_are_checked() {
+    on_node(
+        json!({"disk": {"availableBytes": 10_u64 << 30}}),
+        &["warning DiskFilling Node n1"],
+    );
+    on_node(
+        json!({"disk": {"availableBytes": 0}}),
+        &["critical DiskFilling"],
+    );
+    on_node(json!({"disk": {"capacityBytes": 1_u64 << 42}}), &[]);
+    on_node(
+        json!({"disk": {"inodes": 100, "inodesFree": 5}}),
+        &["warning DiskFilling"],
+    );
+    let certificate = |name: &str, days: i64, left: i64| Certificate {
+        name: name.to_owned(),
+        begin_s: ago((days - left) * DAY_S).as_second(),
+        end_s: ago(-left * DAY_S).as_second(),
+    };
+    let own = |name, days, left| json!({"certificates": [certificate(name, days, left)]});
+    on_node(own("node", 365, 120), &[]);
+    on_node(own("node", 365, 80), &["warning CertificateExpiring"]);
+    on_node(own("ca", 3650, 400), &[]);
+    on_node(own("ca", 3650, 300), &["warning CertificateExpiring"]);
+    let expired = (
+        Subject::new("Secret", "shop", "tls"),
+        certificate("tls.crt", 90, -2),
+    );
+    lasting(
+        |facts| facts.served.push(expired),
+        &[
+            "critical CertificateExpiring Secret shop/tls: The certificate `tls.crt` expired 2d ago.",
+        ],
+    );
+}
+
+#[test]
+fn leader_with_a_wrong_clock_blames_only_itself() {
+    let change = |facts: &mut Facts| {
+        let others = facts.members[1..].iter_mut().flat_map(|it| &mut it.reading);
+        for reading in others.chain(facts.nodes.readings.values_mut().map(Arc::make_mut)) {
+            reading.clock_ahead_ms = Some(-60_000);
+        }
+    };
+    lasting(
+        change,
+        &["warning ClockSkewed Member a: Its clock is 60s ahead"],
+    );
+}
+
+#[test]
+fn nodes_are_checked() {
+    let lost = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
+    let change = |facts: &mut Facts| {
+        put_node(facts, "n1", lost);
+        put(&mut facts.objects.pods, pod("web-1", &[no_image(900)]));
+    };
+    lasting(
+        change,
+        &["warning NodeNotReady Node n1: Its agent has no session"],
+    );
+    let conditions =
+        json!([{"type": "Ready", "status": "True"}, {"type": "DiskPressure", "status": "True"}]);
+    lasting(
+        |facts| put_node(facts, "n1", json!({"status": {"conditions": conditions}})),
+        &["warning NodePressure Node n1: It has DiskPressure"],
+    );
+    let progress = json!({
+        "node": "n1", "desiredGeneration": 9, "acknowledgedGeneration": 7, "connected": true, "lagMs": 45_000, "error": "",
+    });
+    lasting(
+        |facts| facts.nodes.progress.push(patched(progress, &[])),
+        &["warning NodeBehind"],
+    );
+    on_node(
+        json!({"tables": [{"name": "routes", "used": 90, "capacity": 100}]}),
+        &["warning TableFilling Node n1: Its table of routes is 90 %"],
+    );
+    on_node(json!({"mtu": 9000}), &["warning MtuDiffers Node n1"]);
+    let rate = |name: &str, count: u64| json!([{"name": name, "perMinute": count}]);
+    on_node(
+        json!({"untracked": rate("FlowTableFull", 9)}),
+        &["warning FlowsUntracked"],
+    );
+    on_node(
+        json!({"drops": rate("SnatExhausted", 2)}),
+        &["warning PacketsDropped"],
+    );
+    on_node(json!({"drops": rate("UnknownBackend", 2)}), &[]);
+    on_node(
+        json!({"drops": rate("PolicyIngress", 9000)}),
+        &["info PacketsDropped"],
+    );
+}
+
+#[test]
+fn services_are_checked() {
+    lasting(
+        |facts| put_endpoints(facts, json!([])),
+        &["warning ServiceWithoutPods Service shop/web: No running pod has the labels app=web"],
+    );
+    lasting(
+        |facts| {
+            put_endpoints(
+                facts,
+                json!([{"addresses": [], "conditions": {"ready": false}}]),
+            )
+        },
+        &["warning ServiceWithoutPods Service shop/web: None of its pods is ready."],
+    );
+    let change = |facts: &mut Facts| {
+        put_endpoints(facts, json!([]));
+        put(
+            &mut facts.objects.deployments,
+            workload(&[json!({"spec": {"replicas": 0}})]),
+        );
+    };
+    lasting(change, &["info ServiceWithoutPods"]);
+    let balancer =
+        |class: Value| json!({"spec": {"type": "LoadBalancer", "loadBalancerClass": class}});
+    lasting(
+        |facts| put_service(facts, balancer(Value::Null)),
+        &["warning ServiceWithoutAddress"],
+    );
+    lasting(|facts| put_service(facts, balancer(json!("other"))), &[]);
+    let aside = json!({"status": {"conditions": [failed("net.fairlead.io/Published")]}});
+    lasting(
+        |facts| put_service(facts, aside),
+        &["warning ServiceSetAside"],
+    );
+}
+
+fn failed(kind: &str) -> Value {
+    json!({"type": kind, "status": "False", "reason": "Why", "message": "refused", "lastTransitionTime": ago(1)})
+}
+
+#[test]
+fn crash_loop_lasts_through_short_runs_and_ends_with_a_long_one() {
+    let last = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled", "startedAt": ago(500), "finishedAt": ago(495)}});
+    let found = "warning CrashLoop Any shop/web: Pod web-1, one of 2, has restarted its container c 5 times, last with OOMKilled";
+    for (state, expected) in [
+        (
+            json!({"waiting": {"reason": "CrashLoopBackOff"}}),
+            &[found][..],
+        ),
+        (json!({"running": {"startedAt": ago(3)}}), &[found][..]),
+        (json!({"running": {"startedAt": ago(300)}}), &[][..]),
+    ] {
+        let status = unready(
+            1,
+            json!({"restartCount": 5, "state": state, "lastState": last}),
+        );
+        let change = |facts: &mut Facts| {
+            for name in ["web-1", "web-2"] {
+                put(
+                    &mut facts.objects.pods,
+                    pod(name, std::slice::from_ref(&status)),
+                );
+            }
+        };
+        lasting(change, expected);
+    }
+}
+
+#[test]
+fn crash_loop_points_to_the_log_only_if_the_program_has_run() {
+    for (reason, command) in [
+        ("Error", "kubectl logs"),
+        ("StartError", "kubectl describe"),
+    ] {
+        let state = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+        let last = json!({"terminated": {"exitCode": 128, "reason": reason}});
+        let status = unready(
+            1,
+            json!({"restartCount": 5, "state": state, "lastState": last}),
+        );
+        let mut facts = healthy();
+        put(&mut facts.objects.pods, pod("web-1", &[status]));
+        let mut ledger = Ledger::default();
+        ledger.advance(examine(&facts), now());
+        let report = ledger.advance(examine(&facts), now() + SignedDuration::from_mins(60));
+        let findings = report.findings();
+        assert!(findings[0].remedy.contains(command), "{reason}");
+    }
+}
+
+#[test]
+fn stuck_rollout_names_the_cause() {
+    let cause = "Pod web-1 cannot start its container c: ImagePullBackOff: not found.";
+    let change = |facts: &mut Facts| {
+        let late =
+            json!({"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"});
+        let deployment = json!({"metadata": {"uid": "top"}, "status": {"conditions": [late]}});
+        put(&mut facts.objects.deployments, workload(&[deployment]));
+        let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "top", "controller": true});
+        let set = json!({"metadata": {"ownerReferences": [owner]}});
+        put(&mut facts.objects.replica_sets, workload(&[set]));
+        put(&mut facts.objects.pods, pod("web-1", &[no_image(45)]));
+    };
+    let stuck =
+        |kind| format!("warning RolloutStuck {kind} shop/web: It has updated 0 of 1 pods. {cause}");
+    after(0, change, &[&stuck("Deployment")]);
+    let change = |facts: &mut Facts| {
+        put(
+            &mut facts.objects.stateful_sets,
+            workload(&[json!({"status": {"replicas": 1}})]),
+        );
+        put(&mut facts.objects.pods, pod("web-1", &[no_image(900)]));
+    };
+    let of_pod = format!("warning PodStuck Any shop/web: {cause}");
+    after(0, change, &[&of_pod, &stuck("StatefulSet")]);
+}
+
+#[test]
+fn pipeline_that_is_not_ready_is_found() {
+    for (status, verb) in [("False", "does"), ("Unknown", "may")] {
+        let sender = Sender {
+            check: Check::LogPipelineFailing,
+            subject: Subject::new("LogPipeline", "shop", "all"),
+            conditions: vec![patched(failed("Ready"), &[json!({"status": status})])],
+        };
+        let found = format!(
+            "warning LogPipelineFailing LogPipeline shop/all: It {verb} not deliver: Why: refused"
+        );
+        lasting(|facts| facts.senders.push(sender), &[found.as_str()]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Runs the rounds while this member leads, and publishes their outcome.
+
+use std::{sync::Arc, time::Duration};
+
+use fairlead_metrics::Page;
+use fairlead_objects::{Informer, while_leading};
+use fairlead_views::doctor::Finding;
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use tokio::{sync::watch, time::sleep};
+
+use crate::{NodeFacts, checks, gather::Gatherer, ledger::Ledger, record, report::Report};
+
+/// Gives the nodes' facts for one round.
+pub type NodeSource = Arc<dyn Fn() -> NodeFacts + Send + Sync>;
+
+/// A member's doctor. Clones share it. It has findings only while the member leads, after its first round.
+#[derive(Clone, Debug, Default)]
+pub struct Doctor {
+    report: watch::Sender<Option<Arc<Report>>>,
+    findings: watch::Sender<Option<Arc<Vec<Finding>>>>,
+}
+
+impl Doctor {
+    /// Follows the cluster's findings, which are bounded in number. Passing symptoms are not among them.
+    pub fn findings(&self) -> watch::Receiver<Option<Arc<Vec<Finding>>>> {
+        self.findings.subscribe()
+    }
+
+    /// The findings of a namespace or of the cluster, for a person. Passing symptoms are listed as `info`.
+    pub fn answer(&self, namespace: Option<&str>) -> Option<Vec<Finding>> {
+        Some(self.report()?.answer(namespace))
+    }
+
+    /// Adds the number of findings by check and severity.
+    pub fn write_metrics(&self, page: &mut Page) {
+        if let Some(report) = self.report() {
+            report.write_metrics(page);
+        }
+    }
+
+    /// Examines the cluster whenever this member leads, until `shutdown`. A round reads every pod without
+    /// yielding, so run it on the controllers' threads.
+    pub fn run(
+        &self,
+        informer: Informer,
+        nodes: NodeSource,
+        shutdown: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        let (doctor, followed) = (self.clone(), informer.clone());
+        let term = move || -> BoxFuture<'static, ()> {
+            Box::pin(Term(doctor.clone()).run(followed.clone(), Arc::clone(&nodes)))
+        };
+        while_leading(informer, "doctor", Box::new(term), shutdown)
+    }
+
+    fn report(&self) -> Option<Arc<Report>> {
+        self.report.borrow().clone()
+    }
+}
+
+/// One term as the leader. Its end withdraws the findings.
+struct Term(Doctor);
+
+impl Term {
+    async fn run(self, informer: Informer, nodes: NodeSource) {
+        let store = informer.store();
+        let mut stored = record::read(&store.snapshot());
+        let mut ledger = Ledger::inherit(stored.clone(), Timestamp::now());
+        let mut gatherer = Gatherer::default();
+        loop {
+            // The facts hold a clone of the cache, which must not stay until the next round.
+            let report = {
+                let facts = gatherer.gather(&informer, nodes()).await;
+                ledger.advance(checks::examine(&facts), facts.now)
+            };
+            let findings = report.findings();
+            let update = record::update(&stored, &findings);
+            self.publish(report, findings);
+            if let Some(update) = update {
+                if let Err(error) = store.commit(update).await {
+                    tracing::debug!(%error, "the findings are not stored yet");
+                }
+                stored = record::read(&store.snapshot());
+            }
+            let pods = informer.cache().pods.count();
+            sleep(pause(pods)).await;
+        }
+    }
+
+    fn publish(&self, report: Report, findings: Vec<Finding>) {
+        self.0.report.send_replace(Some(Arc::new(report)));
+        self.0.findings.send_if_modified(|published| {
+            let is_new = published.as_deref() != Some(&findings);
+            *published = Some(Arc::new(findings));
+            is_new
+        });
+    }
+}
+
+impl Drop for Term {
+    fn drop(&mut self) {
+        self.0.report.send_replace(None);
+        self.0.findings.send_replace(None);
+    }
+}
+
+/// The time between two rounds. A round reads every pod, so a large cluster gets fewer of them.
+fn pause(pods: usize) -> Duration {
+    Duration::from_millis(pods.clamp(10_000, 30_000) as u64)
+}

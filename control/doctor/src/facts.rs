@@ -1,0 +1,72 @@
+//! The input of the checks.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fairlead_objects::Cache;
+use fairlead_store::Answer;
+use fairlead_views::{
+    doctor::{Check, Subject},
+    status::NodeProgress,
+    vitals::{Certificate, Reading},
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+/// The cluster at one moment, as the leader sees it.
+#[derive(Default)]
+pub(crate) struct Facts {
+    pub(crate) now: Timestamp,
+    pub(crate) objects: Cache,
+    pub(crate) members: Vec<MemberFacts>,
+    pub(crate) nodes: NodeFacts,
+    pub(crate) store_bytes: u64,
+    pub(crate) quota_bytes: u64,
+    /// The certificates that Ingresses and Gateways name, with their Secrets.
+    pub(crate) served: Vec<(Subject, Certificate)>,
+    /// Log pipelines and notifiers.
+    pub(crate) senders: Vec<Sender>,
+}
+
+pub(crate) struct MemberFacts {
+    pub(crate) name: String,
+    pub(crate) is_voter: bool,
+    pub(crate) answer: Answer,
+    /// `None` if the member is silent or older.
+    pub(crate) reading: Option<Reading>,
+}
+
+/// The facts that come from the nodes' sessions.
+#[derive(Debug, Default)]
+pub struct NodeFacts {
+    /// How far each node is.
+    pub progress: Vec<NodeProgress>,
+    /// By the node's name. Older agents send none.
+    pub readings: BTreeMap<String, Arc<Reading>>,
+}
+
+/// An object that delivers to a receiver, and reports failures in its conditions.
+pub(crate) struct Sender {
+    pub(crate) check: Check,
+    pub(crate) subject: Subject,
+    pub(crate) conditions: Vec<Condition>,
+}
+
+impl MemberFacts {
+    pub(crate) fn subject(&self) -> Subject {
+        Subject::new("Member", "", &self.name)
+    }
+}
+
+impl Facts {
+    /// The members that have sent their vitals.
+    pub(crate) fn member_readings(&self) -> impl Iterator<Item = (Subject, &Reading)> {
+        let members = self.members.iter();
+        members.filter_map(|member| Some((member.subject(), member.reading.as_ref()?)))
+    }
+
+    /// The nodes that have sent their vitals.
+    pub(crate) fn node_readings(&self) -> impl Iterator<Item = (Subject, &Reading)> {
+        let readings = self.nodes.readings.iter();
+        readings.map(|(name, reading)| (Subject::new("Node", "", name), &**reading))
+    }
+}

@@ -1,0 +1,159 @@
+//! Collects the facts of one round.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Instant, SystemTime},
+};
+
+use fairlead_api::Revision;
+use fairlead_objects::{Cache, Informer, ObjectName};
+use fairlead_pki::Validity;
+use fairlead_store::{Answer, Key, NamedMember, Snapshot, Store};
+use fairlead_views::{
+    doctor::{Check, Subject},
+    vitals::{Certificate, Reading},
+};
+use futures::future::join_all;
+use jiff::Timestamp;
+use k8s_openapi::{
+    api::core::v1::Secret,
+    apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta},
+};
+use serde::Deserialize;
+
+use crate::facts::{Facts, MemberFacts, NodeFacts, Sender};
+
+const GROUP: &str = "net.fairlead.io";
+/// The kinds that deliver to a receiver, with their plurals. Each condition of theirs is `True` while all is well.
+const SENDERS: [(Check, &str, &str); 3] = [
+    (Check::LogPipelineFailing, "LogPipeline", "logpipelines"),
+    (
+        Check::LogPipelineFailing,
+        "ClusterLogPipeline",
+        "clusterlogpipelines",
+    ),
+    (Check::NotifierFailing, "Notifier", "notifiers"),
+];
+
+#[derive(Default)]
+pub(crate) struct Gatherer {
+    /// The certificates of the last round, so that each revision of a Secret is parsed once.
+    served: BTreeMap<ObjectName, (Revision, Option<Certificate>)>,
+}
+
+impl Gatherer {
+    pub(crate) async fn gather(&mut self, informer: &Informer, nodes: NodeFacts) -> Facts {
+        let store = informer.store();
+        let survey = store.survey().await.into_iter();
+        let members = join_all(survey.map(|(named, answer)| member(store, named, answer))).await;
+        let (objects, snapshot) = (informer.cache(), store.snapshot());
+        Facts {
+            now: Timestamp::now(),
+            members,
+            nodes,
+            store_bytes: store.bytes(),
+            quota_bytes: store.quota_bytes(),
+            served: self.served(&objects, &snapshot),
+            senders: senders(&snapshot),
+            objects,
+        }
+    }
+
+    fn served(&mut self, objects: &Cache, snapshot: &Snapshot) -> Vec<(Subject, Certificate)> {
+        let mut known = std::mem::take(&mut self.served);
+        for name in tls_secrets(objects) {
+            let key = Key::object("", "secrets", name.namespace(), &name.name);
+            if let Some(entry) = snapshot.get(&key) {
+                let same = known
+                    .remove(&name)
+                    .filter(|(revision, _)| *revision == entry.revision);
+                let parsed = same.unwrap_or_else(|| (entry.revision, certificate(&entry.value)));
+                self.served.insert(name, parsed);
+            }
+        }
+        let served = self.served.iter().filter_map(|(name, (_, certificate))| {
+            let subject = Subject::new("Secret", &name.namespace, &name.name);
+            Some((subject, certificate.clone()?))
+        });
+        served.collect()
+    }
+}
+
+async fn member(store: &Store, named: NamedMember, answer: Answer) -> MemberFacts {
+    let (asked, begun) = (SystemTime::now(), Instant::now());
+    let json = match answer {
+        Answer::Described(_) => store.vitals_of(&named.member).await,
+        Answer::Silent | Answer::Older => None,
+    };
+    MemberFacts {
+        name: named.name,
+        is_voter: named.member.voter,
+        answer,
+        reading: json.and_then(|json| Reading::decode(&json, asked + begun.elapsed() / 2)),
+    }
+}
+
+/// The Secrets that Ingresses and listeners name.
+fn tls_secrets(objects: &Cache) -> BTreeSet<ObjectName> {
+    let beside = |owner: &ObjectMeta, other: Option<&String>, name: &String| {
+        let namespace = other.or(owner.namespace.as_ref());
+        ObjectName::new(namespace.cloned().unwrap_or_default(), name)
+    };
+    let mut names = BTreeSet::new();
+    for ingress in objects.ingresses.iter() {
+        let entries = ingress
+            .spec
+            .iter()
+            .flat_map(|spec| spec.tls.iter().flatten());
+        let secrets = entries.filter_map(|tls| tls.secret_name.as_ref());
+        names.extend(secrets.map(|name| beside(&ingress.metadata, None, name)));
+    }
+    let gateways = objects
+        .gateways
+        .iter()
+        .map(|it| (&it.metadata, &it.spec.listeners));
+    let sets = objects
+        .listener_sets
+        .iter()
+        .map(|it| (&it.metadata, &it.spec.listeners));
+    for (owner, listeners) in gateways.chain(sets) {
+        let secrets = listeners.iter().flat_map(|it| &it.tls.certificate_refs);
+        names.extend(secrets.map(|it| beside(owner, it.namespace.as_ref(), &it.name)));
+    }
+    names
+}
+
+fn certificate(secret_json: &[u8]) -> Option<Certificate> {
+    const ENTRY: &str = "tls.crt";
+    let secret: Secret = serde_json::from_slice(secret_json).ok()?;
+    let pem = secret.data?.remove(ENTRY)?.0;
+    let valid = Validity::of_pem(str::from_utf8(&pem).ok()?)?;
+    Some(Certificate::new(ENTRY, valid.begin, valid.end))
+}
+
+fn senders(snapshot: &Snapshot) -> Vec<Sender> {
+    #[derive(Deserialize)]
+    struct Partial {
+        metadata: ObjectMeta,
+        status: Status,
+    }
+    #[derive(Deserialize)]
+    struct Status {
+        conditions: Vec<Condition>,
+    }
+    let mut senders = Vec::new();
+    for (check, kind, plural) in SENDERS {
+        let entries = snapshot.range(&Key::prefix(GROUP, plural, None), None);
+        // An object without conditions has nothing to report.
+        let objects = entries.filter_map(|it| serde_json::from_slice::<Partial>(&it.value).ok());
+        senders.extend(objects.map(|object| {
+            let name = ObjectName::of(&object.metadata);
+            Sender {
+                check,
+                subject: Subject::new(kind, &name.namespace, &name.name),
+                conditions: object.status.conditions,
+            }
+        }));
+    }
+    senders
+}

@@ -1,0 +1,170 @@
+//! Follows symptoms from round to round, and decides which have become findings.
+
+use std::collections::HashMap;
+
+use fairlead_views::doctor::{Check, Finding, Severity, Subject};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::{checks::linger, report::Report, symptom::Symptom};
+
+#[derive(Default)]
+pub(crate) struct Ledger(HashMap<(Check, Subject), Entry>);
+
+struct Entry {
+    symptom: Symptom,
+    since: Timestamp,
+    last_seen: Timestamp,
+    is_finding: bool,
+}
+
+impl Ledger {
+    /// Continues with the findings of the last leader.
+    pub(crate) fn inherit(findings: Vec<Finding>, now: Timestamp) -> Self {
+        let entries = findings.into_iter().filter_map(|finding| {
+            let check = *Check::ALL.iter().find(|one| one.name() == finding.check)?;
+            let entry = Entry {
+                since: finding.since.parse().ok()?,
+                last_seen: now,
+                is_finding: true,
+                symptom: Symptom {
+                    check,
+                    severity: finding.severity,
+                    subject: finding.subject.clone(),
+                    message: finding.message,
+                    remedy: finding.remedy,
+                    began: None,
+                    grace: SignedDuration::ZERO,
+                },
+            };
+            Some(((check, finding.subject), entry))
+        });
+        Self(entries.collect())
+    }
+
+    /// Takes the symptoms of one round.
+    pub(crate) fn advance(&mut self, symptoms: Vec<Symptom>, now: Timestamp) -> Report {
+        let mut before = std::mem::take(&mut self.0);
+        for symptom in symptoms {
+            let key = (symptom.check, symptom.subject.clone());
+            // A harmless symptom that turns into a fault begins anew, with the whole grace.
+            let earlier = before.remove(&key).filter(|earlier| {
+                earlier.symptom.severity > Severity::Info || symptom.severity == Severity::Info
+            });
+            self.0
+                .insert(key, Entry::new(symptom, earlier.as_ref(), now));
+        }
+        let stays = |entry: &Entry| {
+            let absence = now.duration_since(entry.last_seen);
+            absence.abs() < linger(entry.symptom.check)
+        };
+        self.0
+            .extend(before.into_iter().filter(|(_, entry)| stays(entry)));
+        let listed = |is_finding: bool| {
+            let entries = self.0.values().filter(|one| one.is_finding == is_finding);
+            entries.map(Entry::finding).collect()
+        };
+        Report::new(listed(true), listed(false))
+    }
+}
+
+impl Entry {
+    fn new(symptom: Symptom, earlier: Option<&Self>, now: Timestamp) -> Self {
+        let found = earlier.filter(|earlier| earlier.is_finding);
+        // A symptom's own start decides. A row of pods that each start slowly is then never one long fault.
+        let start = symptom.began.or(earlier.map(|earlier| earlier.since));
+        let start = start.unwrap_or(now).min(now);
+        let stays_found = found.is_some() && symptom.began.is_none();
+        let is_finding = stays_found || now.duration_since(start) >= symptom.grace;
+        Self {
+            since: found
+                .filter(|_| is_finding)
+                .map_or(start, |found| found.since),
+            last_seen: now,
+            is_finding,
+            symptom,
+        }
+    }
+
+    fn finding(&self) -> Finding {
+        let symptom = &self.symptom;
+        let (severity, remedy) = match self.is_finding {
+            true => (symptom.severity, symptom.remedy.clone()),
+            false => (
+                Severity::Info,
+                format!("This may pass by itself. {}", symptom.remedy),
+            ),
+        };
+        Finding {
+            check: symptom.check.name().to_owned(),
+            severity,
+            subject: symptom.subject.clone(),
+            message: symptom.message.clone(),
+            remedy,
+            since: format!("{:.0}", self.since),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use control_fixtures::ago;
+
+    use super::*;
+
+    fn symptom(check: Check) -> Symptom {
+        Symptom::new(check, Subject::new("Node", "", "n1"), "Bad.", "Mend it.")
+    }
+
+    /// Runs a round `seconds` ago, and returns the starts of its findings.
+    fn round(ledger: &mut Ledger, seconds: i64, symptoms: &[Symptom]) -> Vec<Timestamp> {
+        let findings = ledger.advance(symptoms.to_vec(), ago(seconds)).findings();
+        findings
+            .iter()
+            .map(|one| one.since.parse().unwrap())
+            .collect()
+    }
+
+    #[test]
+    fn symptom_is_a_finding_only_after_an_unbroken_grace() {
+        let (mut ledger, down) = (Ledger::default(), [symptom(Check::MemberDown)]);
+        assert!(round(&mut ledger, 200, &down).is_empty());
+        assert!(round(&mut ledger, 150, &[]).is_empty());
+        assert!(round(&mut ledger, 100, &down).is_empty());
+        let passing = ledger.advance(down.to_vec(), ago(90)).answer(None);
+        assert_eq!(passing[0].severity, Severity::Info);
+        assert_eq!(round(&mut ledger, 40, &down), [ago(100)]);
+        assert!(round(&mut ledger, 30, &[]).is_empty());
+    }
+
+    #[test]
+    fn row_of_slow_pods_is_no_finding() {
+        let mut ledger = Ledger::default();
+        for seconds in (0..3000).rev().step_by(10) {
+            let slow = symptom(Check::PodStuck).began(Some(ago(seconds + 60)));
+            assert!(round(&mut ledger, seconds, &[slow]).is_empty());
+        }
+    }
+
+    #[test]
+    fn harmless_symptom_that_worsens_gets_its_grace() {
+        let (mut ledger, empty) = (Ledger::default(), symptom(Check::ServiceWithoutPods));
+        let resting = [empty.clone().info_if(true)];
+        round(&mut ledger, 900, &resting);
+        assert_eq!(round(&mut ledger, 20, &resting), [ago(900)]);
+        assert!(round(&mut ledger, 10, &[empty]).is_empty());
+    }
+
+    #[test]
+    fn new_leader_keeps_since_and_waits_for_the_nodes_facts() {
+        let (mut old, both) = (
+            Ledger::default(),
+            [Check::MemberDown, Check::PacketsDropped].map(symptom),
+        );
+        round(&mut old, 900, &both);
+        let findings = old.advance(both.to_vec(), ago(200)).findings();
+        let mut new = Ledger::inherit(findings, ago(100));
+        assert_eq!(round(&mut new, 100, &both[..1]), [ago(900); 2]);
+        assert_eq!(round(&mut new, 70, &both), [ago(900); 2]);
+        assert_eq!(round(&mut new, 0, &both[..1]), [ago(900)]);
+    }
+}

@@ -1,0 +1,20 @@
+//! The checks of a cluster's health.
+//!
+//! In each round the leader gathers facts (`gather`). Pure checks turn them into symptoms (`checks`). A symptom becomes
+//! a finding once it has outlasted its check's grace (`ledger`). The store keeps the findings for the next leader (`record`).
+//!
+//! Refuses to know: HTTP, the nodes' sessions, who is told of a finding.
+
+#![forbid(unsafe_code)]
+
+mod checks;
+mod doctor;
+mod facts;
+mod gather;
+mod ledger;
+mod record;
+mod report;
+mod symptom;
+
+pub use doctor::{Doctor, NodeSource};
+pub use facts::NodeFacts;

@@ -1,0 +1,127 @@
+//! The outcome of one round, and the bounded lists that are made from it.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use fairlead_metrics::{Page, Type};
+use fairlead_views::doctor::{Check, Finding, Severity, Subject};
+
+/// A list has this many findings of one check, and one more that counts the rest.
+const PER_CHECK_MAX: usize = 20;
+/// The subject's kind in the finding that counts the rest.
+pub(crate) const OTHERS: &str = "Others";
+
+/// Both lists have the most urgent first, and then the oldest.
+#[derive(Debug)]
+pub(crate) struct Report {
+    findings: Vec<Finding>,
+    /// The symptoms that are still within their grace.
+    passing: Vec<Finding>,
+}
+
+impl Report {
+    pub(crate) fn new(mut findings: Vec<Finding>, mut passing: Vec<Finding>) -> Self {
+        sort(&mut findings);
+        sort(&mut passing);
+        Self { findings, passing }
+    }
+
+    /// The cluster's findings.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        bounded(self.findings.iter())
+    }
+
+    /// The findings and the passing symptoms of a namespace, or of the cluster.
+    pub(crate) fn answer(&self, namespace: Option<&str>) -> Vec<Finding> {
+        let all = self.findings.iter().chain(&self.passing);
+        bounded(all.filter(|one| namespace.is_none_or(|own| own == one.subject.namespace)))
+    }
+
+    pub(crate) fn write_metrics(&self, page: &mut Page) {
+        let mut counts: BTreeMap<_, u64> = BTreeMap::new();
+        for finding in &self.findings {
+            *counts
+                .entry((finding.check.as_str(), finding.severity))
+                .or_default() += 1;
+        }
+        let help = "The doctor's findings. Only the leader has this metric.";
+        let mut family = page.family("fairlead_doctor_findings", Type::Gauge, help);
+        for check in Check::ALL {
+            for severity in Severity::ALL {
+                let count = counts.get(&(check.name(), *severity)).copied();
+                let labels = [("check", check.name()), ("severity", severity.name())];
+                family.sample(&labels, count.unwrap_or(0));
+            }
+        }
+    }
+}
+
+fn bounded<'a>(sorted: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
+    let mut by_check: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();
+    for finding in sorted {
+        by_check.entry(&finding.check).or_default().push(finding);
+    }
+    let mut listed = Vec::new();
+    for all in by_check.into_values() {
+        listed.extend(all.iter().take(PER_CHECK_MAX).map(|one| (*one).clone()));
+        listed.extend(all.get(PER_CHECK_MAX).map(|next| Finding {
+            subject: Subject::new(OTHERS, "", ""),
+            message: format!("{} more have this finding.", all.len() - PER_CHECK_MAX),
+            remedy: "Look for a common cause, or ask for one namespace.".to_owned(),
+            ..(*next).clone()
+        }));
+    }
+    sort(&mut listed);
+    listed
+}
+
+fn sort(findings: &mut [Finding]) {
+    fn rank(one: &Finding) -> impl Ord + '_ {
+        let is_rest = one.subject.kind == OTHERS;
+        (
+            Reverse(one.severity),
+            is_rest,
+            &one.since,
+            &one.check,
+            &one.subject,
+        )
+    }
+    findings.sort_by(|one, other| rank(one).cmp(&rank(other)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn finding(namespace: &str, index: usize, severity: Severity) -> Finding {
+        Finding {
+            check: Check::CrashLoop.name().to_owned(),
+            severity,
+            subject: Subject::new("Pod", namespace, &index.to_string()),
+            message: String::new(),
+            remedy: String::new(),
+            since: "2026-01-01T00:00:00Z".to_owned(),
+        }
+    }
+
+    #[test]
+    fn flood_is_bounded_and_hides_no_namespace_and_nothing_worse() {
+        let mut all = Vec::from_iter((0..500).map(|index| finding("a", index, Severity::Warning)));
+        all.extend([
+            finding("b", 0, Severity::Warning),
+            finding("c", 0, Severity::Critical),
+        ]);
+        let report = Report::new(all, Vec::new());
+        let listed = report.findings();
+        assert_eq!(listed.len(), PER_CHECK_MAX + 1);
+        assert_eq!(listed[0].subject.namespace, "c");
+        assert_eq!(listed[PER_CHECK_MAX].message, "482 more have this finding.");
+        assert_eq!(
+            report.answer(Some("b")),
+            [finding("b", 0, Severity::Warning)]
+        );
+        let mut page = Page::default();
+        report.write_metrics(&mut page);
+        let counted = "fairlead_doctor_findings{check=\"CrashLoop\",severity=\"warning\"} 501\n";
+        assert!(page.finish().contains(counted));
+    }
+}

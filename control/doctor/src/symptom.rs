@@ -1,0 +1,91 @@
+//! The output of the checks.
+
+use fairlead_api::table::human_duration;
+use fairlead_objects::Object;
+use fairlead_views::doctor::{Check, Severity, Subject};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::checks::grace;
+
+/// A message may quote a node or a user's object.
+const MESSAGE_CHARS_MAX: usize = 600;
+
+/// A fault that one round has seen. It may still pass by itself.
+#[derive(Clone, Debug)]
+pub(crate) struct Symptom {
+    pub(crate) check: Check,
+    pub(crate) severity: Severity,
+    pub(crate) subject: Subject,
+    pub(crate) message: String,
+    pub(crate) remedy: String,
+    /// When it began, if the facts say so. Otherwise it counts from the first round that saw it.
+    pub(crate) began: Option<Timestamp>,
+    /// How long it must last to become a finding.
+    pub(crate) grace: SignedDuration,
+}
+
+impl Symptom {
+    /// A warning.
+    pub(crate) fn new(check: Check, subject: Subject, message: &str, remedy: &str) -> Self {
+        let printable = |one: char| if one.is_control() { ' ' } else { one };
+        let message = message.chars().take(MESSAGE_CHARS_MAX).map(printable);
+        Self {
+            check,
+            severity: Severity::Warning,
+            subject,
+            message: message.collect(),
+            remedy: remedy.to_owned(),
+            began: None,
+            grace: grace(check),
+        }
+    }
+
+    pub(crate) fn critical_if(self, is_critical: bool) -> Self {
+        self.severity_if(is_critical, Severity::Critical)
+    }
+
+    pub(crate) fn info_if(self, is_harmless: bool) -> Self {
+        self.severity_if(is_harmless, Severity::Info)
+    }
+
+    pub(crate) fn began(self, began: Option<Timestamp>) -> Self {
+        Self { began, ..self }
+    }
+
+    /// Makes it a finding without a wait, because a controller has waited already.
+    pub(crate) fn at_once(self) -> Self {
+        let grace = SignedDuration::ZERO;
+        Self { grace, ..self }
+    }
+
+    fn severity_if(mut self, applies: bool, severity: Severity) -> Self {
+        if applies {
+            self.severity = severity;
+        }
+        self
+    }
+}
+
+pub(crate) fn subject_of<K: Object>(object: &K) -> Subject {
+    let name = object.object_name();
+    Subject::new(K::KIND, &name.namespace, &name.name)
+}
+
+/// The command that shows an object with its events.
+pub(crate) fn describe(subject: &Subject) -> String {
+    let (kind, name) = (subject.kind.to_lowercase(), &subject.name);
+    match subject.namespace.as_str() {
+        "" => format!("`kubectl describe {kind} {name}`"),
+        namespace => format!("`kubectl describe {kind} {name} -n {namespace}`"),
+    }
+}
+
+/// A length of time as kubectl prints it, without its sign.
+pub(crate) fn span(seconds: i64) -> String {
+    human_duration(seconds.saturating_abs())
+}
+
+/// `part` in percent of `whole`; `None` if there is no whole.
+pub(crate) fn percent(part: u64, whole: u64) -> Option<u64> {
+    part.saturating_mul(100).checked_div(whole)
+}
