@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{flows, images, lvs, observe, trace, upgrade},
+    commands::{doctor, flows, images, lvs, observe, trace, upgrade},
     output::Output,
 };
 
@@ -98,6 +98,8 @@ pub(crate) enum ViewCommand {
     Flow(FlowCommand),
     /// Each node's desired generation, applied generation and lag.
     Status,
+    /// Check the whole cluster, and say what is wrong, since when, and what to do. Exits with 1 if a person must act.
+    Doctor(doctor::Options),
     /// Dropped packets by reason and service. The default verb is `ls`.
     Drop {
         #[command(subcommand)]

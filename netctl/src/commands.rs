@@ -2,6 +2,7 @@
 
 pub(crate) mod backends;
 pub(crate) mod dns;
+pub(crate) mod doctor;
 pub(crate) mod drops;
 pub(crate) mod flows;
 pub(crate) mod http;

@@ -27,7 +27,7 @@ use crate::{
         NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
-        backends, dns, drops, flows, http, images, lvs, networks, nodes, observe, policies,
+        backends, dns, doctor, drops, flows, http, images, lvs, networks, nodes, observe, policies,
         services, trace, upgrade,
     },
     source::Source,
@@ -94,6 +94,7 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
             flows::list(&source, &filter, limit, output).await
         }
         ViewCommand::Flow(FlowCommand::Top(top)) => flows::top(&source, &top, output).await,
+        ViewCommand::Doctor(options) => doctor::run(&source, &options, output).await,
         ViewCommand::Status => nodes::status(&source, output).await,
         ViewCommand::Drop { command } => match command.unwrap_or(DropCommand::Ls { all: false }) {
             DropCommand::Ls { all } => drops::list(&source, all, output).await,

@@ -1,6 +1,6 @@
 //! Fetches views, either through the control plane or from one agent's socket.
 
-use std::{collections::BTreeSet, env, path::PathBuf};
+use std::{collections::BTreeSet, env, path::PathBuf, time::Duration};
 
 use anyhow::{Context, anyhow, bail};
 use fairlead_client::{Client, Profile};
@@ -9,6 +9,9 @@ use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
 use crate::{cli::Global, objects::List};
+
+/// The time for a request that only checks a name.
+const CHECK_WAIT: Duration = Duration::from_secs(4);
 
 /// The server that netctl talks to.
 pub(crate) enum Source {
@@ -125,6 +128,22 @@ impl Source {
         }
     }
 
+    /// Fails for a misspelt `namespace` or `node`, whose empty answer would look like good news. It passes if the
+    /// user may not get the object.
+    pub(crate) async fn ensure_exists(&self, kind: &str, name: &str) -> anyhow::Result<()> {
+        let Self::Cluster { client, .. } = self else {
+            return Ok(());
+        };
+        let client = client.clone().within(CHECK_WAIT);
+        let path = format!("/api/v1/{kind}s/{name}");
+        match client.get(&path).await {
+            Err(fairlead_client::Error::Refused { code, .. }) if code.as_u16() == 404 => {
+                bail!("{kind} {name} does not exist (see `kubectl get {kind}s`)")
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Fetches the list of objects at `path`. The list is empty without a control plane.
     pub(crate) async fn objects<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Vec<T>> {
         let Self::Cluster { client, .. } = self else {
@@ -157,7 +176,7 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> anyhow::Result
     decode(client.get(path).await?)
 }
 
-fn decode<T: DeserializeOwned>(reply: serde_json::Value) -> anyhow::Result<T> {
+pub(crate) fn decode<T: DeserializeOwned>(reply: serde_json::Value) -> anyhow::Result<T> {
     serde_path_to_error::deserialize(reply)
         .context("cannot read the reply (use the netctl of the cluster's version)")
 }

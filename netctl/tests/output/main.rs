@@ -3,6 +3,7 @@
 //! To add a case, add its `$ netctl …` line to a transcript and run with `UPDATE_EXPECT=1`.
 
 mod cluster;
+mod doctor;
 mod images;
 
 use std::{env, fs, path::Path, process::Stdio};

@@ -8,6 +8,7 @@ mod clients;
 mod credentials;
 mod datagrams;
 mod dns;
+mod doctor;
 mod dual_stack;
 mod east_west;
 mod images;

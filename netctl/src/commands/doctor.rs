@@ -1,0 +1,101 @@
+//! `netctl doctor`.
+
+mod bundle;
+mod control_plane;
+mod redact;
+
+use std::{fmt::Write, path::PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use fairlead_views::doctor::Finding;
+use jiff::Timestamp;
+
+use self::bundle::Bundle;
+use crate::{
+    output::{self, Output},
+    source::Source,
+};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Only this namespace. It needs no more than the right to list pods there.
+    #[arg(long, short, value_name = "NAMESPACE")]
+    namespace: Option<String>,
+    /// Also write a tar.gz for a bug report, without secrets [default: fairlead-TIME.tar.gz].
+    #[arg(long, value_name = "FILE", num_args = 0..=1)]
+    bundle: Option<Option<PathBuf>>,
+}
+
+pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> anyhow::Result<()> {
+    let Source::Cluster { client, node, .. } = source else {
+        bail!(
+            "the doctor asks the control plane: give --kubeconfig. For one agent, run `netctl --socket FILE status`"
+        );
+    };
+    let (namespace, node) = (options.namespace.as_deref(), node.as_deref());
+    ensure!(namespace != Some(""), "--namespace must not be empty");
+    let mut findings = control_plane::findings(client, namespace).await?;
+    if control_plane::has_answered(&findings) {
+        for (kind, name) in [("namespace", namespace), ("node", node)] {
+            if let Some(name) = name {
+                source.ensure_exists(kind, name).await?;
+            }
+        }
+    }
+    findings
+        .retain(|it| it.subject.kind != "Node" || node.is_none_or(|node| node == it.subject.name));
+    let mut bundle = None;
+    if let Some(file) = options.bundle.clone() {
+        let file = file.unwrap_or_else(usual_bundle);
+        let created = Bundle::create(&file, client);
+        let created =
+            created.with_context(|| format!("--bundle: cannot create {}", file.display()))?;
+        bundle = Some((created, file));
+    }
+    if !output.is_for_people() {
+        output::document(output, &findings)?;
+    } else if findings.is_empty() {
+        eprintln!("Nothing is wrong.");
+    } else {
+        output::write(&text(&findings))?;
+    }
+    if let Some((bundle, file)) = bundle {
+        let written = bundle.fill(&findings, namespace, node).await;
+        written.with_context(|| format!("cannot write {}", file.display()))?;
+        eprintln!(
+            "Wrote {}. It holds names, addresses and messages: read it before you publish it.",
+            file.display()
+        );
+    }
+    match findings.iter().filter(|one| one.needs_person()).count() {
+        0 => Ok(()),
+        1 => bail!("1 finding needs a person (see docs/troubleshooting.md)"),
+        count => bail!("{count} findings need a person (see docs/troubleshooting.md)"),
+    }
+}
+
+fn usual_bundle() -> PathBuf {
+    let name = Timestamp::now().strftime("fairlead-%Y%m%d-%H%M%S.tar.gz");
+    name.to_string().into()
+}
+
+fn text(findings: &[Finding]) -> String {
+    let mut text = String::new();
+    for finding in findings {
+        let Finding {
+            check,
+            severity,
+            subject,
+            message,
+            remedy,
+            since,
+        } = finding;
+        let gap = if text.is_empty() { "" } else { "\n" };
+        let _infallible = writeln!(
+            text,
+            "{gap}{severity}: {check}: {subject}, since {since}\n  {message}\n  {remedy}"
+        );
+    }
+    text
+}
