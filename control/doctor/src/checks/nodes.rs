@@ -137,7 +137,7 @@ fn tables(subject: &Subject, tables: &[Table]) -> Option<Symptom> {
         .max_by_key(|(full, _)| *full)
         .filter(|(full, _)| *full >= 85)?;
     let (name, used, capacity) = (&table.name, table.used, table.capacity);
-    let message = format!("Its table of {name} is {full} % full: {used} of {capacity}.");
+    let message = format!("Its table `{name}` is {full} % full: {used} of {capacity}.");
     let remedy = "Remove Services, endpoints or routes that you do not need. A full table leaves new ones out.";
     let symptom = Symptom::new(Check::TableFilling, subject.clone(), &message, remedy);
     Some(symptom.critical_if(full >= 98))

@@ -305,7 +305,7 @@ fn nodes_are_checked() {
     );
     on_node(
         json!({"tables": [{"name": "routes", "used": 90, "capacity": 100}]}),
-        &["warning TableFilling Node n1: Its table of routes is 90 %"],
+        &["warning TableFilling Node n1: Its table `routes` is 90 %"],
     );
     on_node(json!({"mtu": 9000}), &["warning MtuDiffers Node n1"]);
     let rate = |name: &str, count: u64| json!([{"name": name, "perMinute": count}]);

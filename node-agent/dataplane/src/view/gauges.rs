@@ -6,6 +6,7 @@ use fairlead_dataplane_common::{Counter, DropReason};
 use fairlead_views::status::AgentStatus;
 use fairlead_views::vitals::Table;
 
+use super::metrics::tables::planned;
 use crate::Error;
 use crate::state::State;
 
@@ -29,20 +30,12 @@ pub struct Gauges {
 }
 
 pub(crate) fn gauges(state: &State, status: &AgentStatus) -> Result<Gauges, Error> {
-    let (maps, readers) = (&status.maps, &state.loaded.tables);
-    let tables = [
-        ("service ports", maps.services),
-        ("frontends", maps.frontends),
-        ("backends", maps.backends),
-        ("table slots", maps.lut),
-        ("nodes and machines", maps.nodes),
-        ("routes", maps.routes),
-        ("local pods", maps.endpoints),
-    ];
-    let tables = tables.map(|(name, usage)| Table {
+    let readers = &state.loaded.tables;
+    let tables = planned(state)?.into_iter();
+    let tables = tables.map(|(name, used, capacity)| Table {
         name: name.to_owned(),
-        used: usage.used as u64,
-        capacity: usage.capacity.into(),
+        used: used as u64,
+        capacity: capacity.into(),
     });
     let (mut drops, mut untracked) = (BTreeMap::new(), BTreeMap::new());
     for reason in DropReason::ALL {
@@ -53,7 +46,7 @@ pub(crate) fn gauges(state: &State, status: &AgentStatus) -> Result<Gauges, Erro
         untracked.insert(counter.name(), readers.count_of(counter)?);
     }
     Ok(Gauges {
-        tables: tables.into(),
+        tables: tables.collect(),
         mtu: status.uplinks.iter().map(|up| up.mtu).min(),
         drops,
         untracked,

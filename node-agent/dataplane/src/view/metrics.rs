@@ -1,7 +1,7 @@
 //! The packet path's metrics, for Prometheus.
 
 mod selection;
-mod tables;
+pub(super) mod tables;
 mod traffic;
 
 use fairlead_dataplane_common::{Counter, DropReason};

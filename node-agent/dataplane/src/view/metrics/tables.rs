@@ -10,8 +10,12 @@ use fairlead_plan::capacity::TableSizes;
 use crate::state::State;
 use crate::{Error, maps};
 
+/// A table's name, entries and capacity.
+type Fill = (&'static str, usize, u32);
+
 pub(super) fn write(page: &mut Page, state: &State) -> Result<(), Error> {
-    let tables = usage(state)?;
+    let mut tables = planned(state)?;
+    tables.extend(learned(state)?);
     let mut family = page.family("fairlead_table_entries", Type::Gauge, "Entries in use.");
     for (table, entries, _) in &tables {
         family.sample(&[("table", *table)], entries);
@@ -24,15 +28,12 @@ pub(super) fn write(page: &mut Page, state: &State) -> Result<(), Error> {
     Ok(())
 }
 
-/// Each table's name, entries and capacity.
-fn usage(state: &State) -> Result<Vec<(&'static str, usize, u32)>, Error> {
-    let (observed, tables, swept) = (&state.observed, &state.loaded.tables, &state.swept);
+/// The tables that the agent fills from its desired state.
+pub(crate) fn planned(state: &State) -> Result<Vec<Fill>, Error> {
+    let (observed, tables) = (&state.observed, &state.loaded.tables);
     let (growing, policies) = (TableSizes::used_in(observed), &observed.policies);
     let frontends = observed.frontends(observed.active()).iter().count();
     let rules = policies.rules.values().map(|rules| rules.len()).sum();
-    let nat_max = capacity(tables.nat.map(), names::NAT)?;
-    let affinity_max = capacity(tables.affinity.map(), names::AFFINITY)?;
-    let snat_max = capacity(tables.snat_in.map(), names::SNAT_IN)?;
     // Slot 0 of `services`, `backends` and `nodes` is never given out.
     #[rustfmt::skip]
     let all = vec![
@@ -51,12 +52,22 @@ fn usage(state: &State) -> Result<Vec<(&'static str, usize, u32)>, Error> {
         (names::IDENTITIES, policies.identities.len(), names::IDENTITIES_MAX),
         (names::POLICIES, rules, names::POLICIES_MAX),
         (names::POLICY_BLOCKS, policies.blocks.len(), names::POLICY_BLOCKS_MAX),
+    ];
+    Ok(all)
+}
+
+/// The tables that the programs fill from the traffic.
+fn learned(state: &State) -> Result<[Fill; 4], Error> {
+    let (tables, swept) = (&state.loaded.tables, &state.swept);
+    let nat_max = capacity(tables.nat.map(), names::NAT)?;
+    let affinity_max = capacity(tables.affinity.map(), names::AFFINITY)?;
+    let snat_max = capacity(tables.snat_in.map(), names::SNAT_IN)?;
+    Ok([
         (names::FLOWS, swept.flows, tables.flows.capacity()),
         (names::NAT, swept.translations, nat_max),
         (names::AFFINITY, swept.affinities, affinity_max),
         ("snat", swept.masqueraded, snat_max),
-    ];
-    Ok(all)
+    ])
 }
 
 /// The map keeps the hops of removed routes until they are overwritten, so only the routes tell which are in use.
