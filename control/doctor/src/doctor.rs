@@ -9,7 +9,9 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use tokio::{sync::watch, time::sleep};
 
-use crate::{NodeFacts, checks, gather::Gatherer, ledger::Ledger, record, report::Report};
+use crate::{
+    NodeFacts, checks, expiries::Expiries, gather::Gatherer, ledger::Ledger, record, report::Report,
+};
 
 /// Gives the nodes' facts for one round.
 pub type NodeSource = Arc<dyn Fn() -> NodeFacts + Send + Sync>;
@@ -19,6 +21,7 @@ pub type NodeSource = Arc<dyn Fn() -> NodeFacts + Send + Sync>;
 pub struct Doctor {
     report: watch::Sender<Option<Arc<Report>>>,
     findings: watch::Sender<Option<Arc<Vec<Finding>>>>,
+    expiries: watch::Sender<Expiries>,
 }
 
 impl Doctor {
@@ -32,10 +35,11 @@ impl Doctor {
         Some(self.report()?.answer(namespace))
     }
 
-    /// Adds the number of findings by check and severity.
+    /// Adds the number of findings by check and severity, and the ends of the served certificates.
     pub fn write_metrics(&self, page: &mut Page) {
         if let Some(report) = self.report() {
             report.write_metrics(page);
+            self.expiries.borrow().write_metrics(page);
         }
     }
 
@@ -72,6 +76,7 @@ impl Term {
             // The facts hold a clone of the cache, which must not stay until the next round.
             let report = {
                 let facts = gatherer.gather(&informer, nodes()).await;
+                self.0.expiries.send_replace(Expiries::of(&facts.served));
                 ledger.advance(checks::examine(&facts), facts.now)
             };
             let findings = report.findings();

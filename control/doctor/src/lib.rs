@@ -9,6 +9,7 @@
 
 mod checks;
 mod doctor;
+mod expiries;
 mod facts;
 mod gather;
 mod ledger;
