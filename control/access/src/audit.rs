@@ -4,7 +4,6 @@
 //! up, events are dropped and counted, and requests go on.
 
 mod event;
-mod file;
 mod policy;
 
 use std::{
@@ -18,8 +17,8 @@ use std::{
 };
 
 pub use event::{Body, Event, ObjectReference};
-use file::RotatingFile;
-pub use file::Rotation;
+use fairlead_config::RotatingFile;
+pub use fairlead_config::Rotation;
 pub use policy::{Level, Policy, Stage, Verdict};
 
 /// The memory that queued events may take.

@@ -1,11 +1,12 @@
 //! A program's own files: its configuration, read once into types, and secrets that only their
-//! owner may read; and the resolver's configuration of the machine.
+//! owner may read; logs that rotate; and the resolver's configuration of the machine.
 //!
 //! Refuses to know: what the files are for.
 
 #![forbid(unsafe_code)]
 
 mod resolv_conf;
+mod rotating_file;
 mod unseen;
 
 use std::{
@@ -21,6 +22,7 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use resolv_conf::ResolvConf;
+pub use rotating_file::{RotatingFile, Rotation};
 pub use unseen::{Unseen, unseen};
 
 /// Why a file could not be used.

@@ -18,14 +18,16 @@ pub struct Rotation {
     pub backups_max: u32,
 }
 
-pub(super) struct RotatingFile {
+/// The newest file of a log. Only its owner may read it.
+pub struct RotatingFile {
     rotation: Rotation,
     file: BufWriter<File>,
     size_bytes: u64,
 }
 
 impl RotatingFile {
-    pub(super) fn open(rotation: Rotation) -> io::Result<Self> {
+    /// Opens the file for appending, and creates it and its folder if necessary.
+    pub fn open(rotation: Rotation) -> io::Result<Self> {
         if let Some(directory) = rotation.path.parent() {
             fs::create_dir_all(directory)?;
         }
@@ -42,7 +44,8 @@ impl RotatingFile {
         })
     }
 
-    pub(super) fn append(&mut self, line: &[u8]) -> io::Result<()> {
+    /// Buffers a line, which includes its line feed. Rotates first if the line does not fit.
+    pub fn append(&mut self, line: &[u8]) -> io::Result<()> {
         let length = line.len() as u64;
         if self.size_bytes > 0 && self.size_bytes + length > self.rotation.size_bytes_max {
             self.rotate()?;
@@ -52,7 +55,8 @@ impl RotatingFile {
         Ok(())
     }
 
-    pub(super) fn flush(&mut self) -> io::Result<()> {
+    /// Writes the buffered lines.
+    pub fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
     }
 
