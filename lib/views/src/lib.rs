@@ -26,6 +26,7 @@ pub mod doctor;
 pub mod drops;
 pub mod flows;
 pub mod frame;
+pub mod history;
 pub mod http;
 pub mod images;
 pub mod merge;
