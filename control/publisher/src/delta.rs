@@ -109,16 +109,27 @@ fn dataplane_snapshot(dataplane: &Dataplane) -> node::Snapshot {
                 .map(|one| node::DnsName::clone(one))
                 .collect(),
             vpcs: dataplane.vpcs.values().cloned().collect(),
-            endpoints: dataplane
-                .endpoints
-                .values()
-                .map(|one| node::Endpoint::clone(one))
-                .collect(),
+            endpoints: endpoints(dataplane),
             nat_gateways: dataplane.nat_gateways.values().cloned().collect(),
             floating_ips: dataplane.floating_ips.values().cloned().collect(),
         }),
         ..node::Snapshot::default()
     }
+}
+
+/// A snapshot's endpoints. Only the first of a workload's pods has its description.
+fn endpoints(dataplane: &Dataplane) -> Vec<node::Endpoint> {
+    let mut previous = Bytes::new();
+    let endpoints = dataplane.endpoints.values().map(|one| {
+        let mut endpoint = node::Endpoint::clone(one);
+        if endpoint.workload == previous {
+            endpoint.workload = Bytes::new();
+        } else {
+            previous = endpoint.workload.clone();
+        }
+        endpoint
+    });
+    endpoints.collect()
 }
 
 fn dataplane_delta(old: &Dataplane, new: &Dataplane) -> node::Delta {

@@ -10,6 +10,7 @@ mod group;
 mod matched;
 mod node_rules;
 mod policy;
+mod workload;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -225,6 +226,7 @@ impl Memory {
                 addresses: leg.addresses.iter().copied().map(octets).collect(),
                 node: leg.node.clone(),
                 identity,
+                workload: workload::describe(&group, &format!("proxy/{}", legs::LABEL.1)),
             };
             let known = known.remove(&name);
             self.count(group.clone(), endpoint, (name, known), churn);
@@ -235,7 +237,7 @@ impl Memory {
     fn count(
         &mut self,
         group: Group,
-        endpoint: Endpoint,
+        mut endpoint: Endpoint,
         (name, known): (ObjectName, Option<Arc<Endpoint>>),
         churn: &mut Churn,
     ) {
@@ -252,10 +254,18 @@ impl Memory {
         if *count == 1 {
             churn.nodes.insert(node.to_owned());
         }
+        let key = (name.namespace, name.name);
+        // The names of a workload's pods are adjacent.
+        let neighbours = [self.endpoints.get_prev(&key), self.endpoints.get_next(&key)];
+        for (_, neighbour) in neighbours.into_iter().flatten() {
+            if neighbour.workload == endpoint.workload {
+                endpoint.workload = neighbour.workload.clone();
+            }
+        }
         let same = known.filter(|known| **known == endpoint);
         // A copy has no spare room in its lists and texts.
         let endpoint = same.unwrap_or_else(|| Arc::new(endpoint.clone()));
-        self.endpoints.insert((name.namespace, name.name), endpoint);
+        self.endpoints.insert(key, endpoint);
     }
 
     /// Builds one node's policies.
@@ -319,6 +329,7 @@ fn describe(input: &Input<'_>, pod: &Pod, name: &ObjectName, vpc: u32) -> (Group
         addresses: addresses.map(octets).collect(),
         node: node_of(pod).unwrap_or_default().to_owned(),
         identity: group.identity(input.seed, vpc),
+        workload: workload::describe(&group, &workload::name_of(&pod.metadata)),
     };
     (group, endpoint)
 }

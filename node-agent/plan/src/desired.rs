@@ -25,7 +25,7 @@ use ipnetwork::IpNetwork;
 pub use changes::Changes;
 pub use field::Invalid;
 pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
-pub use policy::{Block, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, Subject};
+pub use policy::{Block, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, Subject, Workload};
 pub use service::{Backend, Frontend, HealthCheck, HealthCheckKind, Service, Timeouts};
 
 /// All state that a node's programs need, except the local pods' entries. Cloning takes constant
@@ -308,10 +308,16 @@ impl Desired {
 
     /// The policy identity of the pod at an address.
     pub fn identity_at(&self, vpc: VpcId, address: IpAddr) -> Option<u64> {
+        self.pod_at(vpc, address).map(|(_, identity)| identity)
+    }
+
+    /// The namespace, name and identity of the pod that has an address.
+    pub fn pod_at(&self, vpc: VpcId, address: IpAddr) -> Option<(&(String, String), u64)> {
         let first = (vpc, address, (String::new(), String::new()));
         let held = self.pods_at.range(first..);
         let held = held.take_while(|((of, at, _), _)| (*of, *at) == (vpc, address));
-        held.last().map(|(_, identity)| *identity)
+        held.last()
+            .map(|((_, _, name), identity)| (name, *identity))
     }
 
     /// Whether this node announces a VIP on its segment.

@@ -611,6 +611,11 @@ pub struct Endpoint {
     /// one, and no others. Never 0.
     #[prost(fixed64, tag = "5")]
     pub identity: u64,
+    /// Its description for flow history, in three parts with a space between them: its labels, its namespace's, and the
+    /// object that runs it. Each may be empty: "app=web,tier=front team=shop deployment/web". In a DataplaneState, no
+    /// description means that of the endpoint before it. A workload's pods thus share one, on the wire and in memory.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub workload: ::prost::bytes::Bytes,
 }
 /// What all policies together allow the pods of one identity, or the node itself. Whoever is isolated in no
 /// direction has none.

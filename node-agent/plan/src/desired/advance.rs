@@ -209,7 +209,14 @@ impl Desired {
     fn change_policies(&mut self, changes: &Changes) -> Result<(), Invalid> {
         for (key, sent) in &changes.endpoints {
             let at = format!("endpoints[{}/{}]", key.0, key.1);
-            let checked = sent.as_ref().map(|sent| Endpoint::check(&at, sent));
+            // The names of a workload's pods are adjacent.
+            let neighbour = self
+                .endpoints
+                .get_prev(key)
+                .map(|(_, endpoint)| &**endpoint);
+            let checked = sent
+                .as_ref()
+                .map(|sent| Endpoint::check(&at, sent, neighbour));
             let endpoint = self.set_aside.screen(&at, checked)?.map(Arc::new);
             if let Some(before) = self.endpoints.remove(key) {
                 for at in before.places() {

@@ -42,7 +42,16 @@ pub struct Changes {
 
 impl Changes {
     /// A complete state without policies. If two objects have the same key, the later one wins.
-    pub fn whole(state: DataplaneState) -> Self {
+    pub fn whole(mut state: DataplaneState) -> Self {
+        // An endpoint without a workload has that of the one before it.
+        let mut previous = Bytes::new();
+        for endpoint in &mut state.endpoints {
+            if endpoint.workload.is_empty() {
+                endpoint.workload = previous.clone();
+            } else {
+                previous = endpoint.workload.clone();
+            }
+        }
         Self {
             is_whole: true,
             may_set_aside: false,
@@ -204,6 +213,26 @@ mod tests {
         assert_eq!(changes.services[&2].as_ref().unwrap().name, "renamed");
         assert_eq!(changes.nodes["node-3"], None);
         assert_eq!(changes.routes[&(0, "10.244.3.0/24".to_owned())], None);
+    }
+
+    #[test]
+    fn endpoints_of_a_whole_state_repeat_the_last_workload() {
+        let sent = [("a", ""), ("b", "  job/b"), ("c", ""), ("d", "  ")];
+        let endpoints = sent.map(|(name, workload)| Endpoint {
+            key: Some(EndpointKey {
+                namespace: "shop".to_owned(),
+                name: name.to_owned(),
+            }),
+            workload: Bytes::from(workload),
+            ..Endpoint::default()
+        });
+        let changes = Changes::whole(DataplaneState {
+            endpoints: endpoints.to_vec(),
+            ..state()
+        });
+        let endpoints = changes.endpoints.into_values().flatten();
+        let workloads = Vec::from_iter(endpoints.map(|endpoint| endpoint.workload));
+        assert_eq!(workloads, ["", "  job/b", "  job/b", "  "].map(Bytes::from));
     }
 
     #[test]

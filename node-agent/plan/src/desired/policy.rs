@@ -1,7 +1,9 @@
 //! The pods' identities and the rules of network policies.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use fairlead_proto::node as proto;
 use fairlead_types::VpcId;
@@ -21,6 +23,19 @@ pub struct Endpoint {
     pub addresses: Vec<IpAddr>,
     /// The pod's policy identity.
     pub identity: u64,
+    /// Its description for flow history.
+    pub workload: Arc<Workload>,
+}
+
+/// The description of a workload's pods. A control plane that knows no flow history leaves it empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Workload {
+    /// "deployment/web"; empty for a pod without a controller.
+    pub name: String,
+    /// The pods' labels: "app=web,tier=front".
+    pub labels: String,
+    /// The namespace's labels, in the same form.
+    pub namespace_labels: String,
 }
 
 /// The combined policies of the pods with one identity, or of this node.
@@ -88,17 +103,34 @@ impl Endpoint {
         self.addresses.iter().map(|address| (self.vpc, *address))
     }
 
-    pub(super) fn check(at: &str, sent: &proto::Endpoint) -> Result<Self, Invalid> {
+    /// Shares the workload of `neighbour` if it is equal, to save memory.
+    pub(super) fn check(
+        at: &str,
+        sent: &proto::Endpoint,
+        neighbour: Option<&Self>,
+    ) -> Result<Self, Invalid> {
         let addresses = sent.addresses.iter();
         let addresses: Result<_, _> = addresses.map(|bytes| address(at, bytes)).collect();
         if sent.identity <= NODE_IDENTITY {
             let field = format!("{at}.identity");
             return Err(invalid(&field, format!("{} is no pod's", sent.identity)));
         }
+        let text = String::from_utf8_lossy(&sent.workload);
+        let mut parts = text.splitn(3, ' ').map(str::to_owned);
+        let workload = Workload {
+            labels: parts.next().unwrap_or_default(),
+            namespace_labels: parts.next().unwrap_or_default(),
+            name: parts.next().unwrap_or_default(),
+        };
+        let workload = match neighbour {
+            Some(neighbour) if *neighbour.workload == workload => Arc::clone(&neighbour.workload),
+            Some(_) | None => Arc::new(workload),
+        };
         Ok(Self {
             vpc: vpc(at, sent.vpc)?,
             addresses: addresses?,
             identity: sent.identity,
+            workload,
         })
     }
 }
@@ -127,6 +159,14 @@ impl Subject {
             isolates_egress: sent.isolates_egress,
             rules,
         })
+    }
+
+    /// The policies of one direction that have a rule for which `applies` holds, sorted.
+    pub fn policies(&self, is_egress: bool, applies: impl Fn(&Rule) -> bool) -> Vec<String> {
+        let rules = self.rules.iter();
+        let rules = rules.filter(|rule| rule.is_egress == is_egress && applies(rule));
+        let names = BTreeSet::from_iter(rules.map(|rule| &rule.policy));
+        names.into_iter().cloned().collect()
     }
 
     /// The address blocks of all its rules.

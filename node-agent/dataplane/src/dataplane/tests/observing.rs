@@ -140,6 +140,7 @@ fn with_tenant() -> DataplaneState {
         addresses: vec![vec![10, 0, 1, 5].into()],
         node: "node-2".to_owned(),
         identity: 9,
+        ..Endpoint::default()
     });
     state.floating_ips.push(FloatingIp {
         address: vec![198, 18, 0, 210].into(),

@@ -1,0 +1,95 @@
+//! Describes a pod's workload for flow history.
+
+use bytes::Bytes;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use super::group::{Group, Labels};
+
+/// Labels that controllers set, and that differ between a workload's pods, revisions or runs; and the label that
+/// repeats a namespace's name.
+const LEFT_OUT: [&str; 11] = [
+    "apps.kubernetes.io/pod-index",
+    "batch.kubernetes.io/controller-uid",
+    "batch.kubernetes.io/job-completion-index",
+    "batch.kubernetes.io/job-name",
+    "controller-revision-hash",
+    "controller-uid",
+    "job-name",
+    "kubernetes.io/metadata.name",
+    "pod-template-generation",
+    "pod-template-hash",
+    "statefulset.kubernetes.io/pod-name",
+];
+
+/// The `workload` of an endpoint in `group` that `owner` runs.
+pub(super) fn describe(group: &Group, owner: &str) -> Bytes {
+    let [own, of_namespace] = [&group.labels, &group.namespace_labels].map(label_text);
+    Bytes::from(format!("{own} {of_namespace} {owner}"))
+}
+
+/// `KIND/NAME` of the pod's controller, or of the Deployment or CronJob behind that. Empty without one.
+///
+/// The pod alone decides, so that an endpoint never changes with another object.
+pub(super) fn name_of(pod: &ObjectMeta) -> String {
+    let mut owners = pod.owner_references.iter().flatten();
+    let Some(owner) = owners.find(|owner| owner.controller == Some(true)) else {
+        return String::new();
+    };
+    let hash = (pod.labels.as_ref()).and_then(|labels| labels.get("pod-template-hash"));
+    // A CronJob names its Jobs by the minutes since 1970.
+    let is_minute = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit());
+    match (owner.kind.as_str(), owner.name.rsplit_once('-')) {
+        ("ReplicaSet", Some((name, end))) if hash.is_some_and(|hash| hash == end) => {
+            format!("deployment/{name}")
+        }
+        ("Job", Some((name, end))) if is_minute(end) => format!("cronjob/{name}"),
+        // A mirror pod belongs to its Node.
+        ("Node", _) => String::new(),
+        (kind, _) => format!("{}/{}", kind.to_lowercase(), owner.name),
+    }
+}
+
+/// The labels that last, as `a=b,c=d`.
+fn label_text(labels: &Labels) -> String {
+    let kept = (labels.iter()).filter(|(key, _)| !LEFT_OUT.contains(&key.as_str()));
+    Vec::from_iter(kept.map(|(key, value)| format!("{key}={value}"))).join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+
+    use super::*;
+
+    #[test]
+    fn workload_outlasts_revisions_and_runs() {
+        let labels = [("app", "web"), ("pod-template-hash", "7d9"), ("tier", "")];
+        let labels = Labels::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let group = Group {
+            labels: labels.clone(),
+            ..Group::default()
+        };
+        assert_eq!(describe(&group, "job/a"), "app=web,tier=  job/a");
+        for (kind, name, expected) in [
+            ("ReplicaSet", "my-web-7d9", "deployment/my-web"),
+            ("ReplicaSet", "my-web", "replicaset/my-web"),
+            ("Job", "report-29975520", "cronjob/report"),
+            ("Job", "migrate-2", "job/migrate-2"),
+            ("StatefulSet", "db", "statefulset/db"),
+            ("Node", "n1", ""),
+        ] {
+            let pod = ObjectMeta {
+                labels: Some(labels.clone()),
+                owner_references: Some(vec![OwnerReference {
+                    kind: kind.to_owned(),
+                    name: name.to_owned(),
+                    controller: Some(true),
+                    ..OwnerReference::default()
+                }]),
+                ..ObjectMeta::default()
+            };
+            assert_eq!(name_of(&pod), expected);
+        }
+        assert_eq!(name_of(&ObjectMeta::default()), "");
+    }
+}
