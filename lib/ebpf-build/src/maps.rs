@@ -8,7 +8,7 @@ use super::functions::{Function, Place};
 
 /// The maps that one program may use. The kernel allows 64 (`MAX_USED_MAPS` of
 /// linux/bpf_verifier.h), and the rest is a reserve.
-const MAPS_MAX: usize = 40;
+const MAPS_MAX: usize = 44;
 
 /// The number of maps that each program uses, by the program's name.
 ///
@@ -71,13 +71,13 @@ mod tests {
 
     #[test]
     fn map_of_both_a_program_and_its_callee_counts_once() {
-        let counts = check_with(20..40).unwrap();
-        assert_eq!(counts, BTreeMap::from([("tc_example".to_owned(), 40)]));
+        let counts = check_with(20..44).unwrap();
+        assert_eq!(counts, BTreeMap::from([("tc_example".to_owned(), 44)]));
     }
 
     #[test]
-    fn program_with_41_maps_is_refused_by_name() {
-        let refusal = check_with(20..41).unwrap_err().to_string();
-        assert!(refusal.contains("tc_example uses 41: M0, "), "{refusal}");
+    fn program_with_45_maps_is_refused_by_name() {
+        let refusal = check_with(20..45).unwrap_err().to_string();
+        assert!(refusal.contains("tc_example uses 45: M0, "), "{refusal}");
     }
 }
