@@ -8,7 +8,7 @@
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
 //! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `host`, `rewrite` |
-//! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat` |
+//! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
 //!
 //! Code that every packet runs is inlined, because a call costs as much as a map lookup. Rarer code
 //! is `#[inline(never)]`: the verifier allows 512 bytes of stack for a whole call chain, and the
@@ -42,6 +42,7 @@ mod fragment;
 mod frame;
 mod frontend;
 mod header;
+mod history;
 mod hop;
 pub mod host;
 pub mod ingress;

@@ -6,6 +6,7 @@ use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS, spill};
+use fairlead_dataplane_common::history;
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
     FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_COUNTS_MAX, FLOW_EVENTS_SIZE, FLOWS_MAX,
@@ -302,3 +303,11 @@ pub static SERVICE_STATS: PerCpuArray<ServiceStats> =
 /// Drop reason to counters.
 #[map(name = "drops")]
 pub static DROPS: PerCpuArray<DropStats> = PerCpuArray::with_max_entries(DROP_REASONS_MAX, 0);
+
+/// The counters of flow history. If that is on, the loader sets the capacity.
+#[map(name = "history")]
+pub static HISTORY: PerCpuArray<history::Cell> = PerCpuArray::with_max_entries(1, 0);
+
+/// The active bank of `history`, and notes on which ends are servers. The loader sets the capacity.
+#[map(name = "history_notes")]
+pub static HISTORY_NOTES: Array<u64> = Array::with_max_entries(1, 0);

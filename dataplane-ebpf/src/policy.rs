@@ -32,7 +32,7 @@ use crate::maps::{
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{fragment, kernel, lookup, nat, receiver, snat, track};
+use crate::{fragment, history, kernel, lookup, nat, receiver, snat, track};
 
 /// The idle timeout of a connectionless flow. It equals Linux's timeout for UDP flows with replies
 /// (`nf_conntrack_udp_timeout_stream`).
@@ -57,10 +57,19 @@ const MAY_PICK: u32 = 32;
 /// The bits that hold the slot of that backend.
 const BACKEND: u32 = u32::MAX << BEGUN_AT_SHIFT;
 
-/// Checks a packet that a pod sends, before any translation. Returns [`Next::PASS`] or
+/// Checks and counts a packet that a pod sends, before any translation. Returns [`Next::PASS`] or
 /// [`Stage::PickForPolicy`].
 #[inline(always)]
 pub fn check_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
+    let checked = decide_pod_egress(ctx, pod);
+    if !matches!(checked, Ok(next) if next.is(Stage::PickForPolicy)) {
+        history::sent(ctx, &checked);
+    }
+    checked
+}
+
+#[inline(always)]
+fn decide_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     if pod.flags & POD_SUBJECT == 0 {
         return Ok(Next::PASS);
     }
@@ -75,7 +84,9 @@ pub fn check_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropRea
 pub fn admit_backend(ctx: &TcContext) -> Result<Next, DropReason> {
     let slot = track::current_query()?.found.backend_slot();
     let request = EVALUATE | RECORD | BEGUN_BY_SUBJECT | slot << BEGUN_AT_SHIFT;
-    evaluate(ctx.skb.skb, ctx.ifindex(), request).unpack()?;
+    let checked = evaluate(ctx.skb.skb, ctx.ifindex(), request).unpack();
+    history::sent(ctx, &checked);
+    checked?;
     Ok(Stage::PodForward.into())
 }
 
@@ -83,9 +94,12 @@ pub fn admit_backend(ctx: &TcContext) -> Result<Next, DropReason> {
 #[inline(always)]
 pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
     let ifindex = receiver::ifindex(ctx);
-    if receiver::is_subject(ctx) {
-        check(ctx.skb.skb, ifindex, false)?;
-    }
+    let checked = match receiver::is_subject(ctx) {
+        true => check(ctx.skb.skb, ifindex, false),
+        false => Ok(()),
+    };
+    history::received(ctx, &checked);
+    checked?;
     Ok(kernel::redirect_to_peer(ifindex))
 }
 
@@ -101,6 +115,7 @@ pub fn admit_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
 #[inline(always)]
 pub fn admit_or_defer(ctx: &TcContext, next: Next) -> Next {
     if next.is(Stage::Admit) && !receiver::is_subject(ctx) {
+        history::received(ctx, &Ok(()));
         kernel::redirect_to_peer(receiver::ifindex(ctx))
     } else {
         next
@@ -125,10 +140,17 @@ pub fn check_node_egress(skb: *mut __sk_buff) -> Result<(), DropReason> {
     Ok(())
 }
 
-/// Checks a packet that the host's stack sends to a pod. The host's own processes may reach every
-/// pod, from any address. Forwarded packets get the normal check.
+/// Checks and counts a packet that the host's stack sends to a pod. The host's own processes may reach
+/// every pod, from any address. Forwarded packets get the normal check.
 #[inline(always)]
 pub fn from_host(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
+    let checked = decide_from_host(ctx, next);
+    history::received(ctx, &checked);
+    checked
+}
+
+#[inline(always)]
+fn decide_from_host(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
     let ifindex = ctx.ifindex();
     let pod = lookup::pod(ifindex);
     if pod.is_none_or(|pod| pod.flags & POD_SUBJECT == 0) {

@@ -13,10 +13,12 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::PerCpuArray;
 use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::maps::NODES_MAX;
 use fairlead_dataplane_common::{DropReason, FlowKey, hash, mac};
 
 use crate::frame::{Frame, read};
 use crate::header::{Ethernet, Tcp};
+use crate::history::{self, NO_TICKET, Ticket};
 use crate::maps::EPOCHS;
 use crate::parse::{self, Packet, Shape};
 use crate::stage::Next;
@@ -56,12 +58,17 @@ struct Target {
     ifindex: u32,
     /// The MAC address of the pod's end.
     mac: [u8; 6],
-    padding: u16,
     /// The slot of the node.
-    node: u32,
+    node: u16,
+    /// The sender's counters of flow history, if it is a local pod.
+    sent: Ticket,
+    /// The same of the receiver.
+    received: Ticket,
     /// The packet's VPC on that node.
     vpc: u32,
 }
+
+const _: () = assert!(NODES_MAX <= 1 << u16::BITS, "a node's slot must fit");
 
 /// The direction of a cached flow.
 #[derive(Clone, Copy)]
@@ -116,14 +123,17 @@ fn follow(ctx: &TcContext, direction: Direction) -> Result<Next, DropReason> {
         // SAFETY: `header` checked the bounds.
         unsafe { (*ethernet).destination = to.mac };
         receiver::set(ctx, to.ifindex);
+        history::count_again(ctx, to.sent);
+        history::count_again(ctx, to.received);
         return Ok(kernel::redirect_to_peer(to.ifindex));
     }
     packet.flow.vpc = to.vpc;
     let config = lookup::config()?;
-    let node = lookup::node(to.node).ok_or(DropReason::NoRoute)?;
+    let node = lookup::node(to.node.into()).ok_or(DropReason::NoRoute)?;
     if inter_node::exceeded_mtu(ctx, config, node, &packet)?.is_some() {
         return Ok(Next::PASS);
     }
+    history::count_again(ctx, to.sent);
     inter_node::send_to_node(ctx, config, node, &packet)
 }
 
@@ -132,9 +142,8 @@ fn follow(ctx: &TcContext, direction: Direction) -> Result<Next, DropReason> {
 #[unsafe(export_name = "shortcut_record_pod_to_pod")]
 pub extern "C" fn record_pod_to_pod(skb: *mut __sk_buff) -> u32 {
     let ctx = &TcContext::new(skb);
-    record(ctx, Direction::Leaving, receiving_pod(ctx))
-        .is_some()
-        .into()
+    let to = receiving_pod(ctx, history::senders_ticket(ctx));
+    record(ctx, Direction::Leaving, to).is_some().into()
 }
 
 /// Caches that a pod frame from another node went to the current [`receiver`].
@@ -142,7 +151,7 @@ pub extern "C" fn record_pod_to_pod(skb: *mut __sk_buff) -> u32 {
 #[unsafe(export_name = "shortcut_record_node_to_pod")]
 pub extern "C" fn record_node_to_pod(skb: *mut __sk_buff) -> u32 {
     let ctx = &TcContext::new(skb);
-    record(ctx, Direction::Arriving, receiving_pod(ctx))
+    record(ctx, Direction::Arriving, receiving_pod(ctx, NO_TICKET))
         .is_some()
         .into()
 }
@@ -151,26 +160,27 @@ pub extern "C" fn record_node_to_pod(skb: *mut __sk_buff) -> u32 {
 #[inline(never)]
 #[unsafe(export_name = "shortcut_record_pod_to_node")]
 pub extern "C" fn record_pod_to_node(skb: *mut __sk_buff, node: u32, vpc: u32) -> u32 {
+    let ctx = &TcContext::new(skb);
     let to = Target {
         ifindex: 0,
         mac: [0; 6],
-        padding: 0,
-        node,
+        node: node as u16,
+        sent: history::senders_ticket(ctx),
+        received: NO_TICKET,
         vpc,
     };
-    record(&TcContext::new(skb), Direction::Leaving, Some(to))
-        .is_some()
-        .into()
+    record(ctx, Direction::Leaving, Some(to)).is_some().into()
 }
 
 #[inline(always)]
-fn receiving_pod(ctx: &TcContext) -> Option<Target> {
+fn receiving_pod(ctx: &TcContext, sent: Ticket) -> Option<Target> {
     let ethernet: Ethernet = read!(ctx, 0, else return None);
     Some(Target {
         ifindex: receiver::ifindex(ctx),
         mac: ethernet.destination,
-        padding: 0,
         node: 0,
+        sent,
+        received: history::receivers_ticket(ctx),
         vpc: 0,
     })
 }

@@ -40,11 +40,15 @@ pub(crate) enum Program {
     Leaving {
         /// Whether policies are about the pods here.
         are_subjects: bool,
+        /// Whether flow history is on.
+        has_history: bool,
     },
     /// Takes what another node's pod sends to one here.
     Arriving {
         /// As above.
         are_subjects: bool,
+        /// As above.
+        has_history: bool,
     },
 }
 

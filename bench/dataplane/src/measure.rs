@@ -7,7 +7,9 @@ use anyhow::{Context, Result, ensure};
 use aya::Ebpf;
 use aya::maps::Array;
 use aya::programs::{SchedClassifier, TestRun, TestRunOptions, Xdp};
-use fairlead_dataplane::loader;
+use fairlead_dataplane::loader::{self, Programs};
+use fairlead_dataplane::maps::Tables;
+use fairlead_dataplane::object;
 use fairlead_dataplane_common::traffic::Whole;
 use fairlead_plan::capacity::Capacities;
 use nix::sched::{CpuSet, sched_setaffinity};
@@ -74,6 +76,8 @@ pub(crate) struct Effort {
 pub(crate) struct Measured {
     ebpf: Ebpf,
     loaded: BTreeSet<&'static str>,
+    /// The node's own programs with flow history off. The tables keep their maps open.
+    without_history: (Programs, Tables),
 }
 
 impl Measured {
@@ -81,8 +85,15 @@ impl Measured {
     pub(crate) fn load(object: &[u8], pins: &Path) -> Result<Self> {
         let ebpf = loader::open_object(object, Some(pins), Capacities::LARGE);
         let ebpf = ebpf.context("load the measured object")?;
+        let capacities = Capacities {
+            has_history: false,
+            ..Capacities::LARGE
+        };
+        let node = loader::open_object(object::embedded()?, Some(pins), capacities);
+        let without_history = node.and_then(Programs::of);
         Ok(Self {
             ebpf,
+            without_history: without_history.context("open the programs without flow history")?,
             loaded: BTreeSet::new(),
         })
     }
@@ -90,7 +101,8 @@ impl Measured {
     /// Times one run of a case, in nanoseconds a packet. It leaves no flow entries.
     pub(crate) fn trial(&mut self, world: &mut World, case: &Case, packets: u32) -> Result<u128> {
         self.set_whole(case)?;
-        if let Program::Leaving { are_subjects } | Program::Arriving { are_subjects } = case.program
+        if let Program::Leaving { are_subjects, .. } | Program::Arriving { are_subjects, .. } =
+            case.program
         {
             pods::set_subjects(world, are_subjects)?;
         }
@@ -123,8 +135,12 @@ impl Measured {
         };
         let name = case.program.name();
         let result = match case.program {
-            Program::Leaving { .. } | Program::Arriving { .. } => {
-                let program = world.programs_mut().get_mut(name)?;
+            Program::Leaving { has_history, .. } | Program::Arriving { has_history, .. } => {
+                let programs = match has_history {
+                    true => world.programs_mut(),
+                    false => &mut self.without_history.0,
+                };
+                let program = programs.get_mut(name)?;
                 let program: &mut SchedClassifier = program.try_into()?;
                 program.test_run(options)
             }

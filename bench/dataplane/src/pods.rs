@@ -1,5 +1,5 @@
 //! What a pod's packet costs on its way to another pod, on the same node and between two without encapsulation;
-//! and how much more if policies are about the pods, which look at who sends and at who gets it.
+//! and how much more if policies are about the pods, which look at who sends and at who gets it, or if flow history counts it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -9,7 +9,7 @@ use fairlead_dataplane_common::{
     EndpointEntry, EndpointKey, POD_SUBJECT, POLICY_EGRESS, POLICY_PEER_ANY, PodEntry, PolicyKey,
     SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SubjectEntry, identity_words, mac,
 };
-use packet_tests::frame::{ACK, OWN_MAC};
+use packet_tests::frame::{ACK, OWN_MAC, SYN};
 use packet_tests::{POD_1, POD_1_V6, POD_2, POD_2_V6, World, dual};
 
 use crate::cases::{Action, Case, DATA, Program, V4, V6};
@@ -26,34 +26,53 @@ const FAR: [IpAddr; 2] = [IpAddr::V4(POD_2), IpAddr::V6(POD_2_V6)];
 /// The other node, by its slot and its id.
 const NODE: (u32, u32) = (1, 2);
 
-/// The cases: a packet of an established connection on each path, without policies and with.
+/// The cases: a packet of an established connection on each path, plain, with policies and with flow history.
+/// A SYN takes no shortcut, so it shows the cost of flow history on the full path.
 pub(crate) fn all() -> Vec<Case> {
+    macro_rules! names {
+        ($name:literal) => {
+            [
+                $name,
+                concat!($name, "_policies"),
+                concat!($name, "_history"),
+            ]
+        };
+    }
     let paths = [
-        ("pod_to_pod", "pod_to_pod_policies", SENDS, GETS),
-        ("pod_to_node", "pod_to_node_policies", SENDS, FAR),
-        ("node_to_pod", "node_to_pod_policies", FAR, GETS),
+        (names!("pod_to_pod"), SENDS, GETS, ACK),
+        (names!("pod_to_node"), SENDS, FAR, ACK),
+        (names!("node_to_pod"), FAR, GETS, ACK),
+        (names!("node_to_pod_syn"), FAR, GETS, SYN),
+        (names!("pod_to_pod_syn"), SENDS, GETS, SYN),
     ];
     let mut cases = Vec::new();
-    for (name, with_policies, from, to) in paths {
+    for ([name, with_policies, with_history], from, to, flags) in paths {
         for (family, ends) in [V4, V6].into_iter().zip(from.into_iter().zip(to)) {
             let (from, to) = (SocketAddr::new(ends.0, 40_000), SocketAddr::new(ends.1, 80));
-            let mut frame = dual::tcp(from, to, ACK, &DATA);
+            let mut frame = dual::tcp(from, to, flags, &DATA);
             let is_arriving = FAR.contains(&from.ip());
             if is_arriving {
                 let source = mac::of_pods(NODE.1, 0).expect("both fit");
                 frame[6..12].copy_from_slice(&source);
             }
-            let case = |name, over, are_subjects| Case {
+            let case = |name, over, are_subjects, has_history| Case {
                 program: if is_arriving {
-                    Program::Arriving { are_subjects }
+                    Program::Arriving {
+                        are_subjects,
+                        has_history,
+                    }
                 } else {
-                    Program::Leaving { are_subjects }
+                    Program::Leaving {
+                        are_subjects,
+                        has_history,
+                    }
                 },
                 over: Some(over),
                 ..Case::new(name, family, frame.clone(), Action::Redirect)
             };
-            cases.push(case(name, "floor", false));
-            cases.push(case(with_policies, name, true));
+            cases.push(case(name, "floor", false, false));
+            cases.push(case(with_policies, name, true, false));
+            cases.push(case(with_history, name, false, true));
         }
     }
     cases

@@ -55,6 +55,7 @@ pub mod flow_limits;
 pub mod flow_table;
 mod frontend;
 pub mod hash;
+pub mod history;
 pub mod mac;
 pub mod maps;
 pub mod masquerade;

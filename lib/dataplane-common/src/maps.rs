@@ -267,6 +267,16 @@ pub const FLOW_EVENTS: &str = "flow_events";
 /// Bytes of `flow_events`: 14,000 events.
 pub const FLOW_EVENTS_SIZE: u32 = 1 << 20;
 
+/// Per-CPU array of [`history::Cell`](crate::history::Cell). It outlives the agent, but no other schema
+/// version adopts it. Without flow history it has one element.
+pub const HISTORY: &str = "history";
+/// Array of `u64`: the [`history::Control`](crate::history::Control), and the programs' notes on which
+/// end of a flow is the server. It is pinned like [`HISTORY`].
+pub const HISTORY_NOTES: &str = "history_notes";
+/// The name of the programs' constant (`u32`) that is 1 if they count for flow history. Otherwise the
+/// verifier removes that code.
+pub const HAS_HISTORY: &str = "HAS_HISTORY";
+
 /// The first port for masquerading if the host's own range leaves too few. It lies above Linux's
 /// default ephemeral range (32768–60999).
 pub const SNAT_PORT_MIN: u16 = 61_000;

@@ -1,5 +1,6 @@
 //! [`Dataplane`], the agent's handle on the packet path of its node.
 
+mod history;
 mod inside;
 mod legs;
 mod pods;
@@ -23,6 +24,7 @@ use ipnetwork::IpNetwork;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
+pub use self::history::Drained;
 use self::viewer::Viewer;
 use crate::Error;
 use crate::hooks::links::Tc;
@@ -32,6 +34,7 @@ use crate::kernel::jiffies::Jiffies;
 use crate::kernel::netlink::Netlink;
 use crate::kernel::packet_socket::PacketSocket;
 use crate::loader::{Loaded, Place};
+use crate::maps::HistoryMaps;
 use crate::pod_network::ipam::Subnet;
 use crate::pod_network::{self, PodNetwork, encapsulation_bytes};
 use crate::state::State;
@@ -137,6 +140,8 @@ pub struct Dataplane {
     viewer: Viewer,
     _orphans: Orphans,
     observer: Observer,
+    /// `None` if flow history is off.
+    history: Option<Mutex<HistoryMaps>>,
 }
 
 impl fmt::Debug for Dataplane {
@@ -188,6 +193,7 @@ impl Dataplane {
 
         let loaded = Loaded::open(&place)?;
         let maps_bytes = loaded.bytes();
+        let history = loaded.history()?.map(Mutex::new);
         let addresses = (config.address, config.other_address);
         let local = Local {
             flow_limits: config.flow_limits,
@@ -275,6 +281,7 @@ impl Dataplane {
             viewer,
             _orphans: orphans,
             observer,
+            history,
         })
     }
 

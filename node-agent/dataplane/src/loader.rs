@@ -36,7 +36,7 @@ use self::succession::{Folder, Inherited, remove_directory};
 use crate::hooks::links::{self, Attachment, Hook, Links, Tc};
 use crate::hooks::xdp::{self, Reason, Xdp};
 use crate::kernel::sys;
-use crate::maps::{EventMaps, Tables};
+use crate::maps::{EventMaps, HistoryMaps, Tables};
 use crate::object;
 pub(crate) use constants::Constants;
 pub use error::Error;
@@ -119,7 +119,15 @@ impl Loaded {
             own.remove()?;
         }
         remove_directory(&own.events())?;
-        for directory in [own.maps(), own.programs(), own.links(), own.events()] {
+        remove_directory(&own.history(!place.capacities.has_history))?;
+        let history = own.history(place.capacities.has_history);
+        for directory in [
+            own.maps(),
+            own.programs(),
+            own.links(),
+            own.events(),
+            history,
+        ] {
             create_directory(&directory)?;
         }
         let inherited = source
@@ -127,7 +135,7 @@ impl Loaded {
             .map(|before| Inherited::share(object, before, &own, place.capacities))
             .transpose()?;
         let sizes = Sizes::pinned(&own.maps(), place.capacities)?;
-        let pins = pins_in(&own.maps(), maps::ALL).chain(own.event_pins());
+        let pins = pins_in(&own.maps(), maps::ALL).chain(own.own_pins(&sizes));
         let ebpf = open_sized(object, &sizes, pins)?;
         let bytes = footprint::of_object(&ebpf, possible_cpus()?)?;
         let (mut programs, mut tables) = Programs::of(ebpf)?;
@@ -378,6 +386,12 @@ impl Loaded {
     /// See [`Programs::take_observing`].
     pub(crate) fn take_observing(&mut self) -> Result<EventMaps, Error> {
         self.programs.take_observing()
+    }
+
+    /// The maps for flow history, if it is on. The handles stay valid after a growth.
+    pub(crate) fn history(&self) -> Result<Option<HistoryMaps>, Error> {
+        let is_on = self.sizes.has_history();
+        is_on.then(|| self.programs.history()).transpose()
     }
 
     /// The tag of the program that handles a pod's outgoing packets on the host's end of its veth.

@@ -6,6 +6,7 @@ mod counters;
 pub mod entries;
 mod error;
 mod flows;
+mod history;
 mod lut;
 mod observe;
 mod pods;
@@ -31,6 +32,7 @@ use fairlead_dataplane_common::{
 use self::entries::Entries;
 pub use error::Error;
 pub use flows::Flows;
+pub use history::{Bank, HistoryMaps};
 pub use lut::Lut;
 pub use slots::Slots;
 

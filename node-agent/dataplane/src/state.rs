@@ -1,6 +1,7 @@
 //! The agent's state and its copy of the maps' contents, under one lock. Code that changes a map
 //! records the change here.
 
+pub(crate) mod history;
 mod host_ports;
 mod local;
 pub(crate) mod pods;
@@ -32,6 +33,7 @@ use fairlead_plan::tables::moving::Seconds;
 use fairlead_types::{Generation, NodeName, ServiceId};
 use tokio::sync::{Notify, watch};
 
+use self::history::Departed;
 use self::traits::PodTraits;
 use crate::Error;
 use crate::kernel::sys;
@@ -70,6 +72,8 @@ pub(crate) struct State {
     pod_names: HashMap<String, (String, String)>,
     /// The traits of pods, by uid.
     pod_traits: HashMap<String, PodTraits>,
+    /// The pods that have gone since the last drain of flow history, and those of the period before.
+    departed: [Departed; 2],
     /// The pods' host ports.
     host_ports: HostPorts,
     /// The pods that can reach only this node, each with the reason.
@@ -119,6 +123,7 @@ impl State {
             revision: RandomState::new().hash_one(()) as u32,
             pod_names: HashMap::new(),
             pod_traits: HashMap::new(),
+            departed: Default::default(),
             host_ports: HostPorts::default(),
             cut_off: watch::Sender::default(),
             uplinks,

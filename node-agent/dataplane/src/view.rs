@@ -8,6 +8,7 @@ pub(crate) mod drops;
 pub(crate) mod events;
 pub(crate) mod flows;
 pub(crate) mod gauges;
+pub(crate) mod history;
 pub(crate) mod metrics;
 mod mode;
 pub(crate) mod names;

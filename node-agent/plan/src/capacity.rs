@@ -17,6 +17,8 @@ pub struct Capacities {
     pub connections: u32,
     /// The first size of the maps that grow.
     pub tables: TableSizes,
+    /// Whether the programs count for flow history, and have the maps for it. Each start decides this anew.
+    pub has_history: bool,
 }
 
 impl Capacities {
@@ -27,12 +29,14 @@ impl Capacities {
         flows: 1 << 16,
         connections: 1 << 16,
         tables: TableSizes::INITIAL,
+        has_history: true,
     };
     /// The default on a large machine, after all maps have grown to their limits.
     pub const LARGE: Self = Self {
         flows: maps::FLOW_CAPACITY_DEFAULT,
         connections: maps::REPLIES_MAX,
         tables: TableSizes::MAX,
+        has_history: true,
     };
 
     /// The default on a machine with `cpus` online CPUs. Flows and connections take at most 1.5 %

@@ -7,6 +7,7 @@ mod decap;
 mod dr;
 mod flow_table;
 mod fragments;
+mod history;
 mod hooks;
 mod hops;
 mod host_network;

@@ -35,7 +35,7 @@ use DropReason::{PolicyEgress, PolicyIngress, PolicyUnknown};
 use Verdict::{Drop, Pass, Redirect};
 
 /// Makes the pod a subject of policies.
-fn isolate(world: &mut World, flags: u32, revision: u32) {
+pub(crate) fn isolate(world: &mut World, flags: u32, revision: u32) {
     let subject = SubjectEntry {
         identity: identity_words(SUBJECT),
         flags,

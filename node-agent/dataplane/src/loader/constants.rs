@@ -13,17 +13,19 @@ pub(crate) struct Constants {
     host_netns: u64,
     flow_capacity: u32,
     periods_per_jiffy: u32,
+    has_history: u32,
 }
 
 impl Constants {
     /// The constants for a flow table of `flow_capacity` cells. The calling thread must be in the
     /// node's network namespace.
-    pub(crate) fn new(flow_capacity: u32) -> Result<Self, Error> {
+    pub(crate) fn new(flow_capacity: u32, has_history: bool) -> Result<Self, Error> {
         let hz = jiffies::per_second().map_err(files("read", Path::new("the kernel's clock")))?;
         Ok(Self {
             host_netns: sys::own_netns_cookie().map_err(Error::Namespace)?,
             flow_capacity,
             periods_per_jiffy: recent::periods_per_jiffy(hz),
+            has_history: has_history.into(),
         })
     }
 
@@ -34,6 +36,7 @@ impl Constants {
         loader
             .override_global(maps::HOST_NETNS, &self.host_netns, false)
             .override_global(maps::FLOW_CAPACITY, &self.flow_capacity, false)
+            .override_global(maps::HAS_HISTORY, &self.has_history, false)
             .override_global(maps::PERIODS_PER_JIFFY, &self.periods_per_jiffy, false);
         loader
     }

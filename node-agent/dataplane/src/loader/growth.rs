@@ -62,7 +62,7 @@ impl Growth {
         let larger: Vec<&'static str> = larger.map(|(name, _)| name).collect();
         let directory = self.folder.maps();
         let kept = pins_in(&directory, maps::ALL).filter(|(name, _)| !larger.contains(name));
-        let pins = kept.chain(self.folder.event_pins());
+        let pins = kept.chain(self.folder.own_pins(&self.to));
         let mut ebpf = open_sized(object::embedded()?, &self.to, pins)?;
         let bytes = footprint::of_object(&ebpf, possible_cpus()?)?;
         let replacements = larger

@@ -71,7 +71,10 @@ impl Loaded {
             xdp: BTreeMap::new(),
             predecessor: None,
             // The object declares these sizes, and they never grow.
-            sizes: Sizes::of(Capacities::LARGE),
+            sizes: Sizes::of(Capacities {
+                has_history: false,
+                ..Capacities::LARGE
+            }),
             bytes: watch::Sender::default(),
             switch: None,
             readers: None,

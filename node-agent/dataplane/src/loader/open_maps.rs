@@ -44,7 +44,7 @@ pub(super) fn open_sized(
     sizes: &Sizes,
     pins: impl IntoIterator<Item = (&'static str, PathBuf)>,
 ) -> Result<Ebpf, Error> {
-    let constants = Constants::new(sizes.get(maps::FLOW_CELLS))?;
+    let constants = Constants::new(sizes.get(maps::FLOW_CELLS), sizes.has_history())?;
     let mut loader = constants.loader();
     for (name, size) in sizes.iter() {
         loader.map_max_entries(name, size);
@@ -111,7 +111,11 @@ pub(super) fn open_pinned(pins: &Path, name: &'static str) -> Result<Option<MapD
 impl Tables {
     /// Opens a second set of handles to the maps pinned in `pins`, for readers. Loads no program.
     pub fn open(object: &[u8], pins: &Path) -> Result<Self, Error> {
-        Self::take(&mut open_object(object, Some(pins), Capacities::SMALL)?)
+        let capacities = Capacities {
+            has_history: false,
+            ..Capacities::SMALL
+        };
+        Self::take(&mut open_object(object, Some(pins), capacities)?)
     }
 
     pub(super) fn take(ebpf: &mut Ebpf) -> Result<Self, Error> {

@@ -9,18 +9,18 @@ use std::sync::Mutex;
 use std::thread;
 
 use aya::Ebpf;
-use aya::maps::Map;
+use aya::maps::{Array, Map, MapData, PerCpuArray};
 use aya::programs::{Program, ProgramError};
 use fairlead_dataplane_common::{Tail, maps};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::source_ports::SourcePorts;
 
-use super::error::{Error, files};
+use super::error::{Error, files, of};
 use super::open_maps::{self, open_object, replace_pin};
 use super::source_ports::local_ports;
 use super::succession::names;
 use super::tails;
-use crate::maps::{EventMaps, Tables};
+use crate::maps::{EventMaps, HistoryMaps, Tables};
 
 /// All programs, ordered by verification time, slowest first.
 const PROGRAMS: [&str; 17] = [
@@ -115,6 +115,28 @@ impl Programs {
         Ok(EventMaps {
             observing: open_maps::open(&mut self.ebpf, maps::OBSERVING, 1)?,
             events,
+        })
+    }
+
+    /// Opens second handles to the maps for flow history.
+    pub fn history(&self) -> Result<HistoryMaps, Error> {
+        let descriptor = |name: &'static str| {
+            let data = self.ebpf.map(name).and_then(open_maps::data_of);
+            let copy = data
+                .ok_or(Error::Absent { name })?
+                .fd()
+                .as_fd()
+                .try_clone_to_owned();
+            copy.map_err(files("duplicate the descriptor of", Path::new(name)))
+        };
+        let data = |name: &'static str| -> Result<MapData, Error> {
+            MapData::from_fd(descriptor(name)?).map_err(of(name))
+        };
+        let (cells, notes) = (maps::HISTORY, maps::HISTORY_NOTES);
+        Ok(HistoryMaps {
+            cells: PerCpuArray::try_from(Map::PerCpuArray(data(cells)?)).map_err(of(cells))?,
+            batches: descriptor(cells)?,
+            notes: Array::try_from(Map::Array(data(notes)?)).map_err(of(notes))?,
         })
     }
 

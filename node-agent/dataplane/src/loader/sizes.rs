@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fairlead_dataplane_common::flow_table::{WAYS, spill};
-use fairlead_dataplane_common::{maps, recent};
+use fairlead_dataplane_common::{history, maps, recent};
 use fairlead_plan::capacity::{Capacities, TableSizes};
 
 use super::error::{Error, of};
@@ -26,7 +26,10 @@ impl Sizes {
     pub(super) fn of(capacities: Capacities) -> Self {
         let flows = capacities.flows.next_multiple_of(WAYS);
         let connections = capacities.connections;
+        let if_history = |elements| if capacities.has_history { elements } else { 1 };
         let fixed = [
+            (maps::HISTORY, if_history(history::ELEMENTS)),
+            (maps::HISTORY_NOTES, if_history(history::NOTE_ELEMENTS)),
             (maps::FLOW_TAGS, flows / WAYS),
             (maps::FLOW_CELLS, flows),
             (maps::FLOW_HEADS, flows),
@@ -87,6 +90,10 @@ impl Sizes {
     /// The size of a map that the loader chooses.
     pub(super) fn get(&self, name: &str) -> u32 {
         self.0[name]
+    }
+
+    pub(super) fn has_history(&self) -> bool {
+        self.get(maps::HISTORY) > 1
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, u32)> {

@@ -98,8 +98,21 @@ impl Folder {
         self.root().join("events")
     }
 
-    pub(super) fn event_pins(&self) -> impl Iterator<Item = (&'static str, PathBuf)> + use<> {
+    /// The directory of the maps for flow history, with them on or off. Traffic is thus counted while the
+    /// agent is down, and a change of the setting gets new maps.
+    pub(super) fn history(&self, is_on: bool) -> PathBuf {
+        self.root()
+            .join(if is_on { "history" } else { "no-history" })
+    }
+
+    /// The pins of the maps that no other version adopts.
+    pub(super) fn own_pins(
+        &self,
+        sizes: &Sizes,
+    ) -> impl Iterator<Item = (&'static str, PathBuf)> + use<> {
+        let history = self.history(sizes.has_history());
         pins_in(&self.events(), &[maps::OBSERVING, maps::FLOW_EVENTS])
+            .chain(pins_in(&history, &[maps::HISTORY, maps::HISTORY_NOTES]))
     }
 
     pub(crate) fn links(&self) -> PathBuf {

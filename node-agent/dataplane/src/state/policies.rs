@@ -75,6 +75,7 @@ impl State {
     pub(crate) fn disconnect_pod(&mut self, pod: &PodLink) -> Result<(), Error> {
         let tables = &mut self.loaded.tables;
         tables.change(|tables| tables.remove_pod(&PodEntries::from(pod)))?;
+        self.note_departure(pod.host.index);
         self.observed.policies.pods.remove(&pod.host.index);
         self.follow_redirects(|_| false)?;
         self.follow_policies()?;

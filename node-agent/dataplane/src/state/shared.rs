@@ -63,6 +63,7 @@ pub(crate) async fn apply(
     generation: Generation,
 ) -> Result<usize, Error> {
     let applying = tokio::task::spawn_blocking(move || {
+        lock(&state).note_removals(&changes);
         loop {
             let attempt = lock(&state).apply(&changes, &own, generation)?;
             let enlarged = match attempt {

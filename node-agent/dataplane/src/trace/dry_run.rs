@@ -210,7 +210,7 @@ impl DryRun {
     /// The kernel rejects a map or a program.
     pub fn load(object: &[u8], pins: &Path, live: &Tables, hook: Hook) -> Result<Self, Error> {
         let (backends, services) = used_slots(live)?;
-        let constants = Constants::new(live.flows.capacity()).map_err(Error::Load)?;
+        let constants = Constants::new(live.flows.capacity(), false).map_err(Error::Load)?;
         let mut loader = constants.loader();
         for name in SHARED {
             loader.map_pin_path(name, pins.join(name));

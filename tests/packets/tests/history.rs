@@ -1,0 +1,270 @@
+//! The counters of flow history: every packet of a pod counts once, under its server's port.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use fairlead_dataplane::loader::{Programs, open_object};
+use fairlead_dataplane::maps::Bank;
+use fairlead_dataplane::object;
+use fairlead_dataplane_common::history::{CELLS, DENIED, Key, SERVES, SHARE, words_of};
+use fairlead_dataplane_common::protocol::{ICMP, TCP, UDP};
+use fairlead_dataplane_common::{
+    DropReason, EndpointKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, mac,
+};
+use fairlead_plan::capacity::Capacities;
+use packet_tests::dual::{self, Kind};
+use packet_tests::fragments::split_at;
+use packet_tests::frame::{ACK, RST, SYN, echo, tcp};
+use packet_tests::{CLIENT, NODE_1, POD_1, POD_1_V6, POD_2, POD_2_V6, VIP, Verdict, World};
+
+use crate::policy::isolate;
+
+const IN: &str = "tc_uplink_in";
+const FROM_POD: &str = "tc_from_pod";
+const TO_POD: &str = "tc_to_pod";
+
+/// The veth of [`POD_1`].
+const VETH: u32 = 1;
+const FAMILIES: [(IpAddr, IpAddr); 2] = [
+    (IpAddr::V4(POD_1), IpAddr::V4(POD_2)),
+    (IpAddr::V6(POD_1_V6), IpAddr::V6(POD_2_V6)),
+];
+
+fn world() -> Option<World> {
+    let mut world = World::open()?;
+    // Each CPU has its own shortcuts and cells.
+    packet_tests::stay_on_one_cpu();
+    world.set_adjacent(1, true);
+    Some(world)
+}
+
+fn key(peer: impl Into<IpAddr>, protocol: u8, port: u16, flags: u8) -> Key {
+    let peer: IpAddr = peer.into();
+    Key::new(VETH, words_of(&peer.into()), protocol, port, flags)
+}
+
+fn drain(world: &mut World) -> Bank {
+    let mut maps = world.programs_mut().history().unwrap();
+    let left = maps.flip(&mut world.tables).unwrap();
+    maps.take(left).unwrap()
+}
+
+/// The requests and replies of each key since the last call.
+fn packets(world: &mut World) -> HashMap<Key, (u64, u64)> {
+    let counts = drain(world).counts.into_iter();
+    counts
+        .map(|(key, one)| (key, (one.packets, one.reply_packets)))
+        .collect()
+}
+
+/// Runs a packet between [`POD_1`] and a pod of node 2.
+fn exchange(world: &mut World, is_sent: bool, mut frame: Vec<u8>) {
+    if !is_sent {
+        frame[6..12].copy_from_slice(&mac::of_pods(2, 0).unwrap());
+    }
+    world.run_blindly(if is_sent { FROM_POD } else { IN }, &frame);
+}
+
+#[test]
+fn replies_count_with_requests_under_the_servers_port() {
+    /// The first packet, its reply, and all later packets.
+    type Packets = [fn(SocketAddr, SocketAddr) -> Vec<u8>; 3];
+    let segments: Packets = [
+        |from, to| dual::tcp(from, to, SYN, b""),
+        |from, to| dual::tcp(from, to, SYN | ACK, b""),
+        |from, to| dual::tcp(from, to, ACK, b"data"),
+    ];
+    let datagrams: Packets = [|from, to| dual::udp(from, to, b"data"); 3];
+    let Some(mut world) = world() else {
+        return;
+    };
+    let ports = [(40_000, 80), (40_000, 50_051), (2_000, 8_125), (123, 123)];
+    for (own, peer) in FAMILIES {
+        for (protocol, [first, reply, later]) in [(TCP, segments), (UDP, datagrams)] {
+            for (number, (client_port, server_port)) in (0..).zip(ports.repeat(2)) {
+                let serves = number >= 4;
+                let (client, server) = if serves { (peer, own) } else { (own, peer) };
+                // Other ports for the second role, because they would be the same flow.
+                let client = SocketAddr::new(client, client_port + number);
+                let server = SocketAddr::new(server, server_port + number);
+                exchange(&mut world, !serves, first(client, server));
+                exchange(&mut world, serves, reply(server, client));
+                let key = key(
+                    peer,
+                    protocol,
+                    server.port(),
+                    if serves { SERVES } else { 0 },
+                );
+                // The second period begins with shortcuts into the other bank.
+                for expected in [4, 3] {
+                    for _ in 0..3 {
+                        exchange(&mut world, serves, later(server, client));
+                        exchange(&mut world, !serves, later(client, server));
+                    }
+                    let expected = HashMap::from([(key, (expected, expected))]);
+                    assert_eq!(
+                        packets(&mut world),
+                        expected,
+                        "{protocol} {client} {server}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn packet_between_local_pods_counts_at_both_with_its_bytes() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let neighbour = Ipv4Addr::new(10, 244, 1, 11);
+    let at = |address: Ipv4Addr| EndpointKey {
+        address: address.into(),
+        vpc: 0,
+    };
+    let mut endpoint = world.tables.endpoints.get(&at(POD_1), 0).unwrap();
+    endpoint.ifindex = 2;
+    world
+        .tables
+        .endpoints
+        .insert(at(neighbour), endpoint, 0)
+        .unwrap();
+    let frame = tcp((POD_1, 40_000), (neighbour, 80), ACK, b"data");
+    for _ in 0..3 {
+        assert_eq!(world.run(FROM_POD, &frame).verdict, Verdict::Redirect);
+    }
+    let bank = drain(&mut world);
+    assert_eq!(bank.counts.len(), 2);
+    let received = Key::new(2, words_of(&POD_1.into()), TCP, 80, SERVES);
+    for key in [key(neighbour, TCP, 80, 0), received] {
+        let counts = bank.counts[&key];
+        assert_eq!((counts.packets, counts.bytes), (3, 3 * frame.len() as u64));
+    }
+}
+
+#[test]
+fn translated_packets_count_as_the_pod_sees_them() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    world.run(IN, &tcp((CLIENT, 1_000), (VIP, 81), SYN, b""));
+    world.run(
+        FROM_POD,
+        &tcp((POD_1, 8080), (CLIENT, 1_000), SYN | ACK, b""),
+    );
+    world.run(IN, &tcp((CLIENT, 1_000), (VIP, 81), ACK, b""));
+    world.run(FROM_POD, &tcp((POD_1, 40_000), (CLIENT, 443), SYN, b""));
+    world.run(TO_POD, &tcp((CLIENT, 443), (POD_1, 40_000), SYN | ACK, b""));
+    world.run(TO_POD, &tcp((NODE_1, 40_000), (POD_1, 8080), SYN, b""));
+    let expected = [
+        (key(CLIENT, TCP, 8080, SERVES), (2, 1)),
+        (key(CLIENT, TCP, 443, 0), (1, 1)),
+        (key(NODE_1, TCP, 8080, SERVES), (1, 0)),
+    ];
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn resets_errors_fragments_and_echoes_count_with_their_flow() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let own = SocketAddr::from((POD_1, 40_000));
+    let [closed, dns] = [50_051, 53].map(|port| SocketAddr::from((POD_2, port)));
+    exchange(&mut world, true, dual::tcp(own, closed, SYN, b""));
+    exchange(&mut world, false, dual::tcp(closed, own, RST | ACK, b""));
+    let datagram = dual::udp(own, dns, &[7; 100]);
+    let fragments = split_at(64, &datagram, 9);
+    let sent = fragments.len() as u64;
+    for fragment in fragments {
+        exchange(&mut world, true, fragment);
+    }
+    exchange(
+        &mut world,
+        false,
+        dual::error(Kind::Unreachable, dns, own, &datagram),
+    );
+    exchange(&mut world, true, echo(8, POD_1, POD_2, 7));
+    exchange(&mut world, false, echo(0, POD_2, POD_1, 7));
+    let expected = [
+        (key(POD_2, TCP, 50_051, 0), (1, 1)),
+        (key(POD_2, UDP, 53, 0), (sent, 1)),
+        (key(POD_2, ICMP, 0, 0), (1, 1)),
+    ];
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn denied_packets_count_in_both_directions() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    isolate(
+        &mut world,
+        SUBJECT_ISOLATED_INGRESS | SUBJECT_ISOLATED_EGRESS,
+        1,
+    );
+    let sent = world.run(FROM_POD, &tcp((POD_1, 40_000), (POD_2, 80), SYN, b""));
+    assert_eq!(sent.verdict, Verdict::Drop(DropReason::PolicyEgress));
+    exchange(
+        &mut world,
+        false,
+        tcp((POD_2, 40_000), (POD_1, 5432), SYN, b""),
+    );
+    world.run(IN, &tcp((CLIENT, 1_000), (VIP, 81), SYN, b""));
+    let expected = [
+        (key(POD_2, TCP, 80, DENIED), (1, 0)),
+        (key(POD_2, TCP, 5432, SERVES | DENIED), (1, 0)),
+        (key(CLIENT, TCP, 8080, SERVES | DENIED), (1, 0)),
+    ];
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn scan_is_summarized_and_leaves_cells_for_others() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let (ports, clients) = (2 * CELLS as u16, SHARE as u8 / 2);
+    for port in 1..=ports {
+        world.run_blindly(TO_POD, &tcp((CLIENT, 40_000), (POD_1, port), SYN, b""));
+    }
+    let clients = Vec::from_iter((0..clients).map(|number| Ipv4Addr::new(10, 244, 2, number)));
+    for client in &clients {
+        world.run_blindly(TO_POD, &tcp((*client, 40_000), (POD_1, 80), SYN, b""));
+    }
+    let bank = drain(&mut world);
+    let counted: u64 = bank.counts.values().map(|counts| counts.packets).sum();
+    assert_eq!(
+        counted + bank.lost_packets,
+        u64::from(ports) + clients.len() as u64
+    );
+    assert!(bank.counts.len() <= CELLS as usize / 2 + 2 * clients.len());
+    let summary = key(CLIENT, TCP, 0, SERVES).with_any_port();
+    assert!(bank.counts[&summary].packets > u64::from(CELLS));
+    // In a bank that is half full, about one key in forty finds all its cells taken.
+    let is_named = |client: &&Ipv4Addr| bank.counts.contains_key(&key(**client, TCP, 80, SERVES));
+    assert!(clients.iter().filter(is_named).count() >= clients.len() * 3 / 4);
+}
+
+#[test]
+fn programs_without_history_are_shorter_and_forward_alike() {
+    let Some(mut with) = world() else {
+        return;
+    };
+    let capacities = Capacities {
+        has_history: false,
+        ..packet_tests::CAPACITIES
+    };
+    let ebpf = open_object(object::embedded().unwrap(), None, capacities).unwrap();
+    let (programs, tables) = Programs::of(ebpf).unwrap();
+    let mut without = World::of(programs, tables);
+    let frame = tcp((NODE_1, 40_000), (POD_1, 80), SYN, b"");
+    assert_eq!(with.run(TO_POD, &frame), without.run(TO_POD, &frame));
+    let [with, without] = [&mut with, &mut without].map(|world| {
+        let program = world.programs_mut().get_mut(TO_POD).unwrap();
+        program.info().unwrap().size_translated().unwrap()
+    });
+    assert!(without < with, "{without} bytes, against {with}");
+}
