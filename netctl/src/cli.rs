@@ -93,7 +93,7 @@ pub(crate) enum ViewCommand {
     /// NAT gateways and floating IPs: the addresses that pods use outside the cluster.
     #[command(subcommand)]
     Nat(NamedCommand),
-    /// Connections in the flow tables.
+    /// Connections in the flow tables, and the history of pods' traffic.
     #[command(subcommand)]
     Flow(FlowCommand),
     /// Each node's desired generation, applied generation and lag.
@@ -231,6 +231,8 @@ pub(crate) enum FlowCommand {
     },
     /// Show the flows with the highest current rate.
     Top(flows::Top),
+    /// Show who talked to whom in the last day, and what policies denied.
+    History(flows::history::Options),
 }
 
 #[derive(Subcommand)]

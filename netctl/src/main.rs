@@ -11,6 +11,7 @@ mod commands;
 mod examples;
 mod hex;
 mod manual;
+mod moment;
 mod names;
 mod objects;
 mod output;
@@ -95,6 +96,9 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
         }
         ViewCommand::Flow(FlowCommand::Top(top)) => flows::top(&source, &top, output).await,
         ViewCommand::Doctor(options) => doctor::run(&source, &options, output).await,
+        ViewCommand::Flow(FlowCommand::History(options)) => {
+            flows::history::run(&source, options, output).await
+        }
         ViewCommand::Status => nodes::status(&source, output).await,
         ViewCommand::Drop { command } => match command.unwrap_or(DropCommand::Ls { all: false }) {
             DropCommand::Ls { all } => drops::list(&source, all, output).await,

@@ -81,6 +81,12 @@ pub(crate) struct Config {
     /// Whether uplinks may run XDP. Otherwise TC does the same work with more CPU time.
     #[serde(default = "default_xdp", skip_serializing_if = "is_default_xdp")]
     pub(crate) xdp: bool,
+    /// Whether the node counts its pods' traffic, and keeps a day of it for `netctl flow history`.
+    #[serde(
+        default = "default_flow_history",
+        skip_serializing_if = "is_default_flow_history"
+    )]
+    pub(crate) flow_history: bool,
     /// How the node pulls and collects images.
     #[serde(default, skip_serializing_if = "Settings::is_default")]
     pub(crate) images: Settings,
@@ -104,6 +110,14 @@ pub(crate) fn default_xdp() -> bool {
 
 fn is_default_xdp(xdp: &bool) -> bool {
     *xdp == default_xdp()
+}
+
+pub(crate) fn default_flow_history() -> bool {
+    true
+}
+
+fn is_default_flow_history(is_on: &bool) -> bool {
+    *is_on == default_flow_history()
 }
 
 pub(crate) fn default_kubelet_port() -> u16 {
@@ -286,7 +300,10 @@ impl Config {
             tc: Tc::of_kernel(),
             xdp: self.xdp,
             state_dir: layout.state(),
-            capacities: self.flows.capacities(default_capacities()),
+            capacities: self.flows.capacities(Capacities {
+                has_history: self.flow_history,
+                ..default_capacities()
+            }),
             flow_limits: self.flows.limits(),
             tunnel_sources: self.tunnel_sources.clone(),
         }
@@ -480,6 +497,7 @@ mod tests {
                 "kubelet_port": default_kubelet_port(),
                 "node_logs_dir": default_node_logs_dir(),
                 "xdp": default_xdp(),
+                "flow_history": default_flow_history(),
                 "flows": Flows::default(),
                 "images": Settings::default(),
                 "pods": fairlead_runtime::Settings::default(),

@@ -10,7 +10,10 @@ use fairlead_proto::node::JoinResponse;
 
 use crate::{
     Join, Rejoin,
-    config::{Config, Flows, Layout, default_kubelet_port, default_node_logs_dir, default_xdp},
+    config::{
+        Config, Flows, Layout, default_flow_history, default_kubelet_port, default_node_logs_dir,
+        default_xdp,
+    },
     members::Members,
 };
 
@@ -46,6 +49,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         tunnel_sources: Vec::new(),
         flows: Flows::default(),
         xdp: default_xdp(),
+        flow_history: default_flow_history(),
         labels: Default::default(),
         pods: Default::default(),
         runtimes: Default::default(),

@@ -7,6 +7,7 @@ mod cleanup;
 mod config;
 mod cut_off;
 mod desired;
+mod flow_history;
 mod health;
 mod health_port;
 mod host_ports;

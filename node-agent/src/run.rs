@@ -18,7 +18,9 @@ use tokio::{
 
 use crate::{
     config::Layout,
-    cut_off, health,
+    cut_off,
+    flow_history::FlowHistory,
+    health,
     health_port::{self, Notifier},
     kubelet_port,
     legs::Legs,
@@ -79,6 +81,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         proxy,
         proxy_view: Arc::new(proxy_view),
         legs,
+        flow_history: FlowHistory::new(&config, &layout, Arc::clone(&dataplane)),
         acknowledgements,
         images: watch::Sender::default(),
         pods: Arc::new(pods),
@@ -128,6 +131,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.acknowledge(unacknowledged) => {}
         () = node.watch_proxy() => {}
         () = node.proxy_view.keep_rates() => {}
+        () = node.flow_history.keep() => {}
         () = following => {}
         () = node.watch_offer() => {}
         () = node.watch_images() => {}
@@ -142,6 +146,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = kubelet_port::serve(&node, members, layout.clone()) => {}
         () = socket::serve(listener, node.views()) => {}
     }
+    node.flow_history.flush();
     tracing::info!("stopped; pods and traffic go on");
     Ok(())
 }

@@ -19,6 +19,7 @@ use std::{
 use anyhow::Context;
 use fairlead_api::{Generation, NodeName, error_chain};
 use fairlead_dataplane::{Dataplane, Tc};
+use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -71,6 +72,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let views = Views {
         dataplane: Arc::clone(&dataplane),
         dns: None,
+        flow_history: None,
         images: None,
         proxy: None,
     };
@@ -219,9 +221,11 @@ impl Node {
             tc: Tc::of_kernel(),
             xdp: self.xdp,
             state_dir: self.state_dir.clone(),
-            capacities: self
-                .flows
-                .capacities(fairlead_dataplane::default_capacities()),
+            capacities: self.flows.capacities(Capacities {
+                // A balancer has no pods.
+                has_history: false,
+                ..fairlead_dataplane::default_capacities()
+            }),
             flow_limits: self.flows.limits(),
             tunnel_sources: Vec::new(),
         }

@@ -1,4 +1,4 @@
-//! Routes a query to the dataplane, the DNS server, the proxy's view or the store of images.
+//! Routes a query to the dataplane, the DNS server, flow history, the proxy's view or the store of images.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use fairlead_images::Images;
 use fairlead_views::{Query, View, query};
 use serde_json::{Value, json};
 
+use crate::flow_history::FlowHistory;
 use crate::proxy_view::ProxyView;
 
 /// The parts of the agent that answer queries.
@@ -16,6 +17,8 @@ pub(crate) struct Views {
     pub(crate) dataplane: Arc<Dataplane>,
     /// `None` on a standalone balancer.
     pub(crate) dns: Option<Arc<DnsHandle>>,
+    /// `None` on a standalone balancer.
+    pub(crate) flow_history: Option<Arc<FlowHistory>>,
     /// `None` on a standalone balancer.
     pub(crate) images: Option<Arc<Images>>,
     /// `None` on a standalone balancer.
@@ -36,6 +39,13 @@ impl Views {
                 parameters["vpc"] = vpc.0.into();
             }
             return dns.view(&parameters).await;
+        }
+        if let Some(history) = &self.flow_history
+            && name == View::FlowHistory.name()
+        {
+            return history
+                .view(query::FlowHistory::from_params(&parameters))
+                .await;
         }
         if let Some(images) = &self.images
             && name == View::Images.name()

@@ -29,6 +29,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::{
     config::Config,
     desired::{Desired, Update, Workload},
+    flow_history::FlowHistory,
     host_ports,
     legs::Legs,
     node::{self, Readiness},
@@ -51,6 +52,7 @@ pub(crate) struct Node {
     pub(crate) proxy: Arc<ProxyHandle>,
     pub(crate) proxy_view: Arc<ProxyView>,
     pub(crate) legs: Legs,
+    pub(crate) flow_history: Arc<FlowHistory>,
     /// To [`Node::acknowledge`]. None waits there for more than seconds.
     pub(crate) acknowledgements: mpsc::UnboundedSender<(Ticket, Acknowledgement)>,
     /// What the node's status says of its images.
@@ -84,6 +86,7 @@ impl Node {
         Views {
             dataplane: Arc::clone(&self.dataplane),
             dns: Some(Arc::clone(&self.dns)),
+            flow_history: Some(Arc::clone(&self.flow_history)),
             images: Some(self.pods.images()),
             proxy: Some(Arc::clone(&self.proxy_view)),
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::named_enum::named_enum;
-use crate::{dns, drops, flows, http, images, network, policies, services, status, trace};
+use crate::{dns, drops, flows, history, http, images, network, policies, services, status, trace};
 
 /// Names and addresses stay as they are, because the sockets of older agents decode nothing.
 pub(crate) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -118,6 +118,24 @@ views! {
         client,
         /// Only flows to this backend, by name or id.
         backend,
+    }
+
+    /// The traffic of the node's pods over the last day.
+    FlowHistory = "flow-history" -> history::History {
+        /// The earliest time, as in RFC 3339.
+        since,
+        /// The latest time.
+        until,
+        /// Only these clients: a [`history::Selector`].
+        from,
+        /// Only these servers.
+        to,
+        /// Only flows with an end in this namespace.
+        namespace,
+        /// Only this port of servers.
+        port,
+        /// If set, only denied flows.
+        denied,
     }
 
     /// The counters of every drop reason.
@@ -261,7 +279,7 @@ impl View {
     pub fn is_of_dataplane(self) -> bool {
         !matches!(
             self,
-            Self::Dns | Self::Images | Self::Http | Self::HttpTrace
+            Self::Dns | Self::FlowHistory | Self::Images | Self::Http | Self::HttpTrace
         )
     }
 }

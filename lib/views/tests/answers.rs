@@ -39,6 +39,7 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Services>(),
         check::<query::Backends>(),
         check::<query::Flows>(),
+        check::<query::FlowHistory>(),
         check::<query::Drops>(),
         check::<query::Samples>(),
         check::<query::Counters>(),

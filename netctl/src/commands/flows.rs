@@ -1,5 +1,7 @@
 //! `netctl flow`.
 
+pub(crate) mod history;
+
 use std::{
     collections::HashMap,
     io::{self, IsTerminal},

@@ -11,6 +11,7 @@ mod dns;
 mod doctor;
 mod dual_stack;
 mod east_west;
+mod flow_history;
 mod images;
 mod ingress;
 mod ingress_load;

@@ -1,11 +1,13 @@
 //! Selects records of the flow history.
 
+use std::fmt::Display;
 use std::str::FromStr;
 
 use ipnetwork::IpNetwork;
 use jiff::Timestamp;
 
 use super::{Flow, Peer, Verdict};
+use crate::query::FlowHistory;
 
 /// The conditions that a record must meet. The default selects all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +45,32 @@ pub enum Selector {
 }
 
 impl Filter {
+    /// Checks the parameters of a query. The error names the bad one.
+    pub fn parse(query: &FlowHistory) -> Result<Self, String> {
+        fn parse<T: FromStr<Err: Display>>(
+            name: &str,
+            text: Option<&str>,
+        ) -> Result<Option<T>, String> {
+            let parsed = text.map(str::parse::<T>).transpose();
+            parsed.map_err(|error| format!("{name}: {error}"))
+        }
+        let filter = Self {
+            since: parse("since", query.since.as_deref())?,
+            until: parse("until", query.until.as_deref())?,
+            from: parse("from", query.from.as_deref())?,
+            to: parse("to", query.to.as_deref())?,
+            namespace: query.namespace.clone(),
+            port: parse("port", query.port.as_deref())?,
+            only_denied: query.denied.is_some(),
+        };
+        match filter.since.zip(filter.until) {
+            Some((since, until)) if until <= since => {
+                Err("until: give a time after since".to_owned())
+            }
+            Some(_) | None => Ok(filter),
+        }
+    }
+
     /// Whether some of the time from `start` to `end` is selected.
     pub fn overlaps(&self, start: Timestamp, end: Timestamp) -> bool {
         self.since.is_none_or(|since| since < end) && self.until.is_none_or(|until| start < until)

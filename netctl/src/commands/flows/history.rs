@@ -1,0 +1,114 @@
+//! `netctl flow history`.
+
+use anyhow::anyhow;
+use clap::Args;
+use fairlead_views::{
+    history::{Filter, History},
+    merge::{self, MergedFlow, OnNode},
+    query,
+};
+use jiff::Timestamp;
+
+use crate::{
+    moment,
+    output::Output,
+    source::Source,
+    table::{Column, cell, column, print_rows, wide},
+};
+
+const COLUMNS: &[Column<MergedFlow>] = &[
+    column("FROM", |row| row.from.to_string()),
+    column("TO", |row| row.to.to_string()),
+    column("PROTOCOL", |row| cell(&row.protocol)),
+    column("PORT", |row| cell(&row.port)),
+    column("VERDICT", |row| cell(&row.verdict)),
+    column("POLICIES", |row| {
+        cell(&(&row.egress_policies | &row.ingress_policies))
+    }),
+    column("PACKETS", |row| cell(&row.counts.all_packets())),
+    column("BYTES", |row| cell(&row.counts.all_bytes())),
+    wide("REPLY BYTES", |row| cell(&row.counts.reply_bytes)),
+    wide("FIRST", |row| cell(&row.since)),
+    column("LAST", |row| cell(&row.time)),
+    wide("NODES", |row| cell(&row.nodes)),
+];
+
+/// The options of `flow history`.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Only traffic after this time: an age such as 12h, or a time such as 2026-12-28T22:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    since: Option<Timestamp>,
+    /// Only traffic before this time, in the same form.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    until: Option<Timestamp>,
+    /// Only these clients: KIND/NAME, NAMESPACE/KIND/NAME, a namespace, an address or a CIDR.
+    #[arg(long, value_name = "PEER")]
+    from: Option<String>,
+    /// Only these servers, in the same form.
+    #[arg(long, value_name = "PEER")]
+    to: Option<String>,
+    /// Only this port of servers.
+    #[arg(long)]
+    port: Option<u16>,
+    /// Only flows that policies denied.
+    #[arg(long)]
+    denied: bool,
+    /// Only flows with an end in this namespace, which also holds the workloads of --from and --to.
+    #[arg(long, short)]
+    namespace: Option<String>,
+}
+
+/// Lists the flows of all nodes, each once.
+pub(crate) async fn run(source: &Source, options: Options, output: Output) -> anyhow::Result<()> {
+    let query = query::FlowHistory {
+        since: options.since.map(|time| time.to_string()),
+        until: options.until.map(|time| time.to_string()),
+        from: options.from,
+        to: options.to,
+        namespace: options.namespace,
+        port: options.port.map(|port| port.to_string()),
+        denied: options.denied.then(query::yes).flatten(),
+    };
+    Filter::parse(&query).map_err(|problem| anyhow!("--{problem}"))?;
+    let replies = source.view(&query).await?;
+    for OnNode { body, node } in &replies {
+        for gap in gaps(body) {
+            eprintln!("warning: node {node}: {gap}");
+        }
+    }
+    let flows = merge::flow_history(&replies);
+    // A deleted namespace may still have flows.
+    if flows.is_empty()
+        && let Some(namespace) = &query.namespace
+    {
+        source.ensure_exists("namespace", namespace).await?;
+    }
+    let is_named = query.from.is_some() || query.to.is_some() || query.port.is_some();
+    let empty = match is_named {
+        true => {
+            "No recorded flow matches. Name a workload as KIND/NAME; behind a Service, use its workload and the pods' port."
+        }
+        false => "No recorded flow matches.",
+    };
+    print_rows(output, COLUMNS, &flows, empty)
+}
+
+/// The reasons why a node's reply may be incomplete.
+fn gaps(history: &History) -> Vec<String> {
+    let overflows = [
+        (
+            history.summarized_packets,
+            "are in summaries, without their peer or port",
+        ),
+        (history.lost_packets, "are in no record"),
+    ];
+    let overflows = overflows.into_iter().filter(|(packets, _)| *packets > 0);
+    let overflows = overflows
+        .map(|(packets, fate)| format!("it had too many flows, so {packets} packets {fate}"));
+    let files = history
+        .unreadable
+        .iter()
+        .map(|file| format!("cannot read {file}"));
+    overflows.chain(files).collect()
+}

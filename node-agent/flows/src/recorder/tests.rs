@@ -1,0 +1,103 @@
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+
+use super::*;
+use crate::examples::{EXCHANGE, at, flow};
+
+fn open(root: &Path, seconds: i64) -> Recorder {
+    let export = root.join("export");
+    Recorder::new("n1".to_owned(), root.join("flows"), &export, at(seconds))
+}
+
+fn to_db() -> Vec<(Flow, Counts)> {
+    vec![(flow("web", "db", 5432), EXCHANGE)]
+}
+
+#[test]
+fn query_sums_the_minutes_of_its_time_across_restarts() {
+    let root = tempfile::tempdir().unwrap();
+    let mut recorder = open(root.path(), 0);
+    for seconds in [10, 60, 120, 130] {
+        recorder.add(at(seconds), to_db(), 1).unwrap();
+    }
+    recorder.flush().unwrap();
+    let mut recorder = open(root.path(), 7_200);
+    recorder.add(at(7_210), to_db(), 1).unwrap();
+    for (since, until, expected) in [
+        (None, None, 5),
+        (None, Some(60), 2),
+        (Some(60), Some(120), 1),
+        (Some(119), None, 3),
+        (Some(3_600), None, 1),
+    ] {
+        let history = recorder.query(&Filter {
+            since: since.map(at),
+            until: until.map(at),
+            ..Filter::default()
+        });
+        let packets = Vec::from_iter(history.records.iter().map(|one| one.counts.packets));
+        let found = (packets, history.lost_packets);
+        assert_eq!(found, (vec![expected], expected), "{since:?} {until:?}");
+    }
+    let denied = Filter {
+        only_denied: true,
+        ..Filter::default()
+    };
+    assert!(recorder.query(&denied).records.is_empty());
+}
+
+#[test]
+fn finished_minute_is_exported_as_json_lines() {
+    let root = tempfile::tempdir().unwrap();
+    let mut recorder = open(root.path(), 0);
+    recorder.add(at(10), to_db(), 0).unwrap();
+    recorder.add(at(60), Vec::new(), 7).unwrap();
+    let expected = concat!(
+        r#"{"node":"n1","namespace":"shop","since":"2024-10-04T00:00:00Z","time":"2024-10-04T00:01:00Z","#,
+        r#""direction":"ingress","from":{"namespace":"shop","name":"deployment/web","labels":{"app":"web"}},"#,
+        r#""to":{"namespace":"shop","name":"deployment/db","labels":{"app":"db"}},"protocol":"TCP","port":5432,"#,
+        r#""verdict":"allowed","policies":["shop/db"],"packets":1,"bytes":60,"replyPackets":1,"replyBytes":90}"#,
+        "\n",
+        r#"{"node":"n1","since":"2024-10-04T00:00:00Z","time":"2024-10-04T00:01:00Z","lostPackets":7}"#,
+        "\n",
+    );
+    let path = root.path().join("export").join(EXPORT_FILE);
+    assert_eq!(fs::read_to_string(path).unwrap(), expected);
+}
+
+#[test]
+fn export_hides_the_labels_of_other_namespaces() {
+    let root = tempfile::tempdir().unwrap();
+    let mut flows = to_db();
+    Arc::make_mut(&mut flows[0].0.from).namespace = Some("other".to_owned());
+    open(root.path(), 0).add(at(60), flows, 0).unwrap();
+    let line = fs::read_to_string(root.path().join("export").join(EXPORT_FILE)).unwrap();
+    let ends = concat!(
+        r#""from":{"namespace":"other","name":"deployment/web"},"#,
+        r#""to":{"namespace":"shop","name":"deployment/db","labels":{"app":"db"}}"#,
+    );
+    assert!(line.contains(ends), "{line}");
+}
+
+#[test]
+fn busy_minute_stays_within_its_part_of_the_day() {
+    let root = tempfile::tempdir().unwrap();
+    let mut recorder = open(root.path(), 0);
+    let random = RandomState::new();
+    let crowd = (0..RECORDS_MAX - 1).map(|number| {
+        // Such addresses hardly compress.
+        let halves = [0, 1].map(|half| u128::from(random.hash_one((number, half))));
+        let address = std::net::Ipv6Addr::from(halves[0] << 64 | halves[1]);
+        (flow(&address.to_string(), "web", 80), EXCHANGE)
+    });
+    recorder
+        .add(at(60), crowd.chain(to_db()).collect(), 0)
+        .unwrap();
+    let file = root.path().join("flows/2024-10-04T00.v1");
+    assert!(fs::metadata(file).unwrap().len() <= store::FRAME_BYTES_MAX as u64);
+    let history = recorder.query(&Filter::default());
+    let packets: u64 = history.records.iter().map(|one| one.counts.packets).sum();
+    assert_eq!(packets, RECORDS_MAX as u64);
+    assert!(history.summarized_packets > 0);
+    assert!(history.records.iter().any(|one| one.flow == to_db()[0].0));
+}
