@@ -17,6 +17,7 @@ pub use path::{Path, anywhere, at_start, check_pattern};
 pub use syntax::is_token;
 pub use table::Key;
 pub use url::Url;
+pub(crate) use url::authority;
 
 use crate::decode::REPORTED_FIELDS_MAX;
 

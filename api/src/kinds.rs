@@ -8,6 +8,7 @@
 
 pub mod api_service;
 pub mod certificate_signing_request;
+pub mod cluster_log_pipeline;
 pub mod cluster_role;
 pub mod cluster_role_binding;
 pub mod component_status;
@@ -35,6 +36,7 @@ pub mod ip_address;
 pub mod job;
 pub mod lease;
 pub mod limit_range;
+pub mod log_pipeline;
 pub mod mutating_admission_policy;
 pub mod mutating_admission_policy_binding;
 pub mod mutating_webhook_configuration;

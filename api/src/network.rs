@@ -49,6 +49,9 @@ pub const IN_USE_FINALIZER: &str = "net.fairlead.io/in-use";
 
 macro_rules! kind {
     ($(#[$doc:meta])* $name:ident, $plural:literal, $spec:ident, $status:ident) => {
+        kind! { $(#[$doc])* $name, $plural, $spec, $status, ClusterResourceScope }
+    };
+    ($(#[$doc:meta])* $name:ident, $plural:literal, $spec:ident, $status:ident, $scope:ident) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
         #[serde(default)]
@@ -68,7 +71,7 @@ macro_rules! kind {
             const KIND: &'static str = stringify!($name);
             const VERSION: &'static str = VERSION;
             const URL_PATH_SEGMENT: &'static str = $plural;
-            type Scope = ClusterResourceScope;
+            type Scope = $scope;
         }
 
         impl k8s_openapi::Metadata for $name {
@@ -84,6 +87,7 @@ macro_rules! kind {
         }
     };
 }
+pub(crate) use kind;
 
 kind! {
     /// A network whose addresses have a meaning of their own.
@@ -110,7 +114,7 @@ kind! {
     FloatingIp, "floatingips", FloatingIpSpec, FloatingIpStatus
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

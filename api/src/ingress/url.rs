@@ -71,7 +71,7 @@ pub(super) fn check_location(text: &str) -> Result<(), String> {
 }
 
 /// Splits `host[:port]`.
-pub(super) fn authority(text: &str) -> Option<(String, Option<u16>)> {
+pub(crate) fn authority(text: &str) -> Option<(String, Option<u16>)> {
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !text.ends_with(']') => {
             let port = port.parse::<u16>().ok().filter(|port| *port > 0)?;

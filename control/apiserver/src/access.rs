@@ -3,6 +3,7 @@
 mod action;
 mod external_ips;
 mod impersonation;
+mod log_pipeline;
 mod oidc;
 mod signing_request;
 
@@ -13,7 +14,7 @@ use fairlead_access::{
     token::{ISSUER, Rejection},
 };
 use fairlead_api::{
-    kinds::{CERTIFICATE_SIGNING_REQUEST, SERVICE},
+    kinds::{CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, SERVICE},
     resource::Resource,
     status::Status,
 };
@@ -186,6 +187,11 @@ pub(crate) fn check_write(
     };
     if is_signing_request {
         return signing_request::check_write(&policy, user, context, &old()?, &mut decision.object);
+    }
+    let resource = context.subject.resource;
+    if *resource == *LOG_PIPELINE || *resource == *CLUSTER_LOG_PIPELINE {
+        let may = |action: &Action<'_>| policy.allows(user, action);
+        log_pipeline::check_write(may, context.subject, &old()?, &decision.object)?;
     }
     if let Some(name) = user.node_name() {
         node::restrict_write(name, context.subject, &old()?, &decision.object)?;

@@ -8,6 +8,7 @@ use fairlead_api::{
         BackendTLSPolicy, GRPCRoute, Gateway, GatewayClass, HTTPRoute, ListenerSet, ReferenceGrant,
         TCPRoute, TLSRoute, UDPRoute,
     },
+    log_pipeline::{ClusterLogPipeline, LogPipeline},
     network::{FloatingIp, NatGateway, Subnet, Vpc, VpcPeering, VpcRoute},
     node_policy::NodePolicy,
     proxy_settings::ProxySettings,
@@ -407,6 +408,10 @@ cache! {
     network_policies: NetworkPolicy,
     /// NodePolicies.
     node_policies: NodePolicy,
+    /// LogPipelines.
+    log_pipelines: LogPipeline,
+    /// ClusterLogPipelines.
+    cluster_log_pipelines: ClusterLogPipeline,
     /// ClusterRoles.
     cluster_roles: ClusterRole,
 }

@@ -153,3 +153,18 @@
   refused_changes:
     - [{spec: {address: 198.18.0.211}}, 'spec.address: Invalid value: "198.18.0.211": field is immutable']
   status: *conditions
+
+- path: /apis/net.fairlead.io/v1alpha1/namespaces/default/logpipelines
+  object: {spec: {podSelector: {}, output: {loki: {url: "http://loki:3100"}}}}
+  row: [loki, Unknown, 0, 0, 0, 0s, <all>, <none>]
+  invalid:
+    - [{spec: {namespaceSelector: {}}}, 'spec.namespaceSelector: Forbidden: a LogPipeline reads only its own namespace']
+    - [{spec: {output: {http: {url: "http://sink"}}}}, 'spec.output.http: Forbidden: set exactly one of']
+  status: *conditions
+  changes: [{spec: {json: false, files: [{volume: logs, path: "*.log"}]}}]
+
+- path: /apis/net.fairlead.io/v1alpha1/clusterlogpipelines
+  object: {spec: {flows: true, output: {syslog: {address: "syslog.example:514"}}}}
+  invalid:
+    - [{spec: {output: {tls: {ca: {name: a, key: b}}}}}, 'spec.output.tls.ca.namespace: Required value']
+  status: *conditions

@@ -1,0 +1,170 @@
+//! A pipeline for the logs of one namespace, and the rules that it shares with a ClusterLogPipeline.
+
+mod output;
+
+use regex_automata::nfa::thompson;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, count, number, or_none, selector, text, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
+use super::located::Located;
+use super::network::{READY_COLUMN, through};
+use super::validation::metadata;
+use crate::log_pipeline::LogPipeline;
+use crate::resource::{Column, Definition, Resource, Subresource};
+use crate::status::FieldError;
+use crate::{generation, names};
+
+/// The kind LogPipeline.
+pub static LOG_PIPELINE: Builtin = Builtin::new(|| Resource::new(definition::<LogPipeline>()));
+
+/// Every node compiles the pattern and runs it on every line.
+const COMPILED_BYTES_MAX: usize = 256 << 10;
+const PATTERN_BYTES_MAX: usize = 1024;
+const FILES_MAX: usize = 16;
+const CONTAINERS_MAX: usize = 64;
+
+pub(super) fn definition<K>() -> Definition
+where
+    K: k8s_openapi::Resource + DeserializeOwned + Serialize + 'static,
+{
+    let is_namespaced = K::KIND == <LogPipeline as k8s_openapi::Resource>::KIND;
+    Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        normalize: Box::new(through::<K>),
+        validate: Box::new(move |new, old| validate(new, old, is_namespaced)),
+        ..builtin::<K>()
+    }
+}
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Output", |pipeline, _| {
+        let output = Located::root(pipeline).get("spec.output");
+        let receiver = output.set_members(output::RECEIVERS).next();
+        or_none(receiver.map(|(name, _)| name).unwrap_or_default())
+    }),
+    READY_COLUMN,
+    count("Nodes", |pipeline, _| {
+        number(pipeline, "/status/nodes").into()
+    }),
+    count("Sent", |pipeline, _| {
+        number(pipeline, "/status/sentLines").into()
+    }),
+    count("Missed", |pipeline, _| {
+        number(pipeline, "/status/missedLines").into()
+    }),
+    column("Lag", |pipeline, _| {
+        format!("{}s", number(pipeline, "/status/lagSeconds")).into()
+    }),
+    AGE,
+    wide("Pod-Selector", |pipeline, _| {
+        let is_set = pipeline
+            .pointer("/spec/podSelector")
+            .is_some_and(Value::is_object);
+        match selector(pipeline, "/spec/podSelector") {
+            shown if is_set && shown == "<none>" => "<all>".into(),
+            shown => shown,
+        }
+    }),
+    wide("Last-Error", |pipeline, _| {
+        or_none(text(pipeline, "/status/lastError"))
+    }),
+];
+
+fn validate(new: &Value, old: Option<&Value>, is_namespaced: bool) -> Vec<FieldError> {
+    // The name becomes a label's value.
+    let mut errors = metadata(new, old, names::dns_1123_label);
+    let spec = Located::root(new).get("spec");
+    let (namespaces, pods) = (spec.get("namespaceSelector"), spec.get("podSelector"));
+    if is_namespaced && namespaces.is_set() {
+        errors.push(
+            namespaces
+                .forbidden("a LogPipeline reads only its own namespace: use a ClusterLogPipeline"),
+        );
+    }
+    namespaces.selector(&mut errors);
+    pods.selector(&mut errors);
+    if pods.is_set() {
+        check_pod_sources(&spec, &mut errors);
+    } else if spec.value["accessLogs"] == true || spec.value["flows"] == true {
+        let of_pods =
+            spec.set_members(&["containerLogs", "containers", "files", "multiline", "json"]);
+        errors.extend(
+            of_pods.map(|(_, field)| field.forbidden("applies to pods: set spec.podSelector")),
+        );
+    } else {
+        errors.push(pods.required("select pods ({} selects all), or set accessLogs or flows"));
+    }
+    output::check(&spec.get("output"), is_namespaced, &mut errors);
+    errors
+}
+
+fn check_pod_sources(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (containers, files) = (spec.get("containers"), spec.get("files"));
+    if spec.value["containerLogs"] == false {
+        errors.extend(files.not_empty("name files, or leave containerLogs on"));
+        if containers.is_set() {
+            errors.push(containers.forbidden("has no effect while containerLogs is false"));
+        }
+    }
+    errors.extend(containers.items_at_most(CONTAINERS_MAX));
+    for container in containers.items() {
+        errors.extend(container.required_name(names::dns_1123_label));
+    }
+    errors.extend(files.items_at_most(FILES_MAX));
+    let files = files.items();
+    for (index, file) in files.iter().enumerate() {
+        errors.extend(file.get("volume").required_name(names::dns_1123_label));
+        errors.extend(file.get("path").required_name(path_rule));
+        if files[..index]
+            .iter()
+            .any(|earlier| earlier.value == file.value)
+        {
+            errors.push(file.get("path").duplicate());
+        }
+    }
+    let (mode, continuation) = (
+        spec.get("multiline.mode"),
+        spec.get("multiline.continuation"),
+    );
+    errors.extend(mode.one_of(&["StackTraces", "None", "Pattern"]));
+    match (mode.text(), continuation.is_set()) {
+        ("Pattern", false) => errors.push(continuation.required("the mode Pattern needs it")),
+        ("StackTraces" | "None", true) => {
+            errors.push(continuation.forbidden("applies only to the mode Pattern"))
+        }
+        _ => errors.extend(continuation.follows(pattern_rule)),
+    }
+}
+
+fn path_rule(path: &str) -> Option<String> {
+    let is_valid = path.len() <= PATTERN_BYTES_MAX
+        && !path.contains(char::is_control)
+        && !path.contains("**")
+        && path.split('/').all(|part| !matches!(part, "" | "." | ".."));
+    let rule = "must be a relative path such as app/*.log, without \"..\" and \"**\"";
+    (!is_valid).then(|| rule.to_owned())
+}
+
+fn pattern_rule(pattern: &str) -> Option<String> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Some(format!("must have at most {PATTERN_BYTES_MAX} bytes"));
+    }
+    let config = thompson::Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
+    let error = thompson::Compiler::new()
+        .configure(config)
+        .build(pattern)
+        .err()?;
+    Some(format!(
+        "must be a regular expression: {}",
+        crate::error_chain(&error)
+    ))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! `net.fairlead.io/v1alpha1` LogPipeline and ClusterLogPipeline, typed. Both have the same spec and status.
+
+mod output;
+
+use k8s_openapi::{
+    ClusterResourceScope, NamespaceResourceScope,
+    apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, ObjectMeta, Time},
+};
+use serde::{Deserialize, Serialize};
+
+pub use self::output::{
+    BasicAuth, Elasticsearch, Endpoint, Header, Kafka, Loki, Output, SASL_MECHANISMS, SecretKey,
+    Syslog, Tls,
+};
+use crate::network::{GROUP, VERSION, is_default, kind};
+
+/// The label that policies see on a LogPipeline's [leg](crate::legs). Its value is the pipeline's name.
+pub const LABEL: &str = "fairlead.io/log-pipeline";
+
+kind! {
+    /// Sends the logs of one namespace, to where its pods may connect.
+    LogPipeline, "logpipelines", LogPipelineSpec, LogPipelineStatus, NamespaceResourceScope
+}
+kind! {
+    /// Sends the logs of any namespaces, from the nodes' own network.
+    ClusterLogPipeline, "clusterlogpipelines", LogPipelineSpec, LogPipelineStatus
+}
+
+/// The sources and the output of a pipeline.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LogPipelineSpec {
+    /// The labels of the namespaces whose pods and records are sent. Defaults to all. Only a ClusterLogPipeline has it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namespace_selector: Option<LabelSelector>,
+    /// The labels of the pods to follow. An empty selector selects all pods, and an absent one none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pod_selector: Option<LabelSelector>,
+    /// Whether the output of those pods' containers is sent. Defaults to true.
+    #[serde(skip_serializing_if = "is_default")]
+    pub container_logs: Option<bool>,
+    /// The names of the containers whose output is sent. Defaults to all, including init containers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub containers: Vec<String>,
+    /// Files that those pods write in their volumes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub files: Vec<VolumeFiles>,
+    /// Whether the proxy's access log is sent, for the Ingresses and routes of the pipeline's namespaces.
+    #[serde(skip_serializing_if = "is_default")]
+    pub access_logs: bool,
+    /// Whether flow records are sent, for the pods of the pipeline's namespaces.
+    #[serde(skip_serializing_if = "is_default")]
+    pub flows: bool,
+    /// How the lines of pods are joined into records. By default, a stack trace is one record.
+    #[serde(skip_serializing_if = "is_default")]
+    pub multiline: Option<Multiline>,
+    /// Whether a pod's line that is a JSON object is sent as fields. Defaults to true.
+    #[serde(skip_serializing_if = "is_default")]
+    pub json: Option<bool>,
+    /// The receiver, and the credentials for it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub output: Output,
+}
+
+/// Files in one volume of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct VolumeFiles {
+    /// The name of an emptyDir, a claim, or a CSI or NFS volume. A pod without a volume of that name is skipped.
+    #[serde(skip_serializing_if = "is_default")]
+    pub volume: String,
+    /// A path within the volume. `*` and `?` match within one name: `app/*.log`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub path: String,
+}
+
+/// The rule that joins lines into records.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Multiline {
+    /// `StackTraces`, `None` or `Pattern`. Defaults to `Pattern` if there is a continuation, and to `StackTraces` otherwise.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mode: String,
+    /// A regular expression. A line that it matches continues the record before it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub continuation: String,
+}
+
+/// The state of a pipeline, summed over its nodes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LogPipelineStatus {
+    /// The number of nodes that run it.
+    pub nodes: u64,
+    /// The lines that the receiver has accepted.
+    pub sent_lines: u64,
+    /// The lines that will never be sent, because they were rotated away or refused.
+    pub missed_lines: u64,
+    /// The bytes that wait on the nodes.
+    pub lag_bytes: u64,
+    /// The age of the oldest line that waits.
+    pub lag_seconds: u64,
+    /// The newest error of any node. It stays after the pipeline has recovered.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_error: String,
+    /// The time of that error.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_error_time: Option<Time>,
+    /// Ready: whether every node sends its lines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub conditions: Vec<Condition>,
+}
