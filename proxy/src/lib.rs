@@ -19,7 +19,6 @@ mod hop;
 mod mutation;
 mod pipe;
 mod port;
-mod privileges;
 mod process;
 mod proxy_protocol;
 mod serve;

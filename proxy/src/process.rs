@@ -5,7 +5,7 @@ use std::{net::IpAddr, num::NonZero, path::PathBuf, sync::Arc, thread, time::Dur
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use fairlead_proto::proxy::{Fault, Reply, Request, Traffic, Update, request};
-use fairlead_supervisor::{DAEMON_USER, Listener};
+use fairlead_supervisor::{DAEMON_USER, Listener, privileges};
 use prost::Message;
 use tokio::{
     net::UnixListener,
@@ -17,7 +17,7 @@ use crate::{
     admission::Admission,
     dial::Dialer,
     handover::{self, Predecessors},
-    privileges, serve,
+    serve,
     sockets::Sockets,
     state::Compiler,
     store::{Saver, Store},
@@ -123,7 +123,7 @@ fn start(
     let cannot_bind = || format!("cannot listen at {}", socket.display());
     let agents = Listener::bind(&socket).with_context(cannot_bind)?;
     let successors = handover::listen(&socket).with_context(cannot_bind)?;
-    privileges::give_up(user)?;
+    privileges::give_up(user, &[])?;
 
     let mut compiler = Compiler::new()?;
     if let Some(last) = store.load() {

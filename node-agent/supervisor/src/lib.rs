@@ -14,6 +14,7 @@
 mod connection;
 mod life;
 mod listener;
+pub mod privileges;
 mod protocol;
 mod supervisor;
 
