@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod glob;
 mod removal;
 mod sub_path;
 mod tmpfs;
@@ -16,8 +17,9 @@ use std::path::Path;
 
 use nix::mount::{MntFlags, umount2};
 
+pub use glob::glob;
 pub use removal::remove_tree_if_any;
-pub use sub_path::{bind_sub_path, open_beneath, unbind};
+pub use sub_path::{bind_sub_path, open_beneath, open_without_links, unbind};
 pub use tmpfs::{Tmpfs, can_map_tmpfs_owners, mount_tmpfs};
 
 /// Where the node's tools are, whatever environment the agent was started in.

@@ -112,7 +112,8 @@ fn open_sub_path(root: &Path, sub_path: &str) -> io::Result<File> {
     Ok(held)
 }
 
-fn open_without_links(dir: &File, path: &Path, flags: OFlag) -> io::Result<File> {
+/// Opens `path` in `dir`. It fails if the path leaves `dir`, or has a link.
+pub fn open_without_links(dir: &File, path: &Path, flags: OFlag) -> io::Result<File> {
     let how = OpenHow::new()
         .flags(flags | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);

@@ -1,5 +1,7 @@
 //! Patterns of image locations, as kubelet matches them: `*.example.com:5000/team`.
 
+use fairlead_files::glob;
+
 /// Whether `location` (`HOST[:PORT]/REPOSITORY`) has the pattern's host and port, and starts with its path.
 /// A `*` matches within one label of the host, or within the port.
 pub(crate) fn matches(pattern: &str, location: &str) -> bool {
@@ -19,20 +21,6 @@ fn split(location: &str) -> (&str, &str, &str) {
         Some((host, port)) if !port.ends_with(']') => (host, port, path),
         _ => (authority, "", path),
     }
-}
-
-/// Takes linear time in the number of stars, because users write the patterns in their Secrets.
-fn glob(pattern: &str, text: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else {
-        return pattern == text;
-    };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = text.strip_prefix(first);
-    let inner = inner.and_then(|text| text.strip_suffix(last));
-    let mut parts = middle.split('*');
-    inner
-        .and_then(|inner| parts.try_fold(inner, |left, part| Some(left.split_once(part)?.1)))
-        .is_some()
 }
 
 #[cfg(test)]
