@@ -13,6 +13,7 @@ pub(crate) mod kernels;
 mod kubectl;
 mod kubernetes;
 mod packages;
+mod prometheus;
 mod proxies;
 mod registry;
 mod seaweedfs;
@@ -211,7 +212,7 @@ const NEED_OF_BACKUPS: Need = Need {
 };
 
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 12] = [
+const NEEDS_OF_TESTS: [Need; 13] = [
     Need {
         name: "cargo-nextest",
         purpose: "runs the tests",
@@ -241,6 +242,12 @@ const NEEDS_OF_TESTS: [Need; 12] = [
         purpose: "nodes pull images from it, in target/tools/bin/docker-registry",
         find: registry::find,
         install: registry::install,
+    },
+    Need {
+        name: "Prometheus",
+        purpose: "with Alertmanager, in target/tools/prometheus",
+        find: prometheus::find,
+        install: prometheus::install,
     },
     Need {
         name: "helm 4",
