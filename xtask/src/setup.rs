@@ -15,6 +15,7 @@ mod kubernetes;
 mod packages;
 mod prometheus;
 mod proxies;
+mod receivers;
 mod registry;
 mod seaweedfs;
 pub(crate) mod server;
@@ -211,8 +212,16 @@ const NEED_OF_BACKUPS: Need = Need {
     install: seaweedfs::install,
 };
 
+/// The receiver that only the long tests of log pipelines need.
+const NEED_OF_LOGS: Need = Need {
+    name: "OpenSearch",
+    purpose: "receives logs, in target/tools/opensearch",
+    find: receivers::find_opensearch,
+    install: receivers::install_opensearch,
+};
+
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 13] = [
+const NEEDS_OF_TESTS: [Need; 15] = [
     Need {
         name: "cargo-nextest",
         purpose: "runs the tests",
@@ -278,6 +287,18 @@ const NEEDS_OF_TESTS: [Need; 13] = [
         purpose: "an ACME issuer, with a name server for its challenges",
         find: |_| packages::find(&["pebble"]),
         install: |_| packages::install(&["pebble"]),
+    },
+    Need {
+        name: "rsyslog",
+        purpose: "receives logs, in target/tools/rsyslog",
+        find: receivers::find_rsyslog,
+        install: receivers::install_rsyslog,
+    },
+    Need {
+        name: "kcat",
+        purpose: "runs and reads librdkafka's mock brokers",
+        find: |_| packages::find(&["kcat"]),
+        install: |_| packages::install(&["kcat"]),
     },
     Need {
         name: "debootstrap",
@@ -375,6 +396,15 @@ pub(crate) fn ensure_proxies(
 /// It could not be installed; the error says what to do.
 pub(crate) fn ensure_s3(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide([&NEED_OF_BACKUPS], workspace, progress, false)
+}
+
+/// Finds or installs the receivers of log pipelines, and reports only what changed.
+///
+/// # Errors
+/// One could not be installed; the error says what to do.
+pub(crate) fn ensure_receivers(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let needs = NEEDS_OF_TESTS.iter().chain([&NEED_OF_LOGS]);
+    provide(needs, workspace, progress, false)
 }
 
 /// Finds or installs what the check of a whole Debian machine needs, and reports only what changed.

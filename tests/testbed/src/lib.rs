@@ -21,6 +21,7 @@ mod passing;
 mod privilege;
 mod process;
 mod progress;
+pub mod receivers;
 mod registry;
 mod suite;
 mod sys;

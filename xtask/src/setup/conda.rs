@@ -50,17 +50,7 @@ impl Program {
             return Ok(false);
         }
         let folder = super::fresh_folder(workspace, self.name)?;
-        let mut create = Command::new("micromamba");
-        create
-            .args(["create", "--yes", "--quiet", "--no-deps", self.package])
-            .args([
-                "--override-channels",
-                "--channel",
-                "conda-forge",
-                "--prefix",
-            ])
-            .arg(folder.join("prefix"));
-        run_to_end(&mut create, &format!("micromamba create {}", self.package))?;
+        create(&folder.join("prefix"), &["--no-deps", self.package])?;
         let program = folder.join("prefix/bin").join(self.name);
         check_sum(&program, self.sha256)?;
         fs::copy(&program, &to)
@@ -68,6 +58,22 @@ impl Program {
             .with_context(|| format!("copy {}", program.display()))?;
         Ok(true)
     }
+}
+
+/// Installs conda-forge's packages in a new folder. `arguments` are the packages, and flags of `micromamba create`.
+///
+/// # Errors
+/// conda-forge is out of reach.
+pub(super) fn create(prefix: &Path, arguments: &[&str]) -> Result<()> {
+    let mut create = Command::new("micromamba");
+    create
+        .args(["create", "--yes", "--quiet"])
+        .args(arguments)
+        .args(["--override-channels", "--channel", "conda-forge"])
+        .arg("--prefix")
+        .arg(prefix);
+    let arguments = arguments.join(" ");
+    run_to_end(&mut create, &format!("micromamba create {arguments}"))
 }
 
 fn check_sum(file: &Path, expected: &str) -> Result<()> {

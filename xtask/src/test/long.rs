@@ -45,6 +45,8 @@ pub(super) enum Part {
     Kubernetes,
     /// Backups, with their upload to an S3 server.
     Backups,
+    /// Log pipelines that send to OpenSearch.
+    Logs,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
     Kernels,
     /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
@@ -114,6 +116,11 @@ pub(super) fn run(
                 let filter = "package(cluster-tests) & test(/^backups::/)";
                 let arguments = ["--filterset", filter, "--run-ignored", "all"];
                 super::nextest(workspace, times, name, &arguments, &[])
+            }),
+            Part::Logs => setup::ensure_receivers(workspace, progress).and_then(|()| {
+                let filter = "package(fairlead-follower)";
+                let arguments = ["--filterset", filter, "--run-ignored", "all"];
+                super::nextest(workspace, times, name, &arguments, &[(LONG_SUITE, "1")])
             }),
             Part::Kernels => times.phase(name, || {
                 kernels::run(&kernels::Options::default(), workspace, progress)
