@@ -191,19 +191,6 @@ pub(crate) fn question(id: u16, request: &Request, query: &Query) -> Vec<u8> {
     message.to_vec().unwrap_or_default()
 }
 
-/// The response that answers this question, if the bytes are one.
-pub(crate) fn read_response(bytes: &[u8], id: u16, query: &Query) -> Option<Message> {
-    let message = Message::from_vec(bytes).ok()?;
-    let is_ours = message.id == id && message.message_type == MessageType::Response;
-    // Servers that cannot read a question may leave it out.
-    let is_asked = match &message.queries[..] {
-        [] => message.response_code != ResponseCode::NoError,
-        [one] => one == query,
-        _ => false,
-    };
-    (is_ours && is_asked).then_some(message)
-}
-
 fn edns(wants_signatures: bool) -> Edns {
     let mut edns = Edns::new();
     edns.set_max_payload(PAYLOAD_MAX);

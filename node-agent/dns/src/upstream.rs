@@ -12,7 +12,6 @@ use fairlead_config::ResolvConf;
 use fairlead_views::dns::Counter;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},
     sync::Semaphore,
     time::{Instant, timeout, timeout_at},
@@ -23,7 +22,7 @@ use crate::{
     answer::Reply,
     cache::{Cache, Key},
     counters::Counters,
-    message::{Request, question, read_response},
+    message::{Request, question},
     overrides::Overrides,
 };
 
@@ -37,8 +36,6 @@ const ROUNDS: usize = 2;
 /// to be guessed by whoever would answer in another's name (RFC 5452 §4.5).
 const QUESTIONS_MAX: usize = 512;
 const PORT: u16 = 53;
-/// Some servers send more than they were told to.
-const DATAGRAM_MAX: usize = 4_096;
 
 /// Who is asked.
 #[derive(Debug, PartialEq)]
@@ -78,8 +75,6 @@ enum AskError {
     Io(#[from] io::Error),
     #[error("did not answer in time")]
     Timeout(#[from] tokio::time::error::Elapsed),
-    #[error("answered something else")]
-    Unreadable,
 }
 
 impl Upstream {
@@ -211,7 +206,7 @@ impl Upstream {
                 Err(error) => {
                     self.counters.add(match error {
                         AskError::Timeout(_) => Counter::UpstreamTimeouts,
-                        AskError::Io(_) | AskError::Unreadable => Counter::UpstreamErrors,
+                        AskError::Io(_) => Counter::UpstreamErrors,
                     });
                     tracing::debug!(%server, %error, "a server gave no answer");
                 }
@@ -269,15 +264,7 @@ async fn over_udp(
     };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
-    socket.send(bytes).await?;
-    let mut buffer = [0; DATAGRAM_MAX];
-    loop {
-        let size = socket.recv(&mut buffer).await?;
-        // What does not fit the question may be somebody's guess: the answer is still to come.
-        if let Some(message) = read_response(&buffer[..size], id, query) {
-            return Ok(message);
-        }
-    }
+    Ok(fairlead_dns_client::over_udp(&socket, bytes, id, query).await?)
 }
 
 async fn over_tcp(
@@ -286,15 +273,8 @@ async fn over_tcp(
     id: u16,
     query: &Query,
 ) -> Result<Message, AskError> {
-    let mut stream = TcpStream::connect(server).await?;
-    let size = u16::try_from(bytes.len()).map_err(|_| AskError::Unreadable)?;
-    let mut framed = size.to_be_bytes().to_vec();
-    framed.extend_from_slice(bytes);
-    stream.write_all(&framed).await?;
-    let size = stream.read_u16().await?;
-    let mut buffer = vec![0; usize::from(size)];
-    stream.read_exact(&mut buffer).await?;
-    read_response(&buffer, id, query).ok_or(AskError::Unreadable)
+    let stream = TcpStream::connect(server).await?;
+    Ok(fairlead_dns_client::over_tcp(stream, bytes, id, query).await?)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 use std::net::Ipv4Addr;
 
+use fairlead_dns_client::read_response;
 use hickory_proto::{
     op::EdnsFlags,
     rr::{Name, RData, Record, rdata::TXT},

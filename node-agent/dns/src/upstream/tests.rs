@@ -7,7 +7,10 @@ use hickory_proto::{
     op::MessageType,
     rr::{Name, RData, Record, RecordType, rdata::SOA},
 };
-use tokio::net::TcpListener;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
 
 use super::*;
 use crate::message::Transport;
