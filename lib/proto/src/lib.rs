@@ -1,6 +1,6 @@
 //! Messages and services between the parts: `node` (control plane ↔ agent), `raft` (member ↔
-//! member), `proxy` (agent ↔ proxy), `device_plugin` (agent ↔ plugin), and `csi` and `plugin_registration`
-//! (agent → storage driver).
+//! member), `proxy` (agent ↔ proxy), `follower` and `log_output` (agent ↔ log follower), `device_plugin`
+//! (agent ↔ plugin), and `csi` and `plugin_registration` (agent → storage driver).
 //!
 //! The Rust code under `generated/` is made from `proto/*.proto` and kept in the repository, so
 //! that a plain build needs no `protoc`; a test regenerates it and fails on a difference
@@ -22,6 +22,18 @@ pub mod node {
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in proxy.proto
 pub mod proxy {
     include!("generated/fairlead.proxy.v1.rs");
+}
+
+/// Agent ↔ log follower.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in follower.proto
+pub mod follower {
+    include!("generated/fairlead.follower.v1.rs");
+}
+
+/// The receiver of a log pipeline.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in log_output.proto
+pub mod log_output {
+    include!("generated/fairlead.log_output.v1.rs");
 }
 
 /// Agent ↔ device plugin.
@@ -51,6 +63,9 @@ pub mod raft {
 /// The node ports of proxies' listeners. They need no privilege, and lie below the ports of masquerading, nat, Services
 /// and the kernel's ephemeral range.
 pub const LISTENER_PORTS: RangeInclusive<u16> = 1_025..=2_047;
+
+/// The follower's error for a pipeline whose output the agent has held back.
+pub const NO_LOG_OUTPUT: &str = "the pipeline has no output yet";
 
 /// Encodes an address for a message: 4 bytes for IPv4, 16 for IPv6, in network order.
 pub fn octets(address: IpAddr) -> Bytes {

@@ -9,15 +9,16 @@ use crate::status::FieldError;
 pub(super) const RECEIVERS: &[&str] = &["loki", "elasticsearch", "kafka", "otlp", "syslog", "http"];
 const CREDENTIALS: &[&str] = &["basicAuth", "bearerToken", "apiKey"];
 /// The follower sets these itself.
-const OWN_HEADERS: [&str; 6] = [
+const OWN_HEADERS: [&str; 7] = [
     "connection",
     "content-encoding",
     "content-length",
     "content-type",
     "host",
     "transfer-encoding",
+    "upgrade",
 ];
-const OWN_LABELS: [&str; 3] = ["namespace", "container", "node"];
+const OWN_LABELS: [&str; 5] = ["namespace", "pod", "container", "file", "node"];
 const LABELS_MAX: usize = 10;
 /// For headers, and for brokers.
 const ITEMS_MAX: usize = 16;
@@ -226,7 +227,7 @@ fn label_rule(name: &str) -> Option<String> {
             && name.len() <= 128
             && name.starts_with(char::is_alphabetic)
             && !OWN_LABELS.contains(&name),
-        "must begin with a letter, have only letters, digits and '_', and not be namespace, container or node",
+        "must begin with a letter, have only letters, digits and '_', and not be namespace, pod, container, file or node",
     )
 }
 

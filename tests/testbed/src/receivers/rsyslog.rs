@@ -83,6 +83,7 @@ impl Rsyslog {
         }
         let config = format!(
             r#"global(workDirectory="{at}" parser.escapeControlCharactersOnReceive="off"{files})
+main_queue(queue.workerThreads="1")
 module(load="imtcp" {driver})
 {TEMPLATE}
 ruleset(name="received") {{ action(type="omfile" file="{at}/messages" template="fields") }}

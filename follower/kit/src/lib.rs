@@ -1,0 +1,179 @@
+//! Runs the real log follower for tests and benchmarks, and plays its agent, a container and a receiver.
+//!
+//! Everything here panics if it fails. Refuses to know: the follower's insides.
+
+#![forbid(unsafe_code)]
+
+mod container;
+mod receiver;
+
+use std::{
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use fairlead_proto::{
+    follower::{Configuration, Pipeline, PipelineStatus, Reply, Request},
+    log_output::Output,
+};
+use fairlead_supervisor::{Connection, Daemon, Supervisor};
+use tempfile::TempDir;
+use tokio::{
+    net::UnixStream,
+    process::{Child, Command},
+};
+
+pub use self::{container::Container, receiver::Receiver};
+
+/// The name of the node in the records.
+pub const NODE: &str = "node-1";
+const SOCKET: &str = "follower.sock";
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// A follower's process. It is killed when dropped.
+pub struct Follower {
+    process: Child,
+    agent: Connection,
+    program: PathBuf,
+    folder: TempDir,
+    generation: u64,
+}
+
+impl Follower {
+    /// Without pipelines. In the follower's own tests, `program` is `env!("CARGO_BIN_EXE_fairlead-follower")`.
+    pub async fn start(program: impl Into<PathBuf>) -> Self {
+        let (program, folder) = (program.into(), tempfile::tempdir().unwrap());
+        let (process, agent) = launch(&program, folder.path()).await;
+        Self {
+            process,
+            agent,
+            program,
+            folder,
+            generation: 0,
+        }
+    }
+
+    /// The process's id.
+    pub fn pid(&self) -> u32 {
+        self.process.id().expect("the follower runs")
+    }
+
+    /// The folder of its places and its configuration.
+    pub fn state(&self) -> PathBuf {
+        self.folder.path().join("state")
+    }
+
+    /// Kills it with SIGKILL, and waits until it has ended.
+    pub async fn kill(&mut self) {
+        self.process.kill().await.unwrap();
+    }
+
+    /// Starts another process with the same state, and returns the earlier one. It gets no configuration.
+    pub async fn start_again(&mut self) -> Child {
+        let (process, agent) = launch(&self.program, self.folder.path()).await;
+        self.agent = agent;
+        std::mem::replace(&mut self.process, process)
+    }
+
+    /// Replaces all pipelines, and waits until each follows its new settings.
+    pub async fn configure(&mut self, pipelines: &[Pipeline]) {
+        assert_eq!(self.offer(pipelines).await.error, "");
+        let generation = self.generation;
+        for pipeline in pipelines {
+            (self.until(&pipeline.key, |status| status.generation == generation)).await;
+        }
+    }
+
+    /// Sends a configuration that may be refused.
+    pub async fn offer(&mut self, pipelines: &[Pipeline]) -> Reply {
+        self.generation += 1;
+        let configuration = Some(Configuration {
+            generation: self.generation,
+            node: NODE.into(),
+            pipelines: pipelines.to_vec(),
+        });
+        self.ask(&Request { configuration }).await
+    }
+
+    /// The status of the pipeline with this key, once it has started.
+    pub async fn status(&mut self, key: &str) -> Option<PipelineStatus> {
+        let mut all = self.ask(&Request::default()).await.pipelines.into_iter();
+        all.find(|status| status.key == key)
+    }
+
+    /// Waits for a status that meets the condition.
+    pub async fn until(
+        &mut self,
+        key: &str,
+        condition: impl Fn(&PipelineStatus) -> bool,
+    ) -> PipelineStatus {
+        let mut last = None;
+        let is_met = within_deadline(async || {
+            last = self.status(key).await;
+            last.as_ref().is_some_and(&condition)
+        })
+        .await;
+        assert!(is_met, "the deadline has passed at {last:?}");
+        last.expect("it has met the condition")
+    }
+
+    async fn ask(&mut self, request: &Request) -> Reply {
+        let reply = tokio::time::timeout(DEADLINE, self.agent.request(request)).await;
+        reply.expect("the follower answers").unwrap()
+    }
+}
+
+/// A pipeline with the default settings, and without sources.
+pub fn pipeline(key: &str, output: Output) -> Pipeline {
+    Pipeline {
+        key: key.into(),
+        name: key.into(),
+        output: Some(output),
+        ..Pipeline::default()
+    }
+}
+
+/// Waits until the condition holds.
+pub async fn until(condition: impl AsyncFnMut() -> bool) {
+    assert!(within_deadline(condition).await, "the deadline has passed");
+}
+
+async fn within_deadline(mut condition: impl AsyncFnMut() -> bool) -> bool {
+    let mut polls = tokio::time::interval(Duration::from_millis(10));
+    let met = async {
+        while !condition().await {
+            polls.tick().await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, met).await.is_ok()
+}
+
+async fn launch(program: &Path, folder: &Path) -> (Child, Connection) {
+    let socket = folder.join(SOCKET);
+    let _of_the_earlier_process = std::fs::remove_file(&socket);
+    let mut process = Command::new(program)
+        .arg("--socket")
+        .arg(&socket)
+        .arg("--state")
+        .arg(folder.join("state"))
+        .env("RUST_LOG", "warn")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    until(async || {
+        assert_eq!(process.try_wait().unwrap(), None);
+        UnixStream::connect(&socket).await.is_ok()
+    })
+    .await;
+    // The supervisor adopts the process.
+    let mut supervisor = Supervisor::new(Daemon {
+        name: "the log follower",
+        program: program.into(),
+        arguments: Vec::new(),
+        socket,
+        pause_max: Duration::ZERO,
+    });
+    (process, supervisor.connect().await.unwrap())
+}

@@ -1,0 +1,126 @@
+//! Turns frames into records, and hands them to an output.
+
+use std::borrow::Cow;
+
+use memchr::memmem::Finder;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use crate::{
+    framing::Frame,
+    output::Output,
+    record::{Id, Origin, Record},
+};
+
+/// An output while its batch is filled.
+pub(crate) struct Batch<'a> {
+    output: &'a mut dyn Output,
+    finds_fields: bool,
+    /// The time of lines that have none.
+    now_ns: i64,
+    pub(crate) records: u64,
+    pub(crate) oldest_ns: i64,
+}
+
+/// Admits the JSON lines of one namespace.
+pub(crate) struct Filter<'a> {
+    pointers: &'a [String],
+    namespace: &'a str,
+    finder: Finder<'a>,
+}
+
+impl<'a> Batch<'a> {
+    pub(crate) fn new(output: &'a mut dyn Output, finds_fields: bool, now_ns: i64) -> Self {
+        Self {
+            output,
+            finds_fields,
+            now_ns,
+            records: 0,
+            oldest_ns: now_ns,
+        }
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.records == 0 || !self.output.is_full()
+    }
+
+    /// Returns whether there is room for another record.
+    pub(crate) fn push(&mut self, origin: &Origin, id: Id, frame: &Frame<'_>) -> bool {
+        // The strict check is several times faster.
+        let message = str::from_utf8(frame.text)
+            .map_or_else(|_| String::from_utf8_lossy(frame.text), Cow::Borrowed);
+        let time_ns = frame.time_ns.unwrap_or(self.now_ns);
+        self.output.push(&Record {
+            origin,
+            id,
+            time_ns,
+            stream: frame.stream,
+            message: &message,
+            is_object: self.finds_fields && is_object(&message),
+        });
+        self.records += 1;
+        self.oldest_ns = self.oldest_ns.min(time_ns);
+        self.has_room()
+    }
+}
+
+impl<'a> Filter<'a> {
+    /// None if all lines are wanted.
+    pub(crate) fn new(pointers: &'a [String], namespace: &'a str) -> Option<Self> {
+        (!pointers.is_empty()).then(|| Self {
+            pointers,
+            namespace,
+            finder: Finder::new(namespace),
+        })
+    }
+
+    /// A client can put the namespace's name into a path or a header, so finding it only spares the parsing of others.
+    pub(crate) fn admits(&self, line: &[u8]) -> bool {
+        let is_own = |value: Value| {
+            let mut found = self.pointers.iter().filter_map(|at| value.pointer(at));
+            found.any(|found| found.as_str() == Some(self.namespace))
+        };
+        !self.namespace.is_empty()
+            && self.finder.find(line).is_some()
+            && serde_json::from_slice(line).is_ok_and(is_own)
+    }
+}
+
+fn is_object(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'{', .., b'}'])
+        && memchr::memchr2(b'\n', b'\r', text.as_bytes()).is_none()
+        && serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_whole_object_on_one_line_has_fields() {
+        assert!(is_object(r#"{"a":[1,{"b":null}]}"#));
+        for text in ["", "[1]", "{a}", "{}{}", "{\r}", r#"{},"pod":{}"#] {
+            assert!(!is_object(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn filter_looks_only_where_its_pointers_lead() {
+        let pointers = ["/namespace".to_owned(), "/to/namespace".to_owned()];
+        let filter = Filter::new(&pointers, "shop").unwrap();
+        for (line, expected) in [
+            (r#"{"namespace":"shop"}"#, true),
+            (r#"{"namespace":"bank","to":{"namespace":"shop"}}"#, true),
+            (r#"{"namespace":"shop2"}"#, false),
+            (
+                r#"{"path":"\"namespace\":\"shop\"","namespace":"bank"}"#,
+                false,
+            ),
+            (r#"{"namespace":"shop""#, false),
+        ] {
+            assert_eq!(filter.admits(line.as_bytes()), expected, "{line}");
+        }
+        let nameless = Filter::new(&pointers, "").unwrap();
+        assert!(!nameless.admits(br#"{"namespace":""}"#));
+    }
+}

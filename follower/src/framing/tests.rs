@@ -1,0 +1,154 @@
+use fairlead_proto::follower::{self, Pipeline};
+
+use super::*;
+
+/// All records of a finished file.
+fn records(joining: Joining, format: Format, mut data: &[u8]) -> Vec<String> {
+    let mut framer = Framer {
+        joining,
+        ..Framer::default()
+    };
+    let (mut taken, mut records) = (Taken::default(), Vec::new());
+    while !data.is_empty() {
+        let span = &data[..data.len().min(SPAN_BYTES_MAX)];
+        let bytes = match framer.next(format, span, taken, true) {
+            Step::Record(frame) => {
+                records.push(String::from_utf8(frame.text.to_vec()).unwrap());
+                taken[frame.stream as usize] = frame.end;
+                frame.first_end
+            }
+            Step::Skip(bytes) => bytes,
+            Step::Open { .. } | Step::Unfinished => panic!("the data is final"),
+        };
+        taken = taken.map(|end| end.saturating_sub(bytes));
+        data = &data[bytes..];
+    }
+    records
+}
+
+fn pattern(continuation: &str) -> Result<Joining, String> {
+    Joining::of(&Pipeline {
+        joining: follower::Joining::Pattern.into(),
+        continuation: continuation.into(),
+        ..Pipeline::default()
+    })
+}
+
+#[test]
+fn stack_traces_become_one_record_each() {
+    let expected = [
+        "starting",
+        "java.lang.IllegalStateException: no\n\tat a.B.c(B.java:1)\nCaused by: java.io.IOException\n\
+         \tat d.E.f(E.java:2)\n\t... 3 more",
+        "Traceback (most recent call last):\n  File \"a.py\", line 1\n    f()\nKeyError: 1\n\n\
+         During handling of the above exception, another exception occurred:\n\n\
+         Traceback (most recent call last):\n  File \"a.py\", line 3\nValueError",
+        "Traceback (most recent call last):\n  File \"b.py\", line 1\nOSError: 2",
+        "panic: nil map\n[signal SIGSEGV]\n\ngoroutine 1 [running]:\nmain.(*S).run(0x1, {0x2})\n\
+         \t/a.go:1 +0x1\ncreated by main.main in goroutine 1\n\t/a.go:9\nexit status 2",
+        "listening (again)",
+        "http: panic serving 10.0.0.1:5: no\ngoroutine 7 [running]:\npanic({0x1})\n\t/p.go:1",
+        r#"{"level":"info"}"#,
+        "  indented after JSON",
+        "",
+        "done",
+    ];
+    for line_end in ["\n", "\r\n"] {
+        let text = (expected.join("\n") + "\n").replace('\n', line_end);
+        let found = records(Joining::StackTraces, Format::Text, text.as_bytes());
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn byte_order_mark_is_left_out() {
+    let text = "\u{feff}{}\r\nb\r\n".as_bytes();
+    assert_eq!(records(Joining::None, Format::Text, text), ["{}", "b"]);
+}
+
+#[test]
+fn pattern_or_no_joining_replaces_the_default() {
+    let text = b"1 a\nb\n c\n2 d\n";
+    let by_pattern = records(pattern(r"^\D").unwrap(), Format::Text, text);
+    assert_eq!(by_pattern, ["1 a\nb\n c", "2 d"]);
+    let unjoined = records(Joining::None, Format::Text, text);
+    assert_eq!(unjoined, ["1 a", "b", " c", "2 d"]);
+    assert!(pattern("(").is_err());
+    assert!(pattern(r"(\w{1000}){1000}").is_err());
+}
+
+#[test]
+fn parts_and_lines_are_joined_by_stream_and_time() {
+    let text = "\
+2026-01-01T00:00:00Z stdout P lo
+2026-01-01T00:00:00.1Z stderr F error
+2026-01-01T00:00:00.2Z stdout F ng
+2026-01-01T00:00:00.3Z stderr F \tat here
+not of the format
+2026-01-01T01:00:00.4+01:00 stdout F  more
+2026-01-01T00:00:00.8Z stderr F \ttoo late
+2026-01-01T00:00:00.9Z stdout F
+2026-01-01T00:00:01Z stdout P unfinished
+";
+    let expected = [
+        "long\n more",
+        "error\n\tat here",
+        "not of the format",
+        "\ttoo late",
+        "",
+        "unfinished",
+    ];
+    let found = records(Joining::StackTraces, Format::Cri, text.as_bytes());
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn records_are_bounded_and_lose_nothing() {
+    let long = format!("a{}", "é".repeat(SPAN_BYTES_MAX));
+    let text = format!("\0\0{long}\n");
+    let pieces = records(Joining::StackTraces, Format::Text, text.as_bytes());
+    assert_eq!((pieces.len(), pieces.concat()), (3, long));
+
+    let text = " x\n".repeat(2500);
+    let found = records(Joining::StackTraces, Format::Text, text.as_bytes());
+    let lines = Vec::from_iter(found.iter().map(|record| record.lines().count()));
+    assert_eq!(lines, [1000, 1000, 500]);
+}
+
+#[test]
+fn record_at_the_end_of_the_data_stays_open() {
+    let mut framer = Framer::default();
+    let mut open_until =
+        |text: &str| match framer.next(Format::Text, text.as_bytes(), Taken::default(), false) {
+            Step::Open { end, .. } => Some(end),
+            Step::Unfinished => Some(0),
+            Step::Record(_) | Step::Skip(_) => None,
+        };
+    let ends = ["a", "a\n", "a\n b\nc", "a\nb\n", "{}\n"].map(&mut open_until);
+    assert_eq!(ends, [Some(0), Some(2), Some(5), None, None]);
+}
+
+#[test]
+fn times_agree_with_jiff_or_are_refused() {
+    let mut parser = Parser::default();
+    for time in [
+        "2026-12-29T07:53:16.123456789Z",
+        "2026-12-29T07:53:16.12Z",
+        "2026-12-29T07:53:16.12-05:30",
+        "2026-12-29T07:53:17Z",
+        "2026-13-29T07:53:17Z",
+        "9999-01-01T00:00:00Z",
+        "2026-12-29T07:53:17",
+        "yesterday",
+    ] {
+        let expected = time.parse::<jiff::Timestamp>().ok();
+        let expected = expected.and_then(|time| i64::try_from(time.as_nanosecond()).ok());
+        for (format, text) in [
+            (Format::Cri, format!("{time} stdout F a")),
+            (Format::JsonLines, format!(r#"{{"time":"{time}"}}"#)),
+        ] {
+            let line = parser.parse(format, text.as_bytes(), 0);
+            assert_eq!(line.time_ns, expected, "{text}");
+        }
+    }
+}

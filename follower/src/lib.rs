@@ -1,0 +1,22 @@
+//! A node's log follower: the program `fairlead-follower`.
+//!
+//! One thread obeys the agent (`process`). Each `pipeline` has a thread of its own. A `source` finds its files, a `log`
+//! knows the places in them, `framing` finds the records, and a `batch` hands them to an `output`. After the receiver's
+//! answer, the `places` are saved.
+//!
+//! Refuses to know: Kubernetes' types, the control plane, and which pods a pipeline selects.
+
+mod batch;
+mod dial;
+mod framing;
+mod log;
+mod output;
+mod pipeline;
+mod places;
+mod process;
+mod record;
+mod source;
+mod store;
+mod watches;
+
+pub use process::{Options, run};

@@ -1,0 +1,93 @@
+//! The receivers of records.
+//!
+//! Each pipeline has a thread and a runtime of its own, on which it opens and uses its output. An output therefore
+//! need not be `Send`. The pipeline waits, retries and counts; an output makes one attempt at a time.
+
+mod batch;
+mod elasticsearch;
+mod endpoint;
+#[cfg(test)]
+mod fixtures;
+mod kafka;
+mod lines;
+mod loki;
+mod otlp;
+mod poster;
+mod secrets;
+mod syslog;
+
+use std::time::Duration;
+
+use fairlead_proto::{
+    follower::Network,
+    log_output::{self, output::Receiver},
+};
+use futures::future::LocalBoxFuture;
+
+use self::{
+    elasticsearch::Bulk, kafka::Kafka, lines::Lines, loki::Loki, otlp::Otlp, poster::Poster,
+    syslog::Syslog,
+};
+use crate::record::Record;
+
+/// A receiver, and the batch that it gets next.
+pub(crate) trait Output {
+    /// Encodes a record at the end of the batch. This is the hot path: it should not allocate.
+    fn push(&mut self, record: &Record<'_>);
+
+    /// Whether the batch should be sent before the next record is pushed. About 1 MiB is a good size.
+    fn is_full(&self) -> bool;
+
+    /// Sends the batch, which is not empty, and ends within a time limit of its own. After `Ok` the batch is empty.
+    /// After `Err` it holds the records that still need an answer, and `send` is called again before any `push`. If the
+    /// future is dropped, so is the output.
+    fn send(&mut self) -> LocalBoxFuture<'_, Result<Answer, Failure>>;
+}
+
+/// The receiver has dealt with every record of a batch.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Answer {
+    /// The records that it has refused for good, in all attempts at this batch.
+    pub(crate) refused: u64,
+    /// The reason for one of them.
+    pub(crate) reason: String,
+}
+
+/// An attempt has failed, and a later one may succeed.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Failure {
+    /// For the pipeline's status. It must hold no credentials.
+    pub(crate) reason: String,
+    /// The pause that the receiver has asked for.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self {
+            reason,
+            retry_after: None,
+        }
+    }
+}
+
+/// Makes the output that `settings` describe. It connects at its first `send`, and enters `network` by itself.
+///
+/// # Errors
+/// A setting is unusable. The text holds no credentials.
+pub(crate) fn open(
+    settings: &log_output::Output,
+    network: &Network,
+) -> Result<Box<dyn Output>, String> {
+    let unknown = "this node does not know the output's type; upgrade the node";
+    Ok(match settings.receiver.as_ref().ok_or(unknown)? {
+        Receiver::Loki(loki) => Poster::open(Loki::new(loki)?, &loki.url, settings, network)?,
+        Receiver::Elasticsearch(search) => {
+            Poster::open(Bulk::new(&search.index)?, &search.url, settings, network)?
+        }
+        Receiver::Otlp(otlp) => Poster::open(Otlp, &otlp.url, settings, network)?,
+        Receiver::Http(http) => Poster::open(Lines, &http.url, settings, network)?,
+        Receiver::Kafka(kafka) => Box::new(Kafka::new(kafka, settings, network)?),
+        Receiver::Syslog(syslog) => Box::new(Syslog::new(syslog, settings, network)?),
+    })
+}

@@ -1,0 +1,161 @@
+//! Encoded records that wait for an answer, and the share of them that one request carries.
+
+use std::{mem, ops::Range, time::Duration};
+
+use super::Answer;
+use crate::record::Record;
+
+/// After this long, an attempt that is still searching for refused records ends, so that the status shows the reason.
+pub(super) const ATTEMPT_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Batch {
+    bytes: Vec<u8>,
+    /// In order.
+    pub(super) items: Vec<Item>,
+    pub(super) portion: Portion,
+    answer: Answer,
+}
+
+/// An encoded record.
+pub(super) struct Item {
+    /// The bytes that it shares with its neighbours of the same origin: a stream's labels, or a key.
+    head: Range<u32>,
+    own: Range<u32>,
+    pub(super) time_ns: i64,
+    /// The size of the record's message, if that is a JSON object. Otherwise 0.
+    pub(super) object_size: u32,
+}
+
+/// The limits of a request. They shrink when the receiver refuses one.
+#[derive(Debug)]
+pub(super) struct Portion {
+    /// Halved until a refused record is alone, and doubled after each success.
+    records_max: usize,
+    /// It never grows, because the receiver's limit stays.
+    bytes_max: usize,
+}
+
+impl Batch {
+    /// Adds a record, whose own bytes `encode` appends.
+    pub(super) fn push(
+        &mut self,
+        record: &Record<'_>,
+        head: &[u8],
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let head = match self.items.last() {
+            Some(last) if self.head(last) == head => last.head.clone(),
+            _ => self.append(|bytes| bytes.extend_from_slice(head)),
+        };
+        let own = self.append(encode);
+        let object = if record.is_object { record.message } else { "" };
+        self.items.push(Item {
+            head,
+            own,
+            time_ns: record.time_ns,
+            object_size: object.len() as u32,
+        });
+    }
+
+    /// Gives the item at `index` other bytes, in which its message is text.
+    pub(super) fn replace(&mut self, index: usize, own: &[u8]) {
+        let own = self.append(|bytes| bytes.extend_from_slice(own));
+        let item = &mut self.items[index];
+        (item.own, item.object_size) = (own, 0);
+    }
+
+    fn append(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Range<u32> {
+        let start = self.bytes.len() as u32;
+        write(&mut self.bytes);
+        start..self.bytes.len() as u32
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn head(&self, item: &Item) -> &[u8] {
+        &self.bytes[item.head.start as usize..item.head.end as usize]
+    }
+
+    pub(super) fn own(&self, item: &Item) -> &[u8] {
+        &self.bytes[item.own.start as usize..item.own.end as usize]
+    }
+
+    /// The number of items that the next request carries, and their size.
+    pub(super) fn next_request(&self) -> (usize, usize) {
+        let (mut count, mut size) = (0, 0);
+        for item in &self.items {
+            if !self.portion.admits(count + 1, size + item.size()) {
+                break;
+            }
+            (count, size) = (count + 1, size + item.size());
+        }
+        (count, size)
+    }
+
+    /// The first `count` items, in runs that share a head.
+    pub(super) fn runs(&self, count: usize) -> impl Iterator<Item = &[Item]> {
+        self.items[..count].chunk_by(Item::shares_head_with)
+    }
+
+    /// Removes the items whose mark is set. Those beyond the last mark stay.
+    pub(super) fn remove(&mut self, marks: &[bool]) {
+        let mut marks = marks.iter();
+        self.items.retain(|_| marks.next() != Some(&true));
+    }
+
+    /// Counts records that the receiver has refused for good.
+    pub(super) fn refuse(&mut self, count: usize, reason: String) {
+        self.answer.refused += count as u64;
+        self.answer.reason = reason;
+    }
+
+    /// Begins the next batch, after the last item has been removed.
+    pub(super) fn finish(&mut self) -> Answer {
+        self.bytes.clear();
+        mem::take(&mut self.answer)
+    }
+}
+
+impl Item {
+    /// The size with its head.
+    pub(super) fn size(&self) -> usize {
+        self.head.len() + self.own.len()
+    }
+
+    pub(super) fn shares_head_with(&self, other: &Self) -> bool {
+        self.head == other.head
+    }
+}
+
+impl Default for Portion {
+    fn default() -> Self {
+        Self {
+            records_max: usize::MAX,
+            bytes_max: usize::MAX,
+        }
+    }
+}
+
+impl Portion {
+    /// Whether a request may have these totals. One record always may.
+    pub(super) fn admits(&self, records: usize, bytes: usize) -> bool {
+        records == 1 || (records <= self.records_max && bytes <= self.bytes_max)
+    }
+
+    pub(super) fn was_accepted(&mut self) {
+        self.records_max = self.records_max.saturating_mul(2);
+    }
+
+    /// A request of several records was too large.
+    pub(super) fn was_too_large(&mut self, bytes: usize) {
+        self.bytes_max = self.bytes_max.min(bytes / 2);
+    }
+
+    /// At least one record of a request was refused.
+    pub(super) fn was_refused(&mut self, records: usize) {
+        self.records_max = (records / 2).max(1);
+    }
+}

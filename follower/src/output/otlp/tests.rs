@@ -1,0 +1,166 @@
+use bytes::Bytes;
+use fairlead_proto::log_output::{self, output::Receiver};
+use http_body_util::Full;
+use hyper::{Request, Response as Http};
+
+use super::*;
+use crate::output::{
+    Answer,
+    fixtures::{Server, TIME_NS, open, origin, record, reply, send, settings},
+};
+
+// The messages of `opentelemetry/proto`, with the fields that the output writes.
+
+#[derive(Message)]
+struct Export {
+    #[prost(message, repeated, tag = "1")]
+    resource_logs: Vec<ResourceLogs>,
+}
+
+#[derive(Message)]
+struct ResourceLogs {
+    #[prost(message, required, tag = "1")]
+    resource: Resource,
+    #[prost(message, repeated, tag = "2")]
+    scope_logs: Vec<ScopeLogs>,
+}
+
+#[derive(Message)]
+struct Resource {
+    #[prost(message, repeated, tag = "1")]
+    attributes: Vec<KeyValue>,
+}
+
+#[derive(Message)]
+struct ScopeLogs {
+    #[prost(message, repeated, tag = "2")]
+    log_records: Vec<LogRecord>,
+}
+
+#[derive(Message)]
+struct LogRecord {
+    #[prost(fixed64, tag = "1")]
+    time_unix_nano: u64,
+    #[prost(message, required, tag = "5")]
+    body: AnyValue,
+    #[prost(message, repeated, tag = "6")]
+    attributes: Vec<KeyValue>,
+}
+
+#[derive(Message)]
+struct KeyValue {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(message, required, tag = "2")]
+    value: AnyValue,
+}
+
+#[derive(Message)]
+struct AnyValue {
+    #[prost(string, required, tag = "1")]
+    string_value: String,
+}
+
+#[derive(Default)]
+struct Collector {
+    received: Vec<ResourceLogs>,
+    planned: Option<(u16, Vec<u8>)>,
+}
+
+fn handle(collector: &mut Collector, request: &Request<Bytes>) -> Http<Full<Bytes>> {
+    assert_eq!(request.uri(), "/v1/logs");
+    assert_eq!(request.headers()["content-type"], "application/x-protobuf");
+    let export = Export::decode(request.body().clone()).unwrap();
+    // No byte was skipped as unknown.
+    assert!(export.encode_to_vec() == request.body()[..]);
+    collector.received.extend(export.resource_logs);
+    let (status, body) = collector.planned.take().unwrap_or((200, Vec::new()));
+    reply(status, body)
+}
+
+fn otlp(url: &str) -> log_output::Output {
+    settings(Receiver::Otlp(log_output::Otlp { url: url.into() }))
+}
+
+fn pairs(attributes: &[KeyValue]) -> Vec<String> {
+    let pair = |one: &KeyValue| format!("{}={}", one.key, one.value.string_value);
+    attributes.iter().map(pair).collect()
+}
+
+#[tokio::test]
+async fn records_of_any_size_are_grouped_by_resource() {
+    let server = Server::start(None, handle).await;
+    let mut output = open(&otlp(&server.url));
+    let (web, other) = (origin("web"), origin("other"));
+    let texts = [0, 125, 126, 128, 16_384].map(|size| "x".repeat(size));
+    for (number, text) in texts.iter().enumerate() {
+        output.push(&record(&web, number, text));
+    }
+    output.push(&Record {
+        stream: Stream::None,
+        ..record(&other, 0, "from a file")
+    });
+    assert_eq!(output.send().await, Ok(Answer::default()));
+    let received = server.with(|collector| std::mem::take(&mut collector.received));
+    assert_eq!(received.len(), 2);
+    let resource = [
+        "service.name=store",
+        "k8s.namespace.name=shop",
+        "k8s.pod.name=web",
+        "k8s.pod.uid=uid-web",
+        "k8s.container.name=server",
+        "k8s.node.name=node-1",
+        "k8s.pod.label.app=web",
+        "k8s.pod.label.app.kubernetes.io/name=store",
+    ];
+    assert_eq!(pairs(&received[0].resource.attributes), resource);
+    let records = &received[0].scope_logs[0].log_records;
+    assert!(records.iter().map(|one| &one.body.string_value).eq(&texts));
+    assert_eq!(records[0].time_unix_nano, TIME_NS as u64);
+    let id = format!("log.record.uid={}", "0".repeat(32));
+    assert_eq!(pairs(&records[0].attributes), [&*id, "log.iostream=stdout"]);
+    assert_eq!(
+        pairs(&received[1].scope_logs[0].log_records[0].attributes),
+        [id]
+    );
+}
+
+#[tokio::test]
+async fn only_rejected_records_are_given_up() {
+    let server = Server::start(None, handle).await;
+    let mut output = open(&otlp(&server.url));
+    let message = "why".to_owned();
+    let failure = Status { message }.encode_to_vec();
+    let partial = |rejected_log_records| {
+        let partial_success = Some(PartialSuccess {
+            rejected_log_records,
+            error_message: "why".into(),
+        });
+        Response { partial_success }.encode_to_vec()
+    };
+    for (status, body, refused) in [
+        (429, failure.clone(), None),
+        (401, failure.clone(), None),
+        (500, failure.clone(), None),
+        (200, partial(2), Some(2)),
+        (200, partial(99), Some(3)),
+        (200, partial(0), Some(0)),
+    ] {
+        server.with(|collector| collector.planned = Some((status, body)));
+        let (found, reason) = match send(&mut output, &["a", "b", "c"]).await {
+            Ok(answer) => (Some(answer.refused), answer.reason),
+            Err(failure) => {
+                output.send().await.unwrap();
+                (None, failure.reason)
+            }
+        };
+        assert_eq!(found, refused, "{status}");
+        assert_eq!(
+            reason.ends_with(r#": "why""#),
+            refused != Some(0),
+            "{reason}"
+        );
+    }
+    server.with(|collector| collector.planned = Some((400, failure)));
+    assert_eq!(send(&mut output, &["bad"]).await.unwrap().refused, 1);
+}

@@ -1,0 +1,208 @@
+//! The outputs over HTTP. A [`Format`] encodes requests and reads replies; the [`Poster`] splits, counts and keeps order.
+
+use bytes::Bytes;
+use fairlead_proto::{follower::Network, log_output};
+use futures::future::LocalBoxFuture;
+use hyper::{
+    HeaderMap, StatusCode,
+    header::{self, HeaderValue},
+};
+use jiff::Timestamp;
+use tokio::time::Instant;
+
+use super::{
+    Answer, Failure, Output,
+    batch::{ATTEMPT_MAX, Batch},
+    endpoint::{Endpoint, Reply},
+};
+use crate::record::Record;
+
+/// A tenth of the limit of hosted Elasticsearch, and a quarter of Loki's.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// A receiver's API.
+pub(super) trait Format: 'static {
+    const CONTENT_TYPE: &'static str;
+
+    /// The path and query of requests, from those of the user's URL.
+    fn target(path: &str, query: Option<&str>) -> String;
+
+    fn headers(&self) -> HeaderMap {
+        HeaderMap::new()
+    }
+
+    fn push(&self, batch: &mut Batch, record: &Record<'_>);
+
+    /// Writes the body that carries the first `count` items.
+    fn write(batch: &Batch, count: usize, body: &mut Vec<u8>) {
+        for item in &batch.items[..count] {
+            body.extend_from_slice(batch.own(item));
+        }
+    }
+
+    /// The meaning of a reply to the first `count` items. It is not called for 413, nor for a redirect.
+    fn judge(reply: &Reply, batch: &mut Batch, count: usize) -> Verdict;
+}
+
+/// The fate of a request's records. A text is the receiver's own, and is not yet safe to show.
+pub(super) enum Verdict {
+    Accepted,
+    /// None may be sent again, and this many were refused.
+    Dropped(usize, Vec<u8>),
+    /// At least one was refused. Smaller requests tell which.
+    SomeRefused(Vec<u8>),
+    /// A record or a setting was refused. A record is at fault only if a request without records succeeds.
+    Unclear(Vec<u8>),
+    /// All may be sent again later.
+    Later(Vec<u8>),
+    /// One for each record.
+    Each(Vec<Fate>),
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Fate {
+    Accepted,
+    /// The format has changed the item, which is sent again at once.
+    Changed,
+    Refused(StatusCode, String),
+    Later(StatusCode, String),
+}
+
+pub(super) struct Poster<F> {
+    format: F,
+    endpoint: Endpoint,
+    batch: Batch,
+}
+
+impl<F: Format> Poster<F> {
+    pub(super) fn open(
+        format: F,
+        url: &str,
+        settings: &log_output::Output,
+        network: &Network,
+    ) -> Result<Box<dyn Output>, String> {
+        let mut headers = format.headers();
+        let kind = HeaderValue::from_static(F::CONTENT_TYPE);
+        headers.insert(header::CONTENT_TYPE, kind);
+        Ok(Box::new(Self {
+            format,
+            endpoint: Endpoint::new(url, F::target, headers, settings, network)?,
+            batch: Batch::default(),
+        }))
+    }
+
+    async fn attempt(&mut self) -> Result<Answer, Failure> {
+        let began = Instant::now();
+        while !self.batch.items.is_empty() {
+            let (count, size) = self.batch.next_request();
+            let mut body = Vec::with_capacity(size.min(self.batch.size()) + size / 16);
+            F::write(&self.batch, count, &mut body);
+            let reply = self.endpoint.post(body.into()).await?;
+            self.settle(&reply, count, size).await?;
+            let is_late = began.elapsed() > ATTEMPT_MAX && !self.batch.items.is_empty();
+            if is_late && !reply.status.is_success() {
+                return Err(self.later(&reply, reply.status, &reply.body));
+            }
+        }
+        Ok(self.batch.finish())
+    }
+
+    /// Removes the items that `reply` has dealt with, or makes the next request smaller.
+    async fn settle(&mut self, reply: &Reply, count: usize, size: usize) -> Result<(), Failure> {
+        let status = reply.status;
+        let verdict = if status == StatusCode::PAYLOAD_TOO_LARGE {
+            if count > 1 {
+                self.batch.portion.was_too_large(size);
+                return Ok(());
+            }
+            Verdict::Dropped(1, reply.body.clone())
+        } else if status.is_redirection() {
+            let said = self.endpoint.quote(status, b"");
+            return Err(format!("{said}; redirects are not followed, so change the URL").into());
+        } else if status == StatusCode::BAD_REQUEST && reply.is_page() {
+            // nginx answers so to a missing certificate, and to plain HTTP at a TLS port.
+            Verdict::Later(reply.body.clone())
+        } else {
+            F::judge(reply, &mut self.batch, count)
+        };
+        match verdict {
+            Verdict::Accepted => self.batch.portion.was_accepted(),
+            Verdict::Dropped(refused, words) => {
+                let reason = self.endpoint.quote(status, &words);
+                self.batch.refuse(refused, reason);
+            }
+            Verdict::SomeRefused(_) | Verdict::Unclear(_) if count > 1 => {
+                self.batch.portion.was_refused(count);
+                return Ok(());
+            }
+            Verdict::SomeRefused(words) => {
+                self.batch.refuse(1, self.endpoint.quote(status, &words));
+            }
+            Verdict::Unclear(words) => {
+                if !self.endpoint.post(Bytes::new()).await?.status.is_success() {
+                    return Err(self.later(reply, status, &words));
+                }
+                self.batch.refuse(1, self.endpoint.quote(status, &words));
+            }
+            Verdict::Later(words) => return Err(self.later(reply, status, &words)),
+            Verdict::Each(fates) => return self.settle_each(reply, &fates),
+        }
+        self.batch.items.drain(..count);
+        Ok(())
+    }
+
+    /// The items that stay keep their order, ahead of all later records.
+    fn settle_each(&mut self, reply: &Reply, fates: &[Fate]) -> Result<(), Failure> {
+        let is_done = |fate: &Fate| matches!(fate, Fate::Accepted | Fate::Refused(..));
+        let done = Vec::from_iter(fates.iter().map(is_done));
+        self.batch.remove(&done);
+        let mut refusals = fates.iter().filter_map(|fate| match fate {
+            Fate::Refused(status, words) => Some((*status, words)),
+            _ => None,
+        });
+        if let Some((status, words)) = refusals.next() {
+            let reason = self.endpoint.quote(status, words.as_bytes());
+            self.batch.refuse(1 + refusals.count(), reason);
+        }
+        match fates.iter().find(|fate| matches!(fate, Fate::Later(..))) {
+            Some(Fate::Later(status, words)) => Err(self.later(reply, *status, words.as_bytes())),
+            _ => Ok(()),
+        }
+    }
+
+    fn later(&self, reply: &Reply, status: StatusCode, words: &[u8]) -> Failure {
+        Failure {
+            reason: self.endpoint.quote(status, words),
+            retry_after: reply.retry_after(Timestamp::now()),
+        }
+    }
+}
+
+impl<F: Format> Output for Poster<F> {
+    fn push(&mut self, record: &Record<'_>) {
+        self.format.push(&mut self.batch, record);
+    }
+
+    fn is_full(&self) -> bool {
+        self.batch.size() >= BATCH_BYTES
+    }
+
+    fn send(&mut self) -> LocalBoxFuture<'_, Result<Answer, Failure>> {
+        Box::pin(self.attempt())
+    }
+}
+
+/// Joins a path and a query. `suffix` is added to the path, unless the path ends with `end`.
+pub(super) fn target(path: &str, end: &str, suffix: &str, query: Option<&str>) -> String {
+    let path = match path.ends_with(end) {
+        true => path.to_owned(),
+        false => format!("{}{suffix}", path.trim_end_matches('/')),
+    };
+    match query {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    }
+}
+
+#[cfg(test)]
+mod tests;

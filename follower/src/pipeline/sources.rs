@@ -1,0 +1,147 @@
+//! All sources of a pipeline: their turns, and the bound on the removed files that they hold open.
+
+use std::{collections::HashMap, io, mem, time::Instant};
+
+use fairlead_proto::follower;
+
+use crate::{
+    batch::Batch,
+    log::{Log, Losses, Reader},
+    places::SavedLog,
+    source::Source,
+    watches::Watches,
+};
+
+const HELD_BYTES_DEFAULT: u64 = 256 << 20;
+const HELD_FILES_MAX: usize = 1024;
+/// Lines that a filter drops fill no batch, and the pipeline has other things to do.
+const TURNS_MAX: usize = 256;
+
+#[derive(Default)]
+pub(super) struct Sources {
+    pub(super) all: Vec<Source>,
+    pub(super) watches: Watches,
+    pub(super) losses: Losses,
+    pub(super) reader: Reader,
+    /// The last error of a source, until the pipeline takes it.
+    pub(super) error: Option<String>,
+    /// The source whose turn is next.
+    next: usize,
+    held_bytes_max: u64,
+}
+
+impl Sources {
+    /// A source that is new begins at its `saved` places.
+    pub(super) fn configure(
+        &mut self,
+        pipeline: &follower::Pipeline,
+        mut saved: HashMap<String, Vec<SavedLog>>,
+    ) {
+        self.held_bytes_max = match pipeline.held_bytes_max {
+            0 => HELD_BYTES_DEFAULT,
+            bytes => bytes,
+        };
+        let earlier = mem::take(&mut self.all).into_iter();
+        let mut earlier: HashMap<_, _> = earlier.map(|one| (one.key().to_owned(), one)).collect();
+        for spec in &pipeline.sources {
+            let mut source = earlier.remove(&spec.key).unwrap_or_else(|| {
+                Source::new(spec.clone(), saved.remove(&spec.key).unwrap_or_default())
+            });
+            source.update(spec);
+            self.all.push(source);
+        }
+        for mut log in earlier.into_values().flat_map(|left_out| left_out.logs) {
+            log.retain(|_| false, &mut self.losses);
+        }
+        self.remove_unused_watches();
+    }
+
+    /// Follows the changes of files. This goes on while the receiver is away, so that rotation takes nothing.
+    pub(super) fn look(&mut self, now: Instant) {
+        let (changes, mut has_scanned) = (self.watches.changes(), false);
+        for source in &mut self.all {
+            let looked = source.look(&changes, &mut self.watches, &mut self.losses, now);
+            has_scanned |= looked.unwrap_or_else(|error| {
+                self.error = Some(describe(source, &error));
+                true
+            });
+        }
+        if has_scanned {
+            self.remove_unused_watches();
+            self.bound_held_files();
+        }
+    }
+
+    /// Lets the sources take turns, until the batch is full or none has more.
+    pub(super) fn fill(&mut self, node: &str, batch: &mut Batch<'_>, now: Instant) {
+        let (count, mut turns, mut passed) = (self.all.len(), 0, 0);
+        while passed < count && turns < TURNS_MAX && batch.has_room() {
+            let source = &mut self.all[self.next % count];
+            self.next = (self.next + 1) % count;
+            if source.read_at().is_none_or(|at| at > now) {
+                passed += 1;
+                continue;
+            }
+            (turns, passed) = (turns + 1, 0);
+            if let Err(error) = source.read(node, &mut self.reader, batch, now) {
+                self.error = Some(describe(source, &error));
+            }
+        }
+    }
+
+    /// The receiver has answered for the batch.
+    pub(super) fn commit(&mut self) {
+        self.losses.batched_lines = 0;
+        self.all.iter_mut().for_each(Source::commit);
+    }
+
+    /// The batch and its output were dropped.
+    pub(super) fn rewind(&mut self, now: Instant) {
+        self.losses.missed_lines += mem::take(&mut self.losses.batched_lines);
+        for source in &mut self.all {
+            source.rewind(now);
+        }
+    }
+
+    fn remove_unused_watches(&mut self) {
+        let used = self.all.iter().flat_map(|source| &source.watches);
+        self.watches.retain(used.copied().collect());
+    }
+
+    /// The source that holds the most gives up its oldest file.
+    fn bound_held_files(&mut self) {
+        let held = |source: &Source| {
+            let segments = source.logs.iter().flat_map(Log::held);
+            segments.fold((0_u64, 0_usize), |(bytes, files), (_, more)| {
+                (bytes + more, files + 1)
+            })
+        };
+        let mut shares: Vec<(u64, usize)> = self.all.iter().map(held).collect();
+        loop {
+            let indexes = 0..shares.len();
+            let bytes: u64 = shares.iter().map(|share| share.0).sum();
+            let files: usize = shares.iter().map(|share| share.1).sum();
+            let largest = if bytes > self.held_bytes_max {
+                indexes.max_by_key(|index| shares[*index].0)
+            } else if files > HELD_FILES_MAX {
+                indexes.max_by_key(|index| shares[*index].1)
+            } else {
+                None
+            };
+            let Some(index) = largest else { return };
+            let source = &mut self.all[index];
+            for log in &mut source.logs {
+                let oldest = log.held().next();
+                if let Some((segment, _)) = oldest {
+                    log.lose(segment, &mut self.losses);
+                    break;
+                }
+            }
+            shares[index] = held(source);
+        }
+    }
+}
+
+fn describe(source: &Source, error: &io::Error) -> String {
+    format!("cannot read all of {}: {error}", source.name())
+}

@@ -1,0 +1,291 @@
+//! One source of a pipeline: its logs, and when to look at them.
+
+mod container;
+mod listing;
+mod scan;
+mod text_files;
+
+use std::{
+    io, mem,
+    path::Path,
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+use fairlead_proto::follower::{self, source::Files};
+
+use self::scan::Scan;
+use crate::{
+    batch::{Batch, Filter},
+    framing::Format,
+    log::{Log, Losses, Progress, Reader, Turn},
+    places::{SavedLog, SavedSource},
+    record::Origin,
+    watches::{Changes, Need, Watch, Watches},
+};
+
+/// For a source without a folder or a watch, or after an error.
+const POLL_PERIOD: Duration = Duration::from_millis(500);
+/// A file that was renamed out of its pattern is followed for so long, because its writer may still use it.
+const UNLISTED_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) struct Source {
+    spec: follower::Source,
+    /// In the order of reading.
+    pub(crate) logs: Vec<Log>,
+    pub(crate) watches: Vec<Watch>,
+    /// Whether it has ended, and all its lines are answered for. Its files are then closed.
+    pub(crate) is_drained: bool,
+    need: Need,
+    /// Whether a write may turn a file that the last scan has passed over into a log.
+    has_empty_files: bool,
+    /// Whether the last scan has failed, so that files may be unknown.
+    is_uncertain: bool,
+    scan_at: Option<Instant>,
+    read_at: Option<Instant>,
+    is_unsaved: bool,
+}
+
+impl Source {
+    pub(crate) fn new(spec: follower::Source, saved: Vec<SavedLog>) -> Self {
+        Self {
+            spec,
+            logs: saved.into_iter().map(Log::restore).collect(),
+            watches: Vec::new(),
+            is_drained: false,
+            need: Need::Scan,
+            has_empty_files: false,
+            is_uncertain: false,
+            scan_at: None,
+            read_at: None,
+            is_unsaved: false,
+        }
+    }
+
+    pub(crate) fn key(&self) -> &str {
+        &self.spec.key
+    }
+
+    /// For people.
+    pub(crate) fn name(&self) -> String {
+        match (&self.spec.files, &self.spec) {
+            (Some(Files::JsonLines(lines)), _) => format!("the {} log", lines.name),
+            (Some(Files::VolumeFiles(files)), spec) => {
+                format!("volume {} of {}/{}", files.name, spec.namespace, spec.pod)
+            }
+            (_, spec) => format!("{}/{}/{}", spec.namespace, spec.pod, spec.container),
+        }
+    }
+
+    pub(crate) fn update(&mut self, spec: &follower::Source) {
+        if self.spec != *spec {
+            self.spec = spec.clone();
+            (self.need, self.is_drained) = (Need::Scan, false);
+            self.forget_origins();
+        }
+    }
+
+    pub(crate) fn forget_origins(&mut self) {
+        for log in &mut self.logs {
+            log.origin = None;
+        }
+    }
+
+    /// The time of the next look, unless the kernel reports a change before.
+    pub(crate) fn look_at(&self, now: Instant) -> Option<Instant> {
+        (self.need != Need::Nothing).then_some(now).or(self.scan_at)
+    }
+
+    pub(crate) fn read_at(&self) -> Option<Instant> {
+        self.read_at
+    }
+
+    /// Opens new files and measures the others, as far as `changes` call for it. Returns whether it has scanned.
+    pub(crate) fn look(
+        &mut self,
+        changes: &Changes,
+        watches: &mut Watches,
+        losses: &mut Losses,
+        now: Instant,
+    ) -> io::Result<bool> {
+        let need = mem::replace(&mut self.need, Need::Nothing).max(changes.need(&self.watches));
+        let is_due = self.scan_at.take_if(|at| *at <= now).is_some();
+        if self.is_drained || (need == Need::Nothing && !is_due) {
+            return Ok(false);
+        }
+        self.read_at = Some(now);
+        let is_written = need == Need::Measure && !is_due && !self.has_empty_files;
+        if is_written && self.measure().unwrap_or(false) {
+            return Ok(false);
+        }
+        let mut scan = Scan::new(watches, losses, self.spec.ended, now);
+        let scanned = self.scan(&mut scan);
+        let poll = (scanned.is_err().then_some(POLL_PERIOD)).or(scan.repeat_after);
+        self.scan_at = poll.map(|pause| now + pause);
+        self.is_uncertain = scanned.is_err() || scan.is_overtaken;
+        if scan.is_overtaken {
+            self.need = Need::Scan;
+        }
+        (self.watches, self.has_empty_files) = (scan.watched, scan.has_empty_files);
+        scanned?;
+        self.measure()?;
+        scan.warning.map_or(Ok(true), |w| Err(io::Error::other(w)))
+    }
+
+    /// Adds the records of one turn to the batch.
+    pub(crate) fn read(
+        &mut self,
+        node: &str,
+        reader: &mut Reader,
+        batch: &mut Batch<'_>,
+        now: Instant,
+    ) -> io::Result<()> {
+        let (format, filter) = match &self.spec.files {
+            Some(Files::ContainerLog(_)) => (Format::Cri, None),
+            Some(Files::JsonLines(lines)) => {
+                let filter = Filter::new(&lines.namespace_pointers, &self.spec.namespace);
+                (Format::JsonLines, filter)
+            }
+            Some(Files::VolumeFiles(_)) | None => (Format::Text, None),
+        };
+        self.read_at = None;
+        // A truncated file's copy may hold lines that come before all others.
+        if self.need == Need::Scan {
+            return Ok(());
+        }
+        for log in &mut self.logs {
+            let is_ended = self.spec.ended || (format == Format::Cri && log.is_superseded);
+            let make = || Rc::new(origin(&self.spec, node, &log.name));
+            let origin = Rc::clone(log.origin.get_or_insert_with(make));
+            let turn = Turn {
+                format,
+                is_ended,
+                now,
+            };
+            let progress = log.read(reader, turn, |id, frame| {
+                let is_wanted = filter.as_ref().is_none_or(|only| only.admits(frame.text));
+                !is_wanted || batch.push(&origin, id, frame)
+            });
+            match progress {
+                Ok(Progress::Waiting(due)) => {
+                    self.read_at = self.read_at.into_iter().chain(due).min();
+                    continue;
+                }
+                Ok(Progress::More) => self.read_at = Some(now),
+                Ok(Progress::Truncated) => self.need = Need::Scan,
+                Err(error) => {
+                    self.scan_at = Some(now + POLL_PERIOD);
+                    return Err(error);
+                }
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// The receiver has answered for all that was read.
+    pub(crate) fn commit(&mut self) {
+        self.logs.iter_mut().for_each(Log::commit);
+    }
+
+    /// The batch and its output were dropped.
+    pub(crate) fn rewind(&mut self, now: Instant) {
+        self.logs.iter_mut().for_each(Log::rewind);
+        self.forget_origins();
+        self.read_at = Some(now);
+    }
+
+    /// Closes the files that are no longer needed.
+    pub(crate) fn tidy(&mut self, now: Instant) {
+        let count = self.logs.len();
+        self.logs.retain(|log| {
+            let Some(since) = log.unlisted_since else {
+                return true;
+            };
+            let is_gone = log.segments.iter().all(|segment| segment.is_removed);
+            log.unanswered_bytes() > 0 || !(is_gone || now > since + UNLISTED_MAX)
+        });
+        self.is_unsaved |= self.logs.len() != count;
+        let is_known = self.need == Need::Nothing && !self.is_uncertain;
+        if self.spec.ended && !self.is_drained && is_known && self.unanswered_bytes() == 0 {
+            (self.is_drained, self.scan_at, self.read_at) = (true, None, None);
+            self.watches.clear();
+            self.forget_origins();
+            for segment in self.logs.iter_mut().flat_map(|log| &mut log.segments) {
+                segment.file = None;
+            }
+        }
+    }
+
+    pub(crate) fn unanswered_bytes(&self) -> u64 {
+        self.logs.iter().map(Log::unanswered_bytes).sum()
+    }
+
+    /// Its places, if they have changed since the last call.
+    pub(crate) fn unsaved(&mut self) -> Option<SavedSource> {
+        let mut is_unsaved = mem::take(&mut self.is_unsaved);
+        for log in &mut self.logs {
+            is_unsaved |= mem::take(&mut log.is_unsaved);
+        }
+        is_unsaved.then(|| self.saved())
+    }
+
+    pub(crate) fn saved(&self) -> SavedSource {
+        SavedSource {
+            key: self.spec.key.clone(),
+            logs: self.logs.iter().map(Log::saved).collect(),
+        }
+    }
+
+    fn scan(&mut self, scan: &mut Scan<'_>) -> io::Result<()> {
+        let logs = &mut self.logs;
+        match &self.spec.files {
+            Some(Files::ContainerLog(log)) => {
+                container::scan(&self.spec.key, Path::new(&log.folder), logs, scan)
+            }
+            Some(Files::VolumeFiles(files)) => {
+                text_files::scan(Path::new(&files.folder), &files.patterns, logs, scan)
+            }
+            Some(Files::JsonLines(lines)) => {
+                let (folder, name) = lines.path.rsplit_once('/').unwrap_or((".", &lines.path));
+                text_files::scan(Path::new(folder), &[name.to_owned()], logs, scan)
+            }
+            None => Err(io::Error::other(
+                "this node does not know its kind; upgrade it",
+            )),
+        }
+    }
+
+    /// Returns false if a file has shrunk.
+    fn measure(&mut self) -> io::Result<bool> {
+        let mut is_whole = true;
+        for segment in self.logs.iter_mut().flat_map(|log| &mut log.segments) {
+            is_whole &= segment.measure()?;
+        }
+        if !matches!(self.spec.files, Some(Files::ContainerLog(_))) {
+            // Rotated files come first, and a busy file cannot starve a quiet one.
+            let modified = |log: &Log| log.segments.first().map(|only| only.modified);
+            (self.logs).sort_by_key(|log| (!log.is_superseded, modified(log)));
+        }
+        Ok(is_whole)
+    }
+}
+
+fn origin(spec: &follower::Source, node: &str, log: &str) -> Origin {
+    let mut labels = Vec::from_iter(spec.labels.clone());
+    labels.sort();
+    Origin {
+        node: node.to_owned(),
+        namespace: spec.namespace.clone(),
+        pod: spec.pod.clone(),
+        pod_uid: spec.pod_uid.clone(),
+        container: spec.container.clone(),
+        file: match &spec.files {
+            Some(Files::VolumeFiles(files)) => format!("{}/{log}", files.name),
+            Some(Files::JsonLines(lines)) => lines.name.clone(),
+            Some(Files::ContainerLog(_)) | None => String::new(),
+        },
+        labels,
+        ..Origin::default()
+    }
+}

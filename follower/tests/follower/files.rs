@@ -1,0 +1,135 @@
+//! Files in volumes, and the node's files of JSON lines.
+
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    os::unix::fs::symlink,
+    path::Path,
+};
+
+use fairlead_proto::follower::{JsonLines, Source, VolumeFiles, source::Files};
+use nix::{sys::stat::Mode, unistd::mkfifo};
+
+use crate::setup::{Setup, ended, numbers};
+
+fn source(files: Files) -> Source {
+    Source {
+        key: "files".into(),
+        namespace: "shop".into(),
+        files: Some(files),
+        ..Source::default()
+    }
+}
+
+fn volume(folder: &Path, pattern: &str) -> Source {
+    source(Files::VolumeFiles(VolumeFiles {
+        folder: folder.display().to_string(),
+        patterns: vec![pattern.into()],
+        name: "data".into(),
+    }))
+}
+
+fn append(path: &Path, lines: Vec<String>) {
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .unwrap();
+    file.write_all((lines.join("\n") + "\n").as_bytes())
+        .unwrap();
+}
+
+/// Rotates while the follower runs, while its receiver is down, and while it is dead.
+async fn check_rotation(pattern: &str, rotate: fn(&Path, &Path)) {
+    let mut setup = Setup::new().await;
+    let path = setup.logs().join("app.log");
+    append(&path, numbers(0..10));
+    setup.follow([volume(setup.logs(), pattern)]).await;
+    for round in 1..=3 {
+        setup.settled(u64::from(round) * 20 - 10).await;
+        setup.receiver.set_down(round == 2);
+        if round == 3 {
+            setup.follower.kill().await;
+        }
+        append(&path, numbers(round * 20 - 10..round * 20));
+        if round == 2 {
+            setup.until(|status| status.failing).await;
+        }
+        rotate(&path, &path.with_added_extension("1"));
+        append(&path, numbers(round * 20..round * 20 + 10));
+        setup.receiver.set_down(false);
+    }
+    setup.follower.start_again().await;
+    assert_eq!(setup.settled(70).await.missed_lines, 0);
+    assert_eq!(setup.receiver.messages(70).await, numbers(0..70));
+    let records = setup.receiver.records();
+    assert!(records.iter().all(|one| one["file"] == "data/app.log"));
+}
+
+fn copy_and_truncate(path: &Path, copy: &Path) {
+    fs::copy(path, copy).unwrap();
+    fs::write(path, "").unwrap();
+}
+
+#[tokio::test]
+async fn rotation_by_rename_sends_each_line_once() {
+    for pattern in ["*.log", "app*"] {
+        check_rotation(pattern, |from, to| fs::rename(from, to).unwrap()).await;
+    }
+}
+
+#[tokio::test]
+async fn rotation_by_copy_sends_each_line_once() {
+    for pattern in ["*.log", "app*"] {
+        check_rotation(pattern, copy_and_truncate).await;
+    }
+}
+
+#[tokio::test]
+async fn only_regular_files_in_the_volume_are_read() {
+    let mut setup = Setup::new().await;
+    let [inside, outside] = ["inside", "outside"].map(|name| setup.logs().join(name));
+    fs::create_dir_all(inside.join("own/folder.log")).unwrap();
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("secret.log"), "secret\n").unwrap();
+    symlink(&outside, inside.join("linked")).unwrap();
+    symlink("../../outside/secret.log", inside.join("own/link.log")).unwrap();
+    mkfifo(&inside.join("own/pipe.log"), Mode::S_IRWXU).unwrap();
+    fs::write(inside.join("own/app.log"), "whole\nhalf").unwrap();
+
+    let source = volume(&inside, "*/*.log");
+    setup.follow([source.clone()]).await;
+    assert_eq!(setup.receiver.messages(1).await, ["whole"]);
+    setup.follow([ended(source)]).await;
+    let status = setup.until(|status| !status.drained.is_empty()).await;
+    assert_eq!(setup.receiver.messages(2).await, ["whole", "half"]);
+    assert_eq!(status.last_error, "");
+
+    setup.follow([volume(&inside, "../outside/*")]).await;
+    let status = setup.until(|status| !status.last_error.is_empty()).await;
+    assert!(status.last_error.contains("relative path"), "{status:?}");
+    assert_eq!(status.sent_records, 2);
+}
+
+#[tokio::test]
+async fn namespace_gets_only_its_own_json_lines() {
+    let mut setup = Setup::new().await;
+    let path = setup.logs().join("access.log");
+    let lines = [
+        r#"{"time":"2026-01-01T00:00:01.000Z","path":"/shop","namespace":"bank"}"#,
+        r#"{"time":"2026-01-01T00:00:02.000Z","path":"/cart","namespace":"shop"}"#,
+        r#"{"time":"2026-01-01T00:00:03.000Z","droppedLines":1}"#,
+    ];
+    append(&path, lines.map(String::from).to_vec());
+    let access = source(Files::JsonLines(JsonLines {
+        path: path.display().to_string(),
+        name: "access".into(),
+        namespace_pointers: vec!["/namespace".into()],
+    }));
+    setup.follow([access]).await;
+    assert_eq!(setup.settled(1).await.sent_records, 1);
+    let record = &setup.receiver.records()[0];
+    assert_eq!(record["@timestamp"], "2026-01-01T00:00:02.000000000Z");
+    assert_eq!(record["file"], "access");
+    assert_eq!(record["fields"]["path"], "/cart");
+}

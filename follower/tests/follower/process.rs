@@ -1,0 +1,100 @@
+//! The process: several pipelines, bad settings, upgrades and many sources.
+
+use std::{fs, net::TcpListener};
+
+use fairlead_proto::{
+    follower::{Joining, Pipeline},
+    log_output::{Http, Output, output::Receiver},
+};
+use follower_kit::pipeline;
+
+use crate::setup::{Setup, numbers};
+
+#[tokio::test]
+async fn dead_or_unusable_pipeline_delays_no_other() {
+    let mut setup = Setup::new().await;
+    let web = setup.container("web");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", silent.local_addr().unwrap());
+    let hanging = Output {
+        receiver: Some(Receiver::Http(Http { url })),
+        ..Output::default()
+    };
+    let mut pipelines = [
+        pipeline("hanging", hanging),
+        pipeline("unknown", Output::default()),
+        Pipeline {
+            joining: Joining::Pattern.into(),
+            continuation: "(".into(),
+            ..pipeline("pattern", setup.receiver.output())
+        },
+        setup.pipeline.clone(),
+    ];
+    for pipeline in &mut pipelines {
+        pipeline.sources = vec![web.source()];
+    }
+    let bytes = web.print(numbers(0..100));
+    setup.follower.configure(&pipelines).await;
+    setup.settled(100).await;
+    assert_eq!(setup.receiver.messages(100).await, numbers(0..100));
+    (setup
+        .follower
+        .until("hanging", |s| s.lag_bytes == bytes && s.lag_ms > 0))
+    .await;
+    for key in ["unknown", "pattern"] {
+        let status = setup.follower.status(key).await.unwrap();
+        assert!(
+            status.failing && !status.last_error.is_empty(),
+            "{status:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn bad_keys_change_nothing_and_removal_leaves_nothing() {
+    let mut setup = Setup::new().await;
+    setup.follow([]).await;
+    let named = |key| pipeline(key, Output::default());
+    for pipelines in [vec![named("../up")], vec![named("a"), named("a")]] {
+        let reply = setup.follower.offer(&pipelines).await;
+        assert!(reply.error.contains("key"), "{reply:?}");
+        assert_eq!((reply.generation, &*reply.pipelines[0].key), (1, "main"));
+    }
+    setup.follower.configure(&[]).await;
+    assert_eq!(fs::read_dir(setup.follower.state()).unwrap().count(), 1);
+}
+
+#[tokio::test]
+async fn successor_goes_on_where_its_predecessor_ends() {
+    let mut setup = Setup::new().await;
+    let web = setup.container("web");
+    web.print(numbers(0..10));
+    setup.follow([web.source()]).await;
+    setup.settled(10).await;
+    let mut predecessor = setup.follower.start_again().await;
+    assert_eq!(setup.follower.status("main").await, None);
+    predecessor.kill().await.unwrap();
+    web.print(numbers(10..20));
+    assert_eq!(setup.settled(20).await.sent_records, 20);
+    assert_eq!(setup.receiver.messages(20).await, numbers(0..20));
+}
+
+#[tokio::test]
+async fn five_hundred_containers_are_followed_in_order() {
+    let mut setup = Setup::new().await;
+    let containers = Vec::from_iter(numbers(0..500).iter().map(|pod| setup.container(pod)));
+    for container in &containers {
+        container.print(numbers(0..2));
+    }
+    setup
+        .follow(containers.iter().map(|one| one.source()))
+        .await;
+    for container in &containers {
+        container.print(numbers(2..4));
+    }
+    setup.settled(2000).await;
+    let mut records = setup.receiver.records();
+    records.sort_by_key(|record| record["pod"].to_string());
+    let messages = Vec::from_iter(records.iter().map(|r| r["message"].as_str().unwrap()));
+    assert_eq!(messages, ["0", "1", "2", "3"].repeat(500));
+}
