@@ -1,5 +1,5 @@
-//! How the proxy appears in the pods' networks. It reaches each VPC through a *leg*: a network namespace that its node
-//! connects like a pod. No object stands for a leg; the nodes know it as an endpoint.
+//! How the proxy and LogPipelines appear in the pods' networks. Each reaches a VPC through a *leg*: a network namespace
+//! that its node connects like a pod. No object stands for a leg; the nodes know it as an endpoint.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -23,5 +23,22 @@ pub fn tenant_address(node_id: u32, is_ipv4: bool) -> IpAddr {
         Ipv4Addr::from_bits(FIRST_V4.to_bits() + node_id).into()
     } else {
         Ipv6Addr::from_bits(FIRST_V6.to_bits() + u128::from(node_id)).into()
+    }
+}
+
+/// The number of addresses for pipelines' legs in tenants' VPCs: 169.254.128.0/19 and fdfa:171e:ad00::2:0/115.
+pub const PIPELINE_SLOTS: u32 = 1 << 13;
+
+/// The endpoint name of a LogPipeline's leg on a node, in the pipeline's namespace.
+pub fn pipeline_name(pipeline: &str, node: &str) -> String {
+    format!("log-pipeline:{pipeline}:{node}")
+}
+
+/// The address of a pipeline's leg in a tenant's VPC. `slot` is below [`PIPELINE_SLOTS`].
+pub fn pipeline_address(slot: u32, is_ipv4: bool) -> IpAddr {
+    if is_ipv4 {
+        Ipv4Addr::from_bits(Ipv4Addr::new(169, 254, 128, 0).to_bits() + slot).into()
+    } else {
+        Ipv6Addr::from_bits(FIRST_V6.to_bits() + (1 << 16) + u128::from(slot)).into()
     }
 }

@@ -4,6 +4,7 @@ mod output;
 
 use k8s_openapi::{
     ClusterResourceScope, NamespaceResourceScope,
+    api::core::v1::PodSpec,
     apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, ObjectMeta, Time},
 };
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,30 @@ pub struct LogPipelineSpec {
     /// The receiver, and the credentials for it.
     #[serde(skip_serializing_if = "is_default")]
     pub output: Output,
+}
+
+impl LogPipelineSpec {
+    /// The names of a selected pod's containers whose output is sent.
+    pub fn containers_of<'a>(&self, pod: &'a PodSpec) -> Vec<&'a str> {
+        if self.container_logs == Some(false) {
+            return Vec::new();
+        }
+        let lasting = pod.init_containers.iter().flatten().chain(&pod.containers);
+        let ephemeral = pod.ephemeral_containers.iter().flatten();
+        let names = lasting
+            .map(|one| &one.name)
+            .chain(ephemeral.map(|one| &one.name));
+        let wanted =
+            names.filter(|name| self.containers.is_empty() || self.containers.contains(name));
+        wanted.map(String::as_str).collect()
+    }
+
+    /// Whether a selected pod has a container or a volume that the pipeline names.
+    pub fn concerns(&self, pod: &PodSpec) -> bool {
+        let mut volumes = pod.volumes.iter().flatten();
+        !self.containers_of(pod).is_empty()
+            || volumes.any(|volume| self.files.iter().any(|files| files.volume == volume.name))
+    }
 }
 
 /// Files in one volume of a pod.

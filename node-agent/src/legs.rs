@@ -16,6 +16,7 @@ use std::{
 use fairlead_api::{error_chain, legs};
 use fairlead_dataplane::{Dataplane, kernel::netns};
 use fairlead_plan::desired::Changes;
+use fairlead_proto::from_octets;
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use tokio::{
     sync::{Mutex, oneshot},
@@ -23,7 +24,7 @@ use tokio::{
 };
 
 pub(crate) use self::folder::Folder;
-use crate::{config::Config, network::from_octets};
+use crate::config::Config;
 
 /// The longest pause before another attempt to connect a leg.
 const PAUSE_MAX: Duration = Duration::from_secs(10);

@@ -6,7 +6,10 @@ use async_trait::async_trait;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_pods::{ClusterDns, ClusterService, ClusterServicePort, NetworkError, PodNetwork};
-use fairlead_proto::node::{DnsName, DnsPort, Protocol};
+use fairlead_proto::{
+    from_octets,
+    node::{DnsName, DnsPort, Protocol},
+};
 
 /// Gives pods their namespaces and addresses through the dataplane, and names through the DNS.
 pub(crate) struct DataplaneNetwork {
@@ -77,13 +80,6 @@ impl PodNetwork for DataplaneNetwork {
         let names = self.dns.names(self.vpc(uid), namespace)?;
         Some(names.into_iter().filter_map(cluster_service).collect())
     }
-}
-
-/// Decodes an address of a message.
-pub(crate) fn from_octets(octets: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from))
-        .ok()
 }
 
 /// What a name stands for, if that is an address of the cluster.

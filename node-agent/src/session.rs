@@ -368,6 +368,7 @@ impl Session {
             reads_shared: true,
             follows_members: true,
             runs_proxy: true,
+            follows_logs: true,
             authorities: fairlead_pki::subjects(
                 &read(&self.layout.authority()).unwrap_or_default(),
             ),

@@ -10,6 +10,7 @@ use crate::tokens::without_automounted;
 pub(crate) struct Abilities {
     mounts_tokens: bool,
     confines_pods: bool,
+    follows_logs: bool,
     pub(crate) reads_shared: bool,
     pub(crate) follows_members: bool,
     pub(crate) runs_proxy: bool,
@@ -20,6 +21,7 @@ impl Abilities {
         Self {
             mounts_tokens: hello.mounts_tokens,
             confines_pods: hello.confines_pods,
+            follows_logs: hello.follows_logs,
             reads_shared: hello.reads_shared,
             follows_members: hello.follows_members,
             runs_proxy: hello.runs_proxy,
@@ -27,14 +29,17 @@ impl Abilities {
     }
 
     pub(crate) fn adapt(self, message: &mut Message) {
-        let pods = match message {
-            Message::Snapshot(snapshot) => &mut snapshot.pods,
-            Message::Delta(delta) => &mut delta.pods,
+        let (pods, log_pipelines) = match message {
+            Message::Snapshot(snapshot) => (&mut snapshot.pods, &mut snapshot.log_pipelines),
+            Message::Delta(delta) => (&mut delta.pods, &mut delta.log_pipelines),
             Message::OpenTunnel(_)
             | Message::Loads(_)
             | Message::Members(_)
             | Message::Authorities(_) => return,
         };
+        if !self.follows_logs {
+            *log_pipelines = None;
+        }
         if !self.confines_pods {
             // Pod Security allows root in a user namespace, and such an agent would make it the node's root.
             pods.retain(|pod| {
@@ -93,9 +98,29 @@ mod tests {
                 mounts_tokens: true,
                 confines_pods,
                 runs_proxy: true,
+                follows_logs: true,
             }
             .adapt(&mut message);
             assert_eq!(message, snapshot(&pods[..kept]));
+        }
+    }
+
+    #[test]
+    fn older_agent_gets_no_pipelines_and_so_no_secrets() {
+        for follows_logs in [false, true] {
+            let snapshot = |has_some: bool| {
+                Message::Snapshot(Snapshot {
+                    log_pipelines: has_some.then(Default::default),
+                    ..Snapshot::default()
+                })
+            };
+            let mut message = snapshot(true);
+            Abilities::of(&Hello {
+                follows_logs,
+                ..Hello::default()
+            })
+            .adapt(&mut message);
+            assert_eq!(message, snapshot(follows_logs));
         }
     }
 }

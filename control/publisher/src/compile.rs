@@ -34,6 +34,7 @@ use crate::{
     digest,
     identities::{Identities, Wanted},
     legs::Legs,
+    log_pipelines::{self, Claims},
     networks::Networks,
     nodes::{self, internal_addresses, pod_cidrs},
     policies, proxies,
@@ -58,6 +59,7 @@ pub(crate) struct Memory {
     policies: policies::Memory,
     proxies: proxies::Memory,
     legs: Legs,
+    logs: log_pipelines::Memory,
     dataplane: Arc<Dataplane>,
 }
 
@@ -72,10 +74,17 @@ impl Memory {
         self.proxies.update(cache);
     }
 
-    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod or the proxies use one that has changed. Returns
-    /// whether it did; they then need no compilation.
+    /// Sets the nodes' claims to log pipelines, for the next compilation.
+    pub(crate) fn set_claims(&mut self, claims: Claims) {
+        self.logs.claims = claims;
+    }
+
+    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod, a log pipeline or the proxies use one that has
+    /// changed. Returns whether it did; they then need no compilation.
     pub(crate) fn absorb_unused_objects(&mut self, cache: &Cache) -> bool {
-        if self.proxies.update(&mut cache.clone()) {
+        if self.proxies.update(&mut cache.clone())
+            || self.logs.uses_changes(&self.cache.others, &cache.others)
+        {
             return false;
         }
         let nodes = self.referrers.of_changes(&self.cache.others, &cache.others);
@@ -121,18 +130,28 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     };
     let nodes = nodes::addresses(input.cache, input.identities, &mut set_aside);
     let proxy_nodes = Vec::from_iter(memory.proxies.nodes().filter_map(|name| nodes.get(name)));
+    memory.logs = before.logs;
+    memory.logs.update(&log_pipelines::Input {
+        before: &before.cache,
+        cache: input.cache,
+        networks: &networks,
+        networks_changed,
+        proxies: &proxy_nodes,
+    });
     memory.legs = before.legs;
     memory.legs.update(
         input.cache,
         &networks,
         &proxy_nodes,
         &memory.proxies.tenants(),
+        &memory.logs.legs,
     );
     let policies_input = policies::Input {
         cache: input.cache,
         seed: &input.parameters.hash_seed,
         node_port: input.node_port,
         legs: &memory.legs.all,
+        pipeline_legs: &memory.logs.legs,
     };
     memory.policies = before.policies;
     let policies = policies::compile(&policies_input, &mut memory.policies);
@@ -162,6 +181,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     for node in input.cache.nodes.iter() {
         let name = node.object_name().name;
         let policies = policies.of_node(&name);
+        let logs = memory.logs.of_node(&name);
         let known = before.nodes.remove(&name);
         let is_same = |known: &KnownNode| {
             // Nodes without policies share no map.
@@ -171,13 +191,23 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
                 && !busy.contains(&name)
                 && known.workload.pod_cidrs == pod_cidrs(node)
                 && has_same_policies
+                && (Arc::ptr_eq(&known.workload.log_pipelines, logs)
+                    || known.workload.log_pipelines == *logs)
         };
         let known = match known {
             Some(known) if is_same(&known) => known,
             known => {
                 let known = known.map(|known| (known.workload, known.references));
                 let (then, references) = known.unwrap_or_default();
-                let now = compile_node(input, &networks, node, &then, policies, &mut departures);
+                let now = compile_node(
+                    input,
+                    &networks,
+                    node,
+                    &then,
+                    policies,
+                    logs,
+                    &mut departures,
+                );
                 referrers.replace(&name, &references, &now.references);
                 now
             }
@@ -208,6 +238,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         dataplane,
         workloads,
         proxies: memory.proxies.proxies().clone(),
+        log_verdicts: Arc::clone(&memory.logs.verdicts),
         vips,
         departures,
         announcers,

@@ -33,6 +33,7 @@ pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
             .map(|one| node::SubjectPolicy::clone(one))
             .collect(),
         proxy: None,
+        log_pipelines: Some(node::LogPipelines::clone(&workload.log_pipelines)),
     };
     let encode = || dataplane_snapshot(&state.dataplane).encode_to_vec();
     let proxy = state.proxy.as_ref().map(|new| {
@@ -210,6 +211,9 @@ pub(crate) fn diff(
             .collect();
         delta.policies = replaced(&old.policies, &new.policies).collect();
         delta.removed_policies = removed(&old.policies, &new.policies).copied().collect();
+        if old.log_pipelines != new.log_pipelines {
+            delta.log_pipelines = Some(node::LogPipelines::clone(&new.log_pipelines));
+        }
     }
     let nothing = node::Delta {
         base_generation: delta.base_generation,

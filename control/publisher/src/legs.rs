@@ -16,6 +16,7 @@ use imbl::OrdMap;
 use ipnetwork::IpNetwork;
 
 use crate::{
+    log_pipelines::PipelineLeg,
     networks::{DEFAULT_VPC, Networks},
     nodes::pod_cidrs,
 };
@@ -47,19 +48,24 @@ impl Leg {
     fn routes(&self) -> impl Iterator<Item = ((u32, String), Route)> {
         let addresses = self.addresses.iter().filter(|_| self.vpc != DEFAULT_VPC);
         addresses.map(|address| {
-            let (vpc, prefix) = (self.vpc, IpNetwork::from(*address).to_string());
-            let route = Route {
-                key: Some(RouteKey {
-                    vpc,
-                    prefix: prefix.clone(),
-                }),
+            let via = Route {
                 node: self.node.clone(),
                 origin: format!("proxy/{}", self.node),
                 ..Route::default()
             };
-            ((vpc, prefix), route)
+            route(self.vpc, *address, via)
         })
     }
+}
+
+/// The entry of [`Routes`] that sends packets for one address the way of `via`.
+pub(crate) fn route(vpc: u32, address: IpAddr, via: Route) -> ((u32, String), Route) {
+    let prefix = IpNetwork::from(address).to_string();
+    let key = Some(RouteKey {
+        vpc,
+        prefix: prefix.clone(),
+    });
+    ((vpc, prefix), Route { key, ..via })
 }
 
 /// All legs of the cluster.
@@ -70,6 +76,8 @@ pub(crate) struct Legs {
     pub(crate) routes: Routes,
     /// The networks' routes that `routes` was made from.
     base: Routes,
+    /// The routes to the legs of LogPipelines, which `routes` includes.
+    of_pipelines: Vec<((u32, String), Route)>,
     /// The VPCs that need legs, but exceed a limit.
     left_out: BTreeSet<u32>,
 }
@@ -82,6 +90,7 @@ impl Legs {
         networks: &Networks,
         nodes: &[&NodeAddress],
         vpcs: &BTreeSet<u32>,
+        of_pipelines: &[PipelineLeg],
     ) {
         let mut all = Vec::from_iter(
             nodes
@@ -108,11 +117,16 @@ impl Legs {
             );
         }
         self.left_out = left_out;
-        if all != self.all || !self.base.ptr_eq(&networks.routes) {
+        let of_pipelines = Vec::from_iter(of_pipelines.iter().flat_map(PipelineLeg::routes));
+        if all != self.all
+            || of_pipelines != self.of_pipelines
+            || !self.base.ptr_eq(&networks.routes)
+        {
             self.base = networks.routes.clone();
             self.routes = networks.routes.clone();
             self.routes.extend(all.iter().flat_map(Leg::routes));
-            self.all = all;
+            self.routes.extend(of_pipelines.iter().cloned());
+            (self.all, self.of_pipelines) = (all, of_pipelines);
         }
     }
 }
@@ -226,7 +240,7 @@ mod tests {
                 ..NodeAddress::default()
             }));
             let (nodes, vpcs) = (Vec::from_iter(&nodes), vpcs.iter().copied().collect());
-            legs.update(&cache, &networks, &nodes, &vpcs);
+            legs.update(&cache, &networks, &nodes, &vpcs, &[]);
             let text = |leg: &Leg| format!("{}:{} {:?}", leg.node, leg.vpc, leg.addresses);
             assert_eq!(Vec::from_iter(legs.all.iter().map(text)), expected);
             let added = legs

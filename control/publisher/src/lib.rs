@@ -24,6 +24,7 @@ mod identities;
 mod legs;
 mod liveness;
 mod loads;
+mod log_pipelines;
 mod metrics;
 mod names;
 mod networks;

@@ -7,6 +7,7 @@
 //! are examined. A group's rules are rebuilt only if the result of one of its policies changed.
 
 mod group;
+mod guard;
 mod matched;
 mod node_rules;
 mod policy;
@@ -17,7 +18,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::{legs, network::Vpc};
+use fairlead_api::{legs, log_pipeline, network::Vpc};
 use fairlead_objects::{Cache, Object, ObjectName, pod_addresses};
 use fairlead_proto::{
     node::{self, Endpoint},
@@ -27,10 +28,11 @@ use imbl::OrdMap;
 use k8s_openapi::api::core::v1::Pod;
 
 use group::Group;
+pub(crate) use guard::{EgressPolicies, Guard};
 use matched::Matched;
 use policy::{Direction, Policy, Source};
 
-use crate::{addresses::is_usable, legs::Leg, networks::DEFAULT_VPC};
+use crate::{addresses::is_usable, legs::Leg, log_pipelines::PipelineLeg, networks::DEFAULT_VPC};
 
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
@@ -44,6 +46,8 @@ pub(crate) struct Input<'a> {
     pub(crate) node_port: u16,
     /// They become endpoints, as pods do.
     pub(crate) legs: &'a [Leg],
+    /// These too.
+    pub(crate) pipeline_legs: &'a [PipelineLeg],
 }
 
 /// The compiled policies. Unchanged parts are shared with the previous result.
@@ -70,6 +74,7 @@ pub(crate) struct Memory {
     /// The cluster as it was then.
     cache: Cache,
     legs: Vec<Leg>,
+    pipeline_legs: Vec<PipelineLeg>,
     endpoints: OrdMap<(String, String), Arc<node::Endpoint>>,
     /// How many pods of each group each node has.
     on_nodes: HashMap<String, BTreeMap<u64, u32>>,
@@ -112,7 +117,10 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
             memory.learn(input, pod, (name, known), &mut churn);
         }
     }
-    if memory.legs != input.legs || !now.namespaces.is_same(&before.namespaces) {
+    if memory.legs != input.legs
+        || memory.pipeline_legs != input.pipeline_legs
+        || !now.namespaces.is_same(&before.namespaces)
+    {
         memory.replace_legs(input, &mut churn);
     }
     let (came, went) = churn.of_groups(&memory.groups);
@@ -202,34 +210,67 @@ impl Memory {
         self.count(group, endpoint, (name, known), churn);
     }
 
-    /// Counts the former legs out, and the current ones in. All have one identity, whatever their VPC.
+    /// Counts the former legs out, and the current ones in. Those of the proxies have one identity, whatever their VPC.
     fn replace_legs(&mut self, input: &Input<'_>, churn: &mut Churn) {
+        let of_proxies = std::mem::replace(&mut self.legs, input.legs.to_vec());
+        let of_pipelines = std::mem::replace(&mut self.pipeline_legs, input.pipeline_legs.to_vec());
         let mut known = BTreeMap::new();
-        for leg in std::mem::replace(&mut self.legs, input.legs.to_vec()) {
-            let name = leg.name();
+        for name in of_proxies
+            .iter()
+            .map(Leg::name)
+            .chain(of_pipelines.iter().map(PipelineLeg::name))
+        {
             known.extend(self.forget(&name, churn).map(|endpoint| (name, endpoint)));
         }
-        let namespace = input
-            .cache
-            .namespaces
-            .get(&ObjectName::cluster(legs::NAMESPACE));
-        let group = Group::of_proxy(namespace.map(|namespace| &**namespace));
-        let identity = group.identity(input.seed, DEFAULT_VPC);
-        for leg in input.legs {
-            let name = leg.name();
+        let namespace = |name: &str| {
+            input
+                .cache
+                .namespaces
+                .get(&ObjectName::cluster(name))
+                .map(|namespace| &**namespace)
+        };
+        let proxy = Group::of_proxy(namespace(legs::NAMESPACE));
+        let identity = proxy.identity(input.seed, DEFAULT_VPC);
+        let of_proxies = input.legs.iter().map(|leg| {
+            (
+                leg.name(),
+                proxy.clone(),
+                identity,
+                leg.vpc,
+                &leg.node,
+                &leg.addresses,
+            )
+        });
+        let of_pipelines = input.pipeline_legs.iter().map(|leg| {
+            let group = Group::of_pipeline(leg, namespace(&leg.pipeline.namespace));
+            let identity = group.identity(input.seed, leg.vpc);
+            (
+                leg.name(),
+                group,
+                identity,
+                leg.vpc,
+                &leg.node,
+                &leg.addresses,
+            )
+        });
+        for (name, group, identity, vpc, node, addresses) in of_proxies.chain(of_pipelines) {
+            let owner = match group.labels.get(log_pipeline::LABEL) {
+                Some(pipeline) => format!("logpipeline/{pipeline}"),
+                None => format!("proxy/{}", legs::LABEL.1),
+            };
             let endpoint = Endpoint {
                 key: Some(node::EndpointKey {
                     namespace: name.namespace.clone(),
                     name: name.name.clone(),
                 }),
-                vpc: leg.vpc,
-                addresses: leg.addresses.iter().copied().map(octets).collect(),
-                node: leg.node.clone(),
+                vpc,
+                addresses: addresses.iter().copied().map(octets).collect(),
+                node: node.clone(),
                 identity,
-                workload: workload::describe(&group, &format!("proxy/{}", legs::LABEL.1)),
+                workload: workload::describe(&group, &owner),
             };
             let known = known.remove(&name);
-            self.count(group.clone(), endpoint, (name, known), churn);
+            self.count(group, endpoint, (name, known), churn);
         }
     }
 
@@ -372,6 +413,12 @@ fn match_policies(
 /// Combines the rules of each group's policies.
 fn put_together(memory: &mut Memory) {
     let mut of_subjects: BTreeMap<u64, Vec<Arc<Matched>>> = BTreeMap::new();
+    // A guard isolates a leg even if no policy selects it.
+    let guarded = memory
+        .groups
+        .iter()
+        .filter(|(_, group)| group.guard.is_some());
+    of_subjects.extend(guarded.map(|(identity, _)| (*identity, Vec::new())));
     for matched in memory.policies.values() {
         for identity in &matched.subjects {
             let policies = of_subjects.entry(*identity).or_default();
@@ -422,16 +469,29 @@ fn subject_policy(
         let policies = policies.iter();
         let rules = policies.flat_map(|matched| match direction {
             Direction::Ingress => matched.ingress(subject.map(|group| &**group)),
-            Direction::Egress => matched.egress(groups),
+            Direction::Egress => {
+                match subject.and_then(|group| group.is_allowed_by(&matched.policy.name)) {
+                    Some(false) => Vec::new(),
+                    Some(true) | None => matched.egress(groups),
+                }
+            }
         });
-        rules.collect()
+        Vec::from_iter(rules)
     };
+    let guard = subject.and_then(|group| group.guard.as_ref());
+    let mut egress = rules(Direction::Egress);
+    if let Some(guard) = guard.filter(|_| egress.is_empty()) {
+        egress.push(node::PolicyRule {
+            policy: guard.cause.clone(),
+            ..node::PolicyRule::default()
+        });
+    }
     node::SubjectPolicy {
         identity,
         isolates_ingress: isolates(Direction::Ingress),
-        isolates_egress: isolates(Direction::Egress),
+        isolates_egress: guard.is_some() || isolates(Direction::Egress),
         ingress: rules(Direction::Ingress),
-        egress: rules(Direction::Egress),
+        egress,
     }
 }
 

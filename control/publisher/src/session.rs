@@ -8,7 +8,7 @@ use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
 use fairlead_proto::node::{
-    AgentMessage, ControlMessage, Heartbeat, Hello, Members, OpenTunnel, ProxyStatus,
+    AgentMessage, ControlMessage, Heartbeat, Hello, LogReport, Members, OpenTunnel, ProxyStatus,
     agent_message, control_message,
 };
 use futures::StreamExt;
@@ -56,6 +56,9 @@ impl Session {
             // The node may have had a newer agent. The queue is empty.
             let status = agent_message::Message::ProxyStatus(ProxyStatus::default());
             let _full = queue.try_send(Box::new(status));
+        }
+        if !self.hello.follows_logs {
+            shared.logs.take(node, LogReport::default());
         }
         // A task of its own, so that a heartbeat polls none of the other futures.
         let mut receiving = JoinSet::new();
@@ -260,6 +263,7 @@ async fn write(
         Message::Acknowledgement(_)
         | Message::Hello(_)
         | Message::Loads(_)
-        | Message::Vitals(_) => Ok(()),
+        | Message::Vitals(_)
+        | Message::LogReport(_) => Ok(()),
     }
 }

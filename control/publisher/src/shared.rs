@@ -26,6 +26,7 @@ use crate::{
     departures::Departures,
     liveness::{Contact, Limits, Liveness},
     loads::Loads,
+    log_pipelines::LogReports,
     metrics::COMPILE_BOUNDS_S,
     progress::Progress,
     renewals,
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     pub(crate) loads: Loads,
     pub(crate) compilations: Histogram,
     pub(crate) vitals: Vitals,
+    pub(crate) logs: LogReports,
     began: Instant,
 }
 
@@ -93,6 +95,7 @@ impl Shared {
             loads: Loads::default(),
             compilations: Histogram::new(COMPILE_BOUNDS_S),
             vitals: Vitals::default(),
+            logs: LogReports::default(),
             began: Instant::now(),
             informer,
             config,
@@ -137,6 +140,7 @@ impl Shared {
     pub(crate) fn stop(&self) {
         self.states.send_replace(None);
         self.sessions().clear();
+        self.logs.clear();
     }
 
     /// Up to `count_max` nodes that may still forward by a state older than `generation`. A node counts while its

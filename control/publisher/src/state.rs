@@ -11,6 +11,7 @@ use imbl::OrdMap;
 
 use crate::{
     announcements::Vip,
+    log_pipelines::Verdicts,
     proxies::{Proxies, ProxyState},
     published_pod::PublishedPod,
     set_aside::SetAside,
@@ -98,6 +99,7 @@ pub(crate) struct Workload {
     pub(crate) pod_blocks: BTreeMap<(u32, String), Vec<String>>,
     /// The policies of the node and its pods, by identity.
     pub(crate) policies: Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>,
+    pub(crate) log_pipelines: Arc<node::LogPipelines>,
 }
 
 /// The desired state of one node.
@@ -118,6 +120,7 @@ pub(crate) struct Compiled {
     /// By node.
     pub(crate) workloads: BTreeMap<String, Arc<Workload>>,
     pub(crate) proxies: Proxies,
+    pub(crate) log_verdicts: Arc<Verdicts>,
     /// The addresses that one node announces.
     pub(crate) vips: BTreeMap<IpAddr, Vip>,
     /// The nodes that may.

@@ -24,6 +24,7 @@ use crate::{
     compile::{self, Input, Memory},
     identities::Identities,
     liveness::LOOK_PERIOD,
+    log_pipelines,
     reports::is_declared_dead,
     set_aside::Reporter,
     shared::Shared,
@@ -91,8 +92,16 @@ impl Term<'_> {
                 }
             }
         };
+        let claiming = async {
+            loop {
+                self.shared.logs.claimed.notified().await;
+                pending.demand_compilation();
+            }
+        };
         tokio::select! {
             () = compiling => {}
+            () = claiming => {}
+            () = log_pipelines::keep_statuses(self.shared) => {}
             () = self.announce(informer) => {}
             () = self.mark_silence(informer, base) => {}
             () = self.let_pods_go() => {}
@@ -219,6 +228,7 @@ impl Term<'_> {
             identities.ensure(&all, &self.shared.store).await?;
             identities.ensure(&all, &self.shared.store).await?;
         }
+        memory.set_claims(self.shared.logs.claims());
         let input = Input {
             cache: &cache,
             identities,
@@ -291,6 +301,6 @@ fn concerns_nodes(change: &Change) -> bool {
             .sides()
             .any(|lease| announcements::is_announcement(lease)),
         Changed::Other(_) => matches!(change.resource.kind.as_str(), "ConfigMap" | "Secret"),
-        _ => false,
+        changed => log_pipelines::is_news(changed),
     }
 }

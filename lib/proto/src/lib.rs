@@ -75,6 +75,13 @@ pub fn octets(address: IpAddr) -> Bytes {
     }
 }
 
+/// Decodes an address of a message. `None` unless it has 4 or 16 bytes.
+pub fn from_octets(octets: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from))
+        .ok()
+}
+
 impl node::control_message::Message {
     /// Completes a Snapshot or a Delta with the joined pieces of [`node::ControlMessage::shared`].
     ///

@@ -5,6 +5,7 @@ use std::{
     net::SocketAddr,
 };
 
+use fairlead_proto::from_octets;
 use fairlead_proto::proxy::{
     self as proto, EndpointTraffic, RouteTraffic, Traffic, item::Value, r#match::Path,
 };
@@ -12,7 +13,6 @@ use fairlead_proxy_handle::Items;
 use fairlead_views::http;
 
 use super::{Rates, value};
-use crate::network::from_octets;
 
 /// By the upstream's key and the endpoint's name.
 type EndpointCounts<'a> = HashMap<(&'a str, &'a str), &'a EndpointTraffic>;

@@ -42,6 +42,7 @@ pub(super) fn compile_node(
     node: &Node,
     before: &Workload,
     policies: Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>,
+    log_pipelines: &Arc<node::LogPipelines>,
     departures: &mut BTreeMap<PodKey, BTreeSet<PodAddress>>,
 ) -> KnownNode {
     let name = node.object_name().name;
@@ -49,6 +50,7 @@ pub(super) fn compile_node(
         pod_cidrs: pod_cidrs(node),
         pod_blocks: networks.blocks(&name),
         policies,
+        log_pipelines: Arc::clone(log_pipelines),
         objects: storage::objects(input.cache, node),
         ..Workload::default()
     };

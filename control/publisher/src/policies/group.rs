@@ -3,15 +3,15 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use fairlead_api::legs;
+use fairlead_api::{legs, log_pipeline};
 use fairlead_objects::ObjectName;
 use fairlead_proto::node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
 
-use super::NODE;
-use crate::protocol::protocol;
+use super::{Guard, NODE};
+use crate::{log_pipelines::PipelineLeg, protocol::protocol};
 
-pub(super) type Labels = BTreeMap<String, String>;
+pub(crate) type Labels = BTreeMap<String, String>;
 
 /// Pods that policies cannot tell apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -23,6 +23,8 @@ pub(super) struct Group {
     pub(super) ports: BTreeMap<(String, i32), u16>,
     /// Whether these are the proxies' legs. Policies see them as peers, but never apply to them.
     pub(super) is_proxy: bool,
+    /// Only the leg of a LogPipeline may have one.
+    pub(super) guard: Option<Guard>,
 }
 
 impl Group {
@@ -45,6 +47,7 @@ impl Group {
                 .flat_map(named_ports)
                 .collect(),
             is_proxy: false,
+            guard: None,
         }
     }
 
@@ -58,7 +61,25 @@ impl Group {
             labels: [(key.to_owned(), value.to_owned())].into(),
             ports: BTreeMap::new(),
             is_proxy: true,
+            guard: None,
         }
+    }
+
+    /// The leg of a LogPipeline, which is in `namespace`.
+    pub(super) fn of_pipeline(leg: &PipelineLeg, namespace: Option<&Namespace>) -> Self {
+        let namespace_labels = namespace.and_then(|namespace| namespace.metadata.labels.clone());
+        Self {
+            namespace: leg.pipeline.namespace.clone(),
+            namespace_labels: namespace_labels.unwrap_or_default(),
+            labels: pipeline_labels(&leg.pipeline.name),
+            guard: leg.guard.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether the group's guard lets the egress rules of the policy `name` count. `None` without a guard.
+    pub(super) fn is_allowed_by(&self, name: &ObjectName) -> Option<bool> {
+        Some(self.guard.as_ref()?.allowing.contains(&name.name))
     }
 
     /// The identity of the group's pods. The hash may differ between releases. That is safe, because a node gets all
@@ -74,6 +95,10 @@ impl Group {
     pub(super) fn port(&self, name: &str, protocol: Protocol) -> Option<u16> {
         self.ports.get(&(name.to_owned(), protocol.into())).copied()
     }
+}
+
+pub(super) fn pipeline_labels(name: &str) -> Labels {
+    [(log_pipeline::LABEL.to_owned(), name.to_owned())].into()
 }
 
 fn named_ports(container: &Container) -> impl Iterator<Item = ((String, i32), u16)> {

@@ -74,7 +74,8 @@ impl Matched {
         let is_subject = !policy.is_for_nodes()
             && !group.is_proxy
             && group.namespace == policy.name.namespace
-            && policy.subjects.selects(&group.labels);
+            && (policy.subjects.selects(&group.labels)
+                || group.is_allowed_by(&policy.name) == Some(true));
         if is_subject {
             places.push(Place::Subjects);
         }

@@ -85,6 +85,7 @@ fn with_legs(cache: &Cache, legs: &[Leg], memory: &mut Memory) -> Policies {
         seed: &[7; 16],
         node_port: 6444,
         legs,
+        pipeline_legs: &[],
     };
     compile(&input, memory)
 }

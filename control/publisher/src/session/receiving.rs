@@ -48,6 +48,8 @@ pub(super) async fn receive(
         match message {
             Some(Message::Loads(changed)) => shared.loads.report(&node, &changed),
             Some(Message::Vitals(vitals)) => shared.vitals.report(&node, &vitals.json),
+            // It must not wait for a new leader's first state, which should know its claims.
+            Some(Message::LogReport(report)) => shared.logs.take(&node, report),
             // If the queue is full, the next heartbeat tries again.
             Some(heartbeat @ Message::Heartbeat(_)) => {
                 if heard - renewed >= lease_renewal && queue.try_send(Box::new(heartbeat)).is_ok() {

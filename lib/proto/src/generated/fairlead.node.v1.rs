@@ -71,7 +71,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -106,6 +106,8 @@ pub mod agent_message {
         ProxyStatus(super::ProxyStatus),
         #[prost(message, tag = "40")]
         Vitals(super::Vitals),
+        #[prost(message, tag = "30")]
+        LogReport(super::LogReport),
     }
 }
 /// The first message of a session.
@@ -146,6 +148,9 @@ pub struct Hello {
     /// Whether the agent can run a proxy. If not, it gets no routes and no TLS keys.
     #[prost(bool, tag = "13")]
     pub runs_proxy: bool,
+    /// Whether the agent can run log pipelines. If not, it gets none, nor their Secrets.
+    #[prost(bool, tag = "20")]
+    pub follows_logs: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -200,6 +205,58 @@ pub struct ProxyStatus {
     /// A fault without a key is about the process.
     #[prost(message, repeated, tag = "2")]
     pub faults: ::prost::alloc::vec::Vec<crate::proxy::Fault>,
+}
+/// The state of all log pipelines on the node. A node without any sends none.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogReport {
+    #[prost(message, repeated, tag = "1")]
+    pub pipelines: ::prost::alloc::vec::Vec<LogPipelineStatus>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogPipelineStatus {
+    #[prost(string, tag = "1")]
+    pub uid: ::prost::alloc::string::String,
+    /// Present while the node has sources for the pipeline. The node then keeps getting it, also after its pods have gone.
+    #[prost(message, optional, tag = "2")]
+    pub claim: ::core::option::Option<LogClaim>,
+    /// Since the previous report.
+    #[prost(uint64, tag = "3")]
+    pub sent_lines: u64,
+    #[prost(uint64, tag = "4")]
+    pub missed_lines: u64,
+    #[prost(uint64, tag = "5")]
+    pub lag_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub lag_ms: u64,
+    /// Whether something cannot be sent at present. `last_error` then says why.
+    #[prost(bool, tag = "7")]
+    pub failing: bool,
+    #[prost(string, tag = "8")]
+    pub last_error: ::prost::alloc::string::String,
+    #[prost(int64, tag = "9")]
+    pub last_error_unix_ms: i64,
+}
+/// Empty for a ClusterLogPipeline.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogClaim {
+    /// Of the pipeline's leg, once it is connected. 4 or 16 bytes each.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Of the pods that are followed. The egress policies of a deleted pod still apply to its lines.
+    #[prost(message, repeated, tag = "2")]
+    pub pods: ::prost::alloc::vec::Vec<PodLabels>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PodLabels {
+    #[prost(map = "string, string", tag = "1")]
+    pub labels: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -388,6 +445,9 @@ pub struct Snapshot {
     /// leaves it out, and the proxy then keeps its state.
     #[prost(message, optional, tag = "8")]
     pub proxy: ::core::option::Option<crate::proxy::Update>,
+    /// A leader that knows no pipelines leaves it out, and the follower then keeps its work.
+    #[prost(message, optional, tag = "20")]
+    pub log_pipelines: ::core::option::Option<LogPipelines>,
 }
 /// A change from `base_generation`, which the agent must hold (acknowledged or in the queue).
 #[allow(clippy::all)]
@@ -463,6 +523,75 @@ pub struct Delta {
     /// Without a generation.
     #[prost(message, optional, tag = "31")]
     pub proxy: ::core::option::Option<crate::proxy::Update>,
+    /// All of them, when one changed.
+    #[prost(message, optional, tag = "40")]
+    pub log_pipelines: ::core::option::Option<LogPipelines>,
+}
+/// The log pipelines that have sources on the node, or that it has claimed.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogPipelines {
+    #[prost(message, repeated, tag = "1")]
+    pub pipelines: ::prost::alloc::vec::Vec<LogPipeline>,
+    /// The uids of claimed pipelines that no longer exist. One that is in neither list waits, and keeps its sources.
+    #[prost(string, repeated, tag = "2")]
+    pub deleted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogPipeline {
+    #[prost(string, tag = "1")]
+    pub uid: ::prost::alloc::string::String,
+    /// Empty for a ClusterLogPipeline.
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Its spec, as JSON. The control plane has applied the selectors.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub spec_json: ::prost::bytes::Bytes,
+    /// The value of each reference in the spec.
+    #[prost(message, repeated, tag = "5")]
+    pub secrets: ::prost::alloc::vec::Vec<SecretValue>,
+    /// Why it must not send. It keeps its sources meanwhile.
+    #[prost(string, tag = "6")]
+    pub problem: ::prost::alloc::string::String,
+    /// The uids of the node's pods that it follows.
+    #[prost(string, repeated, tag = "7")]
+    pub pods: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The namespaces whose access logs and flows it gets, unless it gets those of all.
+    #[prost(string, repeated, tag = "8")]
+    pub namespaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "9")]
+    pub all_namespaces: bool,
+    /// The VPC of a LogPipeline's leg, whose endpoint is "NAMESPACE/log-pipeline:NAME:NODE".
+    #[prost(uint32, tag = "10")]
+    pub vpc: u32,
+    /// The leg's addresses in a tenant's VPC. In the default one, the node gives it those of a pod.
+    #[prost(bytes = "bytes", repeated, tag = "11")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Present if its namespace has egress policies. The node sends nothing while it follows a pod that is not among these.
+    #[prost(message, optional, tag = "12")]
+    pub guarded: ::core::option::Option<GuardedPods>,
+}
+/// The pods whose egress policies apply to a leg in this state.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GuardedPods {
+    #[prost(message, repeated, tag = "1")]
+    pub pods: ::prost::alloc::vec::Vec<PodLabels>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretValue {
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub value: ::prost::bytes::Bytes,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -188,6 +188,7 @@ impl Node {
             received_digest: self.received.1,
             follows_members: false,
             runs_proxy: false,
+            follows_logs: false,
             authorities: Vec::new(),
         };
         let (sender, receiver) = mpsc::channel(64);

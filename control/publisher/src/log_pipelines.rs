@@ -1,0 +1,294 @@
+//! Gives each node the log pipelines that have sources on it, and places their [legs](fairlead_api::legs).
+//!
+//! A deleted pod's lines may still wait on its node. So a node *claims* each pipeline for which it has sources, and
+//! keeps getting it. A claim names the pipeline's uid, which a node learns only by getting the pipeline.
+
+mod legs;
+mod pipeline;
+mod reports;
+mod status;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fairlead_objects::{Cache, Changed, Object, ObjectName, Others};
+use fairlead_proto::{node, octets};
+use fairlead_store::Key;
+use imbl::{OrdMap, ordmap::DiffItem};
+
+use self::pipeline::Pipeline;
+pub(crate) use self::{legs::PipelineLeg, reports::LogReports, status::keep_statuses};
+use crate::{
+    networks::{DEFAULT_VPC, Networks},
+    set_aside::Problem,
+};
+
+/// The claims of each node, by the pipelines' uids.
+pub(crate) type Claims = OrdMap<String, Arc<BTreeMap<String, node::LogClaim>>>;
+/// By uid: the generation of each pipeline that was compiled, and why it cannot send.
+pub(crate) type Verdicts = BTreeMap<String, (Option<i64>, Option<Problem>)>;
+
+/// In the default VPC, a leg takes one of the node's addresses for pods.
+const NODE_LEGS_MAX: usize = 64;
+/// One namespace must not take them all.
+const NAMESPACE_LEGS_MAX: usize = 8;
+
+/// The inputs of one update.
+pub(crate) struct Input<'a> {
+    /// The cluster at the last update.
+    pub(crate) before: &'a Cache,
+    pub(crate) cache: &'a Cache,
+    pub(crate) networks: &'a Networks,
+    pub(crate) networks_changed: bool,
+    /// The nodes that run a proxy.
+    pub(crate) proxies: &'a [&'a node::NodeAddress],
+}
+
+/// The compiled pipelines. An update examines only the nodes whose pods or claims have changed.
+#[derive(Default)]
+pub(crate) struct Memory {
+    /// The newest claims, for the next update.
+    pub(crate) claims: Claims,
+    claims_before: Claims,
+    /// The oldest first.
+    pipelines: Vec<Pipeline>,
+    /// The Secrets that they refer to, including missing ones.
+    secrets: BTreeSet<Key>,
+    proxies: BTreeSet<String>,
+    /// Only nodes that get something.
+    selected: BTreeMap<String, Selection>,
+    /// The same, with the addresses in tenants' VPCs.
+    of_nodes: BTreeMap<String, Arc<node::LogPipelines>>,
+    nothing: Arc<node::LogPipelines>,
+    pub(crate) legs: Vec<PipelineLeg>,
+    pub(crate) verdicts: Arc<Verdicts>,
+}
+
+/// One node's pipelines.
+#[derive(Default, PartialEq)]
+struct Selection {
+    message: Arc<node::LogPipelines>,
+    /// Each with the index of its pipeline in `message`.
+    legs: Vec<(usize, PipelineLeg)>,
+}
+
+/// Whether a change of a pipeline is more than one of its status or its labels.
+pub(crate) fn is_news(changed: &Changed) -> bool {
+    match changed {
+        Changed::LogPipeline(delta) => differ(delta.previous.as_ref(), delta.current.as_ref()),
+        Changed::ClusterLogPipeline(delta) => {
+            differ(delta.previous.as_ref(), delta.current.as_ref())
+        }
+        _ => false,
+    }
+}
+
+fn differ<K: Object>(one: Option<&Arc<K>>, other: Option<&Arc<K>>) -> bool {
+    let version = |object: &Arc<K>| (object.uid().to_owned(), object.metadata().generation);
+    one.map(version) != other.map(version)
+}
+
+impl Memory {
+    pub(crate) fn of_node(&self, node: &str) -> &Arc<node::LogPipelines> {
+        self.of_nodes.get(node).unwrap_or(&self.nothing)
+    }
+
+    /// Whether a pipeline refers to a Secret in which two states differ.
+    pub(crate) fn uses_changes(&self, before: &Others, now: &Others) -> bool {
+        !self.secrets.is_empty() && now.since(before).any(|key| self.secrets.contains(key))
+    }
+
+    pub(crate) fn update(&mut self, input: &Input<'_>) {
+        let (before, cache) = (input.before, input.cache);
+        let mut own = cache.log_pipelines.since(&before.log_pipelines);
+        let mut shared = cache
+            .cluster_log_pipelines
+            .since(&before.cluster_log_pipelines);
+        let is_stale = own.any(|(_, then, now)| differ(then, now))
+            || shared.any(|(_, then, now)| differ(then, now))
+            || self.uses_changes(&before.others, &cache.others)
+            || (!self.pipelines.is_empty()
+                && (!cache.namespaces.is_same(&before.namespaces)
+                    || !cache.network_policies.is_same(&before.network_policies)));
+        if is_stale {
+            self.read_pipelines(cache);
+        }
+        if self.pipelines.is_empty() && self.selected.is_empty() && self.claims.is_empty() {
+            self.claims_before.clear();
+            return;
+        }
+        let mut has_changed = is_stale || input.networks_changed;
+        for node in self.nodes_to_examine(input, has_changed) {
+            let now = self.select(input, &node);
+            if self.selected.get(&node) != now.as_ref() {
+                has_changed = true;
+                match now {
+                    Some(now) => self.selected.insert(node, now),
+                    None => self.selected.remove(&node),
+                };
+            }
+        }
+        if has_changed {
+            self.place_legs(input.networks);
+        }
+    }
+
+    fn read_pipelines(&mut self, cache: &Cache) {
+        let own = cache
+            .log_pipelines
+            .iter()
+            .map(|one| (&one.metadata, &one.spec));
+        let shared = cache
+            .cluster_log_pipelines
+            .iter()
+            .map(|one| (&one.metadata, &one.spec));
+        let mut all = Vec::from_iter(own.chain(shared));
+        all.sort_by_key(|(metadata, _)| metadata.creation_timestamp.as_ref().map(|time| time.0));
+        let read = all
+            .into_iter()
+            .map(|(metadata, spec)| Pipeline::read(cache, metadata, spec));
+        self.pipelines = read.collect();
+        self.secrets = self.pipelines.iter().flat_map(Pipeline::secrets).collect();
+        let verdicts = self.pipelines.iter().map(|one| {
+            (
+                one.message.uid.clone(),
+                (one.generation, one.problem.clone()),
+            )
+        });
+        self.verdicts = Arc::new(verdicts.collect());
+    }
+
+    fn nodes_to_examine(&mut self, input: &Input<'_>, is_all: bool) -> BTreeSet<String> {
+        let (before, cache) = (input.before, input.cache);
+        let proxies = BTreeSet::from_iter(input.proxies.iter().map(|node| node.name.clone()));
+        let mut nodes = BTreeSet::from_iter(proxies.symmetric_difference(&self.proxies).cloned());
+        self.proxies = proxies;
+        nodes.extend(
+            self.claims_before
+                .diff(&self.claims)
+                .map(|difference| match difference {
+                    DiffItem::Add(node, _)
+                    | DiffItem::Update { new: (node, _), .. }
+                    | DiffItem::Remove(node, _) => node.clone(),
+                }),
+        );
+        self.claims_before = self.claims.clone();
+        nodes.extend(
+            cache
+                .nodes
+                .since(&before.nodes)
+                .map(|(name, ..)| name.name.clone()),
+        );
+        if is_all {
+            nodes.extend(cache.nodes.iter().map(|node| node.object_name().name));
+        } else {
+            let pods = cache
+                .pods
+                .since(&before.pods)
+                .flat_map(|(_, then, now)| then.into_iter().chain(now));
+            nodes.extend(pods.filter_map(|pod| pod.spec.as_ref()?.node_name.clone()));
+        }
+        nodes
+    }
+
+    /// `None` if the node gets nothing.
+    fn select(&self, input: &Input<'_>, name: &str) -> Option<Selection> {
+        let cache = input.cache;
+        let node = cache.nodes.get(&ObjectName::cluster(name))?;
+        let claims = self.claims.get(name);
+        let (mut pipelines, mut legs) = (Vec::new(), Vec::<(usize, PipelineLeg)>::new());
+        for pipeline in &self.pipelines {
+            let claim = claims.and_then(|claims| claims.get(&pipeline.message.uid));
+            let pods = Vec::from_iter(
+                cache
+                    .pods_on(name)
+                    .map(|pod| &**pod)
+                    .filter(|pod| pipeline.follows(pod)),
+            );
+            let has_records = pipeline.has_records_on(cache, name, self.proxies.contains(name));
+            if pods.is_empty() && !has_records && claim.is_none() {
+                continue;
+            }
+            let mut message = node::LogPipeline {
+                pods: pods.iter().map(|pod| pod.uid().to_owned()).collect(),
+                ..pipeline.message.clone()
+            };
+            if !message.namespace.is_empty() && message.problem.is_empty() {
+                let siblings = legs
+                    .iter()
+                    .filter(|(_, leg)| leg.pipeline.namespace == message.namespace)
+                    .count();
+                match input.networks.home(cache, &message.namespace) {
+                    None => refuse(&mut message, "the VPC of its namespace does not exist"),
+                    Some(_) if legs.len() >= NODE_LEGS_MAX || siblings >= NAMESPACE_LEGS_MAX => {
+                        let why = format!(
+                            "a node runs {NODE_LEGS_MAX} LogPipelines, and {NAMESPACE_LEGS_MAX} of one namespace: merge some"
+                        );
+                        refuse(&mut message, &why);
+                    }
+                    Some(home) => {
+                        message.vpc = home.vpc;
+                        let pods = legs::followed_labels(&pods, claim);
+                        message.guarded = (!pipeline.policies.is_empty()).then(|| {
+                            let pods = pods.iter().map(|labels| node::PodLabels {
+                                labels: labels.clone().into_iter().collect(),
+                            });
+                            node::GuardedPods {
+                                pods: pods.collect(),
+                            }
+                        });
+                        legs.push((
+                            pipelines.len(),
+                            PipelineLeg::new(pipeline, node, home.vpc, &pods, claim),
+                        ));
+                    }
+                }
+            }
+            pipelines.push(message);
+        }
+        let claimed = claims.into_iter().flat_map(|claims| claims.keys());
+        let deleted = Vec::from_iter(
+            claimed
+                .filter(|uid| !self.verdicts.contains_key(*uid))
+                .cloned(),
+        );
+        (!pipelines.is_empty() || !deleted.is_empty()).then(|| Selection {
+            message: Arc::new(node::LogPipelines { pipelines, deleted }),
+            legs,
+        })
+    }
+
+    /// Gives the legs in tenants' VPCs their addresses, which are unique in the cluster.
+    fn place_legs(&mut self, networks: &Networks) {
+        let mut slots = legs::Slots::default();
+        self.legs.clear();
+        self.of_nodes.clear();
+        for (node, selection) in &self.selected {
+            let mut message = Arc::clone(&selection.message);
+            for (index, leg) in &selection.legs {
+                let mut leg = leg.clone();
+                if leg.vpc != DEFAULT_VPC {
+                    let pipeline = &mut Arc::make_mut(&mut message).pipelines[*index];
+                    if let Err(why) = slots.place(&mut leg, networks) {
+                        refuse(pipeline, why);
+                        continue;
+                    }
+                    pipeline.addresses = leg.addresses.iter().copied().map(octets).collect();
+                }
+                self.legs.push(leg);
+            }
+            self.of_nodes.insert(node.clone(), message);
+        }
+    }
+}
+
+/// A pipeline that cannot send needs no Secrets.
+fn refuse(pipeline: &mut node::LogPipeline, why: &str) {
+    why.clone_into(&mut pipeline.problem);
+    pipeline.secrets.clear();
+}
+
+#[cfg(test)]
+mod tests;

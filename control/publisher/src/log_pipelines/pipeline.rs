@@ -1,0 +1,164 @@
+//! A LogPipeline or a ClusterLogPipeline, read.
+
+use std::collections::BTreeSet;
+
+use fairlead_api::{
+    kinds::SECRET,
+    log_pipeline::{LogPipelineSpec, SecretKey},
+    selector::LabelSelector,
+};
+use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_proto::node;
+use fairlead_store::Key;
+use k8s_openapi::{
+    api::core::v1::{Pod, Secret},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+
+use crate::{policies::EgressPolicies, set_aside::Problem};
+
+/// Every node of a pipeline gets its values again whenever its pods change.
+const VALUE_BYTES_MAX: usize = 256 << 10;
+
+pub(super) struct Pipeline {
+    /// The part that all nodes get alike.
+    pub(super) message: node::LogPipeline,
+    pub(super) generation: Option<i64>,
+    pub(super) problem: Option<Problem>,
+    /// Those of a LogPipeline's namespace.
+    pub(super) policies: EgressPolicies,
+    spec: LogPipelineSpec,
+    /// `None`: all.
+    namespaces: Option<BTreeSet<String>>,
+    /// `None`: none.
+    pods: Option<LabelSelector>,
+}
+
+impl Pipeline {
+    pub(super) fn read(cache: &Cache, metadata: &ObjectMeta, spec: &LogPipelineSpec) -> Self {
+        let ObjectName { namespace, name } = ObjectName::of(metadata);
+        let namespaces = if namespace.is_empty() {
+            spec.namespace_selector.as_ref().map(|selector| {
+                let selector = LabelSelector::from_object(selector).ok();
+                let all = cache.namespaces.iter();
+                let selected = all.filter(|one| selects(selector.as_ref(), &one.metadata));
+                BTreeSet::from_iter(selected.map(|one| one.object_name().name))
+            })
+        } else {
+            Some(BTreeSet::from([namespace.clone()]))
+        };
+        let references = spec.output.secrets().into_iter();
+        let values = references.map(|(field, key)| secret_value(cache, &namespace, &field, key));
+        let values: Result<Vec<_>, Problem> = values.collect();
+        let problem = values.as_ref().err().cloned();
+        let listed = namespaces
+            .iter()
+            .flatten()
+            .filter(|_| spec.access_logs || spec.flows);
+        Self {
+            policies: EgressPolicies::of(cache, &namespace),
+            message: node::LogPipeline {
+                uid: metadata.uid.clone().unwrap_or_default(),
+                namespace,
+                name,
+                spec_json: serde_json::to_vec(spec)
+                    .expect("an API type always serialises")
+                    .into(),
+                secrets: values.unwrap_or_default(),
+                problem: problem
+                    .as_ref()
+                    .map(|problem| problem.message.clone())
+                    .unwrap_or_default(),
+                namespaces: listed.cloned().collect(),
+                all_namespaces: namespaces.is_none(),
+                ..node::LogPipeline::default()
+            },
+            generation: metadata.generation,
+            problem,
+            spec: spec.clone(),
+            namespaces,
+            pods: spec
+                .pod_selector
+                .as_ref()
+                .and_then(|selector| LabelSelector::from_object(selector).ok()),
+        }
+    }
+
+    /// The Secrets that it refers to, whether or not they exist.
+    pub(super) fn secrets(&self) -> Vec<Key> {
+        let references = self.spec.output.secrets().into_iter();
+        references
+            .map(|(_, key)| secret_name(&self.message.namespace, key).key(&SECRET))
+            .collect()
+    }
+
+    pub(super) fn follows(&self, pod: &Pod) -> bool {
+        self.covers(pod)
+            && selects(self.pods.as_ref(), &pod.metadata)
+            && pod
+                .spec
+                .as_ref()
+                .is_some_and(|spec| self.spec.concerns(spec))
+    }
+
+    /// Whether a node writes access logs or flow records for it.
+    pub(super) fn has_records_on(&self, cache: &Cache, node: &str, runs_proxy: bool) -> bool {
+        let has_pods = || cache.pods_on(node).any(|pod| self.covers(pod));
+        let has_namespaces = self
+            .namespaces
+            .as_ref()
+            .is_none_or(|names| !names.is_empty());
+        (self.spec.access_logs && runs_proxy && has_namespaces)
+            || (self.spec.flows && (self.namespaces.is_none() || has_pods()))
+    }
+
+    fn covers(&self, pod: &Pod) -> bool {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        self.namespaces
+            .as_ref()
+            .is_none_or(|names| names.contains(namespace))
+    }
+}
+
+fn selects(selector: Option<&LabelSelector>, metadata: &ObjectMeta) -> bool {
+    selector.is_some_and(|selector| match &metadata.labels {
+        Some(labels) => selector.matches(labels),
+        None => selector.matches(&Default::default()),
+    })
+}
+
+/// `own` is the pipeline's namespace.
+fn secret_name(own: &str, reference: &SecretKey) -> ObjectName {
+    ObjectName::new(reference.namespace_for(own), &reference.name)
+}
+
+fn secret_value(
+    cache: &Cache,
+    own: &str,
+    field: &str,
+    reference: &SecretKey,
+) -> Result<node::SecretValue, Problem> {
+    let (name, key) = (secret_name(own, reference), &reference.key);
+    let problem = |reason, why: &str| Problem {
+        reason,
+        message: format!("{field}: the Secret {name} {why}"),
+    };
+    let secret = cache
+        .others
+        .get(&name.key(&SECRET))
+        .and_then(|json| serde_json::from_slice::<Secret>(json).ok());
+    let secret = secret.ok_or_else(|| problem("SecretMissing", "does not exist: create it"))?;
+    let value = secret.data.and_then(|mut data| data.remove(key));
+    let value =
+        value.ok_or_else(|| problem("SecretMissing", &format!("has no key {key:?}: add it")))?;
+    if value.0.len() > VALUE_BYTES_MAX {
+        let why = format!("has more than {VALUE_BYTES_MAX} bytes in {key:?}: shorten it");
+        return Err(problem("SecretTooLarge", &why));
+    }
+    Ok(node::SecretValue {
+        namespace: name.namespace,
+        name: name.name,
+        key: key.clone(),
+        value: value.0.into(),
+    })
+}
