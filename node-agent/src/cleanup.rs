@@ -7,16 +7,19 @@ use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
-use fairlead_files::remove_pin;
+use fairlead_files::{remove_pin, remove_tree_if_any};
 use fairlead_pods::{ClusterDns, ClusterService, NetworkError, PodNetwork, Pods};
 use fairlead_proxy_handle::ProxyHandle;
 
-use crate::{config::Layout, legs};
+use crate::{config::Layout, legs, log_pipelines::LogPipelines};
 
 pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
     let config = layout.load_config()?;
     let dataplane = config.dataplane(&layout);
+    LogPipelines::destroy(&config.log_pipelines(&layout)?)
+        .await
+        .context("cannot stop the log follower")?;
     Pods::destroy(&config.pods(&layout), &NoNetwork)
         .await
         .context("cannot remove the pods")?;
@@ -33,6 +36,8 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     Dataplane::destroy(&dataplane)
         .await
         .context("cannot remove the dataplane")?;
+    // The next cluster's pipelines would send them.
+    remove_tree_if_any(&config.flow_export()).context("cannot remove the exported flows")?;
     eprintln!(
         "The node is clean: no pod, program, map, namespace, mount or cgroup of ours is left."
     );

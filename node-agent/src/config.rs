@@ -14,10 +14,11 @@ use fairlead_dns::Listen;
 use fairlead_images::{NodeCertificate, Proxies, Settings};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::FlowLimits;
+use fairlead_views::history;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
-use crate::legs;
+use crate::{legs, log_pipelines};
 
 /// The file that lists a machine's DNS servers.
 pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -375,6 +376,26 @@ impl Config {
             logs: self.log_dir.with_file_name("fairlead-proxy"),
             arguments,
         })
+    }
+
+    /// How log pipelines are run. The follower's program lies beside the proxy's.
+    pub(crate) fn log_pipelines(&self, layout: &Layout) -> anyhow::Result<log_pipelines::Config> {
+        let proxy = self.proxy(layout)?;
+        Ok(log_pipelines::Config {
+            program: proxy.program.with_file_name("fairlead-follower"),
+            socket: self.run_dir.join("follower.sock"),
+            state: layout.state().join("follower"),
+            record: layout.state().join("log-sources.json"),
+            legs: self.run_dir.join("log-legs"),
+            access_log: proxy.access_log(),
+            flow_log: self.flow_export().join(history::EXPORT_FILE),
+            pods: self.pods(layout),
+        })
+    }
+
+    /// The folder from which pipelines read flow records.
+    pub(crate) fn flow_export(&self) -> PathBuf {
+        self.log_dir.with_file_name(history::EXPORT_FOLDER)
     }
 }
 

@@ -10,7 +10,7 @@ use fairlead_api::{Generation, kinds::pod::mirror};
 use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_dns::Changes as NameChanges;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{Delta, Object, Pod, PodBlocks, Snapshot};
+use fairlead_proto::node::{Delta, LogPipelines, Object, Pod, PodBlocks, Snapshot};
 use serde_json::Value;
 
 /// (namespace, name) of a pod, or (kind, namespace, name) joined, of an object.
@@ -49,6 +49,8 @@ pub(crate) struct Desired {
 pub(crate) struct Workload {
     pods: BTreeMap<PodKey, Pod>,
     objects: BTreeMap<ObjectKey, Object>,
+    /// `None` if the leader knows no pipelines.
+    pub(crate) log_pipelines: Option<LogPipelines>,
 }
 
 impl Desired {
@@ -70,7 +72,10 @@ impl Desired {
     }
 
     fn replace(&mut self, snapshot: Snapshot) {
-        let mut workload = Workload::default();
+        let mut workload = Workload {
+            log_pipelines: snapshot.log_pipelines,
+            ..Workload::default()
+        };
         workload.upsert_pods(snapshot.pods);
         workload.upsert_objects(snapshot.objects);
         let mut dataplane = snapshot.dataplane.unwrap_or_default();
@@ -92,7 +97,8 @@ impl Desired {
         let concerns_workload = !(delta.pods.is_empty()
             && delta.removed_pods.is_empty()
             && delta.objects.is_empty()
-            && delta.removed_objects.is_empty());
+            && delta.removed_objects.is_empty()
+            && delta.log_pipelines.is_none());
         if concerns_workload {
             // A new one even if nobody else holds it: who compares them sees that it changed.
             let mut workload = Workload::clone(&self.workload);
@@ -106,6 +112,7 @@ impl Desired {
             }
             workload.upsert_pods(delta.pods);
             workload.upsert_objects(delta.objects);
+            workload.log_pipelines = delta.log_pipelines.or(workload.log_pipelines);
             self.workload = Arc::new(workload);
         }
         if !delta.pod_cidrs.is_empty() {

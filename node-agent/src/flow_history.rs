@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use fairlead_dataplane::Dataplane;
 use fairlead_flows::Recorder;
-use fairlead_views::history::{EXPORT_FOLDER, Filter};
+use fairlead_views::history::Filter;
 use fairlead_views::query;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ pub(crate) struct FlowHistory {
 impl FlowHistory {
     pub(crate) fn new(config: &Config, layout: &Layout, dataplane: Arc<Dataplane>) -> Arc<Self> {
         let (node, folder) = (config.node_name.to_string(), layout.state().join("flows"));
-        let export = config.log_dir.with_file_name(EXPORT_FOLDER);
+        let export = config.flow_export();
         Arc::new(Self {
             dataplane,
             recorder: Mutex::new(Recorder::new(node, folder, &export, Timestamp::now())),

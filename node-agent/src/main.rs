@@ -16,6 +16,7 @@ mod join;
 mod kubelet_port;
 mod legs;
 mod loads;
+mod log_pipelines;
 mod members;
 mod network;
 mod node;

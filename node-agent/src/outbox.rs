@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto::node::{
-    Acknowledgement, AgentMessage, Event, NodeStatus, NodeStorage, PodGone, PodStatus, ProxyStatus,
-    StaticPods, VolumeStatus, agent_message::Message,
+    Acknowledgement, AgentMessage, Event, LogReport, NodeStatus, NodeStorage, PodGone, PodStatus,
+    ProxyStatus, StaticPods, VolumeStatus, agent_message::Message,
 };
 
 /// Events kept while no session takes them; the oldest go first.
@@ -43,6 +43,8 @@ pub(crate) struct Outbox {
     node_status: Option<NodeStatus>,
     node_storage: Option<NodeStorage>,
     proxy_status: Option<ProxyStatus>,
+    /// Its counts of lines are sent once.
+    log_report: Option<LogReport>,
     /// Sent once, and put again until their mirrors exist.
     static_pods: Option<StaticPods>,
     /// By uid. Sent once: the work is repeated until the control plane has heard.
@@ -60,6 +62,7 @@ enum Unsent {
     NodeStatus,
     NodeStorage,
     ProxyStatus,
+    LogReport,
     Acknowledgement,
 }
 
@@ -94,6 +97,13 @@ impl Outbox {
     pub(crate) fn put_proxy_status(&mut self, status: ProxyStatus) {
         self.proxy_status = Some(status);
         self.mark(Unsent::ProxyStatus);
+    }
+
+    /// The latest state of the node's log pipelines.
+    pub(crate) fn put_log_report(&mut self, mut report: LogReport) {
+        crate::log_pipelines::add_unsent(&mut report, self.log_report.take().unwrap_or_default());
+        self.log_report = Some(report);
+        self.mark(Unsent::LogReport);
     }
 
     /// All static pods.
@@ -135,6 +145,10 @@ impl Outbox {
     /// A new session knows nothing: everything is to be told again.
     pub(crate) fn begin_session(&mut self) {
         self.unsent.clear();
+        // First, so that a new leader's first state knows its claims.
+        if self.log_report.is_some() {
+            self.unsent.push_back(Unsent::LogReport);
+        }
         if self.node_status.is_some() {
             self.unsent.push_back(Unsent::NodeStatus);
         }
@@ -162,6 +176,13 @@ impl Outbox {
                 Unsent::NodeStatus => self.node_status.clone().map(Message::NodeStatus),
                 Unsent::NodeStorage => self.node_storage.clone().map(Message::NodeStorage),
                 Unsent::ProxyStatus => self.proxy_status.clone().map(Message::ProxyStatus),
+                Unsent::LogReport => self.log_report.as_mut().map(|report| {
+                    let message = Message::LogReport(report.clone());
+                    for status in &mut report.pipelines {
+                        (status.sent_lines, status.missed_lines) = (0, 0);
+                    }
+                    message
+                }),
                 Unsent::Acknowledgement => {
                     self.acknowledgement.clone().map(Message::Acknowledgement)
                 }

@@ -24,6 +24,7 @@ use crate::{
     health_port::{self, Notifier},
     kubelet_port,
     legs::Legs,
+    log_pipelines::LogPipelines,
     members::Members,
     network::DataplaneNetwork,
     node::{self, Readiness},
@@ -73,6 +74,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let pods = Pods::start(config.pods(&layout), network, issuer, reports)
         .await
         .context("cannot adopt the pods")?;
+    let log_pipelines = LogPipelines::open(config.log_pipelines(&layout)?, &pods);
     let listener = socket::bind(&layout.socket()).context("cannot bind the agent's socket")?;
     let node = Arc::new(Node {
         data_dir: data_dir.to_owned(),
@@ -81,6 +83,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         proxy,
         proxy_view: Arc::new(proxy_view),
         legs,
+        log_pipelines,
         flow_history: FlowHistory::new(&config, &layout, Arc::clone(&dataplane)),
         acknowledgements,
         images: watch::Sender::default(),
@@ -130,6 +133,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.work(received, static_pods) => {}
         () = node.acknowledge(unacknowledged) => {}
         () = node.watch_proxy() => {}
+        () = node.keep_log_pipelines() => {}
         () = node.proxy_view.keep_rates() => {}
         () = node.flow_history.keep() => {}
         () = following => {}

@@ -32,6 +32,7 @@ use crate::{
     flow_history::FlowHistory,
     host_ports,
     legs::Legs,
+    log_pipelines::LogPipelines,
     node::{self, Readiness},
     outbox::Outbox,
     pod_traits,
@@ -52,6 +53,7 @@ pub(crate) struct Node {
     pub(crate) proxy: Arc<ProxyHandle>,
     pub(crate) proxy_view: Arc<ProxyView>,
     pub(crate) legs: Legs,
+    pub(crate) log_pipelines: LogPipelines,
     pub(crate) flow_history: Arc<FlowHistory>,
     /// To [`Node::acknowledge`]. None waits there for more than seconds.
     pub(crate) acknowledgements: mpsc::UnboundedSender<(Ticket, Acknowledgement)>,
@@ -106,7 +108,15 @@ impl Node {
         );
         let packets = packets.map_err(|error| error.to_string())?;
         let packets = packets.map_err(|error| error_chain(&error))?;
-        Ok([pods, packets, dns, self.pods.pull_metrics(), proxy?].concat())
+        Ok([
+            pods,
+            packets,
+            dns,
+            self.pods.pull_metrics(),
+            self.log_pipelines.metrics(),
+            proxy?,
+        ]
+        .concat())
     }
 
     /// Applies the newest desired state, again and again, until the sender is gone.
@@ -162,12 +172,18 @@ impl Node {
                 // Before the first state is applied: the host ports of pods that run are in the maps, and stay.
                 self.set_host_ports(workload).await;
             }
+            if let Some(sent) = news
+                .as_ref()
+                .and_then(|(new, _)| new.log_pipelines.as_ref())
+            {
+                self.log_pipelines.restrain(sent).await;
+            }
             if has_update && self.apply(&desired).await {
                 desired.changes = Arc::default();
                 desired.names = NameChanges::default();
             }
             if let Some((workload, mirrors)) = news {
-                self.assign(&workload).await;
+                self.assign(&workload, &mirrors).await;
                 self.mirror(&static_pods, mirrors);
                 assigned = Some(Arc::clone(&desired.workload));
             }
@@ -292,7 +308,7 @@ impl Node {
         }
     }
 
-    async fn assign(&self, workload: &Workload) {
+    async fn assign(&self, workload: &Workload, mirrors: &BTreeMap<String, String>) {
         let pods: Vec<v1::Pod> = workload
             .pods()
             .filter_map(|json| read("Pod", json))
@@ -321,6 +337,10 @@ impl Node {
             let name = (metadata.namespace.clone()?, metadata.name.clone()?);
             Some((metadata.uid.clone()?, name))
         });
+        let names = names.chain(
+            self.log_pipelines
+                .leg_names(workload.log_pipelines.as_ref()),
+        );
         let traits = pods.iter().filter_map(pod_traits::of).collect();
         if let Err(error) = self.dataplane.set_pod_traits(traits).await {
             let error = error_chain(&error);
@@ -330,6 +350,9 @@ impl Node {
         if let Err(error) = self.dataplane.set_pod_names(names.collect()).await {
             let error = error_chain(&error);
             tracing::error!(error, "what policies say of pods could not be put in force");
+        }
+        if let Some(sent) = &workload.log_pipelines {
+            self.log_pipelines.follow(sent, &pods, mirrors);
         }
         let wanted: Vec<_> = pods
             .iter()

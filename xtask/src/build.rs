@@ -10,7 +10,7 @@ use crate::cache::crates;
 use crate::{cargo, image};
 
 /// The programs that a cluster and its user run.
-const CLUSTER: &str = "--bin fairlead-control --bin fairlead-agent --bin fairlead-proxy --bin netctl --bin traffic --bin xtask";
+const CLUSTER: &str = "--bin fairlead-control --bin fairlead-agent --bin fairlead-proxy --bin fairlead-follower --bin netctl --bin traffic --bin xtask";
 
 /// Builds the eBPF objects, every program, and the example's image.
 ///

@@ -16,11 +16,12 @@ use crate::{cargo, setup};
 pub(crate) const PROFILE: &str = "release-small";
 
 /// The programs of a deployment. The eBPF object is inside the agent.
-const PROGRAMS: [&str; 5] = [
+const PROGRAMS: [&str; 6] = [
     "fairlead",
     "fairlead-control",
     "fairlead-agent",
     "fairlead-proxy",
+    "fairlead-follower",
     "netctl",
 ];
 

@@ -60,8 +60,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     setup::ensure_kernels(workspace, progress)?;
     build::ebpf(workspace, progress)?;
     progress.step("build: programs");
-    let programs =
-        "kernel-check machine-init traffic fairlead-control fairlead-agent fairlead-proxy netctl";
+    let programs = "kernel-check machine-init traffic fairlead-control fairlead-agent fairlead-proxy fairlead-follower netctl";
     let programs = programs.replace(' ', " --bin ");
     cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
     hello::build(workspace, progress)?;

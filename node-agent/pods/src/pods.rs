@@ -3,6 +3,7 @@
 mod connect;
 mod leftovers;
 mod monitor;
+mod volume_access;
 mod volume_health;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -228,6 +229,7 @@ impl Pods {
             network,
             issuer,
             storage,
+            volume_reader: std::sync::OnceLock::new(),
             lookups: KeyedLocks::default(),
             pull_counts: Arc::default(),
             mount_lookups: KeyedLocks::default(),

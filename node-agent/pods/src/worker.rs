@@ -407,6 +407,8 @@ impl Worker {
     async fn stop_sandbox(&mut self, desired: &Desired) -> Result<(), String> {
         let cx = &self.cx;
         self.volumes.tokens.end();
+        // Volumes in memory go with the sandbox.
+        cx.shared.finish_reading(&cx.uid).await;
         let stopped = cx.runtime.stop_sandbox(&cx.uid).await;
         stopped.map_err(|error| error_chain(&error))?;
         self.runs.sandbox_stopped(cx).await;

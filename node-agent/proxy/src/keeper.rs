@@ -44,7 +44,7 @@ impl Keeper {
             "--state".into(),
             config.state.clone().into(),
             "--access-log".into(),
-            config.logs.join("access.log").into(),
+            config.access_log().into(),
         ];
         arguments.extend_from_slice(&config.arguments);
         let supervisor = Supervisor::new(Daemon {
@@ -106,18 +106,10 @@ impl Keeper {
 
     /// Keeps one process current, until it fails or is no longer needed.
     async fn serve(&mut self) -> io::Result<()> {
-        let Config { program, state, .. } = &self.config;
-        if !program.exists() {
-            let message = format!(
-                "{} is missing: install it beside the agent",
-                program.display()
-            );
-            return Err(io::Error::new(io::ErrorKind::NotFound, message));
-        }
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(state)?;
+            .create(&self.config.state)?;
         std::fs::create_dir_all(&self.config.logs)?;
         let mut connection = patiently(&self.outlet, self.supervisor.connect()).await?;
         let outcome = self.converse(&mut connection).await;

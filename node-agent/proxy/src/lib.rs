@@ -52,6 +52,13 @@ pub struct Config {
     pub arguments: Vec<OsString>,
 }
 
+impl Config {
+    /// The present file of the access log.
+    pub fn access_log(&self) -> PathBuf {
+        self.logs.join("access.log")
+    }
+}
+
 /// Stands for all updates up to some moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket(u64);

@@ -56,7 +56,7 @@ pub use priority::protect_agent;
 pub use program::ACCOUNT_FILE_BYTES_MAX;
 pub use root::Root;
 pub use sealed::Sealed;
-pub use sys::receive_with_fds;
+pub use sys::{attach_mounts, clone_mounts, receive_with_fds};
 pub use users::{IDS, Users};
 
 /// The argument that makes the agent's binary a shim.

@@ -203,7 +203,7 @@ pub fn receive_with_fds(
 }
 
 /// Copies the mounts at and below `path`, detached. They stay peers of the originals (open_tree(2)).
-pub(crate) fn clone_mounts(path: &Path) -> io::Result<OwnedFd> {
+pub fn clone_mounts(path: &Path) -> io::Result<OwnedFd> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | libc::AT_RECURSIVE as u32;
     // SAFETY: the string is NUL-terminated and lives for the call.
@@ -216,7 +216,7 @@ pub(crate) fn clone_mounts(path: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Attaches what [`clone_mounts`] returned (move_mount(2)).
-pub(crate) fn attach_mounts(tree: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
+pub fn attach_mounts(tree: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let flags = libc::MOVE_MOUNT_F_EMPTY_PATH | libc::MOVE_MOUNT_T_SYMLINKS;
     // SAFETY: both strings are NUL-terminated and live for the call; the descriptor is borrowed.

@@ -82,8 +82,30 @@ impl Supervisor {
     /// # Errors
     /// The daemon cannot be started, ends at once, or does not listen within 10 s.
     pub async fn connect(&mut self) -> io::Result<Connection> {
+        self.adopt_or_start(false).await
+    }
+
+    /// As [`connect`](Self::connect), for a daemon that must never run twice: ends one that is not adopted first.
+    ///
+    /// # Errors
+    /// As for `connect`, or the other daemon does not end.
+    pub async fn connect_alone(&mut self) -> io::Result<Connection> {
+        self.adopt_or_start(true).await
+    }
+
+    async fn adopt_or_start(&mut self, is_alone: bool) -> io::Result<Connection> {
         self.began = Instant::now();
-        let ours = program_id(&self.daemon.program)?;
+        let program = &self.daemon.program;
+        let ours = program_id(program).map_err(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                return error;
+            }
+            let message = format!(
+                "{} is missing: install it beside the agent",
+                program.display()
+            );
+            io::Error::new(error.kind(), message)
+        })?;
         match Connection::find(&self.daemon.socket).await {
             Ok(Some(connection)) if self.suits(&connection, &ours) => {
                 tracing::info!("adopted {}", self.daemon.name);
@@ -92,6 +114,9 @@ impl Supervisor {
             Ok(Some(other)) => self.predecessor = Some(other),
             Ok(None) => {}
             Err(error) => tracing::warn!(%error, "{} hangs: end its process", self.daemon.name),
+        }
+        if is_alone {
+            self.retire_predecessor().await?;
         }
         self.start(&ours).await
     }

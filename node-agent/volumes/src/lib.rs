@@ -391,7 +391,8 @@ impl Volumes<'_> {
     }
 }
 
-fn volume_path(dir: &Path, volume: &str) -> PathBuf {
+/// The folder of a volume that the node makes itself, below the pod's directory `dir`.
+pub fn volume_path(dir: &Path, volume: &str) -> PathBuf {
     dir.join("volumes").join(volume)
 }
 

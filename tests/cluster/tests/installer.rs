@@ -230,6 +230,7 @@ fn boot(workspace: &Workspace, router: &NetNs, name: &str, host: u8) -> Result<M
         "fairlead-control",
         "fairlead-agent",
         "fairlead-proxy",
+        "fairlead-follower",
     ] {
         machine.put(&workspace.binary(program)?, "/usr/local/bin")?;
     }

@@ -72,6 +72,7 @@ const PACKAGES: [Package; 4] = [
                 "usr/share/fairlead/services.yaml",
             ),
             ("bin/fairlead-proxy", "usr/bin/fairlead-proxy"),
+            ("bin/fairlead-follower", "usr/bin/fairlead-follower"),
         ],
     },
     Package {

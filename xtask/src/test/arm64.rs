@@ -8,7 +8,7 @@ use crate::{cargo, setup};
 /// Debian's compiler has the standard library only as sources for this target, so cargo compiles it too.
 const BUILD: &str = "build -Zbuild-std --target aarch64-unknown-linux-gnu \
                      --package fairlead --package fairlead-control --package fairlead-agent --package netctl \
-                     --package fairlead-proxy --features fairlead-agent/without-ebpf";
+                     --package fairlead-proxy --package fairlead-follower --features fairlead-agent/without-ebpf";
 
 const VARIABLES: [(&str, &str); 6] = [
     ("RUSTC", "/usr/bin/rustc"),

@@ -1,4 +1,4 @@
-//! Connects the proxy's legs: network namespaces that are pods to the dataplane, but have given addresses.
+//! Connects legs: network namespaces that are pods to the dataplane, but have given addresses.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -16,8 +16,19 @@ impl Dataplane {
         netns: &Path,
     ) -> Result<(), Error> {
         let uid = uid(vpc);
-        self.pods.reserve(&uid, netns, vpc, addresses)?;
+        self.reserve_addresses(&uid, netns, vpc, addresses)?;
         self.attach_pod(&uid, netns).await.map(drop)
+    }
+
+    /// Makes [`Self::attach_pod`] give `uid` these addresses of `vpc`, unless it has some. No pod may have one of them.
+    pub fn reserve_addresses(
+        &self,
+        uid: &str,
+        netns: &Path,
+        vpc: u32,
+        addresses: &[IpAddr],
+    ) -> Result<(), Error> {
+        Ok(self.pods.reserve(uid, netns, vpc, addresses)?)
     }
 
     /// Disconnects the leg in `vpc`, if there is one, and removes its namespace.

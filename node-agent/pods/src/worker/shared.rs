@@ -1,12 +1,13 @@
 //! What all workers of a node share.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use fairlead_images::Images;
 use fairlead_runtime::{Config, Machine, PodNetwork, Runtimes};
 use fairlead_shim::{Mounts, PodCgroups};
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
+use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
 use crate::Availability;
@@ -15,6 +16,8 @@ use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
 use crate::pull_counts::PullCounts;
 use crate::report::Report;
+
+type VolumeReader = Box<dyn Fn(&str) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node's services and settings.
 pub(crate) struct Shared {
@@ -28,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
+    /// See [`crate::Pods::before_volumes_go`].
+    pub(crate) volume_reader: OnceLock<VolumeReader>,
     /// Looks into volumes, which may hang. The key is the volume's path on the node.
     pub(crate) lookups: KeyedLocks<PathBuf>,
     /// Asks the machine's own file systems for their figures. A pod's lookup below one of them does not delay that.
@@ -40,6 +45,13 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Lets the reader of a pod's volumes finish.
+    pub(crate) async fn finish_reading(&self, uid: &str) {
+        if let Some(finish) = self.volume_reader.get() {
+            finish(uid).await;
+        }
+    }
+
     pub(crate) fn groups_of(&self, uid: &str) -> PodCgroups {
         self.config.groups_among(&self.cgroups, uid)
     }

@@ -130,6 +130,7 @@ impl PodVolumes {
             return Err("a volume is still being mounted".to_owned());
         }
         self.mounting = Mounting::Idle;
+        cx.shared.finish_reading(&cx.uid).await;
         sub_paths(cx).release(&cx.shared.lookups).await?;
         secret_dir(cx).release()?;
         cx.shared.storage.release(&cx.uid, false).await

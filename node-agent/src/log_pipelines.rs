@@ -1,0 +1,243 @@
+//! Runs the node's log pipelines: chooses their sources, connects their legs, and feeds the follower.
+//!
+//! `control plane → Record → Configuration → follower → statuses → Record, LogReport`. The [`Record`] is on disk before
+//! a pod starts, and keeps the pod until the follower has sent its last line. So no pod is too short to be followed.
+
+mod configuration;
+mod follower;
+mod keeper;
+mod legs;
+mod listed;
+mod metrics;
+mod output;
+mod record;
+mod report;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use fairlead_files::remove_tree_if_any;
+use fairlead_pods::Pods;
+use fairlead_proto::{follower::PipelineStatus, node};
+use k8s_openapi::api::core::v1::Pod;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
+
+pub(crate) use self::report::add_unsent;
+use self::{
+    listed::Listed,
+    record::{Assigned, Reading, Record},
+};
+
+/// The end of a pod waits this long for the last lines in its volumes.
+const LAST_LINES_WAIT: Duration = Duration::from_secs(10);
+/// A new state waits this long for the follower to drop an output.
+const STOP_WAIT: Duration = Duration::from_secs(2);
+const POLL_PERIOD: Duration = Duration::from_millis(50);
+
+/// Where the files of pipelines lie.
+pub(crate) struct Config {
+    /// The file `fairlead-follower`.
+    pub(crate) program: PathBuf,
+    pub(crate) socket: PathBuf,
+    /// The follower's folder. It exists only while the node has sources.
+    pub(crate) state: PathBuf,
+    pub(crate) record: PathBuf,
+    /// The folder of the legs' namespaces.
+    pub(crate) legs: PathBuf,
+    pub(crate) access_log: PathBuf,
+    pub(crate) flow_log: PathBuf,
+    /// For the node's name, and the folders of its pods.
+    pub(crate) pods: fairlead_pods::Config,
+}
+
+/// The pipelines of this node. Dropping this value leaves the follower and the legs in place.
+pub(crate) struct LogPipelines {
+    config: Config,
+    state: Arc<Mutex<State>>,
+    changed: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct State {
+    record: Record,
+    /// The JSON that is on disk.
+    saved: Vec<u8>,
+    /// `None` until the control plane has sent them.
+    listed: Option<Arc<Listed>>,
+    /// The follower's last answer, by uid.
+    statuses: BTreeMap<String, PipelineStatus>,
+    /// The pipelines that must not send, because their legs' policies leave a followed pod out.
+    restrained: BTreeSet<String>,
+    /// Those whose outputs the follower is known to have dropped.
+    stopped: BTreeSet<String>,
+}
+
+impl LogPipelines {
+    /// Reads the record. `pods` then keeps unsent logs, and lets the follower finish before volumes go.
+    pub(crate) fn open(config: Config, pods: &Pods) -> Self {
+        let record = Record::load(&config.record);
+        let state = Arc::new(Mutex::new(State {
+            saved: record.encode(),
+            record,
+            ..State::default()
+        }));
+        let asked = Arc::clone(&state);
+        pods.log_store()
+            .hold(move |pod, _| lock(&asked).record.has_unsent(&pod.uid));
+        let changed = Arc::new(Notify::new());
+        let shared = (Arc::clone(&state), Arc::clone(&changed));
+        pods.before_volumes_go(move |uid| {
+            let (uid, (state, changed)) = (uid.to_owned(), shared.clone());
+            Box::pin(async move { finish_volumes(&state, &changed, &uid).await })
+        });
+        Self {
+            config,
+            state,
+            changed,
+        }
+    }
+
+    /// Stops the pipelines that the policies of a new state would let out too far. Call it before that state is applied.
+    pub(crate) async fn restrain(&self, sent: &node::LogPipelines) {
+        {
+            let mut state = lock(&self.state);
+            let unguarded = state.record.unguarded(sent);
+            if unguarded.is_subset(&state.restrained) {
+                return;
+            }
+            state.restrained.extend(unguarded);
+            // Or a follower from before the agent's start would go on by itself.
+            state.listed.get_or_insert_default();
+        }
+        let has_stopped = |state: &State| state.restrained.is_subset(&state.stopped);
+        wait_until(&self.state, &self.changed, STOP_WAIT, has_stopped).await;
+    }
+
+    /// The endpoint names of the legs that are there or that `sent` needs, by their ids. The dataplane must know a name
+    /// before [`Self::follow`] connects the leg, because it does not restrict a link without one.
+    pub(crate) fn leg_names(
+        &self,
+        sent: Option<&node::LogPipelines>,
+    ) -> Vec<(String, (String, String))> {
+        let node = self.config.pods.node_name.as_str();
+        let known = lock(&self.state).listed.clone();
+        let known = known
+            .iter()
+            .flat_map(|listed| listed.values())
+            .map(|pipeline| &pipeline.message);
+        let all = known.chain(sent.into_iter().flat_map(|sent| &sent.pipelines));
+        all.filter_map(|pipeline| {
+            let name = fairlead_api::legs::pipeline_name(&pipeline.name, node);
+            Some((legs::id(pipeline)?, (pipeline.namespace.clone(), name)))
+        })
+        .collect()
+    }
+
+    /// Takes the node's pipelines and pods in. Call it before those pods start. `mirrors` has the uids of static pods,
+    /// by those of their mirrors.
+    pub(crate) fn follow(
+        &self,
+        sent: &node::LogPipelines,
+        pods: &[Pod],
+        mirrors: &BTreeMap<String, String>,
+    ) {
+        let listed = listed::read(sent, mirrors);
+        let assigned = pods.iter().filter_map(|pod| {
+            let (metadata, paths) = (&pod.metadata, &self.config.pods);
+            let (namespace, name, uid) = (
+                metadata.namespace.as_ref()?,
+                metadata.name.as_ref()?,
+                metadata.uid.as_ref()?,
+            );
+            // Without its mirror, the control plane cannot say whether a static pod is selected.
+            let is_known = !fairlead_pods::is_static(pod) || mirrors.values().any(|own| own == uid);
+            let assigned = Assigned {
+                pod,
+                logs: paths.pod_log_dir(namespace, name, uid),
+            };
+            is_known.then_some((uid.as_str(), assigned))
+        });
+        let mut state = lock(&self.state);
+        if !listed.is_empty() || !state.record.pipelines.is_empty() {
+            state
+                .record
+                .advance(&listed, &sent.deleted, &assigned.collect());
+            self.save(&mut state);
+        }
+        let restrained = state.record.unguarded(sent);
+        state.stopped.retain(|uid| restrained.contains(uid));
+        state.restrained = restrained;
+        state.listed = Some(Arc::new(listed));
+        self.changed.notify_one();
+    }
+
+    /// The pipelines' part of the agent's page for Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        let state = lock(&self.state);
+        metrics::page(&state.record, &state.statuses)
+    }
+
+    /// Ends the follower, and removes its files. No agent may be running. The dataplane removes the legs' links.
+    pub(crate) async fn destroy(config: &Config) -> io::Result<()> {
+        fairlead_supervisor::kill(&config.socket).await?;
+        legs::destroy(&config.legs)?;
+        remove_tree_if_any(&config.state)?;
+        fairlead_files::remove_file_if_any(&config.record)
+    }
+
+    /// Writes the record if it has changed. A full disk holds up no pod.
+    fn save(&self, state: &mut State) {
+        let (path, json) = (&self.config.record, state.record.encode());
+        if json != state.saved {
+            match fairlead_files::write_atomically(path, &json) {
+                Ok(()) => state.saved = json,
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "cannot save the sources of log pipelines: check the disk")
+                }
+            }
+        }
+    }
+}
+
+/// Waits until the last lines in a pod's volumes are sent, and then takes its mounts from the follower.
+async fn finish_volumes(state: &Mutex<State>, changed: &Notify, pod: &str) {
+    if !lock(state).record.advance_volumes(pod, Reading::Finishing) {
+        return;
+    }
+    let is_sent = |state: &State| !state.record.is_finishing(pod);
+    wait_until(state, changed, LAST_LINES_WAIT, is_sent).await;
+    lock(state).record.advance_volumes(pod, Reading::Over);
+    changed.notify_one();
+}
+
+/// Has the follower asked again and again, until the condition holds or the time is over.
+async fn wait_until(
+    state: &Mutex<State>,
+    changed: &Notify,
+    wait_max: Duration,
+    holds: impl Fn(&State) -> bool,
+) {
+    let end = Instant::now() + wait_max;
+    while Instant::now() < end {
+        if holds(&lock(state)) {
+            return;
+        }
+        changed.notify_one();
+        sleep(POLL_PERIOD).await;
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,199 @@
+//! Plans the follower's work.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+};
+
+use fairlead_api::log_pipeline::LogPipelineSpec;
+use fairlead_dns::ClusterDns;
+use fairlead_proto::follower::{
+    ContainerLog, Joining, JsonLines, Network, Pipeline, Source, VolumeFiles, source::Files,
+};
+
+use super::{
+    legs::Leg,
+    listed::{self, Listed},
+    output,
+    record::{FollowedPod, Reading, Record, Sources, VolumeKind, container_key, volume_key},
+};
+
+/// Finds a volume by its pod's uid and its name.
+type VolumeFolder<'a> = dyn Fn(&str, &str, VolumeKind) -> io::Result<PathBuf> + 'a;
+
+/// The facts of the node.
+pub(super) struct Surroundings<'a> {
+    /// By the pipelines' uids.
+    pub(super) legs: &'a BTreeMap<String, Result<Leg, String>>,
+    pub(super) dns: Option<&'a ClusterDns>,
+    pub(super) access_log: &'a Path,
+    pub(super) flow_log: &'a Path,
+    pub(super) volume_folder: &'a VolumeFolder<'a>,
+    /// The pipelines that must not send yet.
+    pub(super) restrained: &'a BTreeSet<String>,
+}
+
+/// The follower's pipelines, and by uid why some cannot send everything. A pipeline that is not listed gets no output,
+/// and so keeps its places until the control plane has heard the node's claim.
+pub(super) fn plan(
+    record: &Record,
+    listed: &Listed,
+    node: &Surroundings<'_>,
+) -> (Vec<Pipeline>, BTreeMap<String, String>) {
+    let (mut pipelines, mut problems) = (Vec::new(), BTreeMap::new());
+    for (uid, sources) in &record.pipelines {
+        let mut problem = sources.pods.values().find_map(|pod| {
+            let (volume, name) = (pod.refused_volume.as_ref()?, &pod.name);
+            let advice = "name an emptyDir, or a claim that a container mounts whole and writable";
+            Some(format!(
+                "spec.files: the volume {volume:?} of the pod {name} is not read: {advice}"
+            ))
+        });
+        let mut pipeline = Pipeline {
+            key: uid.clone(),
+            name: match sources.namespace.as_str() {
+                "" => format!("ClusterLogPipeline {}", sources.name),
+                namespace => format!("LogPipeline {namespace}/{}", sources.name),
+            },
+            sources: sources_of(sources, node, &mut problem),
+            ..Pipeline::default()
+        };
+        if let Some(listed) = listed.get(uid) {
+            set_format(&mut pipeline, &listed.spec);
+            if !node.restrained.contains(uid) {
+                problem = set_output(&mut pipeline, listed, node).err().or(problem);
+            }
+        }
+        problems.extend(problem.map(|problem| (uid.clone(), problem)));
+        pipelines.push(pipeline);
+    }
+    (pipelines, problems)
+}
+
+fn set_format(pipeline: &mut Pipeline, spec: &LogPipelineSpec) {
+    let multiline = spec.multiline.clone().unwrap_or_default();
+    pipeline.set_joining(
+        match (multiline.mode.as_str(), multiline.continuation.is_empty()) {
+            ("None", _) => Joining::None,
+            (_, false) => Joining::Pattern,
+            (_, true) => Joining::StackTraces,
+        },
+    );
+    pipeline.continuation = multiline.continuation;
+    pipeline.keeps_json_as_text = spec.json == Some(false);
+}
+
+/// A LogPipeline gets an output only together with its leg.
+fn set_output(
+    pipeline: &mut Pipeline,
+    listed: &listed::Pipeline,
+    node: &Surroundings<'_>,
+) -> Result<(), String> {
+    let message = &listed.message;
+    if !message.problem.is_empty() {
+        return Err(message.problem.clone());
+    }
+    let mut network = Network::default();
+    if let Some(ClusterDns { domain, addresses }) = node.dns {
+        network.name_servers = addresses.iter().map(ToString::to_string).collect();
+        network.search_domains = vec![format!("svc.{domain}"), domain.clone()];
+    }
+    if !message.namespace.is_empty() {
+        let leg = node
+            .legs
+            .get(&message.uid)
+            .ok_or("its leg is not connected")?;
+        let leg = leg
+            .as_ref()
+            .map_err(|error| format!("its leg cannot be connected: {error}"))?;
+        network.namespace_path = text(&leg.namespace);
+        let own = node
+            .dns
+            .map(|dns| format!("{}.svc.{}", message.namespace, dns.domain));
+        network.search_domains.splice(..0, own);
+    }
+    pipeline.output = Some(output::of(&listed.spec.output, message)?);
+    pipeline.network = Some(network);
+    Ok(())
+}
+
+fn sources_of(
+    sources: &Sources,
+    node: &Surroundings<'_>,
+    problem: &mut Option<String>,
+) -> Vec<Source> {
+    let mut all = Vec::new();
+    for (uid, pod) in &sources.pods {
+        all.extend(sources_of_pod(uid, pod, node, problem));
+    }
+    for (name, path, namespaces) in [
+        ("access", node.access_log, &sources.access_logs),
+        ("flows", node.flow_log, &sources.flows),
+    ] {
+        all.extend(namespaces.iter().map(|namespace| Source {
+            key: format!("{name}/{namespace}"),
+            namespace: namespace.clone(),
+            files: Some(Files::JsonLines(JsonLines {
+                path: text(path),
+                name: name.to_owned(),
+                namespace_pointers: Vec::from_iter(
+                    (!namespace.is_empty()).then(|| "/namespace".to_owned()),
+                ),
+            })),
+            ..Source::default()
+        }));
+    }
+    all
+}
+
+fn sources_of_pod(
+    uid: &str,
+    pod: &FollowedPod,
+    node: &Surroundings<'_>,
+    problem: &mut Option<String>,
+) -> Vec<Source> {
+    let source = |key: String, container: &str, files: Files| Source {
+        key,
+        namespace: pod.namespace.clone(),
+        pod: pod.name.clone(),
+        pod_uid: uid.to_owned(),
+        container: container.to_owned(),
+        labels: pod.labels.clone().into_iter().collect(),
+        ended: pod.has_ended,
+        files: Some(files),
+    };
+    let containers = pod.containers.iter().map(|(name, folder)| {
+        source(
+            container_key(uid, name),
+            name,
+            Files::ContainerLog(ContainerLog {
+                folder: text(folder),
+            }),
+        )
+    });
+    let volumes = pod.volumes().map(|(name, volume)| {
+        // Without a folder, the source keeps its places.
+        let folder = (node.volume_folder)(uid, name, volume.kind).unwrap_or_else(|error| {
+            let pod = &pod.name;
+            *problem = Some(format!(
+                "the volume {name:?} of the pod {pod} cannot be read: {error}"
+            ));
+            PathBuf::new()
+        });
+        let files = VolumeFiles {
+            folder: text(&folder),
+            patterns: volume.patterns.clone(),
+            name: name.clone(),
+        };
+        Source {
+            ended: pod.has_ended || pod.reading != Reading::Following,
+            ..source(volume_key(uid, name), "", Files::VolumeFiles(files))
+        }
+    });
+    containers.chain(volumes).collect()
+}
+
+fn text(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}

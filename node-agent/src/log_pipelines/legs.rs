@@ -1,0 +1,146 @@
+//! Keeps the [legs](fairlead_api::legs) of LogPipelines. The follower enters their namespaces itself, so they need no
+//! process. They outlive the agent.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    net::IpAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use fairlead_api::error_chain;
+use fairlead_dataplane::{Dataplane, kernel::netns};
+use fairlead_pods::PodNetwork;
+use fairlead_proto::{from_octets, node};
+
+use super::listed::Listed;
+use crate::network::DataplaneNetwork;
+
+/// A connected leg.
+pub(super) struct Leg {
+    pub(super) namespace: PathBuf,
+    pub(super) addresses: Vec<IpAddr>,
+}
+
+pub(super) struct Legs {
+    folder: PathBuf,
+    dataplane: Arc<Dataplane>,
+    network: DataplaneNetwork,
+    /// The ids of the namespaces in `folder`.
+    present: BTreeSet<String>,
+    /// By the pipelines' uids.
+    connected: BTreeMap<String, Result<Leg, String>>,
+}
+
+/// The uid of a pipeline's leg in the dataplane, and its file's name. A leg that needs other addresses is another leg.
+pub(super) fn id(pipeline: &node::LogPipeline) -> Option<String> {
+    (!pipeline.namespace.is_empty() && pipeline.problem.is_empty()).then(|| {
+        let parts = [format!("log-leg-{}-{}", pipeline.uid, pipeline.vpc)].into_iter();
+        Vec::from_iter(parts.chain(addresses(pipeline).iter().map(ToString::to_string))).join("-")
+    })
+}
+
+fn addresses(pipeline: &node::LogPipeline) -> Vec<IpAddr> {
+    pipeline
+        .addresses
+        .iter()
+        .filter_map(|octets| from_octets(octets))
+        .collect()
+}
+
+fn ids_in(folder: &Path) -> BTreeSet<String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .collect()
+}
+
+/// Removes all namespaces, and their folder.
+pub(super) fn destroy(folder: &Path) -> io::Result<()> {
+    for id in ids_in(folder) {
+        netns::remove(&folder.join(id)).map_err(io::Error::other)?;
+    }
+    fairlead_files::remove_tree_if_any(folder)
+}
+
+impl Legs {
+    /// Takes over the legs that an earlier agent left in `folder`.
+    pub(super) fn adopt(
+        folder: &Path,
+        dataplane: Arc<Dataplane>,
+        network: DataplaneNetwork,
+    ) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            dataplane,
+            network,
+            present: ids_in(folder),
+            connected: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn connected(&self) -> &BTreeMap<String, Result<Leg, String>> {
+        &self.connected
+    }
+
+    /// Gives each listed LogPipeline its leg, and removes all others. The next call repeats what has failed.
+    pub(super) async fn settle(&mut self, listed: &Listed) {
+        let wanted = BTreeMap::from_iter(
+            listed
+                .values()
+                .filter_map(|pipeline| Some((id(&pipeline.message)?, &pipeline.message))),
+        );
+        for id in self.present.clone() {
+            if wanted.contains_key(&id) {
+                continue;
+            }
+            match self.network.detach(&id, &self.folder.join(&id)).await {
+                Ok(()) => {
+                    self.present.remove(&id);
+                }
+                Err(error) => {
+                    tracing::warn!(id, error = error.0, "a pipeline's leg cannot be removed")
+                }
+            }
+        }
+        let mut before = std::mem::take(&mut self.connected);
+        for (id, pipeline) in wanted {
+            let namespace = self.folder.join(&id);
+            let leg = match before.remove(&pipeline.uid) {
+                Some(Ok(leg)) if leg.namespace == namespace => Ok(leg),
+                Some(_) | None => self.connect(&id, namespace, pipeline).await,
+            };
+            self.present.insert(id);
+            self.connected.insert(pipeline.uid.clone(), leg);
+        }
+    }
+
+    async fn connect(
+        &self,
+        id: &str,
+        namespace: PathBuf,
+        pipeline: &node::LogPipeline,
+    ) -> Result<Leg, String> {
+        fs::create_dir_all(&self.folder)
+            .map_err(|error| format!("cannot make {}: {error}", self.folder.display()))?;
+        if pipeline.vpc != 0 {
+            let reserved = self.dataplane.reserve_addresses(
+                id,
+                &namespace,
+                pipeline.vpc,
+                &addresses(pipeline),
+            );
+            reserved.map_err(|error| error_chain(&error))?;
+        }
+        let addresses = self
+            .network
+            .attach(id, &namespace)
+            .await
+            .map_err(|error| error.0)?;
+        Ok(Leg {
+            namespace,
+            addresses,
+        })
+    }
+}

@@ -1,0 +1,300 @@
+use std::{collections::BTreeSet, path::Path, time::Duration};
+
+use fairlead_dns::ClusterDns;
+use fairlead_proto::{
+    follower::{self, source::Files},
+    log_output::output::Credentials,
+};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{
+    configuration::{Surroundings, plan},
+    legs::Leg,
+    record::Departures,
+    report::Reporter,
+    *,
+};
+
+/// The LogPipeline shop/logs, which has the uid `p` and selects these pods.
+fn sent(pods: &[&str], mut spec: Value) -> node::LogPipelines {
+    spec["output"] =
+        json!({"http": {"url": "http://sink"}, "bearerToken": {"name": "s", "key": "k"}});
+    let secret = node::SecretValue {
+        namespace: "shop".into(),
+        name: "s".into(),
+        key: "k".into(),
+        value: "token\n".into(),
+    };
+    let pipeline = node::LogPipeline {
+        uid: "p".into(),
+        namespace: "shop".into(),
+        name: "logs".into(),
+        spec_json: spec.to_string().into(),
+        secrets: vec![secret],
+        pods: pods.iter().map(|uid| (*uid).to_owned()).collect(),
+        namespaces: vec!["shop".into()],
+        ..node::LogPipeline::default()
+    };
+    node::LogPipelines {
+        pipelines: vec![pipeline],
+        deleted: Vec::new(),
+    }
+}
+
+/// Returns the listed pipelines. The node has the pods `assigned`.
+fn advance(record: &mut Record, sent: &node::LogPipelines, assigned: &[&str]) -> Listed {
+    let volumes = json!([
+        {"name": "logs", "emptyDir": {}},
+        {"name": "token", "secret": {"secretName": "s"}},
+        {"name": "host", "hostPath": {"path": "/etc"}},
+        {"name": "fast", "emptyDir": {"medium": "Memory"}},
+        {"name": "claim", "persistentVolumeClaim": {"claimName": "c"}},
+        {"name": "shared", "persistentVolumeClaim": {"claimName": "d"}},
+    ]);
+    let mounts = json!([
+        {"name": "host", "mountPath": "/h"},
+        {"name": "claim", "mountPath": "/c"},
+        {"name": "shared", "mountPath": "/s", "subPath": "web"},
+    ]);
+    let spec = json!({"containers": [{"name": "a", "volumeMounts": mounts}, {"name": "b"}], "volumes": volumes});
+    let pod: Pod = serde_json::from_value(
+        json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": spec}),
+    )
+    .unwrap();
+    let assigned = assigned.iter().map(|uid| {
+        (
+            *uid,
+            Assigned {
+                pod: &pod,
+                logs: "/log".into(),
+            },
+        )
+    });
+    let listed = listed::read(sent, &BTreeMap::new());
+    record.advance(&listed, &sent.deleted, &assigned.collect());
+    listed
+}
+
+/// The follower's only pipeline, and its problem.
+fn planned(record: &Record, listed: &Listed, has_leg: bool) -> (follower::Pipeline, String) {
+    let leg = has_leg.then(|| {
+        (
+            "p".to_owned(),
+            Ok(Leg {
+                namespace: "/run/leg".into(),
+                addresses: Vec::new(),
+            }),
+        )
+    });
+    let dns = ClusterDns {
+        domain: "cluster.local".into(),
+        addresses: vec![[10, 96, 0, 10].into()],
+    };
+    let surroundings = Surroundings {
+        legs: &leg.into_iter().collect(),
+        dns: Some(&dns),
+        access_log: Path::new("/access"),
+        flow_log: Path::new("/flows"),
+        volume_folder: &|_, name, _| Ok(Path::new("/volumes").join(name)),
+        restrained: &BTreeSet::new(),
+    };
+    let (mut pipelines, mut problems) = plan(record, listed, &surroundings);
+    (
+        pipelines.remove(0),
+        problems.remove("p").unwrap_or_default(),
+    )
+}
+
+fn keys(pipeline: &follower::Pipeline) -> Vec<&str> {
+    pipeline
+        .sources
+        .iter()
+        .map(|source| source.key.as_str())
+        .collect()
+}
+
+fn status(drained: &[&str], sent_records: u64) -> PipelineStatus {
+    let drained = drained.iter().map(|key| (*key).to_owned()).collect();
+    PipelineStatus {
+        key: "p".into(),
+        drained,
+        sent_records,
+        ..PipelineStatus::default()
+    }
+}
+
+#[test]
+fn deleted_pod_stays_across_a_restart_until_it_is_sent() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("record.json");
+    let mut record = Record::load(&path);
+    advance(&mut record, &sent(&["1"], json!({})), &["1"]);
+    std::fs::write(&path, record.encode()).unwrap();
+
+    let mut record = Record::load(&path);
+    let listed = advance(&mut record, &node::LogPipelines::default(), &[]);
+    let mut departures = Departures::new();
+    for has_left in [false, true] {
+        departures.insert("1".into(), has_left);
+        record.settle(&departures);
+        let (pipeline, _) = planned(&record, &listed, false);
+        assert_eq!(
+            (keys(&pipeline), pipeline.sources[0].ended),
+            (vec!["1/a", "1/b"], has_left)
+        );
+        assert_eq!(pipeline.output, None);
+    }
+    record.absorb(&status(&["1/a"], 3), &departures);
+    assert!(record.has_unsent("1"));
+    record.absorb(&status(&["1/a", "1/b"], 5), &departures);
+    assert_eq!(record.unreported["p"], (5, 0));
+    record.settle(&departures);
+    assert!(!record.has_unsent("1") && record.pipelines.is_empty());
+}
+
+#[test]
+fn deselected_pod_and_deleted_pipeline_go_at_once() {
+    let mut record = Record::default();
+    advance(&mut record, &sent(&["1", "2"], json!({})), &["1", "2"]);
+    advance(&mut record, &sent(&["2"], json!({})), &["1", "2"]);
+    assert!(record.pipelines["p"].pods.keys().eq(["2"]));
+    let deleted = node::LogPipelines {
+        pipelines: Vec::new(),
+        deleted: vec!["p".into()],
+    };
+    advance(&mut record, &deleted, &[]);
+    assert!(record.pipelines.is_empty());
+}
+
+#[test]
+fn only_a_pods_own_files_and_its_namespaces_records_are_read() {
+    let files = ["logs", "token", "host", "shared", "absent"]
+        .map(|volume| json!({"volume": volume, "path": "*"}));
+    let mut record = Record::default();
+    let listed = advance(
+        &mut record,
+        &sent(
+            &["1"],
+            json!({"containers": ["b"], "files": files, "flows": true}),
+        ),
+        &["1"],
+    );
+    let (pipeline, problem) = planned(&record, &listed, true);
+    assert_eq!(keys(&pipeline), ["1/b", "1/volume.logs", "flows/shop"]);
+    assert!(
+        problem.contains("\"shared\"") && pipeline.output.is_some(),
+        "{problem}"
+    );
+    let flows = &pipeline.sources[2];
+    assert!(
+        matches!(&flows.files, Some(Files::JsonLines(lines)) if lines.namespace_pointers == ["/namespace"])
+    );
+    assert_eq!(flows.namespace, "shop");
+}
+
+#[test]
+fn mounts_are_read_to_their_end_and_then_left_out() {
+    let files = ["logs", "fast", "claim"].map(|volume| json!({"volume": volume, "path": "*"}));
+    let sent = sent(&["1"], json!({"containerLogs": false, "files": files}));
+    let all = ["1/volume.claim", "1/volume.fast", "1/volume.logs"];
+    for is_sent in [true, false] {
+        let mut record = Record::default();
+        advance(&mut record, &sent, &["1"]);
+        assert!(record.advance_volumes("1", Reading::Finishing));
+        let listed = advance(&mut record, &sent, &["1"]);
+        let (pipeline, problem) = planned(&record, &listed, true);
+        assert_eq!((keys(&pipeline), &*problem), (all.to_vec(), ""));
+        assert!(pipeline.sources.iter().all(|source| source.ended));
+
+        let drained = if is_sent { &all[..] } else { &all[1..] };
+        record.absorb(&status(drained, 0), &Departures::new());
+        assert_eq!(record.is_finishing("1"), !is_sent);
+        record.advance_volumes("1", Reading::Over);
+        assert!(!record.advance_volumes("1", Reading::Finishing));
+        assert_eq!(keys(&planned(&record, &listed, true).0), ["1/volume.logs"]);
+    }
+}
+
+#[test]
+fn pipeline_waits_until_its_leg_has_the_policies_of_a_deleted_pod() {
+    let mut record = Record::default();
+    advance(&mut record, &sent(&["1"], json!({})), &["1"]);
+    let guard = |pods: Vec<node::PodLabels>| Some(node::GuardedPods { pods });
+    for (guarded, must_wait) in [
+        (None, false),
+        (guard(Vec::new()), true),
+        (guard(vec![node::PodLabels::default()]), false),
+    ] {
+        let mut sent = sent(&[], json!({}));
+        sent.pipelines[0].guarded = guarded;
+        assert_eq!(record.unguarded(&sent).contains("p"), must_wait);
+    }
+    assert!(
+        record
+            .unguarded(&node::LogPipelines::default())
+            .contains("p")
+    );
+}
+
+#[test]
+fn pipeline_of_a_namespace_sends_only_through_its_leg() {
+    let mut record = Record::default();
+    let listed = advance(&mut record, &sent(&["1"], json!({})), &["1"]);
+    let (pipeline, problem) = planned(&record, &listed, false);
+    assert_eq!(
+        (pipeline.output, &*problem),
+        (None, "its leg is not connected")
+    );
+    let (pipeline, _) = planned(&record, &listed, true);
+    let network = pipeline.network.unwrap();
+    assert_eq!(
+        (&*network.namespace_path, &*network.search_domains[0]),
+        ("/run/leg", "shop.svc.cluster.local")
+    );
+    assert_eq!(
+        pipeline.output.unwrap().credentials,
+        Some(Credentials::BearerToken("token".into()))
+    );
+    assert!(
+        !String::from_utf8(record.encode())
+            .unwrap()
+            .contains("token")
+    );
+}
+
+#[test]
+fn claims_are_reported_at_once_and_figures_rarely() {
+    let (mut state, mut reporter, legs, start) = (
+        State::default(),
+        Reporter::default(),
+        BTreeMap::new(),
+        Instant::now(),
+    );
+    assert_eq!(reporter.next(&mut state, &legs, start), None);
+    advance(&mut state.record, &sent(&["1"], json!({})), &["1"]);
+    assert!(
+        reporter.next(&mut state, &legs, start).unwrap().pipelines[0]
+            .claim
+            .is_some()
+    );
+    let counts = PipelineStatus {
+        missed_lines: 1,
+        ..status(&[], 7)
+    };
+    state.record.absorb(&counts, &Departures::new());
+    // The agent is killed before it has reported them.
+    state.record = serde_json::from_slice(&state.record.encode()).unwrap();
+    state.record.absorb(&counts, &Departures::new());
+    assert_eq!(reporter.next(&mut state, &legs, start), None);
+    let later = start + Duration::from_secs(60);
+    let unsent = reporter.next(&mut state, &legs, later).unwrap();
+    state.record.pipelines.clear();
+    let mut report = reporter.next(&mut state, &legs, later).unwrap();
+    add_unsent(&mut report, unsent);
+    let rows = report
+        .pipelines
+        .iter()
+        .map(|one| (one.claim.is_some(), one.sent_lines, one.missed_lines));
+    assert_eq!(BTreeSet::from_iter(rows), [(false, 7, 1)].into());
+}
