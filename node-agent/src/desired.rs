@@ -11,6 +11,7 @@ use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_dns::Changes as NameChanges;
 use fairlead_plan::desired::Changes;
 use fairlead_proto::node::{Delta, LogPipelines, Object, Pod, PodBlocks, Snapshot};
+use serde::Deserialize;
 use serde_json::Value;
 
 /// (namespace, name) of a pod, or (kind, namespace, name) joined, of an object.
@@ -145,6 +146,27 @@ impl Workload {
         subnets.collect()
     }
 
+    /// The uids of the pods' namespaces, by the pods' uids.
+    pub(crate) fn namespace_uids(&self) -> HashMap<String, String> {
+        #[derive(Deserialize)]
+        struct Object {
+            metadata: Metadata,
+        }
+        #[derive(Deserialize)]
+        struct Metadata {
+            uid: String,
+        }
+        let known = self
+            .pods
+            .values()
+            .filter(|pod| !pod.namespace_uid.is_empty());
+        let uids = known.filter_map(|pod| {
+            let Object { metadata } = serde_json::from_slice(&pod.pod_json).ok()?;
+            Some((metadata.uid, pod.namespace_uid.clone()))
+        });
+        uids.collect()
+    }
+
     /// The pods bound to this node, as v1.Pod JSON.
     pub(crate) fn pods(&self) -> impl Iterator<Item = &[u8]> {
         self.pods.values().map(|pod| pod.pod_json.as_ref())
@@ -153,11 +175,13 @@ impl Workload {
     /// Puts the static pods in the place of their mirrors. Also returns the static pods' uids by those of all mirrors.
     pub(crate) fn with_static(&self, pods: &[Value]) -> (Self, BTreeMap<String, String>) {
         let (mut workload, mut pods, mut mirrors) = (self.clone(), pods.to_vec(), BTreeMap::new());
+        let mut namespace_uids = HashMap::new();
         workload.pods.retain(|_, pod| {
             let object: Value = serde_json::from_slice(&pod.pod_json).unwrap_or_default();
             let Some(uid) = mirror::static_uid(&object) else {
                 return true;
             };
+            namespace_uids.insert(uid.to_owned(), pod.namespace_uid.clone());
             // A mirror that is being deleted stands for nothing, and so gets replaced.
             let is_shown = object["metadata"]["deletionTimestamp"].is_null();
             let own = object["metadata"]["uid"].as_str().unwrap_or_default();
@@ -172,10 +196,12 @@ impl Workload {
         });
         workload.pods.extend(pods.iter().map(|pod| {
             let key = (String::new(), pod["metadata"]["uid"].to_string());
+            let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
             (
                 key,
                 Pod {
                     pod_json: pod.to_string().into(),
+                    namespace_uid: namespace_uids.remove(uid).unwrap_or_default(),
                     ..Pod::default()
                 },
             )

@@ -359,6 +359,9 @@ impl Node {
             .filter_map(|pod| pod.metadata.uid.clone())
             .collect();
         self.dataplane.set_pod_subnets(workload.subnets());
+        self.pods
+            .log_store()
+            .set_namespace_uids(workload.namespace_uids());
         self.tell(|outbox| outbox.retain_pods(|uid| wanted.iter().any(|wanted| wanted == uid)));
         self.pods
             .assign(

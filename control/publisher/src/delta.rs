@@ -306,6 +306,7 @@ fn pod(pod: &PublishedPod) -> node::Pod {
         pod_json: pod.json(),
         vpc: pod.vpc,
         subnet: pod.subnet.clone(),
+        namespace_uid: pod.namespace_uid.clone(),
     }
 }
 

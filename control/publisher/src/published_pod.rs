@@ -31,6 +31,8 @@ pub(crate) struct PublishedPod {
     pub(crate) vpc: u32,
     /// The subnet its addresses come from; in the default VPC none.
     pub(crate) subnet: String,
+    /// Empty if the cache lacks its namespace.
+    pub(crate) namespace_uid: String,
 }
 
 impl PublishedPod {
@@ -57,6 +59,7 @@ impl PublishedPod {
             references,
             vpc: 0,
             subnet: String::new(),
+            namespace_uid: String::new(),
         }
     }
 
@@ -79,12 +82,13 @@ impl PublishedPod {
         Self {
             vpc: self.vpc,
             subnet: self.subnet.clone(),
+            namespace_uid: self.namespace_uid.clone(),
             ..Self::new(&Arc::new(pod), self.stored.as_ref(), None)
         }
     }
 
-    fn demands(&self) -> (u64, u32, &str) {
-        (self.wanted, self.vpc, &self.subnet)
+    fn demands(&self) -> (u64, u32, &str, &str) {
+        (self.wanted, self.vpc, &self.subnet, &self.namespace_uid)
     }
 }
 

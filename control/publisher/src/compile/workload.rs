@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_objects::{Cache, Object, has_own_address};
+use fairlead_objects::{Cache, Object, ObjectName, has_own_address};
 use fairlead_proto::{node, octets};
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -30,7 +30,14 @@ pub(super) struct KnownNode {
 pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String> {
     let changed = now.pods.since(&before.pods);
     let sides = changed.flat_map(|(_, then, now)| then.into_iter().chain(now));
-    let nodes = sides.filter_map(|pod| pod.spec.as_ref()?.node_name.clone());
+    // A pod is published with its namespace's uid.
+    let namespaces = now.namespaces.since(&before.namespaces);
+    let replaced =
+        namespaces.filter(|(_, old, new)| old.map(|it| it.uid()) != new.map(|it| it.uid()));
+    let inside = replaced.flat_map(|(name, ..)| now.pods.in_namespace(&name.name));
+    let nodes = sides
+        .chain(inside)
+        .filter_map(|pod| pod.spec.as_ref()?.node_name.clone());
     nodes
         .chain(storage::nodes_with_changes(before, now))
         .collect()
@@ -61,12 +68,19 @@ pub(super) fn compile_node(
             continue;
         };
         let stored = input.cache.stored_spec(&object);
+        let namespace = input
+            .cache
+            .namespaces
+            .get(&ObjectName::cluster(&object.namespace));
         let key = (object.namespace, object.name, pod.uid().to_owned());
         let known = before.pods.get(&key);
         if pod.is_terminating() && known.is_some_and(|known| !known.object().is_terminating()) {
             departures.insert(key.clone(), pod_addresses(home.vpc, pod));
         }
         let mut published = PublishedPod::new(pod, stored, known);
+        if let Some(namespace) = namespace {
+            namespace.uid().clone_into(&mut published.namespace_uid);
+        }
         // A pod in the host's network belongs to no other network.
         if has_own_address(pod) {
             (published.vpc, published.subnet) = (home.vpc, home.subnet);

@@ -623,6 +623,9 @@ pub struct Pod {
     pub vpc: u32,
     #[prost(string, tag = "3")]
     pub subnet: ::prost::alloc::string::String,
+    /// Tells its namespace from a later one of the same name, which must not read the pod's kept logs.
+    #[prost(string, tag = "4")]
+    pub namespace_uid: ::prost::alloc::string::String,
 }
 /// The parts of a subnet that this node gives pod addresses from. Each is one block or more of each family
 /// that the subnet has; a pod gets an address of each family.
