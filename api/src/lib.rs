@@ -18,6 +18,7 @@ pub mod indexes;
 pub mod ingress;
 pub mod kinds;
 pub mod legs;
+pub mod log_pattern;
 pub mod log_pipeline;
 pub mod network;
 pub mod node_policy;

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use fairlead_pods::LogRequest;
+use fairlead_pods::{LogRequest, LogSearch};
 use fairlead_proto::node::OpenTunnel;
 use fairlead_stream::{Sender, Stream, pod, tunnel};
-use fairlead_views::{query::Relayed, usage};
+use fairlead_views::{logs, query::Relayed, usage};
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
@@ -78,6 +78,15 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             let mut lines = node.pods.logs(request).await?;
             while let Some(data) = lines.recv().await {
                 if sender.send(data?).await.is_err() {
+                    break;
+                }
+            }
+            return Ok(());
+        }
+        logs::SEARCH => {
+            let mut search = LogSearch::new(node.pods.log_store(), parse(open)?)?;
+            while let Some(chunk) = search.next_chunk().await? {
+                if sender.send(chunk).await.is_err() {
                     break;
                 }
             }

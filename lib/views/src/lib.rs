@@ -29,6 +29,7 @@ pub mod frame;
 pub mod history;
 pub mod http;
 pub mod images;
+pub mod logs;
 pub mod merge;
 mod named_enum;
 pub mod network;

@@ -36,6 +36,7 @@ pub use fairlead_shim::{SHIM_ARGUMENT, protect_agent, shim_main};
 pub use fairlead_volumes::{DriverInfo, TokenIssuer, TokenRequest, is_in_memory, is_managed};
 pub use logs::LogRequest;
 pub use logs::record::{PodLogs, RunLog};
+pub use logs::search::LogSearch;
 pub use logs::store::LogStore;
 pub use pods::{Availability, Error, Pods};
 pub use pressure::Pressure;

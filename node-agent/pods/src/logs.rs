@@ -4,6 +4,7 @@ pub(crate) mod links;
 pub(crate) mod record;
 mod retention;
 mod rotation;
+pub(crate) mod search;
 pub(crate) mod store;
 
 use std::fs::File;
@@ -189,6 +190,7 @@ fn tail(file: &mut File, lines: u64) -> io::Result<(u64, u64)> {
 /// A line of the CRI format: `TIMESTAMP STREAM TAG MESSAGE`.
 struct Line<'a> {
     time: &'a str,
+    is_stderr: bool,
     partial: bool,
     message: &'a [u8],
 }
@@ -197,10 +199,11 @@ impl<'a> Line<'a> {
     fn parse(line: &'a [u8]) -> Option<Self> {
         let mut fields = line.splitn(4, |byte| *byte == b' ');
         let time = std::str::from_utf8(fields.next()?).ok()?;
-        let _stream = fields.next()?;
+        let is_stderr = fields.next()? == b"stderr";
         let partial = fields.next()?.starts_with(b"P");
         Some(Self {
             time,
+            is_stderr,
             partial,
             message: fields.next()?,
         })

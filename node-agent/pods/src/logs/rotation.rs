@@ -40,7 +40,7 @@ pub(super) fn successor(path: &Path, open: &File) -> io::Result<Option<File>> {
     Ok(present.filter(|_| metadata.is_some_and(|present| present.len() > 0)))
 }
 
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

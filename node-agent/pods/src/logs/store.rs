@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::record::{self, PodLogs, RunLog};
 use super::retention::{self, Kept};
+use super::search::Limits;
 
 type IsUnsent = Arc<dyn Fn(&PodLogs, &RunLog) -> bool + Send + Sync>;
 
@@ -25,6 +26,7 @@ pub struct LogStore {
     dir: PathBuf,
     state: Mutex<State>,
     changed: watch::Sender<()>,
+    pub(super) searches: Limits,
 }
 
 #[derive(Default)]
@@ -43,6 +45,7 @@ impl LogStore {
             dir: dir.to_owned(),
             state: Mutex::default(),
             changed: watch::Sender::new(()),
+            searches: Limits::default(),
         };
         for pod in recorded_dirs(dir)
             .iter()
@@ -216,3 +219,6 @@ pub(crate) fn recorded_dirs(dir: &Path) -> Vec<PathBuf> {
     let dirs = entries.map(|entry| entry.path());
     dirs.filter(|dir| dir.join(record::FILE).exists()).collect()
 }
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use fairlead_pods::LogSearch;
+use fairlead_views::logs::Search;
 use serde_json::json;
 
 use crate::node::{container, on_node, pod, waiting};
@@ -53,5 +55,40 @@ fn log_has_a_link_with_kubelets_name_while_its_pod_lives() {
         node.assign(&[]).await;
         node.wait_until_gone(&pod).await;
         node.assert_nothing_left();
+    });
+}
+
+#[test]
+fn log_of_a_pod_deleted_without_its_agent_is_kept() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let spec = json!({"restartPolicy": "Never", "containers": [{"name": "a", "args": ["print", "one"]}]});
+        let mut pod = pod("web", spec);
+        pod.metadata.labels = Some([("app".to_owned(), "web".to_owned())].into());
+        let store = node.pods.as_ref().unwrap().log_store();
+        store.set_namespace_uids([("web-uid".to_owned(), "n".to_owned())].into());
+        node.assign(&[&pod]).await;
+        node.wait_until_ended(&pod).await;
+        node.wait_for_log(&pod, "one\n").await;
+        node.restart_agent().await;
+        node.assign(&[]).await;
+        node.wait_until_gone(&pod).await;
+        node.assert_nothing_left();
+
+        let search = Search {
+            namespace: "default".to_owned(),
+            namespace_uid: "n".to_owned(),
+            selectors: vec!["app=web".to_owned()],
+            ..Search::default()
+        };
+        let store = node.pods.as_ref().unwrap().log_store();
+        let (mut search, mut reply) = (LogSearch::new(store, search).unwrap(), Vec::new());
+        while let Some(chunk) = search.next_chunk().await.unwrap() {
+            reply.extend(chunk);
+        }
+        let reply = String::from_utf8(reply).unwrap();
+        assert!(reply.contains(r#""text":"one""#), "{reply}");
+        node.clean_up().await;
+        assert!(!node.config.log_dir.exists());
     });
 }
