@@ -11,7 +11,6 @@ mod commands;
 mod examples;
 mod hex;
 mod manual;
-mod moment;
 mod names;
 mod objects;
 mod output;

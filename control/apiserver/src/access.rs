@@ -23,12 +23,10 @@ use fairlead_store::Snapshot;
 use http::{HeaderMap, Method, header::AUTHORIZATION, request::Parts};
 use serde_json::Value;
 
+pub(crate) use self::action::on_path;
 use self::impersonation::Impersonation;
 pub(crate) use self::oidc::Oidc;
-use crate::{
-    api::Api, audit::Trail, front_proxy::Sender, handlers::findings, query::Query, request::Target,
-    response,
-};
+use crate::{api::Api, audit::Trail, front_proxy::Sender, query::Query, request::Target, response};
 
 /// The paths that need no credentials, for the probes of load balancers and supervisors.
 const PUBLIC: &[&str] = &["/healthz", "/livez", "/readyz", "/version"];
@@ -63,10 +61,7 @@ pub(crate) async fn check_request(
     let action = match target {
         Target::Path(path) => {
             verb = method.as_str().to_ascii_lowercase();
-            match findings::namespace_of(path) {
-                Some(namespace) => action::list_pods(namespace),
-                None => Action::Path(&verb, path),
-            }
+            on_path(&verb, path)
         }
         Target::Object(path) => {
             // The router refuses a malformed flag.

@@ -83,13 +83,18 @@ impl Trail {
         event.user = user.cloned();
         let (Action::Resource(verb, _) | Action::Path(verb, _)) = *action;
         event.verb = verb.to_owned();
-        if let (Action::Resource(_, objects), Target::Object(path)) = (action, target) {
+        if let Action::Resource(_, objects) = action {
+            let version = match target {
+                Target::Object(path) => path.version,
+                // Findings and searches of logs count as requests for pods.
+                Target::Path(_) => "v1",
+            };
             event.object = Some(ObjectReference {
                 resource: objects.resource.to_owned(),
                 namespace: objects.namespace.to_owned(),
                 name: objects.name.to_owned(),
                 api_group: objects.group.to_owned(),
-                api_version: path.version.to_owned(),
+                api_version: version.to_owned(),
                 subresource: objects.subresource.to_owned(),
             });
         }

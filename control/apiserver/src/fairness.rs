@@ -14,6 +14,7 @@ use serde_json::json;
 
 use self::aside::aside;
 use crate::{
+    access,
     api::Api,
     request::{ObjectPath, Request, Target},
     response::{self, Response},
@@ -39,7 +40,7 @@ pub(crate) fn classify(
     match target {
         Target::Path(path) => {
             let verb = method.as_str().to_ascii_lowercase();
-            api.fairness.classify(user, &Action::Path(&verb, path))
+            api.fairness.classify(user, &access::on_path(&verb, path))
         }
         Target::Object(path) => {
             let objects = Objects {

@@ -13,6 +13,7 @@ pub(crate) mod get;
 pub(crate) mod health;
 pub(crate) mod list;
 pub(crate) mod log;
+pub(crate) mod log_search;
 pub(crate) mod members;
 pub(crate) mod nodes;
 pub(crate) mod patch;

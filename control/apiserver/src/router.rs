@@ -24,8 +24,8 @@ use crate::{
     front_proxy::{self, Sender},
     handlers::{
         authorities, bind, connect, create, delete, delete_collection, evict, findings, get,
-        health, list, log, members, nodes, patch, proxy, review, root, scale, token, update, usage,
-        watch,
+        health, list, log, log_search, members, nodes, patch, proxy, review, root, scale, token,
+        update, usage, watch,
     },
     metrics,
     query::Query,
@@ -205,6 +205,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if let Some(namespace) = findings::namespace_of(path) {
         return findings::list(api, Some(namespace));
+    }
+    if let Some(route) = log_search::Route::parse(path) {
+        return Box::pin(log_search::search(api, request, route)).await;
     }
     match segments.as_slice() {
         [] => Ok(root::index(api)),

@@ -31,6 +31,7 @@ pub mod http;
 pub mod images;
 pub mod logs;
 pub mod merge;
+pub mod moment;
 mod named_enum;
 pub mod network;
 pub mod policies;

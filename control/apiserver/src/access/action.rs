@@ -1,10 +1,14 @@
-//! Translates a request for objects into the permission that it needs.
+//! Translates a request into the permission that it needs.
 
 use fairlead_access::{Action, Objects};
 use fairlead_api::{catalog::Catalog, selector::FieldSelector};
 use http::Method;
 
-use crate::{query::Query, request::ObjectPath};
+use crate::{
+    handlers::{findings, log_search},
+    query::Query,
+    request::ObjectPath,
+};
 
 /// A request's field selector. If it requires one name, `resourceNames` can allow a list.
 pub(super) fn selector(
@@ -17,16 +21,17 @@ pub(super) fn selector(
     FieldSelector::parse(path.resource(catalog)?, text).ok()
 }
 
-/// The permission that opens a namespace's findings.
-pub(super) fn list_pods(namespace: &str) -> Action<'_> {
-    let pods = Objects {
-        group: "",
-        resource: "pods",
-        subresource: "",
-        namespace,
-        name: "",
-    };
-    Action::Resource("list", pods)
+/// A path that names no resource is a permission of its own, unless it shows a namespace's findings or logs.
+pub(crate) fn on_path<'a>(verb: &'a str, path: &'a str) -> Action<'a> {
+    if let Some(namespace) = findings::namespace_of(path) {
+        let pods = Objects {
+            resource: "pods",
+            namespace,
+            ..Objects::default()
+        };
+        return Action::Resource("list", pods);
+    }
+    log_search::Route::parse(path).map_or(Action::Path(verb, path), log_search::Route::action)
 }
 
 pub(super) fn on_objects<'a>(

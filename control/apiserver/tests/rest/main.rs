@@ -19,6 +19,7 @@ mod front_proxy;
 mod gateway_api;
 mod kinds;
 mod lists;
+mod log_search;
 mod logs;
 mod long_work;
 mod members;

@@ -2,6 +2,7 @@
 
 use anyhow::anyhow;
 use clap::Args;
+use fairlead_views::moment;
 use fairlead_views::{
     history::{Filter, History},
     merge::{self, MergedFlow, OnNode},
@@ -10,7 +11,6 @@ use fairlead_views::{
 use jiff::Timestamp;
 
 use crate::{
-    moment,
     output::Output,
     source::Source,
     table::{Column, cell, column, print_rows, wide},

@@ -1,9 +1,12 @@
-//! Reads a point in time from the command line.
+//! Reads a point in time from the command line or from a query.
 
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
 /// An age such as `90m` or `1d`, or a time as in RFC 3339.
-pub(crate) fn parse(text: &str) -> Result<Timestamp, String> {
+///
+/// # Errors
+/// A sentence that shows both forms.
+pub fn parse(text: &str) -> Result<Timestamp, String> {
     before(Timestamp::now(), text).ok_or_else(|| {
         "give an age such as 30m, 12h or 1d, or a time with its offset, such as 2026-12-28T22:00:00Z".to_owned()
     })

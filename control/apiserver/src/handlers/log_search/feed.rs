@@ -1,0 +1,146 @@
+//! One node's reply to a search. A failure becomes a warning that names the node.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use fairlead_api::NodeName;
+use fairlead_stream::Receiver;
+use fairlead_views::logs::{Decoder, Item, Place, SEARCH, Search};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use jiff::Timestamp;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::Nodes;
+
+/// A node that searches sends something every 2 s.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A search that follows looks this often for nodes that have joined or returned.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Begins with [`Item::Found`] or a warning. If the search follows, it has an [`Item::CaughtUp`] and no end.
+pub(super) type Feed = BoxStream<'static, Item>;
+
+struct Asking {
+    nodes: Arc<dyn Nodes>,
+    node: String,
+    search: Search,
+    reply: Option<(Receiver, Decoder)>,
+    ready: VecDeque<Item>,
+    /// A later attempt asks for no line before this time.
+    earliest: Option<Timestamp>,
+    place: Place,
+    /// The last attempt has failed, and the client knows it.
+    has_failed: bool,
+}
+
+/// Asks a node when the feed is first polled. The search has `begun` at that time of this member's clock.
+pub(super) fn open(nodes: Arc<dyn Nodes>, node: String, search: Search, begun: Timestamp) -> Feed {
+    let asking = Asking {
+        nodes,
+        node,
+        earliest: search.tail.map(|_| begun).max(search.since),
+        place: Place::default(),
+        search,
+        reply: None,
+        ready: VecDeque::new(),
+        has_failed: false,
+    };
+    let items = stream::unfold(asking, |mut asking| async move {
+        Some((asking.next().await?, asking))
+    });
+    items.fuse().boxed()
+}
+
+/// The names of the nodes that have a session.
+pub(super) async fn connected(nodes: &dyn Nodes) -> BTreeSet<String> {
+    let all = nodes.status().await.into_iter();
+    all.filter(|one| one.connected)
+        .map(|one| one.node)
+        .collect()
+}
+
+impl Asking {
+    async fn next(&mut self) -> Option<Item> {
+        while self.ready.is_empty() {
+            if self.has_failed {
+                if !self.search.follow {
+                    return None;
+                }
+                sleep(RETRY_INTERVAL).await;
+                self.place.rewind();
+                self.search.since = self.earliest.max(self.place.time());
+                self.search.tail = None;
+            }
+            match self.receive().await {
+                Ok(Some(items)) => {
+                    self.has_failed = false;
+                    items.into_iter().for_each(|item| self.take(item));
+                }
+                Ok(None) if self.search.follow => self.fail("its agent has ended the search"),
+                Ok(None) => return None,
+                Err(why) => self.fail(&why),
+            }
+        }
+        self.ready.pop_front()
+    }
+
+    /// The items of the reply's next chunk, or `None` at its end.
+    async fn receive(&mut self) -> Result<Option<Vec<Item>>, String> {
+        let silent = || format!("it has not replied for {} s", SILENCE_MAX.as_secs());
+        let (receiver, decoder) = match &mut self.reply {
+            Some(reply) => reply,
+            none => {
+                let node = NodeName::new(self.node.as_str());
+                let opened = timeout(
+                    SILENCE_MAX,
+                    self.nodes.open(&node, SEARCH, json!(self.search)),
+                )
+                .await;
+                let stream = opened
+                    .map_err(|_| silent())?
+                    .map_err(|status| status.message)?;
+                stream.sender.finish();
+                none.insert((stream.receiver, Decoder::default()))
+            }
+        };
+        let chunk = timeout(SILENCE_MAX, receiver.recv())
+            .await
+            .map_err(|_| silent())?;
+        let chunk = chunk.map_err(|error| error.to_string())?;
+        chunk.map(|chunk| decoder.decode(&chunk.data)).transpose()
+    }
+
+    fn take(&mut self, mut item: Item) {
+        match &mut item {
+            Item::Line(line) => {
+                if !self.place.advance(line.time) {
+                    return;
+                }
+                line.node.clone_from(&self.node);
+            }
+            Item::Warning { node, message } => {
+                *node = Some(self.node.clone());
+                *message = format!("node {}: {message}", self.node);
+            }
+            Item::Found { .. } | Item::CaughtUp => {}
+            Item::Alive | Item::End | Item::Unknown => return,
+        }
+        self.ready.push_back(item);
+    }
+
+    fn fail(&mut self, why: &str) {
+        self.reply = None;
+        if !std::mem::replace(&mut self.has_failed, true) {
+            self.take(Item::warning(format!("its lines are missing: {why}")));
+            // The other nodes' lines must not wait for it.
+            self.ready.push_back(Item::CaughtUp);
+        }
+    }
+}
