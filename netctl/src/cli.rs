@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{doctor, flows, images, lvs, observe, trace, upgrade},
+    commands::{doctor, flows, images, logs, lvs, observe, trace, upgrade},
     output::Output,
 };
 
@@ -50,6 +50,8 @@ pub(crate) struct Global {
 pub(crate) enum Command {
     #[command(flatten)]
     View(ViewCommand),
+    /// Search the logs of pods on all nodes, also those of deleted pods, and merge the lines by time.
+    Logs(Box<logs::Options>),
     /// Container images: list, pull, import and remove them, or make new ones.
     #[command(subcommand)]
     Image(images::Command),

@@ -7,6 +7,7 @@ pub(crate) mod drops;
 pub(crate) mod flows;
 pub(crate) mod http;
 pub(crate) mod images;
+pub(crate) mod logs;
 pub(crate) mod lvs;
 pub(crate) mod networks;
 pub(crate) mod nodes;

@@ -27,8 +27,8 @@ use crate::{
         NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
-        backends, dns, doctor, drops, flows, http, images, lvs, networks, nodes, observe, policies,
-        services, trace, upgrade,
+        backends, dns, doctor, drops, flows, http, images, logs, lvs, networks, nodes, observe,
+        policies, services, trace, upgrade,
     },
     source::Source,
 };
@@ -47,6 +47,7 @@ async fn main() -> ExitCode {
 async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
     match command {
         Command::View(command) => ask(global, command).await,
+        Command::Logs(options) => logs::run(&global, &options).await,
         Command::Image(command) => images::run(global, command).await,
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),

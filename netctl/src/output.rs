@@ -44,10 +44,15 @@ fn yaml(document: &impl Serialize) -> anyhow::Result<String> {
 
 /// Writes text.
 pub(crate) fn write(text: &str) -> anyhow::Result<()> {
+    write_more(text).map(drop)
+}
+
+/// Writes a part of a long output. Returns whether anybody still reads it.
+pub(crate) fn write_more(text: &str) -> anyhow::Result<bool> {
     match io::stdout().write_all(text.as_bytes()) {
         // A reader such as `head` may close the pipe early.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        outcome => outcome.context("cannot write the output"),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        outcome => outcome.map(|()| true).context("cannot write the output"),
     }
 }
 

@@ -11,6 +11,7 @@ mod join;
 mod kubeconfig;
 mod line;
 mod profile;
+mod streamed;
 
 use std::{
     path::{Path, PathBuf},
@@ -20,7 +21,7 @@ use std::{
 
 use http::{HeaderMap, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -33,6 +34,7 @@ pub use join::{JoinError, join};
 pub use kubeconfig::{Kubeconfig, KubeconfigError};
 pub use line::Line;
 pub use profile::Profile;
+pub use streamed::Streamed;
 
 use self::api::Api;
 
@@ -40,6 +42,8 @@ use self::api::Api;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest reply that is read.
 const REPLY_SIZE_MAX: usize = 256 << 20;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// Sends requests to one server; opens a connection for each.
 #[derive(Clone)]
@@ -145,8 +149,17 @@ impl Client {
     /// # Errors
     /// When there is no reply, or it is a refusal.
     pub async fn get_text(&self, path: &str) -> Result<String, Error> {
-        let reply = self.exchange(Method::GET, path, None, self.limit).await?;
+        let reply = self.exchange(Method::GET, path, None, read_whole).await?;
         Ok(String::from_utf8_lossy(&reply).into_owned())
+    }
+
+    /// `GET path`, the reply as it arrives. Only its beginning has a time limit.
+    ///
+    /// # Errors
+    /// When there is no reply, or it is a refusal.
+    pub async fn get_stream(&self, path: &str) -> Result<Streamed, Error> {
+        let unread = |body| std::future::ready(Ok(Streamed(body)));
+        self.exchange(Method::GET, path, None, unread).await
     }
 
     /// `GET path`, the reply as JSON.
@@ -196,7 +209,7 @@ impl Client {
         body: Option<&Value>,
     ) -> Result<Value, Error> {
         let reply = self
-            .exchange(method.clone(), path, body, self.limit)
+            .exchange(method.clone(), path, body, read_whole)
             .await?;
         serde_json::from_slice(&reply).map_err(|error| Error::Http {
             method,
@@ -205,14 +218,15 @@ impl Client {
         })
     }
 
-    /// The time to log in does not count towards `limit`.
-    async fn exchange(
+    /// The time to log in does not count towards the limit. `read` takes the body of a success.
+    async fn exchange<T, F: Future<Output = Result<T, Cause>>>(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
-        limit: Duration,
-    ) -> Result<Bytes, Error> {
+        read: fn(Incoming) -> F,
+    ) -> Result<T, Error> {
+        let limit = self.limit;
         let dial = |target: String| move |source| Error::Dial { target, source };
         let reply = match &self.target {
             Target::Api(api) => {
@@ -227,6 +241,7 @@ impl Client {
                         &method,
                         &format!("{}{path}", api.prefix),
                         body,
+                        read,
                     )
                     .await
                 });
@@ -242,7 +257,15 @@ impl Client {
                 let reply = timeout(limit, async {
                     let stream = UnixStream::connect(socket).await;
                     let stream = stream.map_err(dial(socket.display().to_string()))?;
-                    send(stream, ("agent", HeaderMap::new()), &method, path, body).await
+                    send(
+                        stream,
+                        ("agent", HeaderMap::new()),
+                        &method,
+                        path,
+                        body,
+                        read,
+                    )
+                    .await
                 });
                 reply.await
             }
@@ -258,17 +281,19 @@ impl Client {
     }
 }
 
-async fn send<S>(
+async fn send<S, T, F>(
     stream: S,
     (authority, headers): (&str, HeaderMap),
     method: &Method,
     path: &str,
     body: Option<&Value>,
-) -> Result<Bytes, Error>
+    read: fn(Incoming) -> F,
+) -> Result<T, Error>
 where
+    F: Future<Output = Result<T, Cause>>,
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let http = |source: Box<dyn std::error::Error + Send + Sync>| Error::Http {
+    let http = |source: Cause| Error::Http {
         method: method.clone(),
         path: path.to_owned(),
         source,
@@ -294,15 +319,16 @@ where
         .await
         .map_err(|error| http(error.into()))?;
     let code = response.status();
-    let reply = http_body_util::Limited::new(response.into_body(), REPLY_SIZE_MAX)
-        .collect()
-        .await
-        .map_err(http)?
-        .to_bytes();
-    if !code.is_success() {
-        return Err(refusal(code, &reply));
+    if code.is_success() {
+        return read(response.into_body()).await.map_err(http);
     }
-    Ok(reply)
+    let reply = read_whole(response.into_body()).await.map_err(http)?;
+    Err(refusal(code, &reply))
+}
+
+async fn read_whole(body: Incoming) -> Result<Bytes, Cause> {
+    let limited = http_body_util::Limited::new(body, REPLY_SIZE_MAX);
+    Ok(limited.collect().await?.to_bytes())
 }
 
 fn refusal(code: StatusCode, reply: &[u8]) -> Error {
