@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use testbed::cluster::{Cluster, Spec, TestCluster};
+use testbed::cluster::{Cluster, Host, Spec, TestCluster};
 use testbed::{Progress, Workspace};
 
 use self::gauges::Gauges;
@@ -23,7 +23,11 @@ const PERIOD: Duration = Duration::from_secs(5);
 /// A gauge has grown, a program has ended, or the cluster did not keep up.
 pub(crate) fn run(duration: Duration) -> Result<()> {
     let spec = Spec::named("churn").controls(3).nodes(2);
-    let cluster = TestCluster::up_in(&Workspace::locate()?, spec)?;
+    let mut cluster = TestCluster::up_in(&Workspace::locate()?, spec)?;
+    for node in [Host::Node(1), Host::Node(2)] {
+        // So few that the kept logs reach their bound in the run's first third.
+        cluster.reconfigure(node, "[pods.kept_logs]\nruns = 10\n")?;
+    }
     churn(&cluster, duration).or_else(|error| {
         let folder = keep_logs(&cluster)?;
         Err(error.context(format!("the logs are in {}", folder.display())))

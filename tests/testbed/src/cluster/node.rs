@@ -1,7 +1,7 @@
 //! A node's settings, its containerd, and what its pods leave.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -85,6 +85,7 @@ impl Cluster {
             folders
                 .iter()
                 .flat_map(entries)
+                .filter(|path| !is_kept_log(path))
                 .chain(groups)
                 .map(|path| path.display().to_string()),
         );
@@ -105,4 +106,10 @@ impl Cluster {
         );
         Ok(traces)
     }
+}
+
+/// Whether a folder holds the logs of a pod that has left its node. The agent removes them in its own time.
+fn is_kept_log(folder: &Path) -> bool {
+    fs::read_to_string(folder.join("pod.json"))
+        .is_ok_and(|record| record.contains(r#""departed":""#))
 }
