@@ -194,7 +194,7 @@
   rules:
     - verbs: [get]
       nonResourceURLs: [/healthz, "/healthz/*", /livez, "/livez/*", /readyz, "/readyz/*", /metrics, /metrics/slis,
-        /metrics/state, /flagz, /statusz]
+        /metrics/state, /metrics/targets, /flagz, /statusz]
     - verbs: [get]
       apiGroups: [""]
       resources: [nodes/metrics]

@@ -152,7 +152,7 @@ pub(crate) fn describe<B>(catalog: &Catalog, request: &http::Request<B>) -> Stri
         Target::Path(path) => {
             subresource = root::PATHS
                 .into_iter()
-                .chain([state::PATH])
+                .chain([state::PATH, state::TARGETS_PATH])
                 .find(|own| *own == path)
                 .unwrap_or_default()
         }

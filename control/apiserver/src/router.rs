@@ -216,6 +216,7 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
         }
         ["metrics"] => Ok(metrics::scrape(api)),
         ["metrics", "state"] => metrics::state::scrape(api).await,
+        ["metrics", "targets"] => metrics::state::targets(api),
         ["fairlead", "v1", "findings"] => findings::list(api, None),
         ["fairlead", "v1", "members"] => Ok(members::list(api).await),
         ["fairlead", "v1", "status"] => nodes::status(api).await,

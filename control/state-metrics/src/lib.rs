@@ -1,4 +1,5 @@
-//! The cluster's objects as metrics, under the names and labels of kube-state-metrics 2.19.
+//! The cluster's objects as metrics, under the names and labels of kube-state-metrics 2.19, and the
+//! list of the targets to scrape.
 //!
 //! A page is a pure function of one [`Cache`]. Nothing is kept between scrapes, so a cluster that nobody scrapes pays
 //! nothing. `docs/metrics.md` lists the names, and a test compares it with the page.
@@ -9,10 +10,12 @@
 
 mod jobs;
 mod namespaces;
+mod networks;
 mod nodes;
 mod objects;
 mod pods;
 mod resources;
+mod targets;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -20,13 +23,15 @@ mod workloads;
 
 use fairlead_metrics::Page;
 use fairlead_objects::Cache;
+pub use targets::targets;
 
-/// Writes all `kube_` metrics. It computes for several microseconds a pod, so call it off a runtime's threads.
+/// Writes all metrics. It computes for several microseconds a pod, so call it off a runtime's threads.
 pub fn write(cache: &Cache, page: &mut Page) {
     namespaces::write(cache, page);
     nodes::write(cache, page);
     workloads::write(cache, page);
     jobs::write(cache, page);
+    networks::write(cache, page);
     volumes::write(cache, page);
     pods::write(cache, page);
 }

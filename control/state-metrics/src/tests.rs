@@ -265,3 +265,38 @@ fn limits_of_a_namespace_show_their_use() {
         persistentvolumeclaim_resource_requests_storage_bytes{_} 1000"#,
     );
 }
+
+#[test]
+fn networks_name_their_vpcs_and_services_their_addresses() {
+    let address = json!({"ip": "203.0.113.1"});
+    check(
+        |cache| &mut cache.services,
+        "service",
+        json!({"spec": null, "status": {"loadBalancer": {"ingress": [address, address]}}}),
+        r#"service_status_load_balancer_ingress{_,ip="203.0.113.1",hostname=""} 1"#,
+    );
+    let mut cache = Cache::default();
+    for metadata in [
+        json!({"name": "plain"}),
+        json!({"name": "shop", "labels": {"net.fairlead.io/vpc": "red"}}),
+    ] {
+        let namespace = json!({"metadata": metadata});
+        put(&mut cache.namespaces, patched(namespace, &[]));
+    }
+    let vpc = json!({"metadata": {"name": "red"}, "status": {"pods": 2}});
+    put(&mut cache.vpcs, patched(vpc, &[]));
+    let part = json!({"metadata": {"name": "a"}, "spec": {"vpc": "red"}});
+    let status = json!({"status": {"addresses": {"used": 2, "total": 248}}});
+    put(&mut cache.subnets, patched(part.clone(), &[status]));
+    let status = json!({"status": {"node": "n1"}});
+    put(&mut cache.nat_gateways, patched(part, &[status]));
+    check_has(
+        &Vec::from_iter(page(&cache).lines().map(str::to_owned)),
+        r#"fairlead_namespace_info{namespace="plain",vpc="default"} 1
+        fairlead_namespace_info{namespace="shop",vpc="red"} 1
+        fairlead_vpc_pods{vpc="red"} 2
+        fairlead_subnet_used_addresses{subnet="a",vpc="red"} 2
+        fairlead_subnet_capacity_addresses{subnet="a",vpc="red"} 248
+        fairlead_nat_gateway_info{nat_gateway="a",vpc="red",node="n1"} 1"#,
+    );
+}

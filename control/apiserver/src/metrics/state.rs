@@ -1,4 +1,5 @@
-//! Answers `/metrics/state`. The page of a large cluster has tens of megabytes, so it is sent while it is written.
+//! Answers `/metrics/state` and `/metrics/targets`. The state of a large cluster has tens of megabytes, so it is sent
+//! while it is written.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -7,6 +8,7 @@ use fairlead_api::status::Status;
 use fairlead_metrics::{CONTENT_TYPE, Page};
 use fairlead_objects::Informer;
 use futures::{Stream, StreamExt, stream};
+use http::StatusCode;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, mpsc},
@@ -19,6 +21,7 @@ use crate::{
 };
 
 pub(crate) const PATH: &str = "/metrics/state";
+pub(crate) const TARGETS_PATH: &str = "/metrics/targets";
 
 /// Enough for a pair of Prometheus servers. Each page takes a thread and a CPU.
 const PAGES_MAX: usize = 2;
@@ -58,6 +61,17 @@ pub(crate) async fn scrape(api: &Api) -> Result<Response, Status> {
         drop(turn);
     });
     Ok(response::stream(CONTENT_TYPE, parts))
+}
+
+/// Answers from the member's own cache, so that Prometheus finds the members without a quorum too.
+pub(crate) fn targets(api: &Api) -> Result<Response, Status> {
+    let pages = api.state_pages.as_ref().ok_or_else(Status::unknown_path)?;
+    let cache = pages.informer.cache();
+    // Prometheus keeps its targets after an error, but would drop them all for an empty list.
+    let targets = fairlead_state_metrics::targets(&cache);
+    let starting = || Status::unavailable("this member does not know the members yet: try again");
+    let targets = targets.ok_or_else(starting)?;
+    Ok(response::json_value(StatusCode::OK, &targets))
 }
 
 /// Runs `write` on a thread of its own. The parts end with an error unless all were taken within `time_max`.
