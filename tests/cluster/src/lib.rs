@@ -6,6 +6,7 @@
 
 mod answering;
 mod holder;
+mod image;
 mod ingress_report;
 mod kept;
 mod machine;
@@ -17,6 +18,7 @@ mod upstream;
 
 pub use answering::Answering;
 pub use holder::Holding;
+pub use image::Image;
 pub use ingress_report::{ConnectionKind, IngressReport};
 pub use kept::{KeptTraffic, check_lives};
 pub use machine::Machine;

@@ -1,12 +1,11 @@
 //! The example shop of docs/shop.md, through its life: helm, orders over HTTPS, the autoscaler, a drain and a node's death.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Running, Scenario, Step, check_contains, check_lossless, netctl, run_client, take_away,
+    Image, Running, Scenario, Step, check_contains, check_lossless, run_client, take_away,
 };
 use nix::sys::signal::Signal;
 use testbed::cluster::{Cluster, Host, Spec};
@@ -86,39 +85,12 @@ fn database_node(cluster: &Cluster) -> Result<Host> {
 
 /// The nodes reach no registry, so they get Debian's Redis under the name that the chart uses.
 fn provide_redis(cluster: &Cluster) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (root, archive) = (folder.path().join("root"), folder.path().join("redis.tar"));
-    let copy = |from: &str, to: &str| {
-        let to = root.join(&to[1..]);
-        fs::create_dir_all(to.parent().unwrap_or(Path::new("/"))).and_then(|()| fs::copy(from, &to))
-    };
+    let image = Image::empty()?;
     // The server is the same program under another name.
-    for (program, name) in [
-        ("/usr/bin/redis-check-rdb", "/usr/bin/redis-server"),
-        ("/usr/bin/redis-cli", "/usr/bin/redis-cli"),
-    ] {
-        copy(program, name).context("`cargo xtask setup` installs Redis")?;
-        let needed = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
-        for library in needed
-            .split_whitespace()
-            .filter(|word| word.starts_with('/'))
-        {
-            copy(library, library)?;
-        }
-    }
-    let (root, archive) = (root.display(), archive.display());
-    netctl(
-        cluster,
-        &format!("image pack {root} -t redis:7 --entrypoint redis-server --archive {archive}"),
-    )?;
-    for node in cluster.spec().node_hosts() {
-        let socket = cluster.layout().data(node).join("agent.sock");
-        netctl(
-            cluster,
-            &format!("--socket {} image import {archive}", socket.display()),
-        )?;
-    }
-    Ok(())
+    image.add_program(Path::new("/usr/bin/redis-check-rdb"), "redis-server")?;
+    image.add_program(Path::new("/usr/bin/redis-cli"), "redis-cli")?;
+    let nodes = cluster.spec().node_hosts();
+    image.import(cluster, "redis:7", "redis-server", nodes)
 }
 
 fn install(cluster: &mut Cluster) -> Result<()> {
