@@ -26,9 +26,10 @@ const PROGRAMS: [&str; 6] = [
 ];
 
 /// Folders and files of the work tree that are copied as they are, and where to.
-const COPIED: [(&str, &str); 5] = [
+const COPIED: [(&str, &str); 6] = [
     ("deploy/systemd", "systemd"),
     ("deploy/examples", "examples"),
+    ("deploy/monitoring", "monitoring"),
     ("docs/deploy.md", "deploy.md"),
     ("docs/upgrading.md", "upgrading.md"),
     ("LICENSE", "LICENSE"),

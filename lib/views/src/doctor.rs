@@ -160,7 +160,9 @@ mod tests {
     #[test]
     fn each_check_has_its_section_in_the_manual() {
         let manual = include_str!("../../../docs/troubleshooting.md");
-        let sections = manual.lines().filter_map(|line| line.strip_prefix("### "));
+        let (_, checks) = manual.split_once("\n## The checks").unwrap();
+        let lines = checks.lines().take_while(|line| !line.starts_with("## "));
+        let sections = lines.filter_map(|line| line.strip_prefix("### "));
         let checks = Check::ALL.iter().map(|check| check.name());
         assert_eq!(Vec::from_iter(sections), Vec::from_iter(checks));
     }

@@ -15,6 +15,7 @@ mod outage;
 mod running;
 mod scenario;
 mod upstream;
+mod webhook;
 
 pub use answering::Answering;
 pub use holder::Holding;
@@ -27,6 +28,7 @@ pub use outage::{Revive, take_away, wait_until_heard};
 pub use running::Running;
 pub use scenario::{Scenario, Step};
 pub use upstream::{LARGE, NameServer};
+pub use webhook::Webhook;
 
 use std::net::IpAddr;
 use std::path::Path;

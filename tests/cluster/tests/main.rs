@@ -22,6 +22,7 @@ mod kubectl;
 mod log_search;
 mod matrix;
 mod member_metrics;
+mod monitoring;
 mod network_policy;
 mod node;
 mod packages;

@@ -1,0 +1,6 @@
+apiVersion: 1
+providers:
+  - name: fairlead
+    folder: Fairlead
+    type: file
+    options: {path: /etc/dashboards}
