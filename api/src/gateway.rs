@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 
 pub use spec::*;
 
+use crate::kind::kind;
+
 /// The group of these kinds.
 pub const GROUP: &str = "gateway.networking.k8s.io";
 /// The `controllerName` of the classes that Fairlead serves.
@@ -39,103 +41,45 @@ struct Stored {
     status: Value,
 }
 
-macro_rules! kind {
-    ($(#[$doc:meta])* $name:ident, $plural:literal, $scope:ident, $spec:ident) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-        #[serde(from = "Stored")]
-        pub struct $name {
-            /// Its name, labels and annotations.
-            pub metadata: ObjectMeta,
-            /// The desired state.
-            pub spec: $spec,
-            /// The paths of the fields that `spec` lacks, such as `spec.rules[0].sessionPersistence`.
-            pub unknown_fields: Vec<String>,
-            /// Empty unless it is a route or a policy.
-            pub reports: Reports,
-        }
-
-        impl From<Stored> for $name {
-            fn from(stored: Stored) -> Self {
-                let (spec, unknown_fields) = read(&stored.spec);
-                let reports = Reports::of(&stored.status);
-                Self { metadata: stored.metadata, spec, unknown_fields, reports }
-            }
-        }
-
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                let mut object = serializer.serialize_struct(stringify!($name), 4)?;
-                object.serialize_field("apiVersion", <Self as k8s_openapi::Resource>::API_VERSION)?;
-                object.serialize_field("kind", stringify!($name))?;
-                object.serialize_field("metadata", &self.metadata)?;
-                object.serialize_field("spec", &self.spec)?;
-                object.end()
-            }
-        }
-
-        impl k8s_openapi::Resource for $name {
-            const API_VERSION: &'static str = "gateway.networking.k8s.io/v1";
-            const GROUP: &'static str = GROUP;
-            const KIND: &'static str = stringify!($name);
-            const VERSION: &'static str = "v1";
-            const URL_PATH_SEGMENT: &'static str = $plural;
-            type Scope = $scope;
-        }
-
-        impl k8s_openapi::Metadata for $name {
-            type Ty = ObjectMeta;
-
-            fn metadata(&self) -> &ObjectMeta {
-                &self.metadata
-            }
-
-            fn metadata_mut(&mut self) -> &mut ObjectMeta {
-                &mut self.metadata
-            }
-        }
-    };
-}
-
 kind! {
     /// Names the controller that serves a group of Gateways.
-    GatewayClass, "gatewayclasses", ClusterResourceScope, ClassSpec
+    gateway GatewayClass, "gatewayclasses", ClassSpec, ClusterResourceScope
 }
 kind! {
     /// An address with listeners.
-    Gateway, "gateways", NamespaceResourceScope, GatewaySpec
+    gateway Gateway, "gateways", GatewaySpec, NamespaceResourceScope
 }
 kind! {
     /// More listeners for a Gateway.
-    ListenerSet, "listenersets", NamespaceResourceScope, ListenerSetSpec
+    gateway ListenerSet, "listenersets", ListenerSetSpec, NamespaceResourceScope
 }
 kind! {
     /// Routes HTTP requests.
-    HTTPRoute, "httproutes", NamespaceResourceScope, RouteSpec
+    gateway HTTPRoute, "httproutes", RouteSpec, NamespaceResourceScope
 }
 kind! {
     /// Routes gRPC calls.
-    GRPCRoute, "grpcroutes", NamespaceResourceScope, RouteSpec
+    gateway GRPCRoute, "grpcroutes", RouteSpec, NamespaceResourceScope
 }
 kind! {
     /// Routes TLS connections by their server name.
-    TLSRoute, "tlsroutes", NamespaceResourceScope, RouteSpec
+    gateway TLSRoute, "tlsroutes", RouteSpec, NamespaceResourceScope
 }
 kind! {
     /// Routes the connections of a TCP listener.
-    TCPRoute, "tcproutes", NamespaceResourceScope, RouteSpec
+    gateway TCPRoute, "tcproutes", RouteSpec, NamespaceResourceScope
 }
 kind! {
     /// Routes the datagrams of a UDP listener.
-    UDPRoute, "udproutes", NamespaceResourceScope, RouteSpec
+    gateway UDPRoute, "udproutes", RouteSpec, NamespaceResourceScope
 }
 kind! {
     /// Lets objects of other namespaces refer to objects of its own.
-    ReferenceGrant, "referencegrants", NamespaceResourceScope, GrantSpec
+    gateway ReferenceGrant, "referencegrants", GrantSpec, NamespaceResourceScope
 }
 kind! {
     /// Makes Gateways speak TLS to a Service.
-    BackendTLSPolicy, "backendtlspolicies", NamespaceResourceScope, PolicySpec
+    gateway BackendTLSPolicy, "backendtlspolicies", PolicySpec, NamespaceResourceScope
 }
 
 impl Reports {

@@ -16,6 +16,7 @@ pub mod footprint;
 pub mod gateway;
 pub mod indexes;
 pub mod ingress;
+mod kind;
 pub mod kinds;
 pub mod legs;
 pub mod log_pattern;

@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 pub use ledger::Ledger;
 pub use needs::{Member, Needs, Users};
 
+pub(crate) use crate::kind::kind;
+
 /// The group of these kinds.
 pub const GROUP: &str = crate::schema::FAIRLEAD_GROUP;
 /// Their version.
@@ -46,48 +48,6 @@ pub const ADDRESSES_AVAILABLE: &str = "AddressesAvailable";
 pub const IN_USE: &str = "InUse";
 /// What keeps a deleted object until nobody needs it any more.
 pub const IN_USE_FINALIZER: &str = "net.fairlead.io/in-use";
-
-macro_rules! kind {
-    ($(#[$doc:meta])* $name:ident, $plural:literal, $spec:ident, $status:ident) => {
-        kind! { $(#[$doc])* $name, $plural, $spec, $status, ClusterResourceScope }
-    };
-    ($(#[$doc:meta])* $name:ident, $plural:literal, $spec:ident, $status:ident, $scope:ident) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-        #[serde(default)]
-        pub struct $name {
-            /// Its name, labels and annotations.
-            pub metadata: ObjectMeta,
-            /// What is asked for.
-            pub spec: $spec,
-            /// What there is.
-            #[serde(skip_serializing_if = "is_default")]
-            pub status: $status,
-        }
-
-        impl k8s_openapi::Resource for $name {
-            const API_VERSION: &'static str = "net.fairlead.io/v1alpha1";
-            const GROUP: &'static str = GROUP;
-            const KIND: &'static str = stringify!($name);
-            const VERSION: &'static str = VERSION;
-            const URL_PATH_SEGMENT: &'static str = $plural;
-            type Scope = $scope;
-        }
-
-        impl k8s_openapi::Metadata for $name {
-            type Ty = ObjectMeta;
-
-            fn metadata(&self) -> &ObjectMeta {
-                &self.metadata
-            }
-
-            fn metadata_mut(&mut self) -> &mut ObjectMeta {
-                &mut self.metadata
-            }
-        }
-    };
-}
-pub(crate) use kind;
 
 kind! {
     /// A network whose addresses have a meaning of their own.
