@@ -38,7 +38,7 @@ pub(crate) enum Subject {
     },
     /// Pods to pods on one node and across two, natively and in VXLAN, and to ClusterIPs, against the same
     /// hosts with the kernel's own routing, VXLAN and kube-proxy's nftables rules; what policies cost; how soon
-    /// one pod's change is in the maps of fifty nodes.
+    /// one pod's change is in the maps of fifty nodes, and a changed route in all proxies.
     Network {
         /// `--part policies,changes`, `--json`, `--markdown`, `--rounds 5`, `--services 1,10000`; `-- --help`
         /// lists them.
@@ -141,6 +141,13 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
         Subject::Api { arguments } => with_peer("bench-api", "comparison", arguments),
         Subject::Failover { arguments } => with_peer("bench-failover", "faults", arguments),
+        Subject::Network { arguments } if starts_nodes(arguments) => {
+            setup::ensure(workspace, progress)?;
+            build::ebpf(workspace, progress)?;
+            cargo::run(workspace, "build --release --workspace --bins")?;
+            image::build(workspace, progress)?;
+            run_built("bench-network", "release", workspace, progress, arguments)
+        }
         Subject::Network { arguments } => with_control("bench-network", arguments),
         Subject::Scheduler { arguments } => with_control("bench-scheduler", arguments),
         Subject::Scale { arguments } => with_control("bench-scale", arguments),
@@ -151,6 +158,12 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
 fn compares(arguments: &[OsString], part: &str) -> bool {
     let has = |text| mention(arguments, text);
     !has("--help") && !has("--kubernetes") && (!has("--part") || has(part))
+}
+
+/// Whether these arguments of `bench network` include the part that needs all programs and the example's image.
+fn starts_nodes(arguments: &[OsString]) -> bool {
+    let has = |text| mention(arguments, text);
+    !has("--help") && !has("--programs") && (!has("--part") || has("ingress"))
 }
 
 fn mention(arguments: &[OsString], text: &str) -> bool {

@@ -1,11 +1,12 @@
 //! What it costs pods to speak to pods and to services, beside the same hosts and links with the kernel alone:
 //! veth pairs, routes, its own VXLAN, and nftables rules as kube-proxy writes them. Both are measured in turn,
 //! several times, and their medians compared. What [policies](policies) cost, and how soon nodes hear of
-//! [changes](scale), are parts of their own.
+//! [changes](scale) and of [routes](ingress), are parts of their own.
 
 #![forbid(unsafe_code)]
 
 mod fairlead;
+mod ingress;
 mod kernel;
 mod measure;
 mod policies;
@@ -13,12 +14,13 @@ mod report;
 mod scale;
 mod site;
 
+use std::path::{PathBuf, absolute};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 use serde_json::{Value, json};
-use testbed::Output;
+use testbed::{Output, Workspace};
 
 use crate::measure::Figure;
 use crate::report::{Report, Side};
@@ -52,6 +54,9 @@ struct Options {
     /// How many of its pods are changed, one after the other.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(8..=10_000))]
     changes: u32,
+    /// The folder with Fairlead's programs, in the part `ingress` [default: this program's].
+    #[arg(long, value_name = "FOLDER")]
+    programs: Option<PathBuf>,
     #[command(flatten)]
     output: Output,
 }
@@ -67,6 +72,8 @@ enum Part {
     Policies,
     /// How soon a pod's change is in the maps of all nodes of a large cluster.
     Changes,
+    /// How soon a changed route of an Ingress is live on all nodes, among 10 and among 10,000 routes.
+    Ingress,
 }
 
 fn main() -> Result<()> {
@@ -104,6 +111,15 @@ fn main() -> Result<()> {
         })?;
         results.push(("changes", json!(outcome)));
         tables.push(scale::table(&outcome));
+    }
+    if is_wanted(Part::Ingress) {
+        let mut workspace = Workspace::locate()?;
+        if let Some(folder) = &options.programs {
+            workspace = workspace.with_binaries(absolute(folder)?);
+        }
+        let rows = ingress::measure(&workspace)?;
+        results.push(("ingress", json!(rows)));
+        tables.push(ingress::table(&rows));
     }
     // What was not measured leaves the figures of another run as they are.
     results.retain(|(_, figures)| figures.as_array().is_none_or(|rows| !rows.is_empty()));

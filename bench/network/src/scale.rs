@@ -457,11 +457,6 @@ impl Row {
         };
         let first = sorted(taken.iter().map(|taken| ms(&taken.first)).collect());
         let all = sorted(taken.iter().map(|taken| ms(&taken.all)).collect());
-        // The smallest that so many of a hundred do not exceed.
-        let rank = |times: &[f64], percent: usize| {
-            let rank = (times.len() * percent).div_ceil(100).max(1);
-            times.get(rank - 1).copied().unwrap_or_default()
-        };
         let p99_ms = rank(&all, 99);
         Self {
             change,
@@ -474,6 +469,12 @@ impl Row {
             is_met: p99_ms <= P99_MS_MAX,
         }
     }
+}
+
+/// The smallest of the sorted times that so many of a hundred do not exceed.
+pub(crate) fn rank(times: &[f64], percent: usize) -> f64 {
+    let rank = (times.len() * percent).div_ceil(100).max(1);
+    times.get(rank - 1).copied().unwrap_or_default()
 }
 
 /// The address so far behind another.

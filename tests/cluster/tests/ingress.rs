@@ -1,6 +1,6 @@
 //! The way from an Ingress or a Gateway to the nodes' proxies, and from a client through its VIP to pods.
 
-use std::{collections::BTreeSet, fs, net::SocketAddr};
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
@@ -107,32 +107,9 @@ fn wait_for_status(cluster: &Cluster, host: Host, url: &str, status: &str) -> Re
     )
 }
 
-/// Waits until each node's proxy is an endpoint of a Service. Returns where they listen for its port 80, over IPv4.
-pub(crate) fn proxy_addresses(cluster: &Cluster, service: &str) -> Result<Vec<SocketAddr>> {
-    let kubectl = cluster.kubectl()?;
-    cluster.wait_for(Deadline::seconds(60), "all proxies are endpoints", || {
-        let slices = kubectl.json(&format!(
-            "get endpointslices -A -l kubernetes.io/service-name={service} -o json"
-        ))?;
-        let mut addresses = BTreeSet::new();
-        for slice in slices["items"].as_array().into_iter().flatten() {
-            let port = &slice["ports"][0];
-            if port["name"] != "proxy-80" || slice["addressType"] != "IPv4" {
-                continue;
-            }
-            for endpoint in slice["endpoints"].as_array().into_iter().flatten() {
-                let ip = endpoint["addresses"][0].as_str().unwrap_or_default();
-                addresses.insert(format!("{ip}:{}", port["port"]).parse::<SocketAddr>()?);
-            }
-        }
-        let is_complete = addresses.len() == usize::from(cluster.spec().nodes);
-        Ok(is_complete.then(|| Vec::from_iter(addresses)))
-    })
-}
-
 /// Waits until each node's proxy is an endpoint of a Service, and then until they all answer.
 fn wait_for_proxies(cluster: &Cluster, service: &str, vip: &str) -> Result<()> {
-    proxy_addresses(cluster, service)?;
+    cluster.proxy_addresses(service)?;
     cluster.wait_for(
         Deadline::seconds(60),
         "all pods answer through the proxies",

@@ -3,7 +3,6 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -15,10 +14,10 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 use testbed::cluster::{Certificate, Cluster, Host, Spec};
-use testbed::{Deadline, ProcessId, by_suite, traffic};
+use testbed::{Deadline, ProcessId, by_suite};
 use tokio::runtime::Runtime;
 
-use crate::ingress::{apply, proxies, proxy_addresses};
+use crate::ingress::{apply, proxies};
 
 #[test]
 fn changes_around_an_ingress_lose_no_request() {
@@ -35,8 +34,6 @@ const HOST: &str = "echo.example";
 const PODS: usize = 3;
 /// Both select all pods. Each change of the routes moves the load to the other.
 const SERVICES: [&str; 2] = ["even", "odd"];
-/// The pause between two looks at a proxy, which limits the precision of a change's time.
-const LOOK_PAUSE: Duration = Duration::from_millis(2);
 
 fn lossless(cluster: &mut Cluster) -> Result<()> {
     let (rounds, requests, per_second) = by_suite((1, 3_000, 200), (4, 100_000, 1_000));
@@ -242,7 +239,7 @@ impl Routes {
         Ok(Self {
             ingresses: Api::namespaced(client, "hello"),
             runtime,
-            proxies: proxy_addresses(cluster, "ingress-fairlead")?,
+            proxies: cluster.proxy_addresses("ingress-fairlead")?,
             version: 0,
             delays: Vec::new(),
         })
@@ -271,23 +268,9 @@ impl Routes {
         cluster: &Cluster,
         is_chosen: impl Fn(&SocketAddr) -> bool,
     ) -> Result<()> {
-        let mut behind = self.proxies.clone();
-        behind.retain(is_chosen);
-        let (path, deadline) = (format!("/version-{}", self.version), Deadline::seconds(60));
-        let is_live = |proxy: SocketAddr| {
-            traffic::get(proxy, &path, Duration::from_secs(5)).is_ok_and(|seen| seen.status == 200)
-        };
-        // On the client, a look could get the source port of a connection to the VIP. The node would take both for one.
-        cluster.netns(Host::Control(1))?.run(|| {
-            loop {
-                behind.retain(|proxy| !is_live(*proxy));
-                if behind.is_empty() {
-                    return Ok(());
-                }
-                ensure!(!deadline.has_passed(), "{behind:?} do not serve {path}");
-                thread::sleep(LOOK_PAUSE);
-            }
-        })?
+        let mut chosen = self.proxies.clone();
+        chosen.retain(is_chosen);
+        cluster.wait_for_route(&chosen, &format!("/version-{}", self.version))
     }
 
     fn print_delays(&mut self) {

@@ -82,6 +82,12 @@ impl Workspace {
         self
     }
 
+    /// The same workspace with the binaries of any folder.
+    pub fn with_binaries(mut self, folder: PathBuf) -> Self {
+        self.binaries = folder;
+        self
+    }
+
     /// The folder in which an earlier release is unpacked and built.
     pub fn release(&self, commit: &str) -> PathBuf {
         self.target.join("releases").join(commit)

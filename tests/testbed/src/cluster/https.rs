@@ -1,12 +1,19 @@
 //! A host that an Ingress serves over HTTPS: its certificate, its address, and requests by curl.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
 use super::{Cluster, Host, run_to_end};
-use crate::Deadline;
+use crate::{Deadline, traffic};
+
+/// The pause between two looks at a proxy, which limits the precision of a change's time.
+const LOOK_PAUSE: Duration = Duration::from_millis(2);
 
 /// A self-signed certificate.
 #[derive(Clone, Debug)]
@@ -93,6 +100,54 @@ impl Cluster {
             ensure!(behind.is_empty(), "the maps of {behind:?} lack a proxy");
             Ok(Some(vip.to_owned()))
         })
+    }
+
+    /// Waits until each node's proxy is an endpoint of a Service. Returns where they listen for its port 80, over IPv4.
+    ///
+    /// # Errors
+    /// Not in time.
+    pub fn proxy_addresses(&self, service: &str) -> Result<Vec<SocketAddr>> {
+        let kubectl = self.kubectl()?;
+        self.wait_for(Deadline::seconds(60), "all proxies are endpoints", || {
+            let slices = kubectl.json(&format!(
+                "get endpointslices -A -l kubernetes.io/service-name={service} -o json"
+            ))?;
+            let mut addresses = BTreeSet::new();
+            for slice in slices["items"].as_array().into_iter().flatten() {
+                let port = &slice["ports"][0];
+                if port["name"] != "proxy-80" || slice["addressType"] != "IPv4" {
+                    continue;
+                }
+                for endpoint in slice["endpoints"].as_array().into_iter().flatten() {
+                    let ip = endpoint["addresses"][0].as_str().unwrap_or_default();
+                    addresses.insert(format!("{ip}:{}", port["port"]).parse::<SocketAddr>()?);
+                }
+            }
+            let is_complete = addresses.len() == usize::from(self.spec().nodes);
+            Ok(is_complete.then(|| Vec::from_iter(addresses)))
+        })
+    }
+
+    /// Asks proxies at their nodes' own addresses, until each has answered `path` with 200.
+    ///
+    /// # Errors
+    /// Not in time.
+    pub fn wait_for_route(&self, proxies: &[SocketAddr], path: &str) -> Result<()> {
+        let (mut behind, deadline) = (proxies.to_vec(), Deadline::seconds(60));
+        let is_live = |proxy: SocketAddr| {
+            traffic::get(proxy, path, Duration::from_secs(5)).is_ok_and(|seen| seen.status == 200)
+        };
+        // On the client, a look could get the source port of a connection to the VIP. The node would take both for one.
+        self.netns(Host::Control(1))?.run(|| {
+            loop {
+                behind.retain(|proxy| !is_live(*proxy));
+                if behind.is_empty() {
+                    return Ok(());
+                }
+                ensure!(!deadline.has_passed(), "{behind:?} do not serve {path}");
+                thread::sleep(LOOK_PAUSE);
+            }
+        })?
     }
 
     /// Sends one request from the client to the certificate's host at `vip`, and returns the answer's body. With a
