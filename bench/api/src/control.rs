@@ -37,7 +37,11 @@ impl Control {
     /// As [`start`](Self::start), with further flags for `init`.
     pub fn start_with(init: &[&str], arguments: &[&OsStr]) -> Result<Self> {
         let own = std::env::current_exe().context("find this program")?;
-        let program = own.with_file_name("fairlead-control");
+        Self::start_from(own.with_file_name("fairlead-control"), init, arguments)
+    }
+
+    /// As [`start_with`](Self::start_with), with any build of `fairlead-control`.
+    pub fn start_from(program: PathBuf, init: &[&str], arguments: &[&OsStr]) -> Result<Self> {
         ensure!(
             program.exists(),
             "{} is missing: `cargo xtask bench` builds it",

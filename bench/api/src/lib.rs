@@ -5,6 +5,7 @@
 mod connection;
 mod control;
 mod kubernetes;
+pub mod load;
 mod wire;
 
 pub use connection::{Call, Connection, Login, send_all};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bench_figures::table::Table;
+use bench_figures::{percentile, table::Table};
 use serde::Serialize;
 use tokio::{
     task::{JoinSet, yield_now},
@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     client::{Door, Http1, Request},
     proxies::{Bench, Kind, Protocol},
-    sample::{Pace, WARM_UP, finish, percentile},
+    sample::{Pace, WARM_UP, finish},
 };
 
 const CONNECTIONS: u32 = 32;

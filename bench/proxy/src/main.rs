@@ -7,9 +7,7 @@
 mod backend;
 mod client;
 mod latency;
-mod machine;
 mod memory;
-mod process;
 mod proxies;
 mod rates;
 mod routes;
@@ -18,11 +16,11 @@ mod tls;
 
 use std::{path::PathBuf, time::Duration};
 
-use anyhow::{Result, bail};
-use bench_figures::Output;
+use anyhow::Result;
+use bench_figures::{Output, chosen};
+use bench_machine::Cpus;
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     proxies::{Bench, Kind},
@@ -78,23 +76,10 @@ enum Part {
 
 fn main() -> Result<()> {
     let options = Options::parse();
-    let cpus = machine::prepare()?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        // Dropping the measurement ends the proxies. They have process groups of their own, and miss the signal.
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        tokio::select! {
-            measured = measure(&options, cpus) => measured,
-            _ = interrupt.recv() => bail!("interrupted"),
-            _ = terminate.recv() => bail!("terminated"),
-        }
-    })
+    bench_machine::run(async |cpus| measure(&options, cpus).await)
 }
 
-async fn measure(options: &Options, cpus: machine::Cpus) -> Result<()> {
+async fn measure(options: &Options, cpus: Cpus) -> Result<()> {
     backend::start()?;
     let bench = Bench::new(cpus, options.fairlead.clone(), options.peers.clone())?;
     let kinds = chosen(&options.proxy);
@@ -133,11 +118,4 @@ async fn measure(options: &Options, cpus: machine::Cpus) -> Result<()> {
     let results = Value::Object(results);
     options.output.save("proxy", &results)?;
     options.output.print(&results, &tables)
-}
-
-/// Each once, in their usual order. Naming none chooses all.
-fn chosen<T: ValueEnum + PartialEq>(named: &[T]) -> Vec<T> {
-    let is_chosen = |one: &&T| named.is_empty() || named.contains(one);
-    let all = T::value_variants().iter();
-    all.filter(is_chosen).cloned().collect()
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bench_figures::table::Table;
+use bench_machine::memory_kib;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use crate::{
     client::{Http1, Http2, Request},
-    process::memory_kib,
     proxies::{Bench, Kind, Protocol, Proxy},
 };
 

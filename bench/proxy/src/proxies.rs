@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use bench_machine::Cpus;
 use clap::ValueEnum;
 use serde::Serialize;
 use tempfile::TempDir;
@@ -23,7 +24,6 @@ use self::fairlead::{Agent, Rule};
 use crate::{
     backend,
     client::{Door, Http1, Request},
-    machine::Cpus,
     tls::{Certificate, HOST},
 };
 
@@ -156,7 +156,7 @@ impl Bench {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        let process = self.cpus.for_proxy(|| command.spawn())?;
+        let process = self.cpus.for_measured(async { command.spawn() }).await?;
         let mut proxy = Proxy {
             kind,
             process: process.with_context(|| format!("start {}", kind.name()))?,

@@ -3,18 +3,21 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use bench_figures::table::{Table, grouped};
+use bench_figures::{
+    percentile,
+    table::{Table, grouped},
+};
+use bench_machine::memory_kib;
 use serde::Serialize;
 
 use crate::{
     client::{Http1, Request},
-    process::memory_kib,
     proxies::{
         Bench, Kind, Protocol, Proxy,
         fairlead::{Agent, Rule},
     },
     rates::Row,
-    sample::{Pace, Sample, percentile},
+    sample::{Pace, Sample},
 };
 
 const HOSTS: usize = 1_000;

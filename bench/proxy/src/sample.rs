@@ -9,16 +9,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use bench_figures::percentile;
+use bench_machine::cpu_time;
 use serde::Serialize;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
 
-use crate::{
-    client::{Door, Http1, Http2, Request},
-    process::cpu_time,
-};
+use crate::client::{Door, Http1, Http2, Request};
 
 /// The time for connections to open and for pools to fill, which does not count.
 pub(crate) const WARM_UP: Duration = Duration::from_millis(200);
@@ -144,23 +143,4 @@ impl Load {
 pub(crate) async fn finish<T: 'static>(clients: JoinSet<Result<T>>) -> Result<Vec<T>> {
     let results = timeout(FINISH_MAX, clients.join_all()).await;
     (results.context("an answer is missing")?.into_iter()).collect()
-}
-
-/// By the nearest rank. There must be a value.
-pub(crate) fn percentile(values: impl IntoIterator<Item = f64>, percent: usize) -> f64 {
-    let mut values: Vec<f64> = values.into_iter().collect();
-    values.sort_by(f64::total_cmp);
-    values[(values.len() * percent).div_ceil(100) - 1]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn percentile_is_the_value_at_the_nearest_rank() {
-        let of = |count: u32, percent| percentile((1..=count).rev().map(f64::from), percent);
-        assert_eq!([of(1, 50), of(5, 50), of(5, 99)], [1.0, 3.0, 5.0]);
-        assert_eq!([of(200, 99), of(200, 100)], [198.0, 200.0]);
-    }
 }

@@ -4,6 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use bench_api::load::{Clients, SMALL_BYTES, Write, create, percentile_ms};
 use bench_api::{Control, Kubernetes, Programs};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -11,7 +12,6 @@ use serde::Serialize;
 use testbed::table::{Table, grouped};
 use testbed::{Deadline, NetNs};
 
-use crate::load::{Clients, SMALL_BYTES, Write, create, percentile_ms};
 use crate::members::{MEMBERS, Members, Peer};
 
 const WRITE_PERIOD: Duration = Duration::from_millis(10);

@@ -3,7 +3,6 @@
 #![forbid(unsafe_code)]
 
 mod faults;
-mod load;
 mod members;
 mod stalls;
 

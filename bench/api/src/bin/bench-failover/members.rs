@@ -1,9 +1,8 @@
 //! What the faults need of both clusters. For Kubernetes they hit only etcd's leader, not the API server beside it.
 
 use anyhow::{Context, Result, ensure};
+use bench_api::load::Clients;
 use bench_api::{Call, Control, Kubernetes, Login};
-
-use crate::load::Clients;
 
 pub(crate) const MEMBERS: usize = 3;
 

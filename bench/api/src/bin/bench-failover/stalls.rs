@@ -6,12 +6,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use bench_api::load::{Clients, SMALL_BYTES, Write, create, percentile_ms};
 use bench_api::{Control, send_all};
 use serde::Serialize;
 use testbed::Deadline;
 use testbed::table::{Table, grouped};
-
-use crate::load::{Clients, SMALL_BYTES, Write, create, percentile_ms};
 
 const WRITE_PERIOD: Duration = Duration::from_millis(4);
 /// With writes of this size, the log calls for a snapshot every 13 s.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bench_api::Control;
-
-use crate::node::Handle;
+use bench_cluster::node::Handle;
 
 pub(crate) struct Leader {
     pub(crate) member: usize,

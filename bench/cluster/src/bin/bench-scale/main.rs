@@ -3,15 +3,13 @@
 
 #![forbid(unsafe_code)]
 
-mod cluster;
 mod leader;
-mod node;
 mod phases;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bench_api::Control;
+use bench_cluster::cluster;
 use clap::Parser;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::Serialize;
 use serde_json::json;
 use testbed::Output;
@@ -54,11 +52,7 @@ fn main() -> Result<()> {
         !testbed::skip_without_root(),
         "a network namespace needs root"
     );
-    // During an election each node has a connection to every member.
-    let files = u64::from(options.nodes.iter().copied().max().unwrap_or(0)) * 3 + 1_024;
-    let files = files.max(getrlimit(Resource::RLIMIT_NOFILE)?.1);
-    setrlimit(Resource::RLIMIT_NOFILE, files, files)
-        .with_context(|| format!("allow {files} open files"))?;
+    cluster::allow_connections(options.nodes.iter().copied().max().unwrap_or(0))?;
     let outcomes: Vec<Outcome> = options
         .nodes
         .iter()
@@ -70,13 +64,7 @@ fn main() -> Result<()> {
 }
 
 fn measure(nodes: u32, is_alone: bool) -> Result<Outcome> {
-    let ranges = [
-        "--cluster-cidr",
-        "10.128.0.0/9",
-        "--vip-pool",
-        "198.18.100.0/24",
-    ];
-    let mut control = Control::start_with(&ranges, &[])?;
+    let mut control = Control::start_with(&cluster::RANGES, &[])?;
     if !is_alone {
         control.grow()?;
         control.grow()?;

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bench_api::{Call, Connection, Control, Login};
+use bench_cluster::cluster::{self, SLICES, revision, until};
+use bench_cluster::node::Handle;
 use http_body_util::BodyExt;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::{interval, sleep, timeout};
 
-use crate::cluster::{self, SLICES, revision, until};
 use crate::leader::Leader;
-use crate::node::Handle;
 
 /// One period of the nodes' Leases.
 const REST: Duration = Duration::from_secs(10);

@@ -30,18 +30,20 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const SPARE_DELAY: Duration = Duration::from_secs(10);
 
 /// What the benchmark sees of a node, and how it makes a pod fail.
-pub(crate) struct Handle {
+pub struct Handle {
     record: Arc<Mutex<Record>>,
     failures: mpsc::UnboundedSender<String>,
 }
 
+/// The history of a node.
 #[derive(Default)]
-pub(crate) struct Record {
+pub struct Record {
     /// When each session began, and with which member.
-    pub(crate) sessions: Vec<(Instant, usize)>,
+    pub sessions: Vec<(Instant, usize)>,
     /// Each acknowledged generation, and when.
-    pub(crate) acknowledgements: Vec<(u64, Instant)>,
-    pub(crate) snapshots: usize,
+    pub acknowledgements: Vec<(u64, Instant)>,
+    /// How many whole states it has received.
+    pub snapshots: usize,
     pub(crate) has_pod_range: bool,
     /// How many pods it has started.
     pub(crate) pods: usize,
@@ -78,17 +80,18 @@ pub(crate) fn name(number: u32) -> String {
 }
 
 impl Handle {
-    pub(crate) fn record(&self) -> MutexGuard<'_, Record> {
+    /// The node waits while this is held.
+    pub fn record(&self) -> MutexGuard<'_, Record> {
         lock(&self.record)
     }
 
     /// Makes the node report that a pod is not ready any more.
-    pub(crate) fn fail(&self, pod: String) -> Result<()> {
+    pub fn fail(&self, pod: String) -> Result<()> {
         self.failures.send(pod).context("the node has ended")
     }
 
     /// When the node first acknowledged this generation or a later one.
-    pub(crate) fn reached(&self, generation: u64) -> Option<Instant> {
+    pub fn reached(&self, generation: u64) -> Option<Instant> {
         let all = &self.record().acknowledgements;
         Some(
             all.get(all.partition_point(|(held, _)| *held < generation))?

@@ -3,9 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bench_api::{Call, Connection, Control, Login, send_all};
 use futures::{StreamExt, TryStreamExt, stream};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -22,31 +23,50 @@ const CONNECTING_MAX: usize = 256;
 const TIMEOUT: Duration = Duration::from_secs(1_800);
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
+/// The flags of `init` that give the nodes and the Services their addresses.
+pub const RANGES: [&str; 4] = [
+    "--cluster-cidr",
+    "10.128.0.0/9",
+    "--vip-pool",
+    "198.18.100.0/24",
+];
+
 /// The slices of the benchmark's Services.
-pub(crate) const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=bench";
+pub const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=bench";
 
 const PENDING_POD: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending&limit=1";
 
-pub(crate) fn pods(nodes: u32) -> u32 {
+/// The number of pods in a cluster of this size.
+pub fn pods(nodes: u32) -> u32 {
     nodes * SERVICES_PER_NODE * PODS_PER_SERVICE
 }
 
-pub(crate) fn services(nodes: u32) -> u32 {
+/// The number of Services in a cluster of this size.
+pub fn services(nodes: u32) -> u32 {
     SERVICES_MAX.min(nodes * SERVICES_PER_NODE)
 }
 
-pub(crate) fn service_name(service: u32) -> String {
+/// The name of the Service with this number.
+pub fn service_name(service: u32) -> String {
     format!("service-{service}")
 }
 
 /// The name of one pod of a Service, and the number of its node.
-pub(crate) fn pod(service: u32, replica: u32, nodes: u32) -> (String, u32) {
+pub fn pod(service: u32, replica: u32, nodes: u32) -> (String, u32) {
     let number = service * PODS_PER_SERVICE + replica;
     (format!("pod-{number}"), number % nodes)
 }
 
+/// Lets this process and its children open the connections of so many nodes.
+pub fn allow_connections(nodes: u32) -> Result<()> {
+    // During an election each node has a connection to every member.
+    let files = (u64::from(nodes) * 3 + 1_024).max(getrlimit(Resource::RLIMIT_NOFILE)?.1);
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)
+        .with_context(|| format!("allow {files} open files"))
+}
+
 /// Returns when all nodes hold a state in which all pods are ready.
-pub(crate) async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
+pub async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
     eprintln!("prepare: {nodes} nodes");
     let (token, began) = (control.token()?.parse()?, Instant::now());
     let join = |number| Node::join(number, nodes as usize, control.node_endpoints(), &token);
@@ -153,14 +173,16 @@ async fn create_objects(login: &Login, nodes: u32, handles: &[Handle]) -> Result
     .await
 }
 
-pub(crate) fn revision(object: &Value) -> u64 {
+/// An object's `resourceVersion`, or 0.
+pub fn revision(object: &Value) -> u64 {
     let version = object["metadata"]["resourceVersion"].as_str();
     version
         .and_then(|version| version.parse().ok())
         .unwrap_or(0)
 }
 
-pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
+/// Waits until the condition holds. The error names `what`.
+pub async fn until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
     let began = Instant::now();
     while !holds() {
         ensure!(began.elapsed() < TIMEOUT, "not in time: {what}");

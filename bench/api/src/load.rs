@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use bench_api::{Call, Connection, Login};
 use serde_json::{Value, json};
 use testbed::NetNs;
 use tokio::runtime::{Builder, Runtime};
@@ -12,37 +11,44 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-pub(crate) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+use crate::{Call, Connection, Login};
+
+/// The ConfigMaps that are written.
+pub const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// With its metadata, a ConfigMap with so much data takes about 1 KB.
-pub(crate) const SMALL_BYTES: usize = 600;
+pub const SMALL_BYTES: usize = 600;
 /// A request that takes longer has failed.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// The connections to each member that are opened ahead. A handshake would add to a stall.
 const CONNECTIONS: usize = 32;
 
 /// Clients in the members' network namespace, for a caller outside it.
-pub(crate) struct Clients(Runtime);
+pub struct Clients(Runtime);
 
 /// Writes that go on until [`finish`](Self::finish).
-pub(crate) struct Load<'a> {
+pub struct Load<'a> {
     clients: &'a Clients,
     writes: Arc<Mutex<Vec<Write>>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
+/// One write of a load.
 #[derive(Clone, Copy)]
-pub(crate) struct Write {
-    pub(crate) begun: Instant,
-    pub(crate) ended: Instant,
-    pub(crate) is_acknowledged: bool,
+pub struct Write {
+    /// When it was sent.
+    pub begun: Instant,
+    /// When it was answered, or given up.
+    pub ended: Instant,
+    /// Whether it has succeeded.
+    pub is_acknowledged: bool,
 }
 
 /// A member, and the idle connections to it.
 struct Pool(Login, Mutex<Vec<Connection>>);
 
 /// The creation of a ConfigMap.
-pub(crate) fn create(data_bytes: usize) -> Call {
+pub fn create(data_bytes: usize) -> Call {
     let data = json!({"data": "x".repeat(data_bytes)});
     Call::post(
         MAPS,
@@ -51,7 +57,8 @@ pub(crate) fn create(data_bytes: usize) -> Call {
 }
 
 impl Clients {
-    pub(crate) fn new(host: &NetNs) -> Result<Self> {
+    /// They have one thread of their own.
+    pub fn new(host: &NetNs) -> Result<Self> {
         // The worker inherits the namespace of the thread that starts it.
         let build = || {
             Builder::new_multi_thread()
@@ -62,23 +69,20 @@ impl Clients {
         Ok(Self(host.run(build)??))
     }
 
-    pub(crate) fn text(&self, login: &Login, call: Call) -> Result<String> {
+    /// Sends one request on a new connection.
+    pub fn text(&self, login: &Login, call: Call) -> Result<String> {
         let login = login.clone();
         let ask = async move { Connection::open(&login).await?.text(call).await };
         self.run(async move { timeout(ANSWER_MAX, ask).await? })
     }
 
-    pub(crate) fn json(&self, login: &Login, call: Call) -> Result<Value> {
+    /// As [`text`](Self::text), and parses the answer.
+    pub fn json(&self, login: &Login, call: Call) -> Result<Value> {
         Ok(serde_json::from_str(&self.text(login, call)?)?)
     }
 
     /// Creates a ConfigMap with `bytes` of data each `period`, through these members in turn.
-    pub(crate) fn load(
-        &self,
-        logins: Vec<Login>,
-        period: Duration,
-        bytes: usize,
-    ) -> Result<Load<'_>> {
+    pub fn load(&self, logins: Vec<Login>, period: Duration, bytes: usize) -> Result<Load<'_>> {
         let pools = self.run(async move {
             let mut pools = Vec::new();
             for login in logins {
@@ -126,7 +130,7 @@ impl Clients {
 
 impl Load<'_> {
     /// The first acknowledgement of a write that began after `time`.
-    pub(crate) fn acknowledged_after(&self, time: Instant) -> Option<Instant> {
+    pub fn acknowledged_after(&self, time: Instant) -> Option<Instant> {
         let writes = lock(&self.writes);
         let later = writes
             .iter()
@@ -135,7 +139,7 @@ impl Load<'_> {
     }
 
     /// Waits for the writes under way, and returns all.
-    pub(crate) fn finish(self) -> Result<Vec<Write>> {
+    pub fn finish(self) -> Result<Vec<Write>> {
         drop(self.stop);
         self.clients.0.block_on(self.task)?;
         Ok(std::mem::take(&mut *lock(&self.writes)))
@@ -143,7 +147,8 @@ impl Load<'_> {
 }
 
 impl Write {
-    pub(crate) fn time(&self) -> Duration {
+    /// How long it took.
+    pub fn time(&self) -> Duration {
         self.ended - self.begun
     }
 }
@@ -171,7 +176,7 @@ impl Pool {
 }
 
 /// The time, in ms, that `percent` of `times` do not exceed.
-pub(crate) fn percentile_ms(times: impl IntoIterator<Item = Duration>, percent: usize) -> f64 {
+pub fn percentile_ms(times: impl IntoIterator<Item = Duration>, percent: usize) -> f64 {
     let mut times = Vec::from_iter(times);
     times.sort();
     let rank = (times.len() * percent).div_ceil(100).saturating_sub(1);

@@ -4,8 +4,8 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context, Result};
 
-/// Of all its present threads, in the kernel too. On the loopback, a sender's time includes the packet's delivery.
-pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
+/// The time of its present threads, in the kernel too. On the loopback, a sender's time includes the packet's delivery.
+pub fn cpu_time(pid: u32) -> Result<Duration> {
     let mut sum = Duration::ZERO;
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         // A thread may have ended since the listing.
@@ -17,7 +17,7 @@ pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
 }
 
 /// A line of its `status`, such as `VmRSS`.
-pub(crate) fn memory_kib(pid: u32, field: &str) -> Result<f64> {
+pub fn memory_kib(pid: u32, field: &str) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let value = (status.lines()).find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
     let value = value.with_context(|| format!("process {pid} has no {field}"))?;

@@ -1,0 +1,89 @@
+//! A benchmark's own network, its two CPUs, and the usage of a measured process.
+//!
+//! Refuses to know: what is measured.
+
+#![forbid(unsafe_code)]
+
+mod process;
+
+use std::{fs, process::Command};
+
+use anyhow::{Context, Result, bail, ensure};
+use nix::{
+    sched::{CloneFlags, CpuSet, sched_getaffinity, sched_setaffinity, unshare},
+    sys::resource::{Resource, getrlimit, setrlimit},
+    unistd::Pid,
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use process::{cpu_time, memory_kib};
+
+const THIS_THREAD: Pid = Pid::from_raw(0);
+
+/// One CPU for the benchmark itself, and one for the programs that it measures.
+#[derive(Clone, Copy)]
+pub struct Cpus {
+    load: usize,
+    measured: usize,
+}
+
+/// Runs `measure` on this thread, which stays on one CPU and in a new network from then on.
+///
+/// # Errors
+/// Root or a second CPU is missing, a signal has come, or `measure` has failed.
+pub fn run<T>(measure: impl AsyncFnOnce(Cpus) -> Result<T>) -> Result<T> {
+    let cpus = prepare()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        // Dropping the measurement ends its programs. They have process groups of their own, and miss the signal.
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            measured = measure(cpus) => measured,
+            _ = interrupt.recv() => bail!("interrupted"),
+            _ = terminate.recv() => bail!("terminated"),
+        }
+    })
+}
+
+/// Moves this thread to its CPU, and into a new network that has only a loopback. Children follow it there.
+fn prepare() -> Result<Cpus> {
+    unshare(CloneFlags::CLONE_NEWNET).context("make a network namespace, which needs root")?;
+    let up = Command::new("ip")
+        .args(["link", "set", "lo", "up"])
+        .status();
+    ensure!(up.context("run ip")?.success(), "cannot bring lo up");
+    // Otherwise one program's closed connections would slow down the search for free ports in the next one's turn.
+    fs::write("/proc/sys/net/ipv4/tcp_max_tw_buckets", "0").context("turn TIME-WAIT off")?;
+    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+
+    let allowed = sched_getaffinity(THIS_THREAD)?;
+    let mut allowed = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu) == Ok(true));
+    let (Some(load), Some(measured)) = (allowed.next(), allowed.next_back()) else {
+        bail!("the benchmark needs two CPUs");
+    };
+    pin(load)?;
+    Ok(Cpus { load, measured })
+}
+
+impl Cpus {
+    /// The processes that `start` starts stay on the measured programs' CPU.
+    ///
+    /// # Errors
+    /// This thread may not use that CPU any more.
+    pub async fn for_measured<T>(self, start: impl Future<Output = T>) -> Result<T> {
+        pin(self.measured)?;
+        let started = start.await;
+        pin(self.load)?;
+        Ok(started)
+    }
+}
+
+fn pin(cpu: usize) -> Result<()> {
+    let mut only = CpuSet::new();
+    only.set(cpu)?;
+    sched_setaffinity(THIS_THREAD, &only).with_context(|| format!("move to CPU {cpu}"))
+}
