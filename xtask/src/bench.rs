@@ -67,6 +67,12 @@ pub(crate) enum Subject {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// The log follower beside rsyslog, scrapes of a node and of a member, and the cost of flow history.
+    Signals {
+        /// `--part logs`, `--follower FILE`, `--programs FOLDER`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Packets a second and latencies on real network cards: bench/nic.md.
     Nic {
         /// `--iface NAME --role gen|lb|sink`, what the role needs, and what is to be measured and
@@ -138,6 +144,7 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Proxy { arguments } => proxy(workspace, progress, arguments),
+        Subject::Signals { arguments } => signals(workspace, progress, arguments),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
         Subject::Api { arguments } => with_peer("bench-api", "comparison", arguments),
         Subject::Failover { arguments } => with_peer("bench-failover", "faults", arguments),
@@ -191,6 +198,59 @@ fn proxy(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> 
         progress,
         &arguments,
     )
+}
+
+/// Builds only the programs that the chosen parts need, and that the arguments do not name.
+fn signals(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> Result<()> {
+    let has = |text: &str| mention(arguments, text);
+    let words = Vec::from_iter(arguments.iter().map(|one| one.to_string_lossy()));
+    let wants = |part: &str| {
+        let mut words = words.iter().flat_map(|word| word.split([',', '=']));
+        !has("--help") && (!has("--part") || words.any(|word| word == part))
+    };
+    let builds = |part: &str| wants(part) && !has("--programs");
+    let mut arguments = arguments.to_vec();
+    if !has("--help") {
+        setup::ensure_tests(workspace, progress)?;
+    }
+    if builds("logs") && !has("--follower") {
+        // As it is shipped, like rsyslog.
+        let (profile, name) = (dist::PROFILE, "fairlead-follower");
+        cargo::run(
+            workspace,
+            &format!("build --profile {profile} --package {name}"),
+        )?;
+        let follower = workspace.clone().with_profile(profile).binary(name)?;
+        arguments.extend(["--follower".into(), follower.into()]);
+    }
+    if wants("node") {
+        image::build(workspace, progress)?;
+    }
+    if wants("flows") {
+        build::ebpf(workspace, progress)?;
+    }
+    let mut programs = String::new();
+    for (part, needed) in [
+        ("node", "fairlead-control fairlead-agent netctl traffic"),
+        ("member", "fairlead-control"),
+        ("flows", "bench-dataplane"),
+    ] {
+        if builds(part) {
+            programs.extend(needed.split(' ').map(|name| format!(" --bin {name}")));
+        }
+    }
+    // Only the part `member` depends on the speed of the benchmark's own code.
+    let (profile, flag) = if programs.is_empty() && !wants("member") {
+        ("debug", "")
+    } else {
+        ("release", " --release")
+    };
+    cargo::run(
+        workspace,
+        &format!("build{flag} --workspace --bin bench-signals{programs}"),
+    )?;
+    progress.step(format!("measure: {}", machine::describe(workspace)));
+    run_built("bench-signals", profile, workspace, progress, &arguments)
 }
 
 /// Where figures are written as JSON.

@@ -1,0 +1,81 @@
+//! The time that flow history adds to a pod's packet, as `bench-dataplane` measures it.
+
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use bench_figures::table::Table;
+use serde::{Deserialize, Serialize};
+use testbed::Workspace;
+
+/// The cases without flow history, and their titles.
+const CASES: [(&str, &str); 5] = [
+    ("pod_to_pod", "to a pod of the same node"),
+    ("pod_to_node", "to another node"),
+    ("node_to_pod", "from another node"),
+    ("node_to_pod_syn", "a SYN from another node"),
+    ("pod_to_pod_syn", "a SYN to a pod of the same node"),
+];
+/// Follows the name of a case with flow history.
+const ON: &str = "_history";
+
+/// Each figure is that of the fastest trial, with the floor.
+#[derive(Serialize)]
+pub(crate) struct Cost {
+    packet: &'static str,
+    family: &'static str,
+    off_ns: i64,
+    on_ns: i64,
+}
+
+#[derive(Deserialize)]
+struct Row {
+    case: String,
+    family: String,
+    ns_min: i64,
+}
+
+pub(crate) fn measure(workspace: &Workspace) -> Result<Vec<Cost>> {
+    let cases = CASES.map(|(case, _)| format!("{case},{case}{ON}"));
+    let done = Command::new(workspace.binary("bench-dataplane")?)
+        .args("--part packets --services 1 --trials 15 --json".split(' '))
+        .args(["--case", &cases.join(",")])
+        .arg("--object")
+        .arg(workspace.target().join("bpf/measured.o"))
+        .stderr(Stdio::inherit())
+        .output()
+        .context("run bench-dataplane")?;
+    ensure!(done.status.success(), "bench-dataplane has failed");
+    let rows: Vec<Row> = serde_json::from_slice(&done.stdout)?;
+    let mut costs = Vec::new();
+    for (case, packet) in CASES {
+        for family in ["ipv4", "ipv6"] {
+            let ns = |case: &str| {
+                let row = (rows.iter()).find(|row| row.case == case && row.family == family);
+                let ns = row.map(|row| row.ns_min);
+                ns.with_context(|| format!("bench-dataplane lacks the case {case}"))
+            };
+            costs.push(Cost {
+                packet,
+                family,
+                off_ns: ns(case)?,
+                on_ns: ns(&format!("{case}{ON}"))?,
+            });
+        }
+    }
+    Ok(costs)
+}
+
+pub(crate) fn table(costs: &[Cost]) -> Table {
+    let columns = ["a pod's packet", "family", "off", "on", "added (aim 10)"];
+    let mut table = Table::new("Flow history, ns per packet", columns);
+    for cost in costs {
+        table.add([
+            cost.packet.to_owned(),
+            cost.family.to_owned(),
+            cost.off_ns.to_string(),
+            cost.on_ns.to_string(),
+            format!("{:+}", cost.on_ns - cost.off_ns),
+        ]);
+    }
+    table
+}
