@@ -1,4 +1,4 @@
-//! A receiver of JSON lines over HTTP, on the loopback address.
+//! A receiver of JSON lines over HTTP.
 
 use std::{
     io,
@@ -27,9 +27,14 @@ struct Shared {
 }
 
 impl Receiver {
-    /// It accepts everything.
+    /// It listens on the loopback address, and accepts everything.
     pub async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        Self::start_at(([127, 0, 0, 1], 0).into()).await
+    }
+
+    /// As [`start`](Self::start), at another address.
+    pub async fn start_at(address: SocketAddr) -> Self {
+        let listener = TcpListener::bind(address).await.unwrap();
         let (address, shared) = (listener.local_addr().unwrap(), Arc::default());
         let serving = Arc::clone(&shared);
         tokio::spawn(async move {

@@ -64,6 +64,11 @@ pub(crate) fn apply(cluster: &Cluster, objects: &[Value]) -> Result<()> {
 
 /// The ids of all nodes' proxies, those of the first node first.
 pub(crate) fn proxies(cluster: &Cluster) -> Vec<i32> {
+    processes_named(cluster, "fairlead-proxy")
+}
+
+/// The ids of the processes with this name that the cluster's agents have started.
+pub(crate) fn processes_named(cluster: &Cluster, program: &str) -> Vec<i32> {
     let groups = cluster
         .spec()
         .node_hosts()
@@ -71,7 +76,7 @@ pub(crate) fn proxies(cluster: &Cluster) -> Vec<i32> {
     let mut pids = Vec::from_iter(groups.flat_map(|group| cgroup::processes_below(&group)));
     pids.retain(|pid| {
         let name = fs::read_to_string(format!("/proc/{pid}/comm"));
-        name.is_ok_and(|name| name.trim() == "fairlead-proxy")
+        name.is_ok_and(|name| name.trim() == program)
     });
     pids
 }

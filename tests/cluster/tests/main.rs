@@ -19,6 +19,7 @@ mod ingress_networks;
 mod inside;
 mod installer;
 mod kubectl;
+mod log_load;
 mod log_search;
 mod matrix;
 mod member_metrics;

@@ -45,7 +45,7 @@ pub(super) enum Part {
     Kubernetes,
     /// Backups, with their upload to an S3 server.
     Backups,
-    /// Log pipelines that send to OpenSearch.
+    /// 5 million lines through a log pipeline to OpenSearch, while the follower, the agent and the receiver fail.
     Logs,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
     Kernels,
@@ -118,8 +118,16 @@ pub(super) fn run(
                 super::nextest(workspace, times, name, &arguments, &[])
             }),
             Part::Logs => setup::ensure_receivers(workspace, progress).and_then(|()| {
-                let filter = "package(fairlead-follower)";
-                let arguments = ["--filterset", filter, "--run-ignored", "all"];
+                let filter =
+                    "package(fairlead-follower) | (package(cluster-tests) & test(/^log_load::/))";
+                let arguments = [
+                    "--filterset",
+                    filter,
+                    "--run-ignored",
+                    "all",
+                    "--success-output",
+                    "immediate",
+                ];
                 super::nextest(workspace, times, name, &arguments, &[(LONG_SUITE, "1")])
             }),
             Part::Kernels => times.phase(name, || {
