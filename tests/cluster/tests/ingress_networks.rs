@@ -54,7 +54,7 @@ const PODS: [Site; 5] = [
 /// Nobody asks it until the agent is dead, so the proxy has no connection to it.
 const COLD: Site = ("red", "cold");
 
-fn apply(cluster: &Cluster, objects: &[Value]) -> Result<()> {
+pub(crate) fn apply(cluster: &Cluster, objects: &[Value]) -> Result<()> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
     let applied = cluster
         .kubectl()?

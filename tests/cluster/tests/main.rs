@@ -20,6 +20,7 @@ mod inside;
 mod installer;
 mod kubectl;
 mod log_load;
+mod log_pipelines;
 mod log_search;
 mod matrix;
 mod member_metrics;

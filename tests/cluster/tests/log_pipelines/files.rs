@@ -1,0 +1,119 @@
+//! The sources beside containers' logs. The receiver runs on the client's host.
+
+use std::net::{IpAddr, SocketAddr};
+
+use anyhow::{Result, ensure};
+use cluster_tests::programs_of_the_node;
+use follower_kit::Receiver;
+use serde_json::{Value, json};
+use testbed::Deadline;
+use testbed::cluster::{CLIENT, Cluster, Host};
+use tokio::runtime::{Builder, Runtime};
+
+use super::{OURS, apply, object, pod, wait_until};
+
+/// Starts a receiver, and the LogPipeline plain/`name` that sends to it.
+fn start(cluster: &Cluster, name: &str, port: u16, mut spec: Value) -> Result<(Receiver, Runtime)> {
+    let address = SocketAddr::new(IpAddr::V4(CLIENT), port);
+    let started = cluster.netns(Host::Client)?.run(|| {
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_all().build()?;
+        anyhow::Ok((runtime.block_on(Receiver::start_at(address)), runtime))
+    })??;
+    spec["output"] = json!({"http": {"url": format!("http://{address}")}});
+    let pipeline = object(OURS, "LogPipeline", Some("plain"), name, spec);
+    apply(cluster, &[pipeline])?;
+    Ok(started)
+}
+
+pub(super) fn volumes(cluster: &mut Cluster) -> Result<()> {
+    let names = ["claim", "disk", "memory"];
+    let files = names.map(|name| json!({"volume": name, "path": "*.log"}));
+    let selector = json!({"matchLabels": {"app": "writer"}});
+    let spec = json!({"podSelector": selector, "containerLogs": false, "files": files});
+    let (receiver, _runtime) = start(cluster, "files", 9200, spec)?;
+
+    let claim =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}});
+    let (mut volumes, mut mounts) = programs_of_the_node();
+    volumes.extend([
+        json!({"name": "claim", "ephemeral": {"volumeClaimTemplate": {"spec": claim}}}),
+        json!({"name": "disk", "emptyDir": {}}),
+        json!({"name": "memory", "emptyDir": {"medium": "Memory"}}),
+    ]);
+    mounts.extend(names.map(|name| json!({"name": name, "mountPath": format!("/{name}")})));
+    // Without a line feed, only the pod's end completes the line.
+    let script = names.map(|name| format!("printf {name} > /{name}/last.log"));
+    let container = json!({
+        "name": "writer", "image": "fairlead/hello:0.1", "volumeMounts": mounts,
+        "command": ["/bin/sh", "-ec", script.join("; ")], "securityContext": {"runAsUser": 0},
+    });
+    let spec = json!({"restartPolicy": "Never", "containers": [container], "volumes": volumes});
+    let mut writer = object("v1", "Pod", Some("plain"), "writer", spec);
+    writer["metadata"]["labels"] = json!({"app": "writer"});
+    apply(cluster, &[writer])?;
+    wait_until(cluster, "pod writer -n plain", "its end", |status| {
+        status["phase"] == "Succeeded"
+    })?;
+    cluster.kubectl()?.ok("delete pod writer -n plain")?;
+
+    let status = wait_until(cluster, "logpipeline files -n plain", "its end", |status| {
+        status["conditions"][0]["reason"] == "NoSources" && status["sentLines"].as_u64() >= Some(1)
+    })?;
+    let records = receiver.records();
+    let lines = records
+        .iter()
+        .map(|record| format!("{} {} {}", record["pod"], record["file"], record["message"]));
+    let mut lines = Vec::from_iter(lines);
+    lines.sort();
+    let expected = names.map(|name| format!(r#""writer" "{name}/last.log" "{name}""#));
+    ensure!(lines == expected, "{lines:?}, {status}");
+    Ok(())
+}
+
+pub(super) fn node_records(cluster: &mut Cluster) -> Result<()> {
+    let spec = json!({"accessLogs": true, "flows": true});
+    let (receiver, _runtime) = start(cluster, "records", 9201, spec)?;
+    let service = json!({"selector": {"app": "web"}, "ports": [{"port": 8080}]});
+    let backend = json!({"service": {"name": "web", "port": {"number": 8080}}});
+    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+    let rules = json!({"rules": [{"http": {"paths": paths}}]});
+    let plain = Some("plain");
+    let objects = [
+        object(
+            OURS,
+            "ProxySettings",
+            None,
+            "default",
+            json!({"accessLog": true}),
+        ),
+        pod("plain", "web", "web"),
+        object("v1", "Service", plain, "web", service),
+        object("networking.k8s.io/v1", "Ingress", plain, "web", rules),
+    ];
+    apply(cluster, &objects)?;
+    let address = |status: &Value| {
+        let address = status["loadBalancer"]["ingress"][0]["ip"].as_str();
+        address.map(str::to_owned)
+    };
+    let status = wait_until(cluster, "ingress web -n plain", "an address", |status| {
+        address(status).is_some()
+    })?;
+    let request = format!("{}:80 --requests 1", address(&status).unwrap_or_default());
+    cluster.wait_for(Deadline::seconds(60), "an answer of the pod", || {
+        Ok((cluster.traffic(Host::Client, &request)?.ok == 1).then_some(()))
+    })?;
+
+    // The earlier steps have caused flows in `red` too. A minute's flows are written at its end.
+    let records = cluster.wait_for(Deadline::seconds(150), "records of both files", || {
+        let records = receiver.records();
+        let has = |file: &str| records.iter().any(|record| record["file"] == file);
+        let has_both = has("access") && has("flows");
+        Ok(has_both.then_some(records))
+    })?;
+    for record in &records {
+        let is_own = record["namespace"] == "plain" && !record.to_string().contains(r#""red""#);
+        ensure!(is_own, "{record}");
+    }
+    Ok(())
+}
