@@ -23,6 +23,7 @@ pub mod log_pattern;
 pub mod log_pipeline;
 pub mod network;
 pub mod node_policy;
+pub mod notifier;
 mod own_keys;
 pub mod placement;
 pub mod policy;

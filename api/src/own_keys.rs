@@ -32,6 +32,7 @@ const ANNOTATIONS: Keys = &[
     crate::acme::DIRECTORY,
     crate::acme::DIGEST,
     network::PROXY_PORTS,
+    crate::notifier::TEST,
 ];
 /// How alike two names are that may be meant for each other, of 1.
 const ALIKE: f64 = 0.6;

@@ -166,7 +166,7 @@ pub struct Header {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SecretKey {
-    /// The Secret's namespace. A ClusterLogPipeline needs it, and a LogPipeline must leave it out.
+    /// The Secret's namespace. A LogPipeline must leave it out, and the other kinds need it.
     #[serde(skip_serializing_if = "is_default")]
     pub namespace: String,
     /// The Secret's name.

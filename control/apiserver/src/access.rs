@@ -3,8 +3,8 @@
 mod action;
 mod external_ips;
 mod impersonation;
-mod log_pipeline;
 mod oidc;
+mod senders;
 mod signing_request;
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use fairlead_access::{
     token::{ISSUER, Rejection},
 };
 use fairlead_api::{
-    kinds::{CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, SERVICE},
+    kinds::{CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NOTIFIER, SERVICE},
     resource::Resource,
     status::Status,
 };
@@ -184,9 +184,11 @@ pub(crate) fn check_write(
         return signing_request::check_write(&policy, user, context, &old()?, &mut decision.object);
     }
     let resource = context.subject.resource;
+    let may = |action: &Action<'_>| policy.allows(user, action);
     if *resource == *LOG_PIPELINE || *resource == *CLUSTER_LOG_PIPELINE {
-        let may = |action: &Action<'_>| policy.allows(user, action);
-        log_pipeline::check_write(may, context.subject, &old()?, &decision.object)?;
+        senders::check_pipeline(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *NOTIFIER {
+        senders::check_notifier(may, context.subject, &old()?, &decision.object)?;
     }
     if let Some(name) = user.node_name() {
         node::restrict_write(name, context.subject, &old()?, &decision.object)?;

@@ -1,7 +1,8 @@
 //! The rules for a pipeline's `spec.output`.
 
-use crate::ingress::{authority, is_token};
+use crate::ingress::is_token;
 use crate::kinds::located::Located;
+use crate::kinds::receiver::{address_rule, check_secret_key, unless, url_rule};
 use crate::log_pipeline::SASL_MECHANISMS;
 use crate::names;
 use crate::status::FieldError;
@@ -61,15 +62,7 @@ pub(super) fn check(output: &Located<'_>, is_namespaced: bool, errors: &mut Vec<
     check_tls(&output.get("tls"), receiver, errors);
     check_headers(output, errors);
     for key in secret_keys(output) {
-        let namespace = key.get("namespace");
-        if !is_namespaced {
-            errors.extend(namespace.required_name(names::dns_1123_label));
-        } else if namespace.is_set() {
-            errors
-                .push(namespace.forbidden("a LogPipeline uses only Secrets of its own namespace"));
-        }
-        errors.extend(key.get("name").required_name(names::dns_1123_subdomain));
-        errors.extend(key.get("key").required_name(names::config_key));
+        check_secret_key(&key, is_namespaced, errors);
     }
 }
 
@@ -169,32 +162,6 @@ fn secret_keys<'a>(output: &Located<'a>) -> Vec<Located<'a>> {
         keys.extend(["basicAuth.username", "basicAuth.password"].map(|path| output.get(path)));
     }
     keys
-}
-
-fn unless(is_valid: bool, rule: &str) -> Option<String> {
-    (!is_valid).then(|| rule.to_owned())
-}
-
-fn url_rule(url: &str) -> Option<String> {
-    let rest = url
-        .strip_prefix("https://")
-        .or_else(|| url.strip_prefix("http://"));
-    let server = rest.and_then(|rest| authority(rest.split(['/', '?']).next()?));
-    let is_plain = url.len() <= TEXT_BYTES_MAX
-        && url
-            .bytes()
-            .all(|byte| byte.is_ascii_graphic() && byte != b'#');
-    unless(
-        server.is_some() && is_plain,
-        "must be a URL such as https://logs.example:9200, without a user or a password",
-    )
-}
-
-fn address_rule(address: &str) -> Option<String> {
-    unless(
-        matches!(authority(address), Some((_, Some(_)))),
-        "must be host:port",
-    )
 }
 
 fn topic_rule(topic: &str) -> Option<String> {

@@ -47,7 +47,7 @@ const KINDS: [(&str, &str, &str); 9] = [
     (
         "apis/net.fairlead.io/v1alpha1",
         "logpipelines",
-        "vpcs subnets clusterlogpipelines",
+        "vpcs subnets clusterlogpipelines notifiers",
     ),
 ];
 /// These show no packet's payload and no request's header.

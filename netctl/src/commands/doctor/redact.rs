@@ -11,8 +11,8 @@ const KEPT: &str = "\
     deletionTimestamp dnsPolicy driver effect ephemeral-storage eventTime except externalIPs externalName \
     externalTrafficPolicy fieldPath finalizers finishedAt firstTimestamp generateName host hostIP hostname hosts \
     image imageID imagePullPolicy ingressClassName internalTrafficPolicy ip ipFamilies ipFamilyPolicy kernelVersion \
-    key kind kubeletVersion lastErrorTime lastHeartbeatTime lastScheduleTime lastTimestamp lastTransitionTime \
-    lastUpdateTime loadBalancerClass loadBalancerIP loadBalancerSourceRanges maxSurge maxUnavailable memory \
+    key kind kubeletVersion lastErrorTime lastHeartbeatTime lastScheduleTime lastSuccessTime lastTimestamp \
+    lastTransitionTime lastUpdateTime loadBalancerClass loadBalancerIP loadBalancerSourceRanges maxSurge maxUnavailable memory \
     minAvailable mountPath name namespace nodeName operator osImage pathType phase podCIDR podCIDRs podIP pods \
     policyTypes port priorityClassName protocol provisioner qosClass reason resourceVersion restartPolicy \
     runtimeClassName schedule schedulerName secretName serviceAccountName sessionAffinity startedAt startTime \

@@ -99,6 +99,12 @@
   invalid:
     - [{spec: {nodeSelector: {matchLabels: {a: "b c"}}}}, 'spec.nodeSelector.matchLabels: Invalid value: "b c"']
 
+- path: /apis/net.fairlead.io/v1alpha1/notifiers
+  object: {spec: {findings: {}, webhook: {url: "https://hooks.example/a"}}}
+  invalid:
+    - [{spec: {groupWaitSeconds: -1}}, 'spec.groupWaitSeconds: Invalid value: -1']
+  status: {lastError: refused}
+
 - path: /apis/net.fairlead.io/v1alpha1/proxysettings
   object: {metadata: {name: default}, spec: {trustedNetworks: [192.0.2.0/24]}}
   invalid:

@@ -1,0 +1,279 @@
+//! A sender of the doctor's findings and of Events.
+
+use fairlead_views::doctor::Check;
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, count, number, or_none, text, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
+use super::located::Located;
+use super::network::{READY_COLUMN, through};
+use super::receiver::{address_rule, check_secret_key, unless, url_rule};
+use super::validation::metadata;
+use crate::notifier::Notifier;
+use crate::resource::{Column, Definition, Resource, Subresource};
+use crate::status::FieldError;
+use crate::table::age;
+use crate::{generation, names};
+
+/// The kind Notifier.
+pub static NOTIFIER: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        normalize: Box::new(through::<Notifier>),
+        validate: Box::new(validate),
+        ..builtin::<Notifier>()
+    })
+});
+
+/// For each list.
+const ITEMS_MAX: usize = 64;
+const CHECKS: &str = "/spec/findings/checks";
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Receiver", |notifier, _| {
+        match text(notifier, "/spec/webhook/format") {
+            "" if notifier["spec"]["email"].is_object() => "Email".into(),
+            "" => "JSON".into(),
+            format => format.into(),
+        }
+    }),
+    READY_COLUMN,
+    count("Open", |notifier, _| {
+        number(notifier, "/status/openFindings").into()
+    }),
+    count("Sent", |notifier, _| {
+        number(notifier, "/status/sentMessages").into()
+    }),
+    count("Failed", |notifier, _| {
+        number(notifier, "/status/failedAttempts").into()
+    }),
+    count("Left-Out", |notifier, _| {
+        number(notifier, "/status/leftOut").into()
+    }),
+    column("Last-Success", |notifier, now| {
+        let time = notifier.pointer("/status/lastSuccessTime");
+        or_none(time.map_or_else(String::new, |_| age(time, now)))
+    }),
+    AGE,
+    wide("Last-Error", |notifier, _| {
+        or_none(text(notifier, "/status/lastError"))
+    }),
+];
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_label);
+    let spec = Located::root(new).get("spec");
+    check_filters(&spec, &mut errors);
+    // A newer member may have admitted a check that this one does not know.
+    if old.is_none_or(|old| old.pointer(CHECKS) != new.pointer(CHECKS)) {
+        check_list(&spec.get("findings.checks"), check_rule, &mut errors);
+    }
+    let (webhook, email) = (spec.get("webhook"), spec.get("email"));
+    match (webhook.is_set(), email.is_set()) {
+        (true, false) => check_webhook(&spec, &mut errors),
+        (false, true) => check_email(&spec, &mut errors),
+        (false, false) => errors.push(webhook.required("set webhook or email")),
+        (true, true) => errors.push(email.forbidden("set webhook or email, not both")),
+    }
+    let mut keys = Vec::from(["webhook.urlFrom", "bearerToken", "ca"].map(|path| spec.get(path)));
+    keys.retain(Located::is_set);
+    if spec.get("basicAuth").is_set() {
+        keys.extend(["basicAuth.username", "basicAuth.password"].map(|path| spec.get(path)));
+    }
+    for key in keys {
+        check_secret_key(&key, false, &mut errors);
+    }
+    errors.extend(spec.get("clusterName").follows(names::dns_1123_subdomain));
+    errors.extend(spec.get("groupWaitSeconds").between(0, 3600));
+    errors.extend(spec.get("maxMessagesPerHour").between(1, 3600));
+    errors
+}
+
+fn check_filters(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (findings, events) = (spec.get("findings"), spec.get("events"));
+    if !findings.is_set() && !events.is_set() {
+        errors.push(findings.required("set findings or events ({} selects all warnings)"));
+    }
+    let severity = findings.get("minSeverity");
+    errors.extend(severity.one_of(&["info", "warning", "critical"]));
+    check_list(&findings.get("namespaces"), names::dns_1123_label, errors);
+    check_list(&events.get("types"), type_rule, errors);
+    check_list(&events.get("reasons"), word_rule, errors);
+    check_list(&events.get("kinds"), word_rule, errors);
+    check_list(&events.get("namespaces"), names::dns_1123_label, errors);
+}
+
+fn check_list(list: &Located<'_>, rule: fn(&str) -> Option<String>, errors: &mut Vec<FieldError>) {
+    errors.extend(list.items_at_most(ITEMS_MAX));
+    for item in list.items() {
+        errors.extend(item.required_name(rule));
+    }
+}
+
+fn check_webhook(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (url, format) = (spec.get("webhook.url"), spec.get("webhook.format"));
+    match (url.is_set(), spec.get("webhook.urlFrom").is_set()) {
+        (false, false) => errors.push(url.required("set url or urlFrom")),
+        (true, true) => errors.push(url.forbidden("set url or urlFrom, not both")),
+        _ => errors.extend(url.follows(url_rule)),
+    }
+    errors.extend(format.one_of(&["JSON", "Slack", "Alertmanager"]));
+    if format.text() == "Alertmanager" {
+        let why = "Alertmanager groups and limits by itself";
+        forbid(
+            spec,
+            &["groupWaitSeconds", "maxMessagesPerHour"],
+            why,
+            errors,
+        );
+    }
+    if url.text().starts_with("http://") {
+        forbid(
+            spec,
+            &["ca"],
+            "has no effect with an http URL: use https",
+            errors,
+        );
+    }
+    if spec.get("basicAuth").is_set() {
+        forbid(
+            spec,
+            &["bearerToken"],
+            "set basicAuth or bearerToken, not both",
+            errors,
+        );
+    }
+}
+
+fn check_email(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (to, security) = (spec.get("email.to"), spec.get("email.security"));
+    errors.extend(spec.get("email.server").required_name(address_rule));
+    errors.extend(security.one_of(&["StartTLS", "TLS", "None"]));
+    errors.extend(spec.get("email.from").required_name(mailbox_rule));
+    errors.extend(to.not_empty("name a recipient"));
+    check_list(&to, mailbox_rule, errors);
+    forbid(
+        spec,
+        &["bearerToken"],
+        "a mail server takes basicAuth",
+        errors,
+    );
+    if security.text() == "None" {
+        let why = "needs TLS: set spec.email.security to StartTLS or TLS";
+        forbid(spec, &["basicAuth", "ca"], why, errors);
+    }
+}
+
+fn forbid(
+    spec: &Located<'_>,
+    fields: &'static [&'static str],
+    why: &str,
+    errors: &mut Vec<FieldError>,
+) {
+    errors.extend(
+        spec.set_members(fields)
+            .map(|(_, field)| field.forbidden(why)),
+    );
+}
+
+fn check_rule(name: &str) -> Option<String> {
+    let lower = name.to_ascii_lowercase();
+    let distance =
+        |check: &&Check| strsim::osa_distance(&lower, &check.name().to_ascii_lowercase());
+    match Check::ALL.iter().min_by_key(distance)? {
+        near if near.name() != name => Some(format!(
+            "no check has that name; did you mean {near}? docs/troubleshooting.md lists them"
+        )),
+        Check::ControlPlaneUnreachable | Check::NoQuorum | Check::NotExamined => {
+            Some("only netctl finds this: watch the API's /readyz from outside".to_owned())
+        }
+        _ => None,
+    }
+}
+
+fn word_rule(word: &str) -> Option<String> {
+    let is_plain = word.len() <= 128 && !word.contains(char::is_control);
+    unless(is_plain, "must be a name of at most 128 bytes")
+}
+
+fn type_rule(name: &str) -> Option<String> {
+    unless(
+        matches!(name, "Normal" | "Warning"),
+        "must be Normal or Warning",
+    )
+}
+
+/// The address goes into SMTP's commands and the mail's headers as it is, so it is a dot-atom of RFC 5322 §3.2.3.
+fn mailbox_rule(address: &str) -> Option<String> {
+    let is_atom = |atom: &str| {
+        let is_allowed =
+            |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&byte);
+        !atom.is_empty() && atom.bytes().all(is_allowed)
+    };
+    let is_valid = address.split_once('@').is_some_and(|(local, domain)| {
+        local.len() <= 64
+            && local.split('.').all(is_atom)
+            && names::dns_1123_subdomain(&domain.to_ascii_lowercase()).is_none()
+    });
+    unless(
+        is_valid,
+        "must be an address such as ops@example.org, without a name",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::kinds::network::errors_of;
+
+    #[test]
+    fn unknown_check_gets_a_suggestion() {
+        let error = check_rule("CrashLoopBackOff").unwrap();
+        assert!(error.contains("did you mean CrashLoop?"), "{error}");
+    }
+
+    #[test]
+    fn errors_name_the_field() {
+        let key = json!({"namespace": "ops", "name": "hook", "key": "k"});
+        let basic = json!({"username": key, "password": key});
+        let mail = |to: &str, security: &str| json!({"server": "mail:25", "from": "a@b", "to": [to], "security": security});
+        let alertmanager = json!({"url": "http://a.b.svc:9093", "format": "Alertmanager"});
+        #[rustfmt::skip]
+        let cases = [
+            (json!({}), ""),
+            (json!({"findings": null}), "findings"),
+            (json!({"findings": null, "events": {}}), ""),
+            (json!({"findings": {"minSeverity": "high"}}), "findings.minSeverity"),
+            (json!({"events": {"types": ["Error"], "namespaces": ["A"]}}), "events.types[0] events.namespaces[0]"),
+            (json!({"findings": {"checks": ["CrashLoop", "Crash", "NoQuorum"]}}), "findings.checks[1] findings.checks[2]"),
+            (json!({"webhook": null}), "webhook"),
+            (json!({"webhook": {}}), "webhook.url"),
+            (json!({"webhook": {"url": "https://me:pw@host"}}), "webhook.url"),
+            (json!({"webhook": {"urlFrom": {"name": "a", "key": "k"}}}), "webhook.urlFrom.namespace"),
+            (json!({"webhook": alertmanager, "groupWaitSeconds": 0, "ca": key}), "groupWaitSeconds ca"),
+            (json!({"basicAuth": basic, "bearerToken": key}), "bearerToken"),
+            (json!({"maxMessagesPerHour": 0}), "maxMessagesPerHour"),
+            (json!({"email": mail("c@d", "TLS")}), "email"),
+            (json!({"webhook": null, "email": mail("c+d@E.org", "TLS"), "basicAuth": basic}), ""),
+            (json!({"webhook": null, "email": mail("c@d", "None"), "basicAuth": basic}), "basicAuth"),
+            (json!({"webhook": null, "email": mail("c@d\r\nBcc: e@f", "TLS")}), "email.to[0]"),
+        ];
+        for (given, expected) in cases {
+            let mut spec = json!({"findings": {}, "webhook": {"url": "https://hooks.example"}});
+            for (key, value) in given.as_object().unwrap() {
+                spec[key] = value.clone();
+            }
+            let errors = errors_of(&NOTIFIER, "a", &spec, None);
+            let fields = errors
+                .iter()
+                .filter_map(|error| error.strip_prefix("spec.")?.split(':').next());
+            assert_eq!(Vec::from_iter(fields).join(" "), expected, "{errors:?}");
+        }
+    }
+}

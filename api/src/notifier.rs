@@ -1,0 +1,170 @@
+//! `net.fairlead.io/v1alpha1` Notifier, typed.
+
+use k8s_openapi::{
+    ClusterResourceScope,
+    apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time},
+};
+use serde::{Deserialize, Serialize};
+
+pub use crate::log_pipeline::{BasicAuth, SecretKey};
+use crate::network::{GROUP, VERSION, is_default, kind};
+
+/// The annotation of a Notifier whose every new value sends a test message.
+pub const TEST: &str = "net.fairlead.io/test";
+
+kind! {
+    /// Sends the changes of the doctor's findings, and chosen Events, to one receiver.
+    Notifier, "notifiers", NotifierSpec, NotifierStatus
+}
+
+/// The selection, the receiver and the pace of a Notifier.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NotifierSpec {
+    /// The doctor's findings to send. `{}` selects all warnings and critical ones. If it is absent, none is sent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub findings: Option<Findings>,
+    /// The Events to send. `{}` selects all warnings. If it is absent, none is sent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub events: Option<Events>,
+    /// A receiver of HTTP requests. Set this or email.
+    #[serde(skip_serializing_if = "is_default")]
+    pub webhook: Option<Webhook>,
+    /// A mail server and the recipients.
+    #[serde(skip_serializing_if = "is_default")]
+    pub email: Option<Email>,
+    /// A user and a password for the webhook or the mail server.
+    #[serde(skip_serializing_if = "is_default")]
+    pub basic_auth: Option<BasicAuth>,
+    /// A token for the webhook.
+    #[serde(skip_serializing_if = "is_default")]
+    pub bearer_token: Option<SecretKey>,
+    /// The PEM authorities that the receiver is checked against. Defaults to those of the leader's machine.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ca: Option<SecretKey>,
+    /// A name for this cluster, which every message shows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cluster_name: String,
+    /// How long a change waits for others to share its message. Defaults to 30.
+    #[serde(skip_serializing_if = "is_default")]
+    pub group_wait_seconds: Option<i32>,
+    /// The rate limit, after a burst of up to 5 messages. Defaults to 30.
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_messages_per_hour: Option<i32>,
+}
+
+/// A filter for findings. An empty list allows everything.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Findings {
+    /// `info`, `warning` or `critical`. Defaults to `warning`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub min_severity: String,
+    /// The names of checks. Defaults to all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checks: Vec<String>,
+    /// The namespaces of the subjects. Defaults to all, and to subjects without one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namespaces: Vec<String>,
+}
+
+/// A filter for Events.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Events {
+    /// `Normal`, `Warning` or both. Defaults to `Warning`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub types: Vec<String>,
+    /// The reasons. Defaults to all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reasons: Vec<String>,
+    /// The kinds of the objects that the Events are about. Defaults to all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub kinds: Vec<String>,
+    /// The namespaces of the Events. Defaults to all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namespaces: Vec<String>,
+}
+
+/// A receiver of HTTP requests.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Webhook {
+    /// Its URL. The host `NAME.NAMESPACE.svc` is a Service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub url: String,
+    /// Its URL, from a Secret.
+    #[serde(skip_serializing_if = "is_default")]
+    pub url_from: Option<SecretKey>,
+    /// `JSON`, `Slack` or `Alertmanager`. Defaults to `JSON`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub format: String,
+}
+
+/// A mail server and the recipients.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Email {
+    /// Its `host:port`. The host `NAME.NAMESPACE.svc` is a Service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub server: String,
+    /// `StartTLS`, `TLS` or `None`. Defaults to `StartTLS`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub security: String,
+    /// The sender's address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub from: String,
+    /// The recipients' addresses.
+    #[serde(skip_serializing_if = "is_default")]
+    pub to: Vec<String>,
+}
+
+/// The outcome of the deliveries.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NotifierStatus {
+    /// The messages that the receiver has accepted.
+    pub sent_messages: u64,
+    /// The attempts that failed.
+    pub failed_attempts: u64,
+    /// The findings and Events that messages have reported as left out.
+    pub left_out: u64,
+    /// The findings that were sent as raised, and not yet as resolved.
+    pub open_findings: u64,
+    /// When the receiver last accepted a message.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_success_time: Option<Time>,
+    /// The newest error. It stays after the Notifier has recovered.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_error: String,
+    /// The time of that error.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_error_time: Option<Time>,
+    /// The value of the annotation net.fairlead.io/test whose message was last accepted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_test: String,
+    /// Ready: False while it cannot deliver.
+    #[serde(skip_serializing_if = "is_default")]
+    pub conditions: Vec<Condition>,
+}
+
+impl NotifierSpec {
+    /// Every reference to a Secret, with the path of its field.
+    pub fn secrets(&self) -> Vec<(String, &SecretKey)> {
+        let (webhook, basic) = (self.webhook.as_ref(), self.basic_auth.as_ref());
+        let named = [
+            (
+                "webhook.urlFrom",
+                webhook.and_then(|it| it.url_from.as_ref()),
+            ),
+            ("basicAuth.username", basic.map(|basic| &basic.username)),
+            ("basicAuth.password", basic.map(|basic| &basic.password)),
+            ("bearerToken", self.bearer_token.as_ref()),
+            ("ca", self.ca.as_ref()),
+        ];
+        named
+            .into_iter()
+            .filter_map(|(field, key)| Some((format!("spec.{field}"), key?)))
+            .collect()
+    }
+}
