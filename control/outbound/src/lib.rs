@@ -10,7 +10,7 @@
 //! ```
 //!
 //! [`Outbound::post_json`] and [`Outbound::fetch`] read a whole answer within a deadline.
-//! [`Outbound::send`] streams.
+//! [`Outbound::send`] streams. [`Outbound::dial`] gives a bare connection, for another protocol.
 //!
 //! Refuses to know: users, what a request or an answer means.
 
@@ -34,5 +34,6 @@ pub use front_proxy::{FrontProxy, REMOTE_GROUP, REMOTE_USER};
 pub use holding::holding;
 pub use nodes::{Nodes, ask_nodes};
 pub use outbound::{ANSWER_BYTES_MAX, Body, Config, Outbound};
+pub use socket::Socket;
 pub use target::{Destination, Target};
 pub use tls::{Tls, Trust};

@@ -136,6 +136,30 @@ impl Outbound {
         Box::pin(self.exchange(target, request, None))
     }
 
+    /// Opens a connection without TLS, which is not pooled.
+    ///
+    /// # Errors
+    /// If no endpoint can be reached.
+    pub fn dial<'a>(
+        &'a self,
+        destination: &'a Destination,
+    ) -> BoxFuture<'a, Result<Box<dyn Socket>, Cause>> {
+        Box::pin(async move {
+            let (endpoints, mut failure) = self.endpoints(destination)?;
+            for endpoint in endpoints {
+                let connected = timeout(CONNECT_WAIT, self.socket(&endpoint)).await;
+                match connected.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
+                    Ok(socket) => return Ok(socket),
+                    Err(error) => {
+                        let endpoint = endpoint.to_string();
+                        failure = Cause::Connect { endpoint, error };
+                    }
+                }
+            }
+            Err(failure)
+        })
+    }
+
     /// Opens a stream to a pod whose node is connected to this member.
     ///
     /// # Errors
@@ -211,7 +235,7 @@ impl Outbound {
         mut spare: Option<Request<Body>>,
     ) -> Result<Response<Incoming>, Cause> {
         let mut request = addressed(request, target)?;
-        let (endpoints, mut failure) = self.endpoints(target)?;
+        let (endpoints, mut failure) = self.endpoints(&target.destination)?;
         let is_shown = target.tls.as_ref().is_some_and(|tls| tls.as_aggregator);
         let own = self.config.aggregator.as_ref().filter(|_| is_shown);
         let own = own.map(|leaf| Arc::clone(&leaf.borrow()));
@@ -246,8 +270,8 @@ impl Outbound {
     }
 
     /// The endpoints to try in turn, and the failure if there are none.
-    fn endpoints(&self, target: &Target) -> Result<(Vec<Endpoint>, Cause), Cause> {
-        let (endpoints, name) = match &target.destination {
+    fn endpoints(&self, destination: &Destination) -> Result<(Vec<Endpoint>, Cause), Cause> {
+        let (endpoints, name) = match destination {
             Destination::Endpoint(endpoint) => (vec![endpoint.clone()], endpoint.to_string()),
             Destination::Service {
                 namespace,
@@ -263,20 +287,24 @@ impl Outbound {
     }
 
     async fn connect(&self, (endpoint, tls, own): &Key) -> io::Result<Sender<Body>> {
-        let mut socket: Box<dyn Socket> = match endpoint {
-            Endpoint::Direct { host, port } => {
-                let socket = TcpStream::connect((host.as_str(), *port)).await?;
-                socket.set_nodelay(true)?;
-                Box::new(socket)
-            }
-            Endpoint::Pod(port) => socket::over(self.open(port).await?),
-        };
+        let mut socket = self.socket(endpoint).await?;
         if let Some(tls) = tls {
             socket = tls.secure(socket, own.as_deref()).await?;
         }
         fairlead_http::connect(socket)
             .await
             .map_err(io::Error::other)
+    }
+
+    async fn socket(&self, endpoint: &Endpoint) -> io::Result<Box<dyn Socket>> {
+        match endpoint {
+            Endpoint::Direct { host, port } => {
+                let socket = TcpStream::connect((host.as_str(), *port)).await?;
+                socket.set_nodelay(true)?;
+                Ok(Box::new(socket))
+            }
+            Endpoint::Pod(port) => Ok(socket::over(self.open(port).await?)),
+        }
     }
 
     async fn open(&self, port: &PodPort) -> io::Result<Stream> {

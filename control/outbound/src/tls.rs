@@ -54,13 +54,30 @@ impl Tls {
         }
     }
 
-    /// Performs the handshake on `socket`, and shows `own` if there is one.
+    /// Performs the handshake on `socket`, for a protocol other than HTTP.
+    ///
+    /// # Errors
+    /// If the server is not trusted, or the connection breaks.
+    pub async fn start(&self, socket: Box<dyn Socket>) -> io::Result<Box<dyn Socket>> {
+        self.handshake(socket, self.config(None)?).await
+    }
+
+    /// Performs the handshake for HTTP/1.1 on `socket`, and shows `own` if there is one.
     pub(crate) async fn secure(
         &self,
         socket: Box<dyn Socket>,
         own: Option<&Leaf>,
     ) -> io::Result<Box<dyn Socket>> {
-        let config = self.config(own)?;
+        let mut config = self.config(own)?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        self.handshake(socket, config).await
+    }
+
+    async fn handshake(
+        &self,
+        socket: Box<dyn Socket>,
+        config: ClientConfig,
+    ) -> io::Result<Box<dyn Socket>> {
         let name = ServerName::try_from(self.server_name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(config));
         Ok(Box::new(connector.connect(name, socket).await?))
@@ -84,7 +101,7 @@ impl Tls {
             .map_err(io::Error::other)?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
-        let mut config = match own {
+        let config = match own {
             None => builder.with_no_client_auth(),
             Some(leaf) => {
                 let key = PrivateKeyDer::from_pem_slice(leaf.key_pem.as_bytes());
@@ -94,7 +111,6 @@ impl Tls {
                     .map_err(io::Error::other)?
             }
         };
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(config)
     }
 }
