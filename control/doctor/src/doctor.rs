@@ -25,7 +25,7 @@ pub struct Doctor {
 }
 
 impl Doctor {
-    /// Follows the cluster's findings, which are bounded in number. Passing symptoms are not among them.
+    /// Follows all of the cluster's findings, the most urgent first. Passing symptoms are not among them.
     pub fn findings(&self) -> watch::Receiver<Option<Arc<Vec<Finding>>>> {
         self.findings.subscribe()
     }
@@ -79,9 +79,14 @@ impl Term {
                 self.0.expiries.send_replace(Expiries::of(&facts.served));
                 ledger.advance(checks::examine(&facts), facts.now)
             };
-            let findings = report.findings();
-            let update = record::update(&stored, &findings);
-            self.publish(report, findings);
+            let report = Arc::new(report);
+            self.0.report.send_replace(Some(Arc::clone(&report)));
+            // A follower and the next leader would take a missing finding as resolved.
+            let mut update = None;
+            if ledger.is_complete() {
+                self.publish(report.all().to_vec());
+                update = record::update(&stored, &report.findings());
+            }
             if let Some(update) = update {
                 if let Err(error) = store.commit(update).await {
                     tracing::debug!(%error, "the findings are not stored yet");
@@ -93,8 +98,7 @@ impl Term {
         }
     }
 
-    fn publish(&self, report: Report, findings: Vec<Finding>) {
-        self.0.report.send_replace(Some(Arc::new(report)));
+    fn publish(&self, findings: Vec<Finding>) {
         self.0.findings.send_if_modified(|published| {
             let is_new = published.as_deref() != Some(&findings);
             *published = Some(Arc::new(findings));

@@ -2,13 +2,17 @@
 
 use std::collections::HashMap;
 
-use fairlead_views::doctor::{Check, Finding, Severity, Subject};
+use fairlead_views::doctor::{Check, Finding, OTHERS, Severity, Subject};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{checks::linger, report::Report, symptom::Symptom};
 
 #[derive(Default)]
-pub(crate) struct Ledger(HashMap<(Check, Subject), Entry>);
+pub(crate) struct Ledger {
+    entries: HashMap<(Check, Subject), Entry>,
+    /// The checks with more findings than the last leader has listed, and when this leader took over.
+    overflowed: HashMap<Check, Timestamp>,
+}
 
 struct Entry {
     symptom: Symptom,
@@ -20,8 +24,13 @@ struct Entry {
 impl Ledger {
     /// Continues with the findings of the last leader.
     pub(crate) fn inherit(findings: Vec<Finding>, now: Timestamp) -> Self {
+        let mut overflowed = HashMap::new();
         let entries = findings.into_iter().filter_map(|finding| {
             let check = *Check::ALL.iter().find(|one| one.name() == finding.check)?;
+            if finding.subject.kind == OTHERS {
+                overflowed.insert(check, now);
+                return None;
+            }
             let entry = Entry {
                 since: finding.since.parse().ok()?,
                 last_seen: now,
@@ -38,29 +47,47 @@ impl Ledger {
             };
             Some(((check, finding.subject), entry))
         });
-        Self(entries.collect())
+        let entries = entries.collect();
+        Self {
+            entries,
+            overflowed,
+        }
+    }
+
+    /// False while findings that the last leader did not list may only lack their machines' facts.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.overflowed.is_empty()
     }
 
     /// Takes the symptoms of one round.
     pub(crate) fn advance(&mut self, symptoms: Vec<Symptom>, now: Timestamp) -> Report {
-        let mut before = std::mem::take(&mut self.0);
-        for symptom in symptoms {
+        let mut before = std::mem::take(&mut self.entries);
+        for mut symptom in symptoms {
+            // It may have been a finding already, and a second grace would make it look resolved.
+            if symptom.began.is_none() && self.overflowed.contains_key(&symptom.check) {
+                symptom = symptom.at_once();
+            }
             let key = (symptom.check, symptom.subject.clone());
             // A harmless symptom that turns into a fault begins anew, with the whole grace.
             let earlier = before.remove(&key).filter(|earlier| {
                 earlier.symptom.severity > Severity::Info || symptom.severity == Severity::Info
             });
-            self.0
+            self.entries
                 .insert(key, Entry::new(symptom, earlier.as_ref(), now));
         }
         let stays = |entry: &Entry| {
             let absence = now.duration_since(entry.last_seen);
             absence.abs() < linger(entry.symptom.check)
         };
-        self.0
+        self.overflowed
+            .retain(|check, start| now.duration_since(*start).abs() < linger(*check));
+        self.entries
             .extend(before.into_iter().filter(|(_, entry)| stays(entry)));
         let listed = |is_finding: bool| {
-            let entries = self.0.values().filter(|one| one.is_finding == is_finding);
+            let entries = self
+                .entries
+                .values()
+                .filter(|one| one.is_finding == is_finding);
             entries.map(Entry::finding).collect()
         };
         Report::new(listed(true), listed(false))
@@ -152,6 +179,23 @@ mod tests {
         round(&mut ledger, 900, &resting);
         assert_eq!(round(&mut ledger, 20, &resting), [ago(900)]);
         assert!(round(&mut ledger, 10, &[empty]).is_empty());
+    }
+
+    #[test]
+    fn new_leader_keeps_the_findings_that_the_record_only_counts() {
+        let many = Vec::from_iter((0..30).map(|index| Symptom {
+            subject: Subject::new("Node", "", &index.to_string()),
+            ..symptom(Check::PacketsDropped)
+        }));
+        let mut old = Ledger::default();
+        round(&mut old, 900, &many);
+        let mut new = Ledger::inherit(old.advance(many.clone(), ago(200)).findings(), ago(100));
+        round(&mut new, 100, &[]);
+        assert!(!new.is_complete());
+        assert_eq!(new.advance(many.clone(), ago(40)).all().len(), 30);
+        assert!(new.is_complete());
+        let more = [many, vec![symptom(Check::PacketsDropped)]].concat();
+        assert_eq!(new.advance(more, ago(30)).all().len(), 30);
     }
 
     #[test]

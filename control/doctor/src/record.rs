@@ -6,8 +6,6 @@ use fairlead_store::{Expect, Key, Op, RevisionedBytes, Snapshot, Transaction};
 use fairlead_views::doctor::Finding;
 use serde::Deserialize;
 
-use crate::report::OTHERS;
-
 const KEY: &str = "/doctor/findings";
 const VERSION: u32 = 1;
 
@@ -21,13 +19,11 @@ pub(crate) fn read(snapshot: &Snapshot) -> Vec<Finding> {
 
 /// The write that brings the record up to date, if it needs one. A new message alone needs none.
 pub(crate) fn update(stored: &[Finding], findings: &[Finding]) -> Option<Transaction> {
-    let findings = findings.iter().filter(|one| one.subject.kind != OTHERS);
-    let findings: Vec<_> = findings.collect();
-    let is_same = |(one, other): (&Finding, &&Finding)| {
+    let is_same = |(one, other): (&Finding, &Finding)| {
         (&one.check, &one.subject, one.severity, &one.since)
             == (&other.check, &other.subject, other.severity, &other.since)
     };
-    if stored.len() == findings.len() && stored.iter().zip(&findings).all(is_same) {
+    if stored.len() == findings.len() && stored.iter().zip(findings).all(is_same) {
         return None;
     }
     let findings = serde_json::json!(findings);

@@ -3,12 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use fairlead_metrics::{Page, Type};
-use fairlead_views::doctor::{Check, Finding, Severity, Subject};
-
-/// A list has this many findings of one check, and one more that counts the rest.
-const PER_CHECK_MAX: usize = 20;
-/// The subject's kind in the finding that counts the rest.
-pub(crate) const OTHERS: &str = "Others";
+use fairlead_views::doctor::{Check, Finding, OTHERS, PER_CHECK_MAX, Severity};
 
 /// Both lists have the most urgent first, and then the oldest.
 #[derive(Debug)]
@@ -25,7 +20,12 @@ impl Report {
         Self { findings, passing }
     }
 
-    /// The cluster's findings.
+    /// Every finding.
+    pub(crate) fn all(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// The cluster's findings, bounded.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         bounded(self.findings.iter())
     }
@@ -63,12 +63,8 @@ fn bounded<'a>(sorted: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
     let mut listed = Vec::new();
     for all in by_check.into_values() {
         listed.extend(all.iter().take(PER_CHECK_MAX).map(|one| (*one).clone()));
-        listed.extend(all.get(PER_CHECK_MAX).map(|next| Finding {
-            subject: Subject::new(OTHERS, "", ""),
-            message: format!("{} more have this finding.", all.len() - PER_CHECK_MAX),
-            remedy: "Look for a common cause, or ask for one namespace.".to_owned(),
-            ..(*next).clone()
-        }));
+        let next = all.get(PER_CHECK_MAX);
+        listed.extend(next.map(|next| next.counting(all.len() - PER_CHECK_MAX)));
     }
     sort(&mut listed);
     listed
@@ -90,6 +86,8 @@ fn sort(findings: &mut [Finding]) {
 
 #[cfg(test)]
 mod tests {
+    use fairlead_views::doctor::Subject;
+
     use super::*;
 
     fn finding(namespace: &str, index: usize, severity: Severity) -> Finding {

@@ -52,7 +52,7 @@ impl Symptom {
         Self { began, ..self }
     }
 
-    /// Makes it a finding without a wait, because a controller has waited already.
+    /// Makes it a finding without a wait, because a controller or an earlier leader has waited already.
     pub(crate) fn at_once(self) -> Self {
         let grace = SignedDuration::ZERO;
         Self { grace, ..self }

@@ -9,6 +9,11 @@ use crate::query::ESCAPED;
 /// A GET answers with the cluster's [`Finding`]s, the most urgent first.
 pub const FINDINGS_PATH: &str = "/fairlead/v1/findings";
 
+/// A list has this many findings of one check, and one more that [counts the rest](Finding::counting).
+pub const PER_CHECK_MAX: usize = 20;
+/// The subject's kind in the finding that counts the rest.
+pub const OTHERS: &str = "Others";
+
 /// As [`FINDINGS_PATH`], for one namespace. It is open to users who may list pods there.
 pub fn findings_path(namespace: &str) -> String {
     let namespace = utf8_percent_encode(namespace, ESCAPED);
@@ -147,6 +152,16 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// The finding that stands for `count` unlisted ones, of which this is the most urgent.
+    pub fn counting(&self, count: usize) -> Self {
+        Self {
+            subject: Subject::new(OTHERS, "", ""),
+            message: format!("{count} more have this finding."),
+            remedy: "Look for a common cause, or ask for one namespace.".to_owned(),
+            ..self.clone()
+        }
+    }
+
     /// Whether somebody must act.
     pub fn needs_person(&self) -> bool {
         self.severity > Severity::Info
