@@ -163,6 +163,12 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let doctor = Doctor::default();
     // The member serves on if the doctor fails. netctl then says that nothing was examined.
     workers.spawn(doctor.run(informer.clone(), node_facts, stopped(stop.clone())));
+    workers.spawn(fairlead_notifier::run(
+        informer.clone(),
+        outbound.clone(),
+        doctor.findings(),
+        stopped(stop.clone()),
+    ));
     let asked = doctor.clone();
     let mut controllers = workers.spawn(run_controllers(
         store.clone(),

@@ -221,7 +221,7 @@ const NEED_OF_LOGS: Need = Need {
 };
 
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 15] = [
+const NEEDS_OF_TESTS: [Need; 16] = [
     Need {
         name: "cargo-nextest",
         purpose: "runs the tests",
@@ -299,6 +299,12 @@ const NEEDS_OF_TESTS: [Need; 15] = [
         purpose: "runs and reads librdkafka's mock brokers",
         find: |_| packages::find(&["kcat"]),
         install: |_| packages::install(&["kcat"]),
+    },
+    Need {
+        name: "aiosmtpd",
+        purpose: "a mail server for Notifiers; this package starts no service",
+        find: |_| packages::find(&["python3-aiosmtpd"]),
+        install: |_| packages::install(&["python3-aiosmtpd"]),
     },
     Need {
         name: "debootstrap",

@@ -27,6 +27,7 @@ mod member_metrics;
 mod monitoring;
 mod network_policy;
 mod node;
+mod notifier;
 mod packages;
 mod rollouts;
 mod services;

@@ -1,0 +1,50 @@
+//! Reads the Events that were written after a revision.
+
+use fairlead_api::{Revision, notifier};
+use fairlead_store::{Entry, Key, Store, Watch};
+
+use crate::{filter, message::Event};
+
+pub(crate) struct Events {
+    revision: Revision,
+    watch: Option<Watch>,
+}
+
+impl Events {
+    pub(crate) fn after(revision: Revision) -> Self {
+        Self {
+            revision,
+            watch: None,
+        }
+    }
+
+    /// Everything up to this revision has been read.
+    pub(crate) fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// The new and the repeated Events that pass `filter`. It does not wait.
+    pub(crate) fn read(&mut self, store: &Store, filter: Option<&notifier::Events>) -> Vec<Event> {
+        let Some(filter) = filter else {
+            *self = Self::after(store.snapshot().revision());
+            return Vec::new();
+        };
+        let select =
+            |entry: &Entry| filter::event(filter, serde_json::from_slice(&entry.value).ok()?);
+        let mut selected = Vec::new();
+        while let Some(Ok(next)) = self.watch.as_mut().map(Watch::try_next) {
+            let Some(change) = next else { return selected };
+            self.revision = change.revision;
+            selected.extend(change.current.as_ref().and_then(select));
+        }
+        // There is no watch yet, or it fell behind during a slow delivery.
+        let (snapshot, prefix) = (store.snapshot(), Key::prefix("", "events", None));
+        let entries = snapshot.range(&prefix, None);
+        let mut missed = Vec::from_iter(entries.filter(|entry| entry.revision > self.revision));
+        missed.sort_by_key(|entry| entry.revision);
+        selected.extend(missed.into_iter().filter_map(select));
+        self.revision = snapshot.revision();
+        self.watch = store.watch(&prefix, self.revision).ok();
+        selected
+    }
+}

@@ -1,0 +1,101 @@
+//! The content of one delivery, in no receiver's format.
+
+use fairlead_views::doctor::{Finding, Severity, Subject};
+use jiff::{SignedDuration, Timestamp};
+use serde::Serialize;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Message {
+    pub notifier: String,
+    pub cluster: String,
+    pub time: Timestamp,
+    /// New findings, and those whose severity has changed. For Alertmanager, all that are open.
+    pub raised: Vec<Raised>,
+    pub resolved: Vec<Finding>,
+    pub events: Vec<Event>,
+    /// The findings and Events since the last message that will never be sent.
+    pub left_out: u64,
+    /// The value of the annotation that asked for a test.
+    pub test: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Raised {
+    #[serde(flatten)]
+    pub finding: Finding,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_severity: Option<Severity>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct Event {
+    #[serde(rename = "type")]
+    pub type_: String,
+    pub reason: String,
+    pub subject: Subject,
+    pub message: String,
+}
+
+/// `Ok` if the receiver has the message, with a complaint if only some recipients got it. No text holds a secret.
+pub(crate) type Outcome = Result<Option<String>, Failure>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Failure {
+    pub error: String,
+    /// The wait that the receiver has asked for.
+    pub retry_after: SignedDuration,
+}
+
+impl From<String> for Failure {
+    fn from(error: String) -> Self {
+        Self {
+            error,
+            retry_after: SignedDuration::ZERO,
+        }
+    }
+}
+
+/// Shortens a user's text, and keeps it from starting a line of its own or turning the writing direction.
+pub(crate) fn one_line(text: &str, chars_max: usize) -> String {
+    let is_special = |one: char| {
+        one.is_control() || matches!(one, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let mut chars = text
+        .chars()
+        .map(|one| if is_special(one) { ' ' } else { one });
+    let mut line: String = chars.by_ref().take(chars_max).collect();
+    line.extend(chars.next().map(|_| '…'));
+    line
+}
+
+#[cfg(test)]
+pub(crate) mod examples {
+    use super::*;
+
+    /// A crash loop of a pod in `shop`. It is critical if `name` ends in `!`, and harmless if it ends in `?`.
+    pub(crate) fn finding(name: &str) -> Finding {
+        Finding {
+            check: "CrashLoop".to_owned(),
+            severity: match name.chars().last() {
+                Some('!') => Severity::Critical,
+                Some('?') => Severity::Info,
+                _ => Severity::Warning,
+            },
+            subject: Subject::new("Pod", "shop", name.trim_end_matches(['!', '?'])),
+            message: "It ends.".to_owned(),
+            remedy: "Read its log.".to_owned(),
+            since: "1970-01-01T00:00:00Z".to_owned(),
+        }
+    }
+
+    pub(crate) fn event(name: &str) -> Event {
+        Event {
+            type_: "Warning".to_owned(),
+            reason: "BackOff".to_owned(),
+            subject: Subject::new("Pod", "shop", name),
+            message: "It waits.".to_owned(),
+        }
+    }
+}

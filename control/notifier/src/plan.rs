@@ -1,0 +1,288 @@
+//! Decides what one Notifier sends, and when. It has no clock and no I/O.
+//!
+//! Findings are not queued: each message holds the difference between the present ones and those that the receiver was
+//! told of. A retry is therefore never stale, and no outage loses a resolution.
+
+mod pace;
+
+use std::collections::{BTreeMap, HashMap};
+
+use fairlead_api::{
+    Revision,
+    notifier::{Notifier, TEST},
+};
+use fairlead_objects::{Object, annotation};
+use fairlead_views::doctor::{Finding, OTHERS, PER_CHECK_MAX, Subject};
+use jiff::{SignedDuration, Timestamp};
+
+use self::pace::{Pace, REFRESH};
+use crate::{
+    filter,
+    message::{Event, Message, Outcome, Raised, one_line},
+    record::{Record, Told},
+};
+
+/// The raised findings of one message, and its resolved ones. The rest go with the next message.
+const CHANGES_MAX: usize = 20;
+/// Further Events are left out until a message has been accepted.
+const EVENTS_MAX: usize = 50;
+/// An Event is taken only once in this time, for one object and reason.
+const QUIET: SignedDuration = SignedDuration::from_mins(10);
+const QUIET_EVENTS_MAX: usize = 4096;
+const TEST_CHARS_MAX: usize = 64;
+
+pub(crate) struct Plan {
+    pub record: Record,
+    notifier: Notifier,
+    /// The findings that the receiver should know. `None` until the doctor has spoken.
+    wanted: Option<Vec<Finding>>,
+    events: Vec<Event>,
+    events_read: Revision,
+    /// When each recent Event was taken, by its object and reason.
+    taken: HashMap<(Subject, String), Timestamp>,
+    left_out: u64,
+    test: Option<String>,
+    /// Since when there is something to send.
+    waiting_since: Option<Timestamp>,
+    last_attempt: Timestamp,
+    failures_in_row: u32,
+    retry_after: SignedDuration,
+}
+
+impl Plan {
+    pub(crate) fn new(record: Record) -> Self {
+        Self {
+            notifier: Notifier::default(),
+            wanted: None,
+            events: Vec::new(),
+            events_read: record.events_after,
+            taken: HashMap::new(),
+            left_out: 0,
+            test: None,
+            waiting_since: None,
+            last_attempt: Timestamp::UNIX_EPOCH,
+            failures_in_row: 0,
+            retry_after: SignedDuration::ZERO,
+            record,
+        }
+    }
+
+    /// Takes the Notifier as it is now. `last_test` is the last test that was accepted.
+    pub(crate) fn configure(&mut self, notifier: &Notifier, last_test: &str) {
+        let test = annotation(notifier, TEST).map(|value| one_line(value, TEST_CHARS_MAX));
+        let test = test.filter(|value| !value.is_empty() && value != last_test);
+        if test.is_some() && test != self.test {
+            self.failures_in_row = 0;
+        }
+        self.test = test;
+        self.notifier.clone_from(notifier);
+        let (record, spec) = (&mut self.record, &notifier.spec);
+        if record.generation == notifier.metadata.generation {
+            return;
+        }
+        if (&record.webhook, &record.email) != (&spec.webhook, &spec.email) {
+            record.told.clear();
+        }
+        // A wider filter must not bring up old Events after a change of leader.
+        if self.events.is_empty() {
+            record.events_after = self.events_read;
+        }
+        record.generation = notifier.metadata.generation;
+        (record.webhook, record.email) = (spec.webhook.clone(), spec.email.clone());
+        (record.failure, self.failures_in_row) = (None, 0);
+    }
+
+    /// Takes the selected Events up to the revision `read`.
+    pub(crate) fn take_events(&mut self, events: Vec<Event>, read: Revision, now: Timestamp) {
+        self.events_read = read;
+        self.taken
+            .retain(|_, at| now.duration_since(*at).abs() < QUIET);
+        for event in events {
+            let key = (event.subject.clone(), event.reason.clone());
+            if self.taken.contains_key(&key) {
+                continue;
+            }
+            if self.taken.len() < QUIET_EVENTS_MAX {
+                self.taken.insert(key, now);
+            }
+            if self.events.len() < EVENTS_MAX {
+                self.events.push(event);
+            } else {
+                self.left_out += 1;
+            }
+        }
+    }
+
+    /// Takes all of the doctor's findings, the most urgent first.
+    pub(crate) fn take_findings(&mut self, findings: &[Finding], now: Timestamp) {
+        let wanted = self.select(findings);
+        // A finding that ends within the group's wait is not worth a word. One that was held back longer is counted.
+        if self.has_waited(now) {
+            let before = self.wanted.iter().flatten();
+            let untold = before.filter(|one| self.told(one).is_none());
+            let missed = untold.filter(|one| !wanted.iter().any(|other| is_same(one, other)));
+            self.left_out += missed.count() as u64;
+        }
+        self.wanted = Some(wanted);
+    }
+
+    /// The message that is due, if any. Its findings count as told from now on, because a receiver can get a message
+    /// whose answer is lost. [`end`](Self::end) must follow.
+    pub(crate) fn begin(&mut self, now: Timestamp) -> Option<Message> {
+        let pace = Pace::of(&self.notifier.spec);
+        let mut message = self.changes(now, pace);
+        let has_news = message.left_out > 0
+            || !message.events.is_empty()
+            || !message.raised.is_empty()
+            || !message.resolved.is_empty();
+        self.waiting_since = has_news.then(|| self.waiting_since.unwrap_or(now).min(now));
+        self.record.rested_at = self.record.rested_at.min(pace.latest_rest(now));
+        let idle = now.duration_since(self.last_attempt).abs();
+        let is_stale = pace.is_refreshed
+            && !self.record.told.is_empty()
+            && (idle >= REFRESH || self.failures_in_row > 0);
+        let is_due = self.has_waited(now) && pace.allows(self.record.rested_at, now);
+        if idle < pace::back_off(self.failures_in_row, self.retry_after)
+            || !(is_due || is_stale || self.test.is_some())
+        {
+            return None;
+        }
+        if pace.is_refreshed {
+            message.raised = self.open().map(|one| self.raised(one)).collect();
+        }
+        for Raised { finding, .. } in &message.raised {
+            let told = &mut self.record.told;
+            match told.iter_mut().find(|it| is_same(&it.finding, finding)) {
+                Some(told) => told.finding.clone_from(finding),
+                None => told.push(Told {
+                    finding: finding.clone(),
+                    accepted: None,
+                }),
+            }
+        }
+        Some(message)
+    }
+
+    /// Takes the outcome of the message that [`begin`](Self::begin) has just given.
+    pub(crate) fn end(&mut self, message: &Message, outcome: Outcome, now: Timestamp) {
+        let record = &mut self.record;
+        self.last_attempt = now;
+        match outcome {
+            Ok(complaint) => record.failure = complaint,
+            Err(failure) => {
+                record.failure = Some(failure.error);
+                self.retry_after = failure.retry_after;
+                self.failures_in_row = self.failures_in_row.saturating_add(1);
+                return;
+            }
+        }
+        record.told.retain_mut(|told| {
+            if message
+                .raised
+                .iter()
+                .any(|it| is_same(&it.finding, &told.finding))
+            {
+                told.accepted = Some(told.finding.severity);
+            }
+            !message.resolved.iter().any(|it| is_same(it, &told.finding))
+        });
+        if !message.events.is_empty() {
+            record.events_after = self.events_read;
+        }
+        if self.test.take().is_none() {
+            record.rested_at = Pace::of(&self.notifier.spec).spend(record.rested_at, now);
+        }
+        self.events.clear();
+        (self.left_out, self.failures_in_row, self.waiting_since) = (0, 0, None);
+    }
+
+    /// Filters the findings, and bounds those of each check. A finding that was told keeps its place.
+    fn select(&self, findings: &[Finding]) -> Vec<Finding> {
+        let Some(filter) = &self.notifier.spec.findings else {
+            return Vec::new();
+        };
+        let mut by_check: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();
+        for finding in findings.iter().filter(|one| filter::passes(filter, one)) {
+            by_check.entry(&finding.check).or_default().push(finding);
+        }
+        let mut wanted = Vec::new();
+        for (check, all) in by_check {
+            let told = self.record.told.iter().map(|told| &told.finding);
+            let told = told.filter(|one| one.check == check && one.subject.kind != OTHERS);
+            let told = Vec::from_iter(told.map(|one| &one.subject));
+            let (kept, new): (Vec<&Finding>, Vec<&Finding>) = all
+                .into_iter()
+                .partition(|one| told.contains(&&one.subject));
+            let room = PER_CHECK_MAX.saturating_sub(told.len());
+            let listed = kept.iter().chain(new.iter().take(room));
+            wanted.extend(listed.copied().map(filter::shortened));
+            wanted.extend(new.get(room).map(|next| next.counting(new.len() - room)));
+        }
+        wanted.sort_by_key(|one| std::cmp::Reverse(one.severity));
+        wanted
+    }
+
+    fn changes(&self, now: Timestamp, pace: Pace) -> Message {
+        let most = if pace.is_refreshed {
+            usize::MAX
+        } else {
+            CHANGES_MAX
+        };
+        let is_known = |one: &Finding| {
+            let known = self
+                .told(one)
+                .map(|told| (told.accepted, told.finding.severity));
+            known == Some((Some(one.severity), one.severity))
+        };
+        let raised = self.open().filter(|one| !is_known(one));
+        let told = self.record.told.iter().map(|told| &told.finding);
+        let resolved = told.filter(|one| !self.open().any(|other| is_same(one, other)));
+        Message {
+            notifier: self.notifier.object_name().name,
+            cluster: self.notifier.spec.cluster_name.clone(),
+            time: now,
+            raised: raised.take(most).map(|one| self.raised(one)).collect(),
+            resolved: resolved.take(most).cloned().collect(),
+            events: self.events.clone(),
+            left_out: self.left_out,
+            test: self.test.clone(),
+        }
+    }
+
+    /// Until the doctor has spoken, the last leader's findings count as open.
+    fn open(&self) -> impl Iterator<Item = &Finding> {
+        let inherited = self.record.told.iter().filter(|_| self.wanted.is_none());
+        self.wanted
+            .iter()
+            .flatten()
+            .chain(inherited.map(|told| &told.finding))
+    }
+
+    fn raised(&self, finding: &Finding) -> Raised {
+        let accepted = self.told(finding).and_then(|told| told.accepted);
+        Raised {
+            finding: finding.clone(),
+            previous_severity: accepted.filter(|before| *before != finding.severity),
+        }
+    }
+
+    fn told(&self, finding: &Finding) -> Option<&Told> {
+        self.record
+            .told
+            .iter()
+            .find(|told| is_same(&told.finding, finding))
+    }
+
+    fn has_waited(&self, now: Timestamp) -> bool {
+        let wait = Pace::of(&self.notifier.spec).group_wait;
+        self.waiting_since
+            .is_some_and(|since| now.duration_since(since) >= wait)
+    }
+}
+
+fn is_same(one: &Finding, other: &Finding) -> bool {
+    one.check == other.check && one.subject == other.subject
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,225 @@
+//! A receiver with the values of its Secrets. No error quotes a URL, a Secret's value or the receiver's answer.
+
+use std::time::Duration;
+
+use fairlead_api::{
+    error_chain,
+    notifier::{NotifierSpec, SecretKey},
+};
+use fairlead_outbound::{Cause, Destination, Endpoint, Outbound, Tls, Trust};
+use fairlead_store::{Key, Snapshot};
+use k8s_openapi::api::core::v1::Secret;
+use tokio::time::timeout;
+
+use crate::{
+    format::Format,
+    message::{Message, Outcome},
+    smtp::Mailer,
+    webhook::Webhook,
+};
+
+/// A mail server may delay its greeting on purpose.
+const SEND_WAIT: Duration = Duration::from_secs(30);
+
+pub(crate) enum Receiver {
+    Webhook(Webhook),
+    Mail(Mailer),
+}
+
+/// A user and a password.
+pub(crate) type Login = (String, String);
+
+/// The host and the port of a receiver.
+pub(crate) struct Server {
+    pub destination: Destination,
+    pub tls: Tls,
+}
+
+impl Receiver {
+    /// An error names the field at fault.
+    pub(crate) fn of(spec: &NotifierSpec, snapshot: &Snapshot) -> Result<Self, String> {
+        let required = |field: &str, key: &SecretKey| {
+            value(snapshot, key).map_err(|why| format!("spec.{field}: {why}"))
+        };
+        let optional = |field: &str, key: &Option<SecretKey>| {
+            key.as_ref().map(|key| required(field, key)).transpose()
+        };
+        let ca = optional("ca", &spec.ca)?;
+        let trust = ca.map_or(Trust::System, |pem| Trust::Bundle(pem.into()));
+        let login = match &spec.basic_auth {
+            Some(basic) => Some((
+                required("basicAuth.username", &basic.username)?,
+                required("basicAuth.password", &basic.password)?,
+            )),
+            None => None,
+        };
+        match (&spec.webhook, &spec.email) {
+            (Some(webhook), _) => {
+                let url = optional("webhook.urlFrom", &webhook.url_from)?;
+                let url = url.as_ref().unwrap_or(&webhook.url);
+                let token = optional("bearerToken", &spec.bearer_token)?;
+                Webhook::new(url, Format::of(webhook), trust, login, token).map(Self::Webhook)
+            }
+            (None, Some(email)) => Mailer::new(email, trust, login).map(Self::Mail),
+            (None, None) => Err("spec.webhook: set webhook or email".to_owned()),
+        }
+    }
+
+    pub(crate) async fn send(&self, outbound: &Outbound, message: &Message) -> Outcome {
+        let sending = async {
+            match self {
+                Self::Webhook(webhook) => webhook.send(outbound, message).await,
+                Self::Mail(mailer) => mailer.send(outbound, message).await,
+            }
+        };
+        let outcome = timeout(SEND_WAIT, sending).await;
+        outcome.unwrap_or_else(|_elapsed| {
+            Err(format!("the receiver did not answer within {SEND_WAIT:?}").into())
+        })
+    }
+}
+
+impl Server {
+    /// Members are not on the pod network, so they look up the host `NAME.NAMESPACE.svc` themselves.
+    pub(crate) fn new(host: &str, port: u16, trust: Trust) -> Self {
+        let host = host
+            .trim_matches(['[', ']'])
+            .trim_end_matches('.')
+            .to_ascii_lowercase();
+        let labels = Vec::from_iter(host.split('.'));
+        let destination = match labels[..] {
+            [name, namespace, "svc"] | [name, namespace, "svc", "cluster", "local"] => {
+                Destination::Service {
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                    port,
+                }
+            }
+            _ => Destination::Endpoint(Endpoint::Direct {
+                host: host.clone(),
+                port,
+            }),
+        };
+        Self {
+            destination,
+            tls: Tls::new(host, trust),
+        }
+    }
+}
+
+/// Words a failure without the receiver's host, which can be the secret part of a URL.
+pub(crate) fn explain(cause: &Cause) -> String {
+    match cause {
+        Cause::NoService(_) => "the receiver's Service does not exist".to_owned(),
+        Cause::NoPort { .. } => "the receiver's Service does not have that TCP port".to_owned(),
+        Cause::NoEndpoints(_) => "the receiver's Service has no ready pod".to_owned(),
+        Cause::Connect { error, .. } => {
+            // Only rustls names the host: `certificate not valid for name "…"; certificate is only valid for …`.
+            let why = error_chain(error);
+            let why = why
+                .split_once(" \"")
+                .map_or(why.as_str(), |(start, _)| start);
+            advised(format!("cannot connect to the receiver: {why}"))
+        }
+        Cause::Status { code, .. } => format!("the receiver answered with status {code}"),
+        Cause::Malformed(_) | Cause::Exchange(_) | Cause::Deadline | Cause::TooLarge => {
+            format!("the exchange with the receiver failed: {cause}")
+        }
+    }
+}
+
+/// Adds the remedy to a failure of TLS. lettre gives rustls' errors only as text.
+pub(crate) fn advised(failure: String) -> String {
+    if failure.contains("UnknownIssuer") {
+        format!("{failure}: name the receiver's authority in spec.ca")
+    } else if failure.contains("InvalidContentType") {
+        format!(
+            "{failure}: the port does not begin with TLS: check the URL's scheme, or spec.email.security"
+        )
+    } else {
+        failure
+    }
+}
+
+/// A file's byte order mark and final newline are not part of the value.
+fn trimmed(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+}
+
+fn value(
+    snapshot: &Snapshot,
+    SecretKey {
+        namespace,
+        name,
+        key,
+    }: &SecretKey,
+) -> Result<String, String> {
+    let entry = snapshot.get(&Key::object("", "secrets", Some(namespace), name));
+    let secret = entry.and_then(|entry| serde_json::from_slice::<Secret>(&entry.value).ok());
+    let secret = secret.ok_or_else(|| format!("the Secret {namespace}/{name} does not exist"))?;
+    let bytes = secret.data.and_then(|mut data| data.remove(key));
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes.0).ok());
+    let text = text
+        .ok_or_else(|| format!("the Secret {namespace}/{name} has no text under the key {key}"))?;
+    Ok(trimmed(&text).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[test]
+    fn only_a_name_below_svc_is_a_service() {
+        for (host, is_service) in [
+            ("am.monitoring.svc", true),
+            ("AM.monitoring.svc.cluster.local.", true),
+            ("am.monitoring", false),
+            ("am.monitoring.svc.example", false),
+            ("[::1]", false),
+        ] {
+            let destination = Server::new(host, 80, Trust::System).destination;
+            assert_eq!(
+                matches!(destination, Destination::Service { .. }),
+                is_service,
+                "{host}"
+            );
+        }
+    }
+
+    #[test]
+    fn value_loses_only_what_an_editor_adds() {
+        assert_eq!(trimmed("\u{feff} pass word \r\n"), " pass word ");
+    }
+
+    #[test]
+    fn failure_of_tls_names_the_field() {
+        for (why, field) in [
+            ("invalid peer certificate: UnknownIssuer", "spec.ca"),
+            (
+                "received corrupt message of type InvalidContentType",
+                "scheme",
+            ),
+        ] {
+            let cause = Cause::Connect {
+                endpoint: "h:443".to_owned(),
+                error: io::Error::other(why),
+            };
+            assert!(explain(&cause).contains(field), "{why}");
+        }
+    }
+
+    #[test]
+    fn failure_does_not_name_the_host() {
+        let cause = Cause::Connect {
+            endpoint: "secret.example:443".to_owned(),
+            error: io::Error::other("certificate not valid for name \"secret.example\""),
+        };
+        assert_eq!(
+            explain(&cause),
+            "cannot connect to the receiver: certificate not valid for name"
+        );
+    }
+}

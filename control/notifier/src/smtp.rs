@@ -1,0 +1,126 @@
+//! Hands a mail to a server. lettre speaks SMTP over a connection of `Outbound`, so the server can be a Service.
+
+mod transport;
+
+use std::{error::Error as _, time::Duration};
+
+use fairlead_api::{error_chain, notifier::Email};
+use fairlead_outbound::{Outbound, Tls, Trust};
+use lettre::{
+    Address,
+    transport::smtp::{
+        Error,
+        authentication::{Credentials, DEFAULT_MECHANISMS},
+        client::{AsyncSmtpConnection, Certificate, CertificateStore, TlsParameters},
+        commands::{Data, Mail, Rcpt},
+        extension::ClientId,
+    },
+};
+use tokio::time::timeout;
+
+use self::transport::Transport;
+use crate::{
+    format::mail,
+    message::{Message, Outcome},
+    receiver::{Login, Server, advised, explain},
+};
+
+/// The server has the mail by then, so its silence must not count as a failure.
+const QUIT_WAIT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Mailer {
+    server: Server,
+    security: String,
+    from: Address,
+    to: Vec<Address>,
+    credentials: Option<Credentials>,
+}
+
+impl Mailer {
+    pub(crate) fn new(email: &Email, trust: Trust, login: Option<Login>) -> Result<Self, String> {
+        let server = email.server.rsplit_once(':');
+        let server = server.and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = server.ok_or("spec.email.server: must be host:port")?;
+        let address = |field: &str, text: &str| {
+            text.parse::<Address>()
+                .map_err(|error| format!("spec.email.{field}: {error}"))
+        };
+        let to = email.to.iter().map(|text| address("to", text));
+        Ok(Self {
+            server: Server::new(host, port, trust),
+            security: email.security.clone(),
+            from: address("from", &email.from)?,
+            to: to.collect::<Result<_, _>>()?,
+            credentials: login.map(|(user, password)| Credentials::new(user, password)),
+        })
+    }
+
+    /// lettre's own `send` gives up at the first refused recipient, but one bad address must not silence the others.
+    pub(crate) async fn send(&self, outbound: &Outbound, message: &Message) -> Outcome {
+        let mail = mail::compose(&self.from, &self.to, message);
+        let mail = mail.map_err(|error| format!("spec.email: {error}"))?;
+        let mut session = self.open(outbound).await.map_err(advised)?;
+        let sender = Mail::new(Some(self.from.clone()), Vec::new());
+        step("spec.email.from", session.command(sender).await)?;
+        let mut refused = Vec::new();
+        for (index, address) in self.to.iter().enumerate() {
+            let recipient = Rcpt::new(address.clone(), Vec::new());
+            let answer = session.command(recipient).await;
+            refused.extend(step(&format!("spec.email.to[{index}]"), answer).err());
+        }
+        if refused.len() == self.to.len() {
+            return Err(refused.into_iter().next().unwrap_or_default().into());
+        }
+        step("the mail", session.command(Data).await)?;
+        step("the mail", session.message(&mail).await)?;
+        let _accepted_already = timeout(QUIT_WAIT, session.quit()).await;
+        Ok(refused.into_iter().next())
+    }
+
+    async fn open(&self, outbound: &Outbound) -> Result<AsyncSmtpConnection, String> {
+        let Server { destination, tls } = &self.server;
+        let dialled = outbound.dial(destination).await;
+        let mut socket = dialled.map_err(|cause| explain(&cause))?;
+        // lettre cannot begin with TLS on a connection that it is given.
+        if self.security == "TLS" {
+            let secured = tls.start(socket).await;
+            socket = secured.map_err(|error| format!("TLS failed: {}", error_chain(&error)))?;
+        }
+        let hello = ClientId::Domain(self.from.domain().to_owned());
+        let transport = Box::new(Transport::new(socket));
+        let greeted = AsyncSmtpConnection::connect_with_transport(transport, &hello).await;
+        let mut session = step("the connection", greeted)?;
+        if !matches!(self.security.as_str(), "TLS" | "None") {
+            if !session.can_starttls() {
+                let error = "the mail server does not offer STARTTLS: check spec.email.security";
+                return Err(error.to_owned());
+            }
+            let parameters = step("spec.ca", parameters(tls))?;
+            step("STARTTLS", session.starttls(parameters, &hello).await)?;
+        }
+        if let Some(credentials) = &self.credentials {
+            let answer = session.auth(DEFAULT_MECHANISMS, credentials).await;
+            step("spec.basicAuth", answer)?;
+        }
+        Ok(session)
+    }
+}
+
+fn parameters(tls: &Tls) -> Result<TlsParameters, Error> {
+    let mut builder = TlsParameters::builder(tls.server_name.clone());
+    if let Trust::Bundle(pem) = &tls.trust {
+        builder = builder
+            .certificate_store(CertificateStore::None)
+            .add_root_certificate(Certificate::from_pem(pem)?);
+    }
+    builder.build_rustls()
+}
+
+/// Words the failure of `what` without the reply's text, which may quote the user's name.
+fn step<T>(what: &str, result: Result<T, Error>) -> Result<T, String> {
+    result.map_err(|error| match (error.status(), error.source()) {
+        (Some(code), _) => format!("the mail server refused {what} with code {code}"),
+        (None, Some(cause)) if !error.is_response() => format!("{what} failed: {cause}"),
+        (None, _) => "the mail server closed the connection, or does not speak SMTP".to_owned(),
+    })
+}

@@ -1,0 +1,105 @@
+use std::process::Stdio;
+
+use fairlead_pki::{Authority, Subject, Usage};
+use fairlead_views::doctor::Severity::Warning;
+use k8s_openapi::api::core::v1::Service;
+use serde_json::{Value, from_value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+};
+
+use crate::Member;
+
+#[tokio::test]
+async fn mail_arrives_by_each_security_or_the_status_says_why() {
+    let member = Member::start().await;
+    let authority = Authority::generate("mail").unwrap();
+    let subject = Subject {
+        common_name: "server",
+        organization: None,
+        names: &["127.0.0.1".to_owned()],
+    };
+    let leaf = authority.issue(&subject, Usage::Server).unwrap();
+    let pem = format!("{}\n{}", leaf.key_pem, leaf.certificate_pem);
+    std::fs::write(member.directory.path().join("server.pem"), pem).unwrap();
+    let mut server = Command::new("/usr/bin/python3")
+        .args(["-c", include_str!("mail_server.py")])
+        .current_dir(member.directory.path())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    let mut printed = async || -> Value {
+        let line = lines.next_line().await.unwrap();
+        serde_json::from_str(&line.expect("run `cargo xtask setup`")).unwrap()
+    };
+    let ports = printed().await;
+
+    let ca = member.secret("ca", authority.certificate_pem()).await;
+    let user = member.secret("user", "me").await;
+    let login = json!({"username": user, "password": member.secret("password", "hidden").await});
+    let wrong = json!({"username": user, "password": user});
+    let none = Value::Null;
+    let service = json!({
+        "metadata": {"namespace": "shop", "name": "relay"}, "spec": {"type": "ExternalName", "externalName": "127.0.0.1"},
+    });
+    member
+        .writer
+        .create::<Service>(from_value(service).unwrap())
+        .await
+        .unwrap();
+    // Each row: the name, the server's security, ours, the authority, the login, the error.
+    #[rustfmt::skip]
+    let cases = [
+        ("plain", "None", "None", &none, &none, ""),
+        ("starttls", "StartTLS", "StartTLS", &ca, &login, ""),
+        ("tls", "TLS", "TLS", &ca, &login, ""),
+        ("partly", "None", "None", &none, &none, "refused spec.email.to[1] with code 550"),
+        ("password", "StartTLS", "StartTLS", &ca, &wrong, "refused spec.basicAuth with code 535"),
+        ("untrusted", "StartTLS", "StartTLS", &none, &login, "authority in spec.ca"),
+        ("downgraded", "None", "StartTLS", &ca, &login, "does not offer STARTTLS"),
+    ];
+    member.find(&["wéb"], Warning);
+    for (name, theirs, security, ca, login, _) in cases {
+        let mut to = vec![format!("{name}@example.org")];
+        to.extend((name == "partly").then(|| "nobody@example.org".to_owned()));
+        let host = if name == "plain" {
+            "relay.shop.svc"
+        } else {
+            "127.0.0.1"
+        };
+        let server = format!("{host}:{}", ports[theirs]);
+        let email = json!({"server": server, "security": security, "from": "cluster@example.org", "to": to});
+        let spec = json!({"findings": {}, "groupWaitSeconds": 0, "email": email, "ca": ca, "basicAuth": login});
+        member.notifier(name, spec).await;
+    }
+    for (name, .., error) in cases {
+        let status = member
+            .status(name, |it| it.sent_messages + it.failed_attempts > 0)
+            .await;
+        assert!(status.last_error.contains(error), "{name}: {status:?}");
+        assert_eq!(
+            status.conditions[0].status == "True",
+            error.is_empty(),
+            "{name}: {status:?}"
+        );
+    }
+    let mut reached = Vec::new();
+    for _ in 0..4 {
+        let mail = printed().await;
+        assert_eq!(
+            mail["subject"],
+            "[Fairlead] warning: CrashLoop: Pod shop/wéb"
+        );
+        assert!(
+            mail["body"].as_str().unwrap().contains("It ends with “1”."),
+            "{mail}"
+        );
+        assert!(mail["year"].as_u64() > Some(2020), "{mail}");
+        reached.push(mail["to"][0].as_str().unwrap().replace("@example.org", ""));
+    }
+    reached.sort();
+    assert_eq!(reached, ["partly", "plain", "starttls", "tls"]);
+}

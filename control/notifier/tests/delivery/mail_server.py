@@ -1,0 +1,54 @@
+"""Debian's aiosmtpd on loopback. It prints its ports, and then each mail as Python's parser reads it."""
+
+import asyncio
+import email.policy
+import json
+import ssl
+
+from aiosmtpd.smtp import SMTP, AuthResult
+
+
+class Printer:
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if address.startswith("nobody@"):
+            return "550 no such user"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+    async def handle_DATA(self, server, session, envelope):
+        mail = email.message_from_bytes(envelope.content, policy=email.policy.strict)
+        seen = {
+            "to": envelope.rcpt_tos,
+            "subject": mail["subject"],
+            "year": mail["date"].datetime.year,
+            "body": mail.get_content(),
+        }
+        print(json.dumps(seen), flush=True)
+        return "250 OK"
+
+
+def authenticate(server, session, envelope, mechanism, given):
+    return AuthResult(success=tuple(given) == (b"me", b"hidden"), handled=False)
+
+
+async def main():
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain("server.pem")
+    login = {"authenticator": authenticate, "auth_required": True}
+
+    async def listen(ssl=None, **settings):
+        server = await asyncio.get_running_loop().create_server(
+            lambda: SMTP(Printer(), hostname="mail.example", **settings), "127.0.0.1", 0, ssl=ssl
+        )
+        return server.sockets[0].getsockname()[1]
+
+    ports = {
+        "None": await listen(),
+        "StartTLS": await listen(tls_context=tls, require_starttls=True, **login),
+        "TLS": await listen(tls, auth_require_tls=False, auth_exclude_mechanism=["PLAIN"], **login),
+    }
+    print(json.dumps(ports), flush=True)
+    await asyncio.Event().wait()
+
+
+asyncio.run(main())
