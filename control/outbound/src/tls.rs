@@ -6,14 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_http::tls::{AnyServer, system_roots};
+use fairlead_http::tls::{AnyServer, certificates, client_config, system_roots};
 use fairlead_pki::{Leaf, Trusted};
-use rustls::{
-    ClientConfig,
-    client::danger::ServerCertVerifier,
-    crypto,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
-};
+use rustls::{ClientConfig, client::danger::ServerCertVerifier, pki_types::ServerName};
 use tokio_rustls::TlsConnector;
 
 use crate::socket::Socket;
@@ -84,7 +79,6 @@ impl Tls {
     }
 
     fn config(&self, own: Option<&Leaf>) -> io::Result<ClientConfig> {
-        let provider = crypto::ring::default_provider();
         let verifier: Arc<dyn ServerCertVerifier> = match &self.trust {
             Trust::System => SYSTEM.clone(),
             Trust::Bundle(pem) => {
@@ -96,27 +90,7 @@ impl Tls {
             }
             Trust::Anyone => Arc::new(AnyServer),
         };
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier);
-        let config = match own {
-            None => builder.with_no_client_auth(),
-            Some(leaf) => {
-                let key = PrivateKeyDer::from_pem_slice(leaf.key_pem.as_bytes());
-                let chain = certificates(leaf.certificate_pem.as_bytes());
-                builder
-                    .with_client_auth_cert(chain, key.map_err(io::Error::other)?)
-                    .map_err(io::Error::other)?
-            }
-        };
-        Ok(config)
+        let own = own.map(|leaf| (leaf.certificate_pem.as_bytes(), leaf.key_pem.as_bytes()));
+        client_config(verifier, own).map_err(io::Error::other)
     }
-}
-
-fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem)
-        .map_while(Result::ok)
-        .collect()
 }

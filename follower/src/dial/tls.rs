@@ -2,14 +2,11 @@
 
 use std::{io, sync::Arc};
 
-use fairlead_http::tls::{AnyServer, system_roots};
+use fairlead_http::tls::{AnyServer, certificates, client_config, system_roots};
 use fairlead_pki::Trusted;
 use fairlead_proto::log_output;
 use rustls::{
-    CertificateError, ClientConfig, InvalidMessage,
-    client::danger::ServerCertVerifier,
-    crypto::ring::default_provider,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+    CertificateError, InvalidMessage, client::danger::ServerCertVerifier, pki_types::ServerName,
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -26,20 +23,9 @@ impl Tls {
     /// # Errors
     /// A setting is unusable. The text quotes none of them.
     pub(crate) fn new(settings: &log_output::Tls) -> Result<Self, String> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier(settings)?);
-        let config = if settings.certificate.is_empty() && settings.key.is_empty() {
-            builder.with_no_client_auth()
-        } else {
-            let key = PrivateKeyDer::from_pem_slice(&settings.key)
-                .map_err(|_| "the client's key is no private key in PEM")?;
-            builder
-                .with_client_auth_cert(certificates(&settings.certificate), key)
-                .map_err(|error| format!("the client's certificate and key do not fit: {error}"))?
-        };
+        let own = Some((&settings.certificate[..], &settings.key[..]));
+        let own = own.filter(|(chain, key)| !chain.is_empty() || !key.is_empty());
+        let config = client_config(verifier(settings)?, own)?;
         let name = Some(&settings.server_name).filter(|name| !name.is_empty());
         let name = name.map(|name| ServerName::try_from(name.clone()));
         Ok(Self {
@@ -88,10 +74,4 @@ fn verifier(settings: &log_output::Tls) -> Result<Arc<dyn ServerCertVerifier>, &
         true => Err(if_none),
         false => Ok(Arc::new(trusted)),
     }
-}
-
-fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem)
-        .map_while(Result::ok)
-        .collect()
 }

@@ -1,11 +1,11 @@
-//! Which servers a TLS client trusts.
+//! A TLS client's settings: the servers that it trusts, and the certificate that it shows.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use rustls::{
-    DigitallySignedStruct, SignatureScheme,
+    ClientConfig, DigitallySignedStruct, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    pki_types::{CertificateDer, ServerName, UnixTime},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
 };
 
 /// The machine's authorities, read at the first call. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual places.
@@ -18,6 +18,32 @@ pub fn system_roots() -> &'static [CertificateDer<'static>] {
         found.certs
     });
     &ROOTS
+}
+
+/// The certificates in `pem`, up to the first malformed one.
+pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem)
+        .map_while(Result::ok)
+        .collect()
+}
+
+/// A client that trusts by `verifier`, and shows `own`: a chain and its key, in PEM.
+///
+/// # Errors
+/// The chain or the key is unusable. The text quotes neither.
+pub fn client_config(
+    verifier: Arc<dyn ServerCertVerifier>,
+    own: Option<(&[u8], &[u8])>,
+) -> Result<ClientConfig, String> {
+    let builder = (ClientConfig::builder().dangerous()).with_custom_certificate_verifier(verifier);
+    let Some((chain, key)) = own else {
+        return Ok(builder.with_no_client_auth());
+    };
+    let key = PrivateKeyDer::from_pem_slice(key)
+        .map_err(|_| "the client's key is no private key in PEM")?;
+    builder
+        .with_client_auth_cert(certificates(chain), key)
+        .map_err(|error| format!("the client's certificate and key do not fit: {error}"))
 }
 
 /// Accepts every server. The connection is encrypted, but not authenticated.
