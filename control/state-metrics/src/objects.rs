@@ -1,5 +1,7 @@
 //! The shapes of metrics that all kinds share.
 
+use std::ops::Range;
+
 use fairlead_metrics::{Family, Label, Number, Page, Type};
 use fairlead_objects::{Object, Table};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,8 +14,12 @@ type Text = &'static str;
 /// Writes the metrics of one kind.
 pub(crate) struct Objects<'a, K> {
     page: &'a mut Page,
-    /// Each object, with the labels that name it.
-    rows: Vec<(Vec<Label<'a>>, &'a K)>,
+    label: Text,
+    has_uid: bool,
+    /// Every metric reads them, so they lie together. In the objects, each would miss the processor's caches.
+    names: String,
+    /// Each object, with the places of its namespace, name and uid in `names`.
+    rows: Vec<([Range<usize>; 3], &'a K)>,
 }
 
 /// Takes one object's samples of one metric.
@@ -25,25 +31,34 @@ pub(crate) struct Series<'a, 'page> {
 impl<'a, K: Object> Objects<'a, K> {
     /// `label` holds an object's name.
     pub(crate) fn new(page: &'a mut Page, table: &'a Table<K>, label: Text) -> Self {
+        let mut names = String::new();
         let rows = table.iter().map(|object| {
             let object: &'a K = object;
             let metadata = object.metadata();
-            let mut labels = Vec::with_capacity(3);
-            let namespace = metadata.namespace.as_deref().filter(|it| !it.is_empty());
-            labels.extend(namespace.map(|namespace| ("namespace", namespace)));
-            labels.push((label, text(&metadata.name)));
-            (labels, object)
+            let texts = [
+                text(&metadata.namespace),
+                text(&metadata.name),
+                object.uid(),
+            ];
+            let ranges = texts.map(|text| {
+                names.push_str(text);
+                names.len() - text.len()..names.len()
+            });
+            (ranges, object)
         });
         let rows = rows.collect();
-        Self { page, rows }
+        Self {
+            page,
+            label,
+            has_uid: false,
+            names,
+            rows,
+        }
     }
 
     /// Adds the label `uid` to all series.
     pub(crate) fn with_uid(mut self) -> Self {
-        for (labels, object) in &mut self.rows {
-            let object: &'a K = object;
-            labels.push(("uid", object.uid()));
-        }
+        self.has_uid = true;
         self
     }
 
@@ -62,7 +77,10 @@ impl<'a, K: Object> Objects<'a, K> {
         add: impl Fn(&K, &mut Series<'_, '_>),
     ) -> &mut Self {
         let mut family = self.page.family(name, kind, help);
-        for (labels, object) in &self.rows {
+        for (ranges, object) in &self.rows {
+            let [namespace, name, uid] = ranges.clone().map(|range| &self.names[range]);
+            let labels = [("namespace", namespace), (self.label, name), ("uid", uid)];
+            let labels = &labels[usize::from(namespace.is_empty())..2 + usize::from(self.has_uid)];
             let family = &mut family;
             add(object, &mut Series { family, labels });
         }

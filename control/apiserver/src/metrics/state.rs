@@ -91,7 +91,17 @@ fn parts(
             sender = Some(open);
         }
     };
-    tokio::task::spawn_blocking(move || Page::stream(send, write));
+    let work = move || {
+        // On Linux this affects only the calling thread, which then delays no request.
+        let _keeps_its_priority = rustix::process::nice(10);
+        Page::stream(send, write);
+    };
+    // Without the thread, the parts end with their error.
+    drop(
+        std::thread::Builder::new()
+            .name("state-metrics".into())
+            .spawn(work),
+    );
     let parts = stream::unfold(Some(receiver), |receiver| async move {
         let mut receiver = receiver?;
         match receiver.recv().await {
