@@ -41,7 +41,7 @@ use crate::{
 /// Enough of RFC 9113 §3.4's preface to tell it from HTTP/1.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2";
 
-/// What a connection carries.
+/// A connection's protocol.
 enum Protocol {
     Http1,
     Http2,

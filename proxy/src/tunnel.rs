@@ -78,7 +78,7 @@ impl Pump {
                     ready!(Pin::new(&mut *to).poll_flush(cx))?;
                     return Poll::Pending;
                 }
-                // What the source sent before its failure must still arrive.
+                // The bytes from before the source's failure must still arrive.
                 Poll::Ready(result) => {
                     self.has_source_ended = result.is_err() || read.filled().is_empty();
                     self.unsent = Bytes::copy_from_slice(read.filled());

@@ -20,7 +20,7 @@ thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Its `poll_flush` does nothing. Whoever polls the connection must call [`Batch::poll_send`] afterwards.
+/// Its `poll_flush` does nothing. The connection's task must call [`Batch::poll_send`] afterwards.
 pub(super) struct Batch {
     wire: RefCell<Wire>,
     bytes: RefCell<Vec<u8>>,

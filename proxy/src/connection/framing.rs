@@ -3,7 +3,7 @@
 //! hyper accepts bare line feeds, and silently drops a `Content-Length` beside a `Transfer-Encoding`, so its parsed
 //! requests show neither. A balancer in front of the proxy may read such a request differently (RFC 9112 §11.2).
 
-/// Of a line, only so many bytes are kept. A longer `Content-Length` or `Transfer-Encoding` is refused.
+/// The kept start of a line has this length. A longer `Content-Length` or `Transfer-Encoding` is refused.
 const LINE_BYTES_KEPT: usize = 48;
 
 pub(super) struct Framing {

@@ -21,7 +21,7 @@ pub(super) struct Entry {
     started: Instant,
     line: String,
     pub(super) status: u16,
-    /// Of the answer's body, as sent.
+    /// The bytes of the answer's body, as sent.
     pub(super) bytes: u64,
 }
 

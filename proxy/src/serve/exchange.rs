@@ -287,7 +287,7 @@ impl<'a> Exchange<'a> {
         Err(OwnAnswer::Whole(Box::new(answer)))
     }
 
-    /// What the endpoint gets in place of `sent`, if a filter or the normalisation has changed the path.
+    /// The URI that replaces `sent`, if a filter or the normalisation has changed the path.
     fn new_uri(
         &self,
         found: Found<'_>,

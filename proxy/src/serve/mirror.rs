@@ -25,7 +25,7 @@ use crate::{
 };
 
 const RUNNING_MAX: usize = 1024;
-/// What all mirrors together may be behind.
+/// The largest backlog of all mirrors together.
 const BACKLOG_BYTES_MAX: usize = 32 << 20;
 /// Charged for each frame, so that tiny ones count too.
 const FRAME_BYTES: usize = 256;

@@ -18,7 +18,7 @@ pub(super) struct Limits {
     pub(super) connect: Duration,
     pub(super) idle_before_head: Duration,
     pub(super) idle_after_head: Duration,
-    /// Of the attempt or of the request, whichever comes first.
+    /// The deadline of the attempt or of the request, whichever comes first.
     pub(super) end: Option<Instant>,
 }
 

@@ -126,7 +126,7 @@ impl Upstream {
         self.endpoints.iter().any(|own| own.id == endpoint.id)
     }
 
-    /// Of two endpoints at random, the one with fewer active requests. It is not among the ids in `tried`, and it is
+    /// The less busy of two random endpoints, by active requests. It is not among the ids in `tried`, and it is
     /// ejected only if all others are.
     pub(super) fn choose(&self, preferred: Option<u64>, tried: &[u64]) -> Option<&Arc<Endpoint>> {
         let is_untried = |endpoint: &&Arc<Endpoint>| !tried.contains(&endpoint.id);

@@ -43,7 +43,7 @@ struct Size {
     writers: u64,
     writer_lines: u64,
     jobs: u64,
-    /// Of a line's number, with leading zeros.
+    /// The width of a line's number, with leading zeros.
     digits: usize,
     /// A writer's lines are checked in blocks of this size.
     block_lines: u64,
