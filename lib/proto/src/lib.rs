@@ -1,6 +1,6 @@
 //! Messages and services between the parts: `node` (control plane ↔ agent), `raft` (member ↔
-//! member), `proxy` (agent ↔ proxy), `follower` and `log_output` (agent ↔ log follower), `device_plugin`
-//! (agent ↔ plugin), and `csi` and `plugin_registration` (agent → storage driver).
+//! member), `proxy` (agent ↔ proxy), `bgp` (agent ↔ speaker), `follower` and `log_output` (agent ↔ log follower),
+//! `device_plugin` (agent ↔ plugin), and `csi` and `plugin_registration` (agent → storage driver).
 //!
 //! The Rust code under `generated/` is made from `proto/*.proto` and kept in the repository, so
 //! that a plain build needs no `protoc`; a test regenerates it and fails on a difference
@@ -22,6 +22,12 @@ pub mod node {
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in proxy.proto
 pub mod proxy {
     include!("generated/fairlead.proxy.v1.rs");
+}
+
+/// What a node announces by BGP, and the state of its sessions.
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in bgp.proto
+pub mod bgp {
+    include!("generated/fairlead.bgp.v1.rs");
 }
 
 /// Agent ↔ log follower.

@@ -21,7 +21,10 @@ fn generated_code_is_current() {
     };
     let servers = tonic_prost_build::configure().extern_path(".fairlead.proxy.v1", "crate::proxy");
     generate(servers, &["node", "raft", "device_plugin"]);
-    generate(tonic_prost_build::configure(), &["proxy", "log_output"]);
+    generate(
+        tonic_prost_build::configure(),
+        &["proxy", "log_output", "bgp"],
+    );
     let follower =
         tonic_prost_build::configure().extern_path(".fairlead.log_output.v1", "crate::log_output");
     generate(follower, &["follower"]);
