@@ -17,6 +17,7 @@ mod prometheus;
 mod proxies;
 mod receivers;
 mod registry;
+mod routers;
 mod seaweedfs;
 pub(crate) mod server;
 mod tools;
@@ -220,8 +221,17 @@ const NEED_OF_LOGS: Need = Need {
     install: receivers::install_opensearch,
 };
 
+/// The routers of the tests of BGP, and of `up --bgp`.
+const NEED_OF_BGP: Need = Need {
+    name: "FRR and BIRD",
+    purpose: "BGP routers, in target/tools/routers",
+    find: routers::find,
+    install: routers::install,
+};
+
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 16] = [
+const NEEDS_OF_TESTS: [Need; 17] = [
+    NEED_OF_BGP,
     Need {
         name: "cargo-nextest",
         purpose: "runs the tests",
@@ -352,6 +362,14 @@ pub(crate) fn ensure_kernels(workspace: &Workspace, progress: &Progress) -> Resu
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_tests(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_TESTS, workspace, progress, false)
+}
+
+/// Finds or installs the BGP routers, and reports only what changed.
+///
+/// # Errors
+/// They could not be installed; the error says what to do.
+pub(crate) fn ensure_routers(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_BGP], workspace, progress, false)
 }
 
 /// Finds or installs what the build for arm64 needs, and reports only what changed.
