@@ -1,6 +1,8 @@
 //! The structure of a standalone balancer's file. A value keeps its line and column if a later
 //! check may refuse it.
 
+pub(super) mod failover;
+
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
@@ -12,6 +14,7 @@ use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_saphyr::{Location, Spanned};
 
+use self::failover::Failover;
 use super::{
     field::{Milliseconds, Seconds, Word},
     problem::Problem,
@@ -56,6 +59,9 @@ pub(crate) struct File {
     /// Where `/metrics` is served, without TLS or a login. Quote an IPv6 address [default: nowhere].
     #[serde(default)]
     pub(crate) metrics: Option<Spanned<SocketAddr>>,
+    /// Shares VIPs with other machines by VRRP. It needs `node.hash_seed`.
+    #[serde(default)]
+    pub(crate) failover: Option<Spanned<Failover>>,
     /// A service: ports that are balanced over the same servers.
     #[serde(default)]
     pub(crate) services: Vec<Service>,
@@ -73,6 +79,10 @@ pub(crate) struct Node {
     /// Its address of the other family, if it has one.
     #[serde(default)]
     pub(crate) other_address: Option<IpAddr>,
+    /// At most one address per family that replaces this machine's own as the source of translated
+    /// and encapsulated packets. A virtual router moves it, so that nat flows survive a takeover.
+    #[serde(default)]
+    pub(crate) shared_addresses: Vec<IpAddr>,
     /// The interfaces that receive packets for VIPs and send them to servers. For a tagged VLAN,
     /// name its interface, such as `eth0.100`.
     pub(crate) uplinks: Vec<String>,
@@ -375,6 +385,7 @@ mod tests {
             root: "File",
             sources: &[
                 "node-agent/src/standalone/file.rs",
+                "node-agent/src/standalone/file/failover.rs",
                 "node-agent/src/config.rs",
                 "lib/types/src/balancing.rs",
             ],
