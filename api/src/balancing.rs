@@ -1,12 +1,18 @@
 //! What annotations below `net.fairlead.io/` ask of the load balancer: read once, here, by whoever
 //! admits a Service and by whoever compiles it.
 
+mod guard;
 mod health_check;
 mod text;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-pub use fairlead_types::balancing::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
+pub use fairlead_types::balancing::{
+    CheckKind, Choice, Forwarding, Scheduler, SynCookies, Tracking, Tunnel,
+};
+pub use guard::{
+    ALLOW_LISTS, BLOCK_LISTS, EXEMPT_LISTS, RATE_LIMIT, SYN_COOKIE_THRESHOLD, SYN_COOKIES, guard,
+};
 pub use health_check::{BrokenRule, HealthCheck};
 
 use crate::status::FieldError;

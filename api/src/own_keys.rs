@@ -12,6 +12,7 @@ const LABELS: Keys = &[
     network::VPC_LABEL,
     network::SUBNET_LABEL,
     network::ENTRANCE_LABEL,
+    crate::floods::LIST_LABEL,
 ];
 const ANNOTATIONS: Keys = &[
     balancing::SCHEDULER,
@@ -26,6 +27,12 @@ const ANNOTATIONS: Keys = &[
     balancing::ANNOUNCE_EXTERNAL_IPS,
     balancing::SHARED_ADDRESS,
     balancing::READINESS_GATE,
+    balancing::BLOCK_LISTS,
+    balancing::ALLOW_LISTS,
+    balancing::EXEMPT_LISTS,
+    balancing::RATE_LIMIT,
+    balancing::SYN_COOKIES,
+    balancing::SYN_COOKIE_THRESHOLD,
     network::SILENT_SINCE,
     crate::ingress::ADDRESSES,
     crate::acme::ANNOTATION,

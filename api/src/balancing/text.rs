@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use crate::duration;
 
+/// The words between commas or spaces.
+pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| c == ',' || c.is_ascii_whitespace())
+        .filter(|item| !item.is_empty())
+}
+
 /// `name=value` pairs between commas or spaces, in their order.
 pub(super) fn pairs(text: &str) -> Result<Vec<(&str, &str)>, String> {
-    let items = text
-        .split(|c: char| c == ',' || c.is_ascii_whitespace())
-        .filter(|item| !item.is_empty());
-    items
+    items(text)
         .map(|item| match item.split_once('=') {
             Some((name, value)) if !name.is_empty() && !value.is_empty() => Ok((name, value)),
             _ => Err(format!("{item:?} is not of the form name=value")),

@@ -110,6 +110,8 @@ fn default(node: &mut Value) {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
+    let annotations = super::validation::label_map(new, "/metadata/annotations");
+    errors.extend(crate::balancing::guard(Some(&annotations)).1);
     let node = Located::root(new);
     let mut seen = BTreeSet::new();
     // Upstream's errors put the taints below `metadata`.

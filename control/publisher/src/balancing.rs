@@ -8,6 +8,7 @@ use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
     discovery::v1::EndpointSlice,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 /// The annotation that held source ranges before they had a field.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
@@ -38,8 +39,27 @@ pub(crate) fn settings(service: &Service) -> node::Service {
         health_check_node_port: number(spec.health_check_node_port),
         health_check: asked.health_check.map(health_check),
         drain_seconds: asked.drain_seconds,
+        guard: guard(&service.metadata),
         ..node::Service::default()
     }
+}
+
+/// The guard of a Service or a Node, unless it asks for none.
+pub(crate) fn guard(metadata: &ObjectMeta) -> Option<node::Guard> {
+    let (asked, _) = balancing::guard(metadata.annotations.as_ref());
+    let guard = node::Guard {
+        block_lists: asked.block_lists,
+        allow_lists: asked.allow_lists,
+        exempt_lists: asked.exempt_lists,
+        connections_per_second: asked.connections_per_second,
+        packets_per_second: asked.packets_per_second,
+        syn_cookies: asked
+            .syn_cookies
+            .map(|when| when.to_string())
+            .unwrap_or_default(),
+        syn_cookie_threshold: asked.syn_cookie_threshold,
+    };
+    (guard != node::Guard::default()).then_some(guard)
 }
 
 /// The node port of a Service's port, or 0 if it has none.

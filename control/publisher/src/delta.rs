@@ -113,6 +113,7 @@ fn dataplane_snapshot(dataplane: &Dataplane) -> node::Snapshot {
             endpoints: endpoints(dataplane),
             nat_gateways: dataplane.nat_gateways.values().cloned().collect(),
             floating_ips: dataplane.floating_ips.values().cloned().collect(),
+            prefix_lists: Vec::new(),
         }),
         ..node::Snapshot::default()
     }

@@ -73,6 +73,7 @@ fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
     let (address, other) = internal_addresses(node)?;
     Some(NodeAddress {
         id: identities.node(&name)?,
+        guard: crate::balancing::guard(&node.metadata),
         address: octets(address),
         other_address: other.map(octets).unwrap_or_default(),
         silent: silence::is_silent(node),

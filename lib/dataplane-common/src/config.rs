@@ -35,8 +35,8 @@ pub struct Config {
     /// The most flow entries created in one [`WINDOW_NS`](crate::flow_limits::WINDOW_NS). 0
     /// means no limit.
     pub entries_per_window: u32,
-    /// Zero.
-    pub padding: u32,
+    /// Further `CONFIG_*` flags, of type `u32`. Older agents leave them 0.
+    pub more_flags: u32,
 }
 map_struct!(Config, 104);
 
@@ -58,6 +58,9 @@ pub const CONFIG_ADDRESSES: u8 = 32;
 pub const CONFIG_SOURCE_RANGES: u8 = 64;
 /// A local pod has the flag [`POD_REDIRECTS`](crate::POD_REDIRECTS).
 pub const CONFIG_REDIRECTS: u8 = 128;
+
+/// In [`Config::more_flags`]: the node itself has a guard.
+pub const CONFIG_NODE_GUARD: u32 = 1;
 
 impl Config {
     /// Whether `flag` is set.

@@ -35,6 +35,10 @@ counted! {
     29 PolicyEgress "no policy lets the sender send there",
     30 PolicyUnknown "to or from a pod whose policies are not known yet",
     31 Congested "marked as congested (ECN) in a tunnel, but the inner packet is not ECN-capable",
+    32 SourceBlocked "the source is in a block list of the service or of the node",
+    33 SourceNotListed "the source is in none of the allow lists of the service or of the node",
+    34 ConnectionRateExceeded "the source opens more connections per second than its rate limit allows",
+    35 PacketRateExceeded "the source sends more packets per second than its rate limit allows",
 }
 
 impl DropReason {

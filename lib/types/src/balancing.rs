@@ -89,6 +89,20 @@ choice! {
     }
 }
 
+choice! {
+    /// When a node answers SYNs itself, with cookies.
+    #[derive(Default)]
+    pub enum SynCookies {
+        /// Never.
+        #[default]
+        Off = "off",
+        /// While SYNs arrive faster than the threshold.
+        Auto = "auto",
+        /// For every connection.
+        Always = "always",
+    }
+}
+
 #[derive(PartialEq)]
 enum Method {
     Hash,

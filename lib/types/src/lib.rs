@@ -7,6 +7,7 @@
 
 pub mod balancing;
 mod error_chain;
+pub mod floods;
 mod identity;
 mod index;
 mod stamp;

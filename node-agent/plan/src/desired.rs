@@ -6,6 +6,7 @@ mod advance;
 mod changes;
 mod claims;
 mod field;
+mod guard;
 pub mod inquiry;
 mod network;
 mod own;
@@ -18,6 +19,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use fairlead_dataplane_common::maps;
+use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, ServiceId, VpcId};
 use imbl::OrdMap;
 use ipnetwork::IpNetwork;
@@ -42,6 +44,8 @@ pub struct Desired {
     pub service_ranges: BTreeSet<IpNetwork>,
     /// This node's own id.
     pub node_id: u32,
+    /// This node's protection against floods. It applies in addition to each service's.
+    pub guard: Guard,
     /// All nodes, including this one.
     pub nodes: OrdMap<NodeName, Node>,
     /// Service ports.

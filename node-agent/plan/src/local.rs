@@ -174,7 +174,6 @@ impl Local {
         Config {
             node_address: self.address.into(),
             other_address: self.other_address.unwrap_or(self.address).into(),
-            padding: 0,
             pod_prefix,
             pod_mask,
             uplink_ifindex: self.uplink,

@@ -457,7 +457,7 @@ impl World {
             seed: SEED,
             node_address: NODE_1.into(),
             other_address: NODE_1.into(),
-            padding: 0,
+            more_flags: 0,
             entries_per_window: 0,
             pod_prefix: Ipv4Addr::new(10, 244, 1, 0).into(),
             pod_mask: Address::mask(96 + 24),

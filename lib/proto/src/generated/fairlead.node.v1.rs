@@ -526,6 +526,11 @@ pub struct Delta {
     /// All of them, when one changed.
     #[prost(message, optional, tag = "40")]
     pub log_pipelines: ::core::option::Option<LogPipelines>,
+    #[prost(message, repeated, tag = "60")]
+    pub prefix_lists: ::prost::alloc::vec::Vec<PrefixList>,
+    /// By `PrefixList.part`.
+    #[prost(string, repeated, tag = "61")]
+    pub removed_prefix_lists: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The log pipelines that have sources on the node, or that it has claimed.
 #[allow(clippy::all)]
@@ -699,6 +704,9 @@ pub struct DataplaneState {
     pub nat_gateways: ::prost::alloc::vec::Vec<NatGateway>,
     #[prost(message, repeated, tag = "11")]
     pub floating_ips: ::prost::alloc::vec::Vec<FloatingIp>,
+    /// Only those that a guard names.
+    #[prost(message, repeated, tag = "60")]
+    pub prefix_lists: ::prost::alloc::vec::Vec<PrefixList>,
 }
 /// A network whose addresses have a meaning of their own: those of two may be the same.
 #[allow(clippy::all)]
@@ -946,6 +954,47 @@ pub struct Service {
     /// No backend is ready, so the active ones are terminating. The health-check node port does not count them.
     #[prost(bool, tag = "22")]
     pub only_terminating: bool,
+    /// For packets from outside. Absent: only the node's guard applies.
+    #[prost(message, optional, tag = "60")]
+    pub guard: ::core::option::Option<Guard>,
+}
+/// The protection of a service or a node against floods.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Guard {
+    /// Names of lists, as in `PrefixList.list`. A list without parts is empty.
+    #[prost(string, repeated, tag = "1")]
+    pub block_lists: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If there are any, only their sources are admitted.
+    #[prost(string, repeated, tag = "2")]
+    pub allow_lists: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Sources that the other lists and the limits spare.
+    #[prost(string, repeated, tag = "3")]
+    pub exempt_lists: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For each source: TCP's SYNs, and all other packets. 0: no limit.
+    #[prost(uint32, tag = "4")]
+    pub connections_per_second: u32,
+    #[prost(uint32, tag = "5")]
+    pub packets_per_second: u32,
+    /// "off", "auto" or "always". Empty: a service follows its node, and a node uses none.
+    #[prost(string, tag = "6")]
+    pub syn_cookies: ::prost::alloc::string::String,
+    /// The SYNs per second, for one service port on one node, above which "auto" uses cookies. 0: as with `syn_cookies`.
+    #[prost(uint32, tag = "7")]
+    pub syn_cookie_threshold: u32,
+}
+/// A part of a list of sources. A change of a long list sends only the parts that differ.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrefixList {
+    /// Unique among all lists' parts.
+    #[prost(string, tag = "1")]
+    pub part: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub list: ::prost::alloc::string::String,
+    /// Each is a byte with the address's size (4 or 16), a byte with the prefix length, and the address.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub prefixes: ::prost::bytes::Bytes,
 }
 /// Seconds after its last packet, by what the flow is. 0: the default of IPVS' kind, 900, 120, 300.
 #[allow(clippy::all)]
@@ -1050,6 +1099,9 @@ pub struct NodeAddress {
     /// Its label topology.kubernetes.io/zone; empty without one.
     #[prost(string, tag = "6")]
     pub zone: ::prost::alloc::string::String,
+    /// Only the node itself reads it.
+    #[prost(message, optional, tag = "60")]
+    pub guard: ::core::option::Option<Guard>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

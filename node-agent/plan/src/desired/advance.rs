@@ -113,6 +113,12 @@ impl Desired {
         for (name, sent) in changes {
             let at = format!("nodes[{name}]");
             let checked = sent.as_ref().map(|sent| check_node(&at, sent));
+            if name == own.as_str() {
+                let sent = sent.as_ref().and_then(|sent| sent.guard.as_ref());
+                let guard = Some(super::guard::check(&at, sent));
+                let guard = self.set_aside.screen(&format!("{at}.guard"), guard)?;
+                self.guard = guard.unwrap_or_default();
+            }
             match self.set_aside.screen(&at, checked)? {
                 Some(node) => drop(self.nodes.insert(NodeName::new(name), node)),
                 None => drop(self.nodes.remove(&NodeName::new(name))),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use fairlead_dataplane_common::protocol;
 use fairlead_proto::node::{self as proto, BackendState, FrontendScope, Protocol};
 use fairlead_types::balancing::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
+use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
@@ -46,6 +47,8 @@ pub struct Service {
     pub internal_local: bool,
     /// The clients that may use the external frontends. An empty set allows all.
     pub source_ranges: BTreeSet<IpNetwork>,
+    /// Its protection against floods from outside.
+    pub guard: Guard,
     /// The service's port at every node's addresses.
     pub node_port: Option<u16>,
     /// The port at which a node reports over HTTP whether it has local backends.
@@ -250,6 +253,7 @@ impl Service {
             external_local: service.external_local,
             internal_local: service.internal_local,
             source_ranges: BTreeSet::new(),
+            guard: super::guard::check(at, service.guard.as_ref())?,
             node_port: optional_port(at, "node_port", service.node_port)?,
             health_check_node_port: optional_port(
                 at,
@@ -312,7 +316,7 @@ fn check_protocol(at: &str, number: i32) -> Result<u8, Invalid> {
     }
 }
 
-fn choice<T: Choice>(at: &str, field: &str, text: &str) -> Result<T, Invalid> {
+pub(super) fn choice<T: Choice>(at: &str, field: &str, text: &str) -> Result<T, Invalid> {
     T::from_name(text).ok_or_else(|| {
         let problem = format!("\"{text}\" is none of {}", T::NAMES.join(", "));
         invalid(&format!("{at}.{field}"), problem)

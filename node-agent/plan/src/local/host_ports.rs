@@ -186,6 +186,7 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         external_local: false,
         internal_local: false,
         source_ranges: Default::default(),
+        guard: Default::default(),
         node_port: None,
         health_check_node_port: None,
         only_terminating: false,
