@@ -6,7 +6,10 @@
 //! A kind of `net.fairlead.io` also describes its fields in the machinery's `schema/fairlead.txt`, and a Kubernetes
 //! kind has its name in `descriptions/src/generate.rs`.
 
+pub mod address_pool;
 pub mod api_service;
+pub mod bgp_advertisement;
+pub mod bgp_peer;
 pub mod certificate_signing_request;
 pub mod cluster_log_pipeline;
 pub mod cluster_role;

@@ -6,7 +6,9 @@
 #![forbid(unsafe_code)]
 
 pub mod acme;
+pub mod address_pool;
 pub mod balancing;
+pub mod bgp;
 pub mod claims;
 pub mod cluster_dns;
 pub mod cron;

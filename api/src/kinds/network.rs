@@ -124,8 +124,8 @@ pub(super) fn addresses(
     found
 }
 
-/// Refuses ranges for pods that have no room for one, or contain addresses that never are a pod's.
-pub(super) fn for_pods(ranges: &[(String, IpNetwork)]) -> Vec<FieldError> {
+/// The ranges whose addresses no pod and no Service can have, each with its purpose.
+pub(super) fn special_ranges() -> impl Iterator<Item = (IpNetwork, &'static str)> {
     const SPECIAL: [(&str, &str); 7] = [
         ("0.0.0.0/8", "addresses that stand for this machine"),
         ("127.0.0.0/8", "loopback addresses"),
@@ -135,6 +135,13 @@ pub(super) fn for_pods(ranges: &[(String, IpNetwork)]) -> Vec<FieldError> {
         ("fe80::/10", "link-local addresses"),
         ("ff00::/8", "multicast addresses"),
     ];
+    SPECIAL
+        .into_iter()
+        .map(|(range, what)| (range.parse().expect("written as a range above"), what))
+}
+
+/// Refuses ranges for pods that have no room for one, or contain addresses that never are a pod's.
+pub(super) fn for_pods(ranges: &[(String, IpNetwork)]) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (field, range) in ranges {
         let prefix_max = if range.is_ipv4() { 30 } else { 126 };
@@ -142,10 +149,7 @@ pub(super) fn for_pods(ranges: &[(String, IpNetwork)]) -> Vec<FieldError> {
             let rule = format!("has no room for pods: the prefix may have {prefix_max} bits");
             errors.push(FieldError::invalid(field, range.to_string(), &rule));
         }
-        let special = SPECIAL.iter().find(|(special, _)| {
-            let special: IpNetwork = special.parse().expect("written as a range above");
-            overlap(special, *range)
-        });
+        let special = special_ranges().find(|(special, _)| overlap(*special, *range));
         if let Some((special, what)) = special {
             let rule = format!("must not contain {what} ({special})");
             errors.push(FieldError::invalid(field, range.to_string(), &rule));

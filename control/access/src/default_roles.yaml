@@ -53,7 +53,7 @@
       resources: [ingresses, ingresses/status, networkpolicies]
     - verbs: [get, list, watch]
       apiGroups: [net.fairlead.io]
-      resources: [logpipelines, logpipelines/status]
+      resources: [addresspools, logpipelines, logpipelines/status]
     - verbs: [get, list, watch]
       apiGroups: [gateway.networking.k8s.io]
       resources: [backendtlspolicies, gateways, grpcroutes, httproutes, listenersets, referencegrants, tcproutes,

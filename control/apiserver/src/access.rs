@@ -14,7 +14,10 @@ use fairlead_access::{
     token::{ISSUER, Rejection},
 };
 use fairlead_api::{
-    kinds::{CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NOTIFIER, SERVICE},
+    kinds::{
+        BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NOTIFIER,
+        SERVICE,
+    },
     resource::Resource,
     status::Status,
 };
@@ -187,6 +190,8 @@ pub(crate) fn check_write(
     let may = |action: &Action<'_>| policy.allows(user, action);
     if *resource == *LOG_PIPELINE || *resource == *CLUSTER_LOG_PIPELINE {
         senders::check_pipeline(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *BGP_PEER {
+        senders::check_peer(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *NOTIFIER {
         senders::check_notifier(may, context.subject, &old()?, &decision.object)?;
     }

@@ -3,6 +3,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_api::{
     Revision,
+    address_pool::AddressPool,
+    bgp::{BGPAdvertisement, BGPPeer},
     catalog::Catalog,
     gateway::{
         BackendTLSPolicy, GRPCRoute, Gateway, GatewayClass, HTTPRoute, ListenerSet, ReferenceGrant,
@@ -378,6 +380,12 @@ cache! {
     nat_gateways: NatGateway,
     /// External addresses that map to pods.
     floating_ips: FloatingIp,
+    /// Addresses for load balancer Services.
+    address_pools: AddressPool,
+    /// BGPPeers.
+    bgp_peers: BGPPeer,
+    /// BGPAdvertisements.
+    bgp_advertisements: BGPAdvertisement,
     /// Ingresses.
     ingresses: Ingress,
     /// IngressClasses.

@@ -3,6 +3,7 @@
 
 use fairlead_access::{Action, Objects};
 use fairlead_api::{
+    bgp::BGPPeerSpec,
     log_pipeline::{LogPipelineSpec, SecretKey},
     notifier::NotifierSpec,
     status::Status,
@@ -61,6 +62,18 @@ pub(super) fn check_notifier(
         needs.extend(of_lists("spec.events", "events", &events.namespaces));
     }
     check(may, subject, needs)
+}
+
+/// As [`check_pipeline`]. A router can guess the password from the digests that it gets.
+pub(super) fn check_peer(
+    may: impl Fn(&Action<'_>) -> bool,
+    subject: Subject<'_>,
+    old: &Value,
+    new: &Value,
+) -> Result<(), Status> {
+    let password = changed_spec::<BGPPeerSpec>(old, new)?.and_then(|spec| spec.password);
+    let keys = password.iter().map(|key| ("spec.password".to_owned(), key));
+    check(may, subject, of_secrets(keys.collect(), ""))
 }
 
 fn changed_spec<S: DeserializeOwned + PartialEq>(
@@ -128,10 +141,25 @@ fn check(
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::kinds::{LOG_PIPELINE, NOTIFIER};
+    use fairlead_api::kinds::{BGP_PEER, LOG_PIPELINE, NOTIFIER};
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn writer_of_a_peer_must_be_allowed_to_read_its_password() {
+        let password = json!({"namespace": "ops", "name": "router", "key": "k"});
+        let peer = |address: &str| json!({"spec": {"address": address, "password": password}});
+        let subject = Subject {
+            resource: &BGP_PEER,
+            namespace: None,
+            name: "router",
+        };
+        let (old, new) = (peer("192.0.2.1"), peer("192.0.2.2"));
+        assert!(check_peer(|_| false, subject, &old, &new).is_err());
+        assert!(check_peer(|_| true, subject, &old, &new).is_ok());
+        assert!(check_peer(|_| false, subject, &new, &new).is_ok());
+    }
 
     #[test]
     fn writer_of_a_notifier_must_be_allowed_to_read_it_all() {

@@ -105,6 +105,24 @@
     - [{spec: {groupWaitSeconds: -1}}, 'spec.groupWaitSeconds: Invalid value: -1']
   status: {lastError: refused}
 
+- path: /apis/net.fairlead.io/v1alpha1/addresspools
+  object: {spec: {addresses: [198.51.100.0/28]}}
+  invalid:
+    - [{spec: {addresses: [198.51.100.1/28]}}, 'spec.addresses[0]: Invalid value: "198.51.100.1/28"']
+  status: {assigned: 1}
+
+- path: /apis/net.fairlead.io/v1alpha1/bgppeers
+  object: {spec: {address: 192.0.2.1, localASN: 64512}}
+  invalid:
+    - [{spec: {holdTimeSeconds: 1}}, 'spec.holdTimeSeconds: Invalid value: 1']
+  status: {established: 1}
+
+- path: /apis/net.fairlead.io/v1alpha1/bgpadvertisements
+  object: {spec: {communities: ["64512:100"]}}
+  invalid:
+    - [{spec: {med: -1}}, 'spec.med: Invalid value: -1']
+  status: {vips: 1}
+
 - path: /apis/net.fairlead.io/v1alpha1/proxysettings
   object: {metadata: {name: default}, spec: {trustedNetworks: [192.0.2.0/24]}}
   invalid:

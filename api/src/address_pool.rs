@@ -1,0 +1,118 @@
+//! `net.fairlead.io/v1alpha1` AddressPool, typed.
+
+use std::{net::IpAddr, ops::RangeInclusive};
+
+use ipnetwork::IpNetwork;
+use k8s_openapi::{
+    ClusterResourceScope,
+    apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, ObjectMeta},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::network::{GROUP, VERSION, is_default, kind};
+
+kind! {
+    /// Addresses for Services of type LoadBalancer.
+    AddressPool, "addresspools", AddressPoolSpec, AddressPoolStatus
+}
+
+/// The addresses of an [`AddressPool`], and the Services that may have them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AddressPoolSpec {
+    /// Each as [`parse_range`] reads it. Both families may be mixed.
+    pub addresses: Vec<String>,
+    /// Whether Services that name no pool get its addresses. Defaults to true.
+    #[serde(skip_serializing_if = "is_default")]
+    pub auto_assign: Option<bool>,
+    /// Whether IPv4 addresses that end in .0 or .255 stay unused.
+    #[serde(rename = "avoidBuggyIPs", skip_serializing_if = "is_default")]
+    pub avoid_buggy_ips: bool,
+    /// Of the pools that fit a Service, the lowest number is used first. A pool without one comes last.
+    #[serde(skip_serializing_if = "is_default")]
+    pub priority: Option<i32>,
+    /// The namespaces that may use it, besides those of `namespace_selector`. With neither, all may.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namespaces: Vec<String>,
+    /// The labels of further namespaces that may use it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namespace_selector: Option<LabelSelector>,
+    /// The labels of the Services that may use it. Defaults to all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub service_selector: Option<LabelSelector>,
+}
+
+/// The use of an [`AddressPool`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AddressPoolStatus {
+    /// The addresses that Services have.
+    pub assigned: u64,
+    /// The free addresses, counted up to 2^32.
+    pub available: u64,
+    /// `Ready`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub conditions: Vec<Condition>,
+}
+
+impl AddressPoolSpec {
+    /// Its addresses. Validation has refused those that cannot be read.
+    pub fn ranges(&self) -> impl Iterator<Item = RangeInclusive<IpAddr>> {
+        self.addresses.iter().filter_map(|it| parse_range(it).ok())
+    }
+}
+
+/// Reads `203.0.113.0/28`, `203.0.113.10-203.0.113.19` or `203.0.113.7`.
+///
+/// # Errors
+/// The rule that the text breaks.
+pub fn parse_range(text: &str) -> Result<RangeInclusive<IpAddr>, String> {
+    const FORMS: &str = "must be a CIDR, an address, or a range such as 203.0.113.10-203.0.113.19";
+    if text.contains('/') {
+        let network: IpNetwork = text.parse().map_err(|_| FORMS)?;
+        if network.ip() != network.network() {
+            let (first, length) = (network.network(), network.prefix());
+            return Err(format!("host bits are set; did you mean {first}/{length}?"));
+        }
+        return Ok(range_of(network));
+    }
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let address = |text: &str| text.trim().parse::<IpAddr>().map_err(|_| FORMS);
+    let (first, last) = (address(first)?, address(last)?);
+    if first.is_ipv4() != last.is_ipv4() || first > last {
+        return Err("must be of one family, and begin with its lower address".to_owned());
+    }
+    Ok(first..=last)
+}
+
+/// The first and the last address of a prefix.
+pub fn range_of(network: IpNetwork) -> RangeInclusive<IpAddr> {
+    let last = match network {
+        IpNetwork::V4(network) => IpAddr::V4(network.network() | !network.mask()),
+        IpNetwork::V6(network) => IpAddr::V6(network.network() | !network.mask()),
+    };
+    network.network()..=last
+}
+
+/// Whether two ranges have an address in common.
+pub fn overlap(one: &RangeInclusive<IpAddr>, other: &RangeInclusive<IpAddr>) -> bool {
+    one.start() <= other.end() && other.start() <= one.end()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_form_gives_its_first_and_last_address() {
+        for (text, expected) in [
+            ("203.0.113.0/28", "203.0.113.0..=203.0.113.15"),
+            ("203.0.113.7", "203.0.113.7..=203.0.113.7"),
+            ("203.0.113.7 - 203.0.114.1", "203.0.113.7..=203.0.114.1"),
+            ("2001:db8::/120", "2001:db8::..=2001:db8::ff"),
+            ("2001:db8::1/128", "2001:db8::1..=2001:db8::1"),
+        ] {
+            assert_eq!(format!("{:?}", parse_range(text).unwrap()), expected);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Addresses for Services of type LoadBalancer.
+
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, count, number, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
+use super::located::Located;
+use super::network::{READY_COLUMN, special_ranges, texts, through};
+use super::validation::metadata;
+use crate::address_pool::{AddressPool, overlap, parse_range, range_of};
+use crate::resource::{Column, Definition, Resource, Subresource};
+use crate::status::FieldError;
+use crate::{generation, names};
+
+/// The kind AddressPool.
+pub static ADDRESS_POOL: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        normalize: Box::new(through::<AddressPool>),
+        validate: Box::new(validate),
+        ..builtin::<AddressPool>()
+    })
+});
+
+/// For each list. Every range is compared with all others.
+const ITEMS_MAX: usize = 256;
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Addresses", |pool, _| texts(pool, "/spec/addresses")),
+    column("Auto-Assign", |pool, _| {
+        (pool["spec"]["autoAssign"] != false).to_string().into()
+    }),
+    count("Assigned", |pool, _| {
+        number(pool, "/status/assigned").into()
+    }),
+    count("Available", |pool, _| {
+        number(pool, "/status/available").into()
+    }),
+    READY_COLUMN,
+    AGE,
+    wide("Namespaces", |pool, _| texts(pool, "/spec/namespaces")),
+];
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_subdomain);
+    let spec = Located::root(new).get("spec");
+    check_addresses(&spec.get("addresses"), &mut errors);
+    errors.extend(spec.get("priority").not_negative());
+    errors.extend(spec.get("namespaces").items_at_most(ITEMS_MAX));
+    for namespace in spec.get("namespaces").items() {
+        errors.extend(namespace.required_name(names::dns_1123_label));
+    }
+    for selector in ["namespaceSelector", "serviceSelector"] {
+        spec.get(selector).selector(&mut errors);
+    }
+    errors
+}
+
+fn check_addresses(addresses: &Located<'_>, errors: &mut Vec<FieldError>) {
+    errors.extend(addresses.not_empty("give a CIDR, an address or a range"));
+    errors.extend(addresses.items_at_most(ITEMS_MAX));
+    let mut taken = Vec::from_iter(
+        special_ranges().map(|(range, what)| (range_of(range), format!("{what} ({range})"))),
+    );
+    for item in addresses.items().iter().take(ITEMS_MAX) {
+        match parse_range(item.text()) {
+            Err(rule) => errors.push(item.invalid(&rule)),
+            Ok(range) => match taken.iter().find(|(other, _)| overlap(other, &range)) {
+                Some((_, what)) => errors.push(item.invalid(&format!("must not overlap {what}"))),
+                None => taken.push((range, item.text().to_owned())),
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::kinds::network::errors_of;
+
+    #[test]
+    fn errors_name_the_field_and_the_rule() {
+        #[rustfmt::skip]
+        let cases = [
+            (json!({"addresses": ["203.0.113.0/28", "203.0.113.16-203.0.113.20", "2001:db8::7"]}), "", ""),
+            (json!({}), "addresses", "Required"),
+            (json!({"addresses": ["203.0.113.1/28"]}), "addresses[0]", "did you mean 203.0.113.0/28?"),
+            (json!({"addresses": ["203.0.113.10-19"]}), "addresses[0]", "must be a CIDR"),
+            (json!({"addresses": ["203.0.113.9-203.0.113.1"]}), "addresses[0]", "its lower address"),
+            (json!({"addresses": ["203.0.113.9-2001:db8::1"]}), "addresses[0]", "of one family"),
+            (json!({"addresses": ["203.0.113.0/28", "203.0.113.15"]}), "addresses[1]", "overlap 203.0.113.0/28"),
+            (json!({"addresses": ["127.0.0.1"]}), "addresses[0]", "loopback"),
+            (json!({"addresses": ["203.0.113.1"], "namespaces": ["A"]}), "namespaces[0]", "Invalid"),
+            (json!({"addresses": ["203.0.113.1"], "priority": -1}), "priority", "Invalid"),
+        ];
+        for (spec, field, rule) in cases {
+            let errors = errors_of(&ADDRESS_POOL, "a", &spec, None);
+            assert_eq!(errors.len(), usize::from(!field.is_empty()), "{errors:?}");
+            let fits = |it: &String| it.starts_with(&format!("spec.{field}:")) && it.contains(rule);
+            assert!(errors.iter().all(fits), "{errors:?}");
+        }
+    }
+}

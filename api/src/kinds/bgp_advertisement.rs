@@ -1,0 +1,67 @@
+//! A choice of addresses that nodes announce to their peers.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::bgp_peer::refusal;
+use super::columns::{AGE, NAME, column, count, joined, number, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
+use super::located::Located;
+use super::network::{READY_COLUMN, texts, through};
+use super::validation::metadata;
+use crate::bgp::{BGPAdvertisement, BGPAdvertisementSpec, VIPS};
+use crate::resource::{Column, Definition, Resource, Subresource};
+use crate::status::FieldError;
+use crate::{generation, names};
+
+/// The kind BGPAdvertisement.
+pub static BGP_ADVERTISEMENT: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        normalize: Box::new(through::<BGPAdvertisement>),
+        validate: Box::new(validate),
+        ..builtin::<BGPAdvertisement>()
+    })
+});
+
+/// For each list.
+const ITEMS_MAX: usize = 256;
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Announce", |it, _| listed_or(it, "/spec/announce", VIPS)),
+    column("Peers", |it, _| listed_or(it, "/spec/peers", "<all>")),
+    count("Nodes", |it, _| number(it, "/status/nodes").into()),
+    count("VIPs", |it, _| number(it, "/status/vips").into()),
+    READY_COLUMN,
+    AGE,
+    wide("Pools", |it, _| texts(it, "/spec/pools")),
+    wide("Communities", |it, _| texts(it, "/spec/communities")),
+];
+
+fn listed_or(object: &Value, pointer: &str, default: &str) -> Value {
+    match joined(object, pointer) {
+        listed if listed.is_empty() => default.into(),
+        listed => listed.into(),
+    }
+}
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_subdomain);
+    let spec = Located::root(new).get("spec");
+    for kind in ["node", "service", "namespace", "pool"] {
+        spec.get(&format!("{kind}Selector")).selector(&mut errors);
+    }
+    for list in [spec.get("peers"), spec.get("pools")] {
+        errors.extend(list.items_at_most(ITEMS_MAX));
+        for name in list.items() {
+            errors.extend(name.required_name(names::dns_1123_subdomain));
+        }
+    }
+    let typed = BGPAdvertisementSpec::deserialize(&new["spec"]).unwrap_or_default();
+    errors.extend(typed.broken_rules().iter().map(|it| refusal(&spec, it)));
+    errors
+}
