@@ -73,6 +73,7 @@ pub mod service_cidr;
 pub mod stateful_set;
 pub mod storage_class;
 pub mod subnet;
+pub mod trigger;
 pub mod validating_admission_policy;
 pub mod validating_admission_policy_binding;
 pub mod validating_webhook_configuration;

@@ -34,6 +34,7 @@ pub mod qos;
 pub mod storage;
 #[cfg(test)]
 mod tests;
+pub mod trigger;
 
 pub use fairlead_machinery::object::Encoded;
 pub use fairlead_machinery::ranges::{FamilyRanges, InvalidRanges};

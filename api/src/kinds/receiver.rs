@@ -1,4 +1,4 @@
-//! The rules for a receiver's address and Secrets, which log pipelines and notifiers share.
+//! The rules for a receiver's address and Secrets, which log pipelines, notifiers and triggers share.
 
 use super::located::Located;
 use crate::ingress::authority;
@@ -16,7 +16,9 @@ pub(super) fn check_secret_key(
     if !is_namespaced {
         errors.extend(namespace.required_name(names::dns_1123_label));
     } else if namespace.is_set() {
-        errors.push(namespace.forbidden("a LogPipeline uses only Secrets of its own namespace"));
+        errors.push(
+            namespace.forbidden("leave it out: only Secrets of its own namespace can be used"),
+        );
     }
     errors.extend(key.get("name").required_name(names::dns_1123_subdomain));
     errors.extend(key.get("key").required_name(names::config_key));

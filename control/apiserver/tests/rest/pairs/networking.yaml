@@ -123,6 +123,13 @@
     - [{spec: {med: -1}}, 'spec.med: Invalid value: -1']
   status: {vips: 1}
 
+- path: /apis/net.fairlead.io/v1alpha1/namespaces/default/triggers
+  object: {spec: {serviceAccountName: ci, actions: [{restart: {name: web}}]}}
+  row: [<none>, Unknown, 0, <none>, <none>, <none>]
+  invalid:
+    - [{spec: {poll: {}}}, 'spec.image: Required value']
+  status: {polledTag: v1}
+
 - path: /apis/net.fairlead.io/v1alpha1/proxysettings
   object: {metadata: {name: default}, spec: {trustedNetworks: [192.0.2.0/24]}}
   invalid:

@@ -1,0 +1,290 @@
+//! A connection between causes, such as a push, and actions, such as a rollout.
+
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, count, number, or_none, text, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
+use super::job::{default_failure_policy, validate_job_spec};
+use super::located::Located;
+use super::network::{READY_COLUMN, through};
+use super::receiver::{check_secret_key, unless, url_rule};
+use super::validation::metadata;
+use super::workload::default_template;
+use crate::resource::{Column, Definition, Resource, Subresource};
+use crate::status::FieldError;
+use crate::table::age;
+use crate::trigger::Trigger;
+use crate::{generation, names};
+
+/// The kind Trigger.
+pub static TRIGGER: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        normalize: Box::new(through::<Trigger>),
+        default: Box::new(default),
+        validate: Box::new(validate),
+        ..builtin::<Trigger>()
+    })
+});
+
+/// A Job's name adds up to 23 characters, and must fit a label's value.
+const NAME_BYTES_MAX: usize = 40;
+const ACTIONS_MAX: usize = 16;
+const PATTERNS_MAX: usize = 64;
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Causes", |trigger, _| {
+        let webhook = Some(text(trigger, "/spec/webhook/format")).filter(|it| !it.is_empty());
+        let poll = trigger["spec"]["poll"].is_object().then_some("Poll");
+        or_none(Vec::from_iter(webhook.into_iter().chain(poll)).join(","))
+    }),
+    READY_COLUMN,
+    count("Runs", |trigger, _| {
+        number(trigger, "/status/runs/0/number").into()
+    }),
+    column("Result", |trigger, _| {
+        or_none(text(trigger, "/status/runs/0/result"))
+    }),
+    column("Last-Run", |trigger, now| {
+        let time = trigger.pointer("/status/runs/0/queueTime");
+        or_none(time.map_or_else(String::new, |_| age(time, now)))
+    }),
+    AGE,
+    wide("Message", |trigger, _| {
+        or_none(text(trigger, "/status/runs/0/message"))
+    }),
+];
+
+fn default(trigger: &mut Value) {
+    let actions = trigger.pointer_mut("/spec/actions");
+    for action in actions.and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(job) = action.pointer_mut("/job/spec") {
+            default_failure_policy(job);
+            default_template(job);
+        }
+    }
+}
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_label);
+    let root = Located::root(new);
+    errors.extend(root.get("metadata.name").bytes_at_most(NAME_BYTES_MAX));
+    let spec = root.get("spec");
+    errors.extend(
+        spec.get("serviceAccountName")
+            .required_name(names::dns_1123_subdomain),
+    );
+    let (webhook, poll, image) = (spec.get("webhook"), spec.get("poll"), spec.get("image"));
+    if webhook.is_set() {
+        check_webhook(&webhook, &mut errors);
+    }
+    check_poll(&poll, &mut errors);
+    let actions = spec.get("actions");
+    errors.extend(actions.not_empty("name a job, a setImage or a restart"));
+    errors.extend(actions.items_at_most(ACTIONS_MAX));
+    let mut needs_image = poll.is_set() || webhook.get("format").text() == "Registry";
+    for action in actions.items() {
+        needs_image |= action.get("setImage").is_set();
+        check_action(&action, &mut errors);
+    }
+    match (image.is_set(), needs_image) {
+        (true, true) => check_image(&image, &mut errors),
+        (true, false) => {
+            errors.push(image.forbidden("only poll, setImage and the format Registry use it"))
+        }
+        (false, true) => {
+            errors.push(image.required("poll, setImage and the format Registry need it"))
+        }
+        (false, false) => {}
+    }
+    errors
+}
+
+fn check_webhook(webhook: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (format, branches) = (webhook.get("format"), webhook.get("branches"));
+    errors.extend(format.not_empty("GitHub, GitLab, Gitea, Registry or Plain"));
+    errors.extend(format.one_of(&["GitHub", "GitLab", "Gitea", "Registry", "Plain"]));
+    check_secret_key(&webhook.get("secret"), true, errors);
+    if format.text() == "Registry" && branches.is_set() {
+        errors.push(branches.forbidden("a registry has no branches: use tags"));
+    }
+    for patterns in [branches, webhook.get("tags")] {
+        errors.extend(patterns.items_at_most(PATTERNS_MAX));
+        for pattern in patterns.items() {
+            errors.extend(pattern.required_name(pattern_rule));
+        }
+    }
+}
+
+fn check_poll(poll: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (semver, pattern) = (poll.get("semver"), poll.get("pattern"));
+    if semver.is_set() && pattern.is_set() {
+        errors.push(pattern.forbidden("set semver or pattern, not both"));
+    }
+    errors.extend(semver.optional_name(range_rule));
+    errors.extend(pattern.optional_name(pattern_rule));
+    errors.extend(poll.get("intervalSeconds").between(5, 86_400));
+}
+
+fn check_image(image: &Located<'_>, errors: &mut Vec<FieldError>) {
+    let (server, ca) = (image.get("server"), image.get("ca"));
+    errors.extend(image.get("repository").required_name(repository_rule));
+    errors.extend(image.get("tag").optional_name(tag_rule));
+    errors.extend(server.optional_name(server_rule));
+    errors.extend(
+        image
+            .get("pullSecret")
+            .optional_name(names::dns_1123_subdomain),
+    );
+    if ca.is_set() && server.text().starts_with("http://") {
+        errors.push(ca.forbidden("has no effect with an http URL: use https"));
+    } else if ca.is_set() {
+        check_secret_key(&ca, true, errors);
+    }
+}
+
+fn check_action(action: &Located<'_>, errors: &mut Vec<FieldError>) {
+    errors.extend(action.get("timeoutSeconds").between(1, 86_400));
+    let given = Vec::from_iter(action.set_members(&["job", "setImage", "restart"]));
+    match given.as_slice() {
+        [] => errors.push(action.required("set job, setImage or restart")),
+        [("job", job)] => check_job(&job.get("spec"), errors),
+        [(name, workload)] => {
+            errors.extend(
+                workload
+                    .get("kind")
+                    .one_of(&["Deployment", "StatefulSet", "DaemonSet"]),
+            );
+            errors.extend(
+                workload
+                    .get("name")
+                    .required_name(names::dns_1123_subdomain),
+            );
+            let container = workload.get("container");
+            errors.extend(container.optional_name(names::dns_1123_label));
+            if *name == "restart" && container.is_set() {
+                errors.push(container.forbidden("a restart replaces whole pods"));
+            }
+        }
+        [_, (_, second), ..] => errors.push(second.forbidden("make it an action of its own")),
+    }
+}
+
+fn check_job(job: &Located<'_>, errors: &mut Vec<FieldError>) {
+    if !job.is_set() {
+        errors.push(job.required("the Job's spec"));
+        return;
+    }
+    errors.extend(validate_job_spec(job, None));
+    for (field, why) in [
+        ("selector", "the selector is generated"),
+        ("manualSelector", "the selector is generated"),
+        ("suspend", "use spec.suspend of the Trigger"),
+        ("activeDeadlineSeconds", "use the action's timeoutSeconds"),
+        (
+            "ttlSecondsAfterFinished",
+            "a Job is deleted when its run leaves the status",
+        ),
+    ] {
+        let field = job.get(field);
+        if field.is_set() {
+            errors.push(field.forbidden(why));
+        }
+    }
+}
+
+fn pattern_rule(pattern: &str) -> Option<String> {
+    let is_plain = pattern.len() <= 255 && !pattern.contains(['[', '^', '\\', ' ']);
+    unless(
+        is_plain && !pattern.starts_with("refs/"),
+        "must be a name such as main or release/*, in which only * and ? are special",
+    )
+}
+
+fn range_rule(range: &str) -> Option<String> {
+    let error = semver::VersionReq::parse(range).err()?;
+    Some(format!(
+        "must be a range such as \"^1.2\" or \">=1.2, <2\": {error}"
+    ))
+}
+
+fn repository_rule(name: &str) -> Option<String> {
+    let (host, path) = match name.split_once('/') {
+        Some((host, path)) if host.contains(['.', ':']) => (host, path),
+        _ => ("docker.io", name),
+    };
+    let is_word = |word| tag_rule(word).is_none();
+    let is_valid = server_rule(&format!("https://{host}")).is_none()
+        && path.split('/').all(is_word)
+        && !path.contains(char::is_uppercase);
+    unless(
+        is_valid,
+        "must be [REGISTRY/]repository in lower case, without a tag or a digest",
+    )
+}
+
+/// The OCI distribution-spec, "Pulling manifests".
+fn tag_rule(tag: &str) -> Option<String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    unless(
+        (1..=128).contains(&tag.len())
+            && !tag.starts_with(['.', '-'])
+            && tag.bytes().all(is_allowed),
+        "must be an image's tag, such as v1.2",
+    )
+}
+
+fn server_rule(url: &str) -> Option<String> {
+    unless(
+        url_rule(url).is_none() && url.matches('/').count() == 2 && !url.contains('?'),
+        "must be a URL such as http://registry.ci.svc:5000, without a path",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::kinds::network::errors_of;
+
+    #[test]
+    fn errors_name_the_field() {
+        let (key, web) = (json!({"name": "hook", "key": "k"}), json!({"name": "web"}));
+        let image = json!({"repository": "r.example:5000/a/b"});
+        let pod = json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}});
+        #[rustfmt::skip]
+        let cases = [
+            (json!({}), ""),
+            (json!({"serviceAccountName": null, "actions": []}), "serviceAccountName actions"),
+            (json!({"webhook": {"format": "Gitea", "secret": key, "branches": ["release/*"]}}), ""),
+            (json!({"webhook": {"format": "Git", "secret": key, "tags": ["v[0-9]"]}}), "webhook.format webhook.tags[0]"),
+            (json!({"webhook": {"format": "Plain", "secret": {"namespace": "b", "name": "a", "key": "k"}}}), "webhook.secret.namespace"),
+            (json!({"webhook": {"format": "Registry", "secret": key, "branches": ["a"]}}), "webhook.branches image"),
+            (json!({"poll": {"semver": ">=1.2, <2"}, "image": image}), ""),
+            (json!({"poll": {"semver": "new", "intervalSeconds": 1}, "image": image}), "poll.semver poll.intervalSeconds"),
+            (json!({"poll": {}, "image": {"repository": "nginx:1", "server": "http://a/v2"}}), "image.repository image.server"),
+            (json!({"image": image}), "image"),
+            (json!({"actions": [{"setImage": web}]}), "image"),
+            (json!({"actions": [{}, {"restart": {"kind": "Pod", "name": "a", "container": "b"}}]}), "actions[0] actions[1].restart.kind actions[1].restart.container"),
+            (json!({"actions": [{"job": {"spec": {"template": pod}}}]}), ""),
+            (json!({"actions": [{"job": {"spec": {"template": pod}}, "restart": web}]}), "actions[0].restart"),
+            (json!({"actions": [{"job": {"spec": {"template": pod, "ttlSecondsAfterFinished": 0}}}]}), "actions[0].job.spec.ttlSecondsAfterFinished"),
+        ];
+        for (given, expected) in cases {
+            let mut spec = json!({"serviceAccountName": "ci", "actions": [{"restart": web}]});
+            for (key, value) in given.as_object().unwrap() {
+                spec[key] = value.clone();
+            }
+            let errors = errors_of(&TRIGGER, "a", &spec, None);
+            let fields = errors
+                .iter()
+                .filter_map(|error| error.strip_prefix("spec.")?.split(':').next());
+            assert_eq!(Vec::from_iter(fields).join(" "), expected, "{errors:?}");
+        }
+    }
+}
