@@ -6,6 +6,7 @@ use std::{net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fairlead_access::JOIN_TOKEN_TYPE;
+use fairlead_apiserver::{TOKEN_NAMESPACE, secret_name};
 use fairlead_credentials::{Error, Trust, nodes};
 use fairlead_objects::api_address;
 use fairlead_pki::{Authority, JoinToken, Role, Subject, Summary, Usage};
@@ -13,7 +14,7 @@ use fairlead_proto::node::{JoinRequest, JoinResponse, RenewRequest, RenewRespons
 use fairlead_publisher::Enrollment;
 use fairlead_store::{Key, NamedMember, Store};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -21,9 +22,6 @@ use crate::{
     config::{Cluster, NODE_PORT, peer_ip},
     credentials::Credentials,
 };
-
-/// The namespace of tokens.
-pub(crate) const TOKEN_NAMESPACE: &str = "kube-system";
 
 /// The data that a new member needs. It is sent only over TLS that the token's pin has verified.
 #[derive(Serialize, Deserialize)]
@@ -53,36 +51,6 @@ impl MemberBundle {
             ),
         })
     }
-}
-
-/// The name of a token's Secret.
-pub(crate) fn secret_name(token_id: &str) -> String {
-    format!("join-token-{token_id}")
-}
-
-/// The Secret of a token that may be used until `expires` (RFC 3339). With a `node`, it is good for that name alone,
-/// even if the Node exists.
-pub(crate) fn token_secret(
-    token: &JoinToken,
-    role: Role,
-    node: Option<&str>,
-    expires: &str,
-) -> Value {
-    let mut secret = json!({
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": {"name": secret_name(&token.id), "namespace": TOKEN_NAMESPACE},
-        "type": JOIN_TOKEN_TYPE,
-        "data": {
-            "secret-hash": STANDARD.encode(token.secret_hash()),
-            "role": STANDARD.encode(role.as_str()),
-            "expires": STANDARD.encode(expires),
-        },
-    });
-    if let Some(node) = node {
-        secret["data"]["node"] = STANDARD.encode(node).into();
-    }
-    secret
 }
 
 /// A token's Secret, read back.
@@ -267,6 +235,9 @@ impl Enrollment for Enroller {
 
 #[cfg(test)]
 mod tests {
+    use fairlead_apiserver::token_secret;
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -63,6 +63,12 @@ options! {
         /// The audience that an ID token must have.
         #[arg(long, value_name = "ID")]
         oidc_client_id: Option<String>,
+        /// A file with the client's secret, if the provider demands one when a user signs in to the console.
+        #[arg(long, value_name = "FILE")]
+        oidc_client_secret_file: Option<PathBuf>,
+        /// The scopes that the console asks for, separated by commas [default: openid,email,profile].
+        #[arg(long, value_name = "SCOPES")]
+        oidc_scopes: Option<String>,
         /// The authority that signs the provider's certificate [default: the machine's authorities].
         #[arg(long, value_name = "FILE")]
         oidc_ca_file: Option<PathBuf>,
@@ -203,8 +209,11 @@ impl Options {
             &self.oidc_groups_prefix,
             &self.oidc_required_claims,
             &self.oidc_signing_algs,
+            &self.oidc_scopes,
         ];
-        let has_details = self.oidc_ca_file.is_some() || details.iter().any(|one| one.is_some());
+        let has_details = self.oidc_ca_file.is_some()
+            || self.oidc_client_secret_file.is_some()
+            || details.iter().any(|one| one.is_some());
         let mut provider = match (self.oidc_issuer_url.clone(), self.oidc_client_id.clone()) {
             (Some(issuer), Some(client)) if !client.is_empty() => Provider::new(issuer, client),
             (None, None) if !has_details => return Ok(None),
@@ -217,6 +226,15 @@ impl Options {
             fairlead_pki::check_certificates(pem.as_bytes())
                 .map_err(|why| anyhow!("{}: {why}", file.display()))?;
             provider.authority_pem = Some(pem);
+        }
+        if let Some(file) = &self.oidc_client_secret_file {
+            provider.client_secret = Some(read(file)?.trim().to_owned());
+        }
+        if let Some(scopes) = &self.oidc_scopes {
+            provider.scopes = scopes.split(',').map(str::to_owned).collect();
+            if !provider.scopes.iter().any(|scope| scope == "openid") {
+                bail!("--oidc-scopes: add openid, or the provider issues no ID token");
+            }
         }
         if let Some(claim) = &self.oidc_username_claim {
             provider.username_claim.clone_from(claim);
@@ -344,6 +362,10 @@ mod tests {
         for (line, expected) in [
             ("--oidc-groups-claim g".to_owned(), "needs both"),
             (format!("{issuer} http://a"), "--oidc-issuer-url"),
+            (
+                format!("{issuer} https://a --oidc-scopes email"),
+                "add openid",
+            ),
             (
                 format!("{issuer} https://a --oidc-signing-algs RS256,HS256"),
                 "\"HS256\" is none",

@@ -199,6 +199,12 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         kind_in_list_items: options.has_kind_in_list_items(),
         audit,
         oidc,
+        join: Some(fairlead_apiserver::JoinTarget {
+            server: config.member.advertise,
+            ranges: (config.cluster.cluster_cidr.iter())
+                .chain(config.cluster.service_cidr.iter())
+                .collect(),
+        }),
         outbound,
     };
     let mut api_server = tokio::spawn(fairlead_apiserver::serve(

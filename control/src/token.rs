@@ -3,15 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use fairlead_apiserver::{TOKEN_NAMESPACE, token_secret};
 use fairlead_client::{Client, Error, Kubeconfig};
 use fairlead_config::read;
 use fairlead_pki::{JoinToken, Role};
 
-use crate::{
-    TokenCreate,
-    config::Layout,
-    enrollment::{TOKEN_NAMESPACE, token_secret},
-};
+use crate::{TokenCreate, config::Layout};
 
 /// How long a cluster that was just started may take to answer.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);

@@ -22,6 +22,10 @@ pub struct Provider {
     pub issuer: String,
     /// The claim `aud` must name it.
     pub client_id: String,
+    /// The client's secret, if the provider demands one when a browser signs in.
+    pub client_secret: Option<String>,
+    /// The scopes that a browser's sign-in asks for.
+    pub scopes: Vec<String>,
     /// The PEM certificates that the provider's must be signed by; `None` for the machine's authorities.
     pub authority_pem: Option<String>,
     /// The claim that holds the user's name.
@@ -69,6 +73,8 @@ impl Provider {
         Self {
             issuer,
             client_id,
+            client_secret: None,
+            scopes: ["openid", "email", "profile"].map(str::to_owned).into(),
             authority_pem: None,
             username_claim: "sub".to_owned(),
             username_prefix: None,

@@ -92,6 +92,7 @@ async fn main() -> anyhow::Result<()> {
         audit: None,
         findings: Box::new(|_| Some(Vec::new())),
         oidc: None,
+        join: None,
         outbound: Outbound::new(store.clone(), fairlead_outbound::Config::default()),
     };
     let shutdown = async {

@@ -21,6 +21,7 @@ use fairlead_api::{
     resource::Resource,
     status::Status,
 };
+use fairlead_console::Secret;
 use fairlead_registry::{Context, Decision, Effect, Subject};
 use fairlead_store::Snapshot;
 use http::{HeaderMap, Method, header::AUTHORIZATION, request::Parts};
@@ -29,13 +30,15 @@ use serde_json::Value;
 pub(crate) use self::action::on_path;
 use self::impersonation::Impersonation;
 pub(crate) use self::oidc::Oidc;
-use crate::{api::Api, audit::Trail, front_proxy::Sender, query::Query, request::Target, response};
+use crate::{
+    api::Api, audit::Trail, console, front_proxy::Sender, query::Query, request::Target, response,
+};
 
 /// The paths that need no credentials, for the probes of load balancers and supervisors.
 const PUBLIC: &[&str] = &["/healthz", "/livez", "/readyz", "/version"];
 
 /// Returns the user that a request acts as, or answers 401 or 403. `peer` is the user of the connection's
-/// certificate, which takes precedence over a token.
+/// certificate. A console's session takes precedence over it, and it takes precedence over a token.
 pub(crate) async fn check_request(
     api: &Api,
     peer: Option<Arc<User>>,
@@ -49,15 +52,17 @@ pub(crate) async fn check_request(
     let is_public = method == Method::GET
         && matches!(target, Target::Path(path) if PUBLIC.contains(&path.trim_end_matches('/')));
     let mut checks = Checks { api, latest: None };
-    let sender = match peer {
-        Some(peer) => Ok(Sender::of(peer, headers)),
-        None if headers.contains_key(AUTHORIZATION) => {
+    let sender = match (console::secret(head), peer) {
+        (Some(Ok(secret)), _) => Box::pin(checks.session(secret)).await.map(Sender::direct),
+        (Some(Err(foreign_origin)), _) => Err(foreign_origin),
+        (None, Some(peer)) => Ok(Sender::of(peer, headers)),
+        (None, None) if headers.contains_key(AUTHORIZATION) => {
             checks.bearer(headers).await.map(Sender::direct)
         }
-        None if is_public && !Impersonation::is_requested(headers) => {
+        (None, None) if is_public && !Impersonation::is_requested(headers) => {
             Ok(Sender::direct(Arc::new(User::anonymous())))
         }
-        None => Err(Status::unauthorized()),
+        (None, None) => Err(Status::unauthorized()),
     };
     let verb;
     let mut selector = None;
@@ -91,7 +96,7 @@ pub(crate) async fn check_request(
         trail.inspect(|trail| trail.impersonates(&sender.user));
     }
     let mut decision = Ok(());
-    if !is_public {
+    if !is_public && !console::is_for_every_user(target) {
         let node = selector
             .as_ref()
             .and_then(|one| one.required_value("spec.nodeName"));
@@ -215,6 +220,11 @@ struct Checks<'a> {
 }
 
 impl Checks<'_> {
+    async fn session(&mut self, secret: &Secret) -> Result<Arc<User>, Status> {
+        let snapshot = self.latest.insert(self.api.latest().await?);
+        console::user(self.api, secret, snapshot).await
+    }
+
     async fn bearer(&mut self, headers: &HeaderMap) -> Result<Arc<User>, Status> {
         let token = bearer_token(headers).ok_or_else(Status::unauthorized)?;
         let snapshot = self.latest.insert(self.api.latest().await?);
@@ -253,7 +263,7 @@ impl Checks<'_> {
 }
 
 /// RFC 6750 §2.1.
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }

@@ -33,6 +33,7 @@ pub(crate) struct Api {
     /// See [`Config::trust`](crate::Config::trust).
     pub(crate) trust: Option<Arc<fairlead_credentials::Trust>>,
     pub(crate) oidc: Option<Arc<Oidc>>,
+    pub(crate) join: Option<crate::JoinTarget>,
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) nodes: Arc<dyn Nodes>,
     /// Where ClusterIPs come from.

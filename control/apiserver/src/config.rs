@@ -42,4 +42,6 @@ pub struct Config {
     pub audit: Option<AuditLog>,
     /// The OpenID Connect provider whose users are accepted, if any.
     pub oidc: Option<Provider>,
+    /// Where new nodes join. Without it, the console shows no join command.
+    pub join: Option<crate::JoinTarget>,
 }

@@ -5,6 +5,7 @@ use std::io;
 
 use fairlead_access::User;
 use fairlead_api::status::Status;
+use fairlead_console::browser::remove_set_cookies;
 use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, Target};
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
@@ -150,6 +151,7 @@ pub(crate) fn pass_back(
     upgrade: Option<OnUpgrade>,
     stopping: CancellationToken,
 ) -> Option<Response> {
+    remove_set_cookies(answer.headers_mut());
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         let copying = copy_upgraded(upgrade?, hyper::upgrade::on(&mut answer));
         tokio::spawn(async move {

@@ -11,6 +11,7 @@ pub(crate) mod evict;
 pub(crate) mod findings;
 pub(crate) mod get;
 pub(crate) mod health;
+pub(crate) mod join;
 pub(crate) mod list;
 pub(crate) mod log;
 pub(crate) mod log_search;

@@ -5,9 +5,10 @@ use std::{net::IpAddr, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Insta
 use fairlead_access::User;
 use fairlead_admission::Notes;
 use fairlead_api::{
-    resource::{Resource, Scope, Subresource},
+    resource::{Proxied, Resource, Scope, Subresource},
     status::Status,
 };
+use fairlead_console::browser::{self, Visit};
 use fairlead_registry::{Part, Subject};
 use futures::FutureExt;
 use http::{HeaderName, HeaderValue, Method};
@@ -18,14 +19,14 @@ use crate::{
     access, aggregation,
     api::{Api, one_request},
     audit::Trail,
-    body, catalog,
+    body, catalog, console,
     encoding::{self, Encoding},
     fairness,
     front_proxy::{self, Sender},
     handlers::{
         authorities, bind, connect, create, delete, delete_collection, evict, findings, get,
-        health, list, log, log_search, members, nodes, patch, proxy, review, root, scale, token,
-        update, usage, watch,
+        health, join, list, log, log_search, members, nodes, patch, proxy, review, root, scale,
+        token, update, usage, watch,
     },
     metrics,
     query::Query,
@@ -58,6 +59,10 @@ pub(crate) async fn answer(
     let labels = metrics::describe(&api.registry.catalog(), &request);
     let inflight = api.metrics.begin(&method);
     let trail = Trail::begin(&api, &mut request, audit_id, source);
+    let visit = Visit::take(&mut request);
+    if let Some(visit) = &visit {
+        request.extensions_mut().insert(visit.clone());
+    }
     let encoding = Encoding::of(&request);
     let answering = pin!(try_answer(&api, peer, path, request));
     let answered = AssertUnwindSafe(one_request(answering)).catch_unwind();
@@ -70,6 +75,11 @@ pub(crate) async fn answer(
             response::failure(&Status::internal("the request's handler panicked"))
         }
     };
+    if let Some(visit) = visit
+        && response.extensions().get::<console::OwnPage>().is_none()
+    {
+        visit.guard(&mut response);
+    }
     if let Some(trail) = trail {
         response = trail.follow(response);
     }
@@ -100,6 +110,9 @@ async fn try_answer(
     request: http::Request<Incoming>,
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
+    if let Some(route) = console::Route::parse(&parts.method, raw_path) {
+        return Box::pin(console::answer(api, peer, route, &parts, incoming)).await;
+    }
     let path = percent_decode_str(raw_path).decode_utf8_lossy();
     let query = Query::parse(parts.uri.query());
     let target = Target::parse(&path);
@@ -131,6 +144,11 @@ async fn try_answer(
         && let Some(resource) = object.resource(&catalog)
         && let Some(Subresource::Proxy(proxied)) = resource.subresource(name)
     {
+        if !matches!(proxied, Proxied::Node) && console::secret(&parts).is_some() {
+            return Err(browser::forbidden(
+                "a console's session cannot reach a pod's pages: use `kubectl proxy` or `kubectl port-forward`",
+            ));
+        }
         let request = http::Request::from_parts(parts, incoming);
         let forwarding = Box::pin(proxy::proxy(
             api, &user, request, resource, object, *proxied,
@@ -196,6 +214,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if request.method == Method::POST && path == members::HAND_OVER_PATH {
         return members::hand_over(api, request).await;
+    }
+    if request.method == Method::POST && path == join::PATH {
+        return join::command(api, request).await;
     }
     if path == authorities::AUTHORITIES_PATH {
         return authorities::answer(api, request).await;

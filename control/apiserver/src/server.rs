@@ -28,6 +28,7 @@ use crate::{
     access::Oidc,
     aggregation::Aggregation,
     api::Api,
+    console,
     discovery::Discovery,
     metrics::{Metrics, state::StatePages},
     router,
@@ -97,6 +98,7 @@ async fn run(
         oidc: config.oidc.map(Oidc::new).map(Arc::new),
         audit: config.audit.map(Arc::new),
         trust: config.trust,
+        join: config.join,
         findings: config.findings,
         store,
         nodes,
@@ -228,11 +230,17 @@ impl Endpoint {
             draining.run_until_cancelled(is_cut_off).await;
             farewell.begin().await;
         };
-        let service = service_fn(move |request: http::Request<_>| {
+        let service = service_fn(move |mut request: http::Request<_>| {
             let (farewell, version) = (Arc::clone(&of_requests), request.version());
             farewell.see(version);
             let is_revoked = holder.as_ref().is_some_and(|it| is_revoked(it, &api.store));
             let identity = identity.clone().filter(|_| !is_revoked);
+            // Only a link needs more of the certificate than its user, and an extension costs an allocation.
+            if request.uri().path() == console::LINK_PATH
+                && let Some(holder) = &holder
+            {
+                request.extensions_mut().insert(Arc::clone(holder));
+            }
             let answer = router::answer(Arc::clone(&api), identity, peer.ip(), request);
             answer.map(move |mut response| {
                 farewell.mark(version, &mut response);

@@ -2,6 +2,8 @@
 //!
 //! A provider that is down delays only its own users, and its last keys stay in use.
 
+mod code_flow;
+
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -15,8 +17,11 @@ use fairlead_access::{
 use fairlead_outbound::{Outbound, Target, Trust};
 use http::HeaderMap;
 use jiff::Timestamp;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::{sync::OwnedMutexGuard, time::Instant};
+
+use self::code_flow::Endpoints;
 
 /// Keys of this age are fetched again, so that a withdrawn key ends.
 const AGE_MAX: Duration = Duration::from_secs(600);
@@ -29,6 +34,8 @@ pub(crate) struct Oidc {
     provider: Provider,
     /// The newest keys, and when they were fetched.
     keys: Mutex<Option<(Arc<KeySet>, Instant)>>,
+    /// From the newest discovery document.
+    endpoints: Mutex<Option<Endpoints>>,
     /// When the last fetch ended. It is locked during a fetch.
     attempt: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
@@ -38,12 +45,13 @@ impl Oidc {
         Self {
             provider,
             keys: Mutex::default(),
+            endpoints: Mutex::default(),
             attempt: Arc::default(),
         }
     }
 
     /// Returns `None` for a token of another issuer.
-    pub(super) async fn user(
+    pub(crate) async fn user(
         self: &Arc<Self>,
         outbound: &Outbound,
         token: &str,
@@ -107,17 +115,25 @@ impl Oidc {
         if document["issuer"] != *issuer {
             return Err(format!("{url} names the issuer {}", document["issuer"]));
         }
+        *self
+            .endpoints
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Endpoints::deserialize(&document).ok();
         let url = document["jwks_uri"].as_str().unwrap_or_default();
         let keys = KeySet::parse(&self.get(outbound, url).await?);
         keys.ok_or_else(|| format!("{url} is not a JWK Set"))
     }
 
     async fn get(&self, outbound: &Outbound, url: &str) -> Result<Bytes, String> {
-        let authority = self.provider.authority_pem.clone();
-        let trust = authority.map_or(Trust::System, |pem| Trust::Bundle(pem.into()));
-        let target = Target::from_url(url, trust).map_err(|error| error.to_string())?;
+        let target = self.target(url)?;
         let fetched = outbound.fetch(&target, &HeaderMap::new(), FETCH_WAIT).await;
         fetched.map_err(|error| error.to_string())
+    }
+
+    fn target(&self, url: &str) -> Result<Target, String> {
+        let authority = self.provider.authority_pem.clone();
+        let trust = authority.map_or(Trust::System, |pem| Trust::Bundle(pem.into()));
+        Target::from_url(url, trust).map_err(|error| error.to_string())
     }
 
     fn keys(&self) -> Option<(Arc<KeySet>, Instant)> {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fairlead_access::{audit::AuditLog, oidc::Provider};
 use fairlead_api::{NodeName, status::Status};
 use fairlead_apiserver::{Config, FRONT_PROXY_USER, Nodes, serve};
-use fairlead_credentials::Gate;
+use fairlead_credentials::{Gate, Trust};
 use fairlead_outbound::{FrontProxy, Outbound};
 use fairlead_pki::{Authority, CONTROL_SERVER_NAME, Clients, Leaf, Subject, Usage};
 use fairlead_registry::Registry;
@@ -252,7 +252,7 @@ impl Server {
             registry: registry.clone(),
             listeners: vec![listener],
             gate,
-            trust: None,
+            trust: Some(Arc::new(Trust::new(authority, &realm.members))),
             service_cidr: setting.service_cidr.parse().unwrap(),
             write_metrics: Box::new(|_| {}),
             informer: None,
@@ -261,6 +261,10 @@ impl Server {
             kind_in_list_items: setting.kind_in_list_items,
             audit: setting.audit,
             oidc: setting.oidc,
+            join: Some(fairlead_apiserver::JoinTarget {
+                server: address.ip(),
+                ranges: vec!["10.244.0.0/16".parse().unwrap()],
+            }),
             findings: Box::new(|namespace| Some(vec![finding(namespace)])),
         };
         let (stop, stopped) = oneshot::channel();

@@ -1,0 +1,101 @@
+//! The exchanges with the provider that sign a browser in.
+
+use std::sync::{Arc, PoisonError};
+
+use fairlead_api::status::Status;
+use fairlead_console::{
+    oidc::{Client, Departure, Return},
+    session::refusal,
+};
+use fairlead_outbound::Outbound;
+use http::{Request, header};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::{FETCH_WAIT, Oidc};
+use crate::{body, response};
+
+/// Two fields of the discovery document. A provider that only issues tokens for programs lacks them.
+#[derive(Clone, Deserialize)]
+pub(super) struct Endpoints {
+    authorization_endpoint: String,
+    token_endpoint: String,
+}
+
+impl Oidc {
+    /// Begins the sign-in of a browser that reaches the console at `origin`.
+    pub(crate) async fn depart(
+        self: &Arc<Self>,
+        outbound: &Outbound,
+        origin: &str,
+    ) -> Result<Departure, Status> {
+        let endpoint = self.endpoints(outbound).await?.authorization_endpoint;
+        // The page goes there, so it must be no `javascript:` URL.
+        self.target(&endpoint).map_err(failed)?;
+        Ok(self.client(origin).depart(&endpoint, &self.provider.scopes))
+    }
+
+    /// Exchanges a code for an ID token, which is not verified yet.
+    pub(crate) async fn exchange(
+        self: &Arc<Self>,
+        outbound: &Outbound,
+        origin: &str,
+        returned: &Return,
+    ) -> Result<String, Status> {
+        let endpoint = self.endpoints(outbound).await?.token_endpoint;
+        let (target, client) = (self.target(&endpoint).map_err(failed)?, self.client(origin));
+        let form = client.exchange(returned);
+        let mut request = Request::post("/")
+            .header(header::ACCEPT, "application/json")
+            .header(header::CONTENT_LENGTH, form.len())
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        if let Some(secret) = &self.provider.client_secret {
+            request = request.header(header::AUTHORIZATION, client.authorization(secret));
+        }
+        let request = request.body(response::full(form.into())).map_err(failed)?;
+        let answer = timeout(FETCH_WAIT, outbound.send(&target, request)).await;
+        let answer = answer.map_err(failed)?.map_err(failed)?;
+        let code = answer.status();
+        let answer = body::read(answer.into_body(), Some(FETCH_WAIT)).await;
+        let answer: Value = serde_json::from_slice(&answer.map_err(failed)?).unwrap_or_default();
+        // RFC 6749 §5.2.
+        match (answer["id_token"].as_str(), answer["error"].as_str()) {
+            (Some(token), None) => Ok(token.to_owned()),
+            (_, Some(error)) => {
+                let detail = answer["error_description"]
+                    .as_str()
+                    .unwrap_or("begin again");
+                Err(refusal(format!("the provider answered {error}: {detail}")))
+            }
+            (None, None) => Err(failed(format!(
+                "{endpoint} answered {code} without an ID token"
+            ))),
+        }
+    }
+
+    async fn endpoints(self: &Arc<Self>, outbound: &Outbound) -> Result<Endpoints, Status> {
+        let known = || {
+            let endpoints = self.endpoints.lock();
+            endpoints.unwrap_or_else(PoisonError::into_inner).clone()
+        };
+        if known().is_none() {
+            let attempt = Arc::clone(&self.attempt).lock_owned().await;
+            self.refresh(outbound, attempt).await;
+        }
+        known().ok_or_else(|| {
+            failed("its discovery document is out of reach, or lacks authorization_endpoint or token_endpoint")
+        })
+    }
+
+    fn client<'a>(&'a self, origin: &'a str) -> Client<'a> {
+        let id = &self.provider.client_id;
+        Client { id, origin }
+    }
+}
+
+fn failed(why: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!(
+        "cannot sign in with the OpenID Connect provider: {why}"
+    ))
+}
