@@ -36,7 +36,11 @@ pub(crate) async fn audited(path: &Path) -> Server {
 }
 
 /// Waits until the log has a matching event of this stage, and returns all matching events.
-async fn events(path: &Path, stage: &str, matches: impl Fn(&Value) -> bool) -> Vec<Value> {
+pub(crate) async fn events(
+    path: &Path,
+    stage: &str,
+    matches: impl Fn(&Value) -> bool,
+) -> Vec<Value> {
     let found = async {
         let mut look = interval(Duration::from_millis(5));
         loop {

@@ -1,6 +1,7 @@
 //! Users of an OpenID Connect provider that the test serves.
 
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, Mutex},
     time::Duration,
@@ -9,9 +10,11 @@ use std::{
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use fairlead_access::oidc::Provider;
 use fairlead_pki::{Authority, Clients, Subject, Usage};
-use hyper::{server::conn::http1, service::service_fn};
+use http_body_util::BodyExt;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use ring::{
+    digest::{SHA256, digest},
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair},
 };
@@ -23,6 +26,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
+    console::{Browser, post_as_page},
     fixture::{Server, Setting, TIMEOUT},
     rbac::WHOAMI,
     tokens::send,
@@ -40,15 +44,21 @@ fn key_set(key: &EcdsaKeyPair) -> Value {
 }
 
 fn token(key: &EcdsaKeyPair, issuer: &str) -> String {
-    let claims =
-        json!({"iss": issuer, "aud": "k8s", "sub": "jane", "teams": ["dev"], "exp": 1_u64 << 40});
+    token_with_nonce(key, issuer, "")
+}
+
+fn token_with_nonce(key: &EcdsaKeyPair, issuer: &str, nonce: &str) -> String {
+    let claims = json!({
+        "iss": issuer, "aud": "k8s", "sub": "jane", "teams": ["dev"], "exp": 1_u64 << 40, "nonce": nonce,
+    });
     let message = [json!({"alg": "ES256"}), claims].map(|part| BASE64.encode(part.to_string()));
     let message = message.join(".");
     let signature = key.sign(&SystemRandom::new(), message.as_bytes()).unwrap();
     format!("{message}.{}", BASE64.encode(signature))
 }
 
-/// Serves the discovery document, and `keys` at every other path.
+/// Serves the discovery document, and `keys` at every other path. The token endpoint demands the client's secret, and
+/// returns a code as the ID token.
 async fn provider(keys: Arc<Mutex<Value>>) -> Provider {
     fairlead_pki::install_crypto_provider();
     let authority = Authority::generate("provider").unwrap();
@@ -64,13 +74,26 @@ async fn provider(keys: Arc<Mutex<Value>>) -> Provider {
     let acceptor = TlsAcceptor::from(Arc::new(tls));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let issuer = format!("https://{}/realm", listener.local_addr().unwrap());
-    let discovery = json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")});
-    let service = service_fn(move |request: http::Request<_>| {
+    let discovery = json!({
+        "issuer": issuer,
+        "jwks_uri": format!("{issuer}/keys"),
+        "authorization_endpoint": format!("{issuer}/authorize"),
+        "token_endpoint": format!("{issuer}/token"),
+    });
+    let service = service_fn(move |request: http::Request<Incoming>| {
         let document = match request.uri().path() {
             "/realm/.well-known/openid-configuration" => discovery.to_string(),
             _ => keys.lock().unwrap().to_string(),
         };
-        async { Ok::<_, Infallible>(http::Response::new(document)) }
+        async move {
+            let is_exchange = request.uri().path() == "/realm/token";
+            let document = if is_exchange {
+                exchange(request).await
+            } else {
+                document
+            };
+            Ok::<_, Infallible>(http::Response::new(document))
+        }
     });
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
@@ -80,11 +103,70 @@ async fn provider(keys: Arc<Mutex<Value>>) -> Provider {
     });
     Provider {
         authority_pem: Some(authority.certificate_pem().to_owned()),
+        client_secret: Some("secret".to_owned()),
         username_prefix: Some("id:".to_owned()),
         groups_claim: Some("teams".to_owned()),
         algorithms: vec!["ES256".to_owned()],
         ..Provider::new(issuer, "k8s".to_owned())
     }
+}
+
+async fn exchange(request: http::Request<Incoming>) -> String {
+    // k8s:secret
+    assert_eq!(request.headers()["authorization"], "Basic azhzOnNlY3JldA==");
+    let form = fields(&request.into_body().collect().await.unwrap().to_bytes());
+    assert_eq!(form["grant_type"], "authorization_code");
+    assert_eq!(form["code_verifier"].len(), 43);
+    match form["code"].as_str() {
+        "spent" => json!({"error": "invalid_grant"}).to_string(),
+        code => json!({"id_token": code}).to_string(),
+    }
+}
+
+fn fields(form: &[u8]) -> BTreeMap<String, String> {
+    form_urlencoded::parse(form).into_owned().collect()
+}
+
+#[tokio::test]
+async fn code_flow_signs_in_only_the_page_that_began_it() {
+    let key = new_key();
+    let provider = provider(Arc::new(Mutex::new(key_set(&key)))).await;
+    let issuer = provider.issuer.clone();
+    let setting = Setting {
+        oidc: Some(provider),
+        ..Setting::default()
+    };
+    let server = Server::with(setting).await;
+    let begun = post_as_page(&server, "/console/api/oidc", &json!({}))
+        .await
+        .expect(200);
+    let (endpoint, query) = begun["url"].as_str().unwrap().split_once('?').unwrap();
+    let (asked, verifier) = (
+        fields(query.as_bytes()),
+        begun["verifier"].as_str().unwrap(),
+    );
+    assert_eq!(endpoint, format!("{issuer}/authorize"));
+    assert_eq!(
+        asked["redirect_uri"],
+        format!("https://{}/console/sign-in", server.address)
+    );
+    assert_eq!(
+        asked["code_challenge"],
+        BASE64.encode(digest(&SHA256, verifier.as_bytes()))
+    );
+
+    let proof = |code: &str| json!({"oidc": {"code": code, "verifier": verifier}});
+    let unsigned = token_with_nonce(&new_key(), &issuer, &asked["nonce"]);
+    for code in ["spent", &token(&key, &issuer), &unsigned] {
+        post_as_page(&server, "/console/api/session", &proof(code))
+            .await
+            .expect(401);
+    }
+    let code = token_with_nonce(&key, &issuer, &asked["nonce"]);
+    let jane = Browser::sign_in(&server, &proof(&code)).await;
+    let session = jane.send(&server, "GET", "/console/api/session").await;
+    let user = json!({"username": "id:jane", "groups": ["dev", "system:authenticated"]});
+    assert_eq!(session.expect(200)["user"], user);
 }
 
 #[tokio::test]
