@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{doctor, flows, images, logs, lvs, observe, trace, upgrade},
+    commands::{console, doctor, flows, images, logs, lvs, observe, trace, upgrade},
     output::Output,
 };
 
@@ -55,6 +55,8 @@ pub(crate) enum Command {
     /// Container images: list, pull, import and remove them, or make new ones.
     #[command(subcommand)]
     Image(images::Command),
+    /// Print a one-time link that signs a browser in to the console, and open it.
+    Console(console::Options),
     /// Print a shell completion script: `source <(netctl completion bash)`.
     Completion {
         /// The shell.

@@ -27,8 +27,8 @@ use crate::{
         NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
-        backends, dns, doctor, drops, flows, http, images, logs, lvs, networks, nodes, observe,
-        policies, services, trace, upgrade,
+        backends, console, dns, doctor, drops, flows, http, images, logs, lvs, networks, nodes,
+        observe, policies, services, trace, upgrade,
     },
     source::Source,
 };
@@ -49,6 +49,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
         Command::View(command) => ask(global, command).await,
         Command::Logs(options) => logs::run(&global, &options).await,
         Command::Image(command) => images::run(global, command).await,
+        Command::Console(options) => console::run(&global, &options).await,
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),
     }

@@ -26,18 +26,22 @@ pub(crate) enum Source {
     Agent(Client),
 }
 
+/// The kubeconfig's context that the flags select.
+pub(crate) fn profile(global: &Global) -> anyhow::Result<Profile> {
+    let context = global.kube_context.as_deref();
+    match &global.kubeconfig {
+        Some(file) => Ok(Profile::load(file, context)?),
+        None => Profile::load_list(&usual_kubeconfigs(), context)
+            .context("nothing to connect to: give --kubeconfig FILE, or --socket FILE on a node"),
+    }
+}
+
 impl Source {
     pub(crate) fn new(global: &Global) -> anyhow::Result<Self> {
         if let Some(socket) = &global.socket {
             return Ok(Self::Agent(Client::socket(socket)));
         }
-        let context = global.kube_context.as_deref();
-        let profile = match &global.kubeconfig {
-            Some(file) => Profile::load(file, context)?,
-            None => Profile::load_list(&usual_kubeconfigs(), context).context(
-                "nothing to connect to: give --kubeconfig FILE, or --socket FILE on a node",
-            )?,
-        };
+        let profile = profile(global)?;
         Ok(Self::Cluster {
             namespace: profile.namespace().map(str::to_owned),
             client: Client::of(profile)?,

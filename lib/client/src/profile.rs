@@ -182,6 +182,11 @@ impl Profile {
         merged.resolve(first, context)
     }
 
+    /// The URL of the context's cluster.
+    pub fn server(&self) -> &str {
+        &self.cluster.server
+    }
+
     /// The context's namespace, if it has one.
     pub fn namespace(&self) -> Option<&str> {
         Some(self.namespace.as_str()).filter(|namespace| !namespace.is_empty())
