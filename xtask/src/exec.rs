@@ -55,17 +55,11 @@ pub(crate) fn run(options: &Options, workspace: &Workspace) -> Result<ExitCode> 
         .command
         .split_first()
         .context("a command is required")?;
-    // The project's own programs first: `traffic`, `netctl`, `kubectl`.
-    let mut path = vec![workspace.tools(), workspace.binaries().to_owned()];
-    path.extend(std::env::split_paths(
-        &std::env::var_os("PATH").unwrap_or_default(),
-    ));
     // The hosts reach the API at the cluster's own addresses, not at the shell's port.
     let kubeconfig = cluster
         .layout()
         .data(Host::Control(1))
         .join("admin.kubeconfig");
-    let path = std::env::join_paths(path).context("put the project's programs on the path")?;
     let launch = match &options.place {
         Place::Host(host) => cluster.launch(*host, program)?,
         Place::Pod { namespace, name } => {
@@ -78,7 +72,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace) -> Result<ExitCode> 
     };
     let status = launch
         .arguments(arguments)
-        .environment("PATH", path)
+        .environment("PATH", workspace.search_path()?)
         .environment("KUBECONFIG", kubeconfig)
         .command()?
         .status()

@@ -8,6 +8,7 @@ mod build;
 mod cache;
 mod cards;
 mod cargo;
+mod console;
 mod dist;
 mod down;
 mod exec;
@@ -45,6 +46,8 @@ enum Command {
     BuildEbpf,
     /// Build the example application and pack it as an OCI image.
     Image,
+    /// Build the console's pages anew, into control/console/pages.
+    Console,
     /// Start a cluster on this machine, deploy the example and send it requests.
     Up(up::Options),
     /// Remove a cluster, whatever state it is in.
@@ -94,6 +97,7 @@ fn run(command: Command) -> Result<ExitCode> {
             build::ebpf(&workspace, &progress)?;
         }
         Command::Image => image::build(&workspace, &progress)?,
+        Command::Console => console::build(&workspace, &progress)?,
         Command::Up(options) => up::run(&options, &workspace, &progress)?,
         Command::Down(options) => down::run(&options, &workspace, &progress)?,
         Command::Status => status::run(&workspace)?,

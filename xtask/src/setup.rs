@@ -6,6 +6,7 @@
 mod client_go;
 mod clients;
 mod conda;
+mod console;
 mod containerd;
 mod debian;
 pub(crate) mod guest;
@@ -229,8 +230,16 @@ const NEED_OF_BGP: Need = Need {
     install: routers::install,
 };
 
+/// The tool that builds the console. The tests need it too.
+const NEED_OF_CONSOLE: Need = Need {
+    name: "Node.js",
+    purpose: "builds and tests the console, in target/tools/bin/node",
+    find: console::find_node,
+    install: console::install_node,
+};
+
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 17] = [
+const NEEDS_OF_TESTS: [Need; 19] = [
     NEED_OF_BGP,
     Need {
         name: "cargo-nextest",
@@ -243,6 +252,13 @@ const NEEDS_OF_TESTS: [Need; 17] = [
         purpose: "checks the dependencies' licences, in target/tools/bin/cargo-deny",
         find: tools::find_deny,
         install: tools::install_deny,
+    },
+    NEED_OF_CONSOLE,
+    Need {
+        name: "Chromium",
+        purpose: "the browser that the console's tests drive",
+        find: |_| tools::version_of("chromium", &["--version"]),
+        install: |_| packages::install(&["chromium", "fonts-dejavu-core"]),
     },
     Need {
         name: "kubectl 1.20",
@@ -370,6 +386,14 @@ pub(crate) fn ensure_tests(workspace: &Workspace, progress: &Progress) -> Result
 /// They could not be installed; the error says what to do.
 pub(crate) fn ensure_routers(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide([&NEED_OF_BGP], workspace, progress, false)
+}
+
+/// Finds or installs Node.js, and reports only what changed.
+///
+/// # Errors
+/// It could not be installed; the error says what to do.
+pub(crate) fn ensure_node(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_CONSOLE], workspace, progress, false)
 }
 
 /// Finds or installs what the build for arm64 needs, and reports only what changed.

@@ -16,7 +16,7 @@ use testbed::{Progress, Workspace};
 use self::long::Part;
 use self::times::Times;
 use crate::cache::crates;
-use crate::{build, cargo, image, kernels, setup};
+use crate::{build, cargo, console, image, kernels, setup};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -46,6 +46,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
 fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Result<()> {
     times.phase("set-up", || setup::ensure(workspace, progress))?;
     times.phase("formatting", || lints::format(workspace))?;
+    times.phase("console", || console::check(workspace, progress))?;
     times.phase("build", || build(workspace, progress))?;
     times.phase("licences", || lints::dependencies(workspace))?;
     times.phase("packet tests, other kernels' verifiers", || {

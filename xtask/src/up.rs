@@ -1,6 +1,7 @@
 //! `cargo xtask up`: from sources to answers.
 
 use std::net::SocketAddr;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -91,7 +92,21 @@ fn bring_up(spec: Spec, requests: u64, workspace: &Workspace, progress: &Progres
     let ingress_vip = serve_by_name(&cluster, &certificate, progress)?;
     let next = what_next(&cluster, &published, &certificate, &ingress_vip);
     println!("\n{next}");
+    let link = console_link(&cluster)?;
+    println!(
+        "\nThe console, by a link that works once within 5 minutes (`netctl console` makes another):\n  {link}"
+    );
     Ok(())
+}
+
+fn console_link(cluster: &Cluster) -> Result<String> {
+    let mut netctl = Command::new(cluster.workspace().binary("netctl")?);
+    netctl.args(["console", "--no-open", "--kubeconfig"]);
+    let done = netctl.arg(cluster.layout().kubeconfig()).output();
+    let done = done.context("run netctl console")?;
+    let errors = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "netctl console: {errors}");
+    Ok(String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
 
 /// Gives the example an Ingress with TLS, checks that a pod answers through it, and returns its VIP.

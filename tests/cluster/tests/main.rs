@@ -5,6 +5,7 @@ mod backups;
 mod bad_input;
 mod certificates;
 mod clients;
+mod console;
 mod credentials;
 mod datagrams;
 mod dns;

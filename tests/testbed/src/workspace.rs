@@ -56,6 +56,17 @@ impl Workspace {
         self.target.join("tools/bin")
     }
 
+    /// A `PATH` that begins with the tools and the project's own programs.
+    ///
+    /// # Errors
+    /// A folder's name contains a colon.
+    pub fn search_path(&self) -> Result<std::ffi::OsString> {
+        let inherited = std::env::var_os("PATH").unwrap_or_default();
+        let own = [self.tools(), self.binaries().to_owned()];
+        std::env::join_paths(own.into_iter().chain(std::env::split_paths(&inherited)))
+            .context("put the project's programs on the path")
+    }
+
     /// The folder of the Python packages that `cargo xtask setup` installs.
     pub fn python_packages(&self) -> PathBuf {
         self.target.join("tools/python")

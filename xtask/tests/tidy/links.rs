@@ -91,7 +91,11 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
         let name = path.file_name().unwrap().to_string_lossy();
         if name.ends_with(".md") {
             files.push(path);
-        } else if path.is_dir() && name != "target" && !name.starts_with('.') {
+        } else if path.is_dir()
+            && name != "target"
+            && name != "node_modules"
+            && !name.starts_with('.')
+        {
             files.extend(pages(&path));
         }
     }
