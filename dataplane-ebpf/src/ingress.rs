@@ -15,7 +15,7 @@ use crate::pick::{self, Choice};
 use crate::stage::{FORWARDED, XdpStage, xdp_action};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::vlan::{self, Tags};
-use crate::{decap, echo, forward, fragment, lookup, nat, probe, reset, stats, track};
+use crate::{decap, echo, forward, fragment, guard, lookup, nat, probe, reset, stats, track};
 
 /// Sends a packet for a VIP to its backend's node. Passes the packet if it is not for a VIP, the
 /// backend is local, or the neighbour is unresolved.
@@ -88,13 +88,17 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
                 action => action,
             });
         }
-        Shape::FirstFragment | Shape::LaterFragment => match fragment(ctx.ctx).unpack()? {
-            result if result == XdpStage::Balance as u32 => {
-                packet.family.narrowed(track::current_flow()?)
+        Shape::FirstFragment | Shape::LaterFragment => {
+            guard::check_node::<XdpContext>(lookup::config()?, packet)?;
+            match fragment(ctx.ctx).unpack()? {
+                result if result == XdpStage::Balance as u32 => {
+                    packet.family.narrowed(track::current_flow()?)
+                }
+                action => return Ok(action),
             }
-            action => return Ok(action),
-        },
+        }
         _ => {
+            guard::check_node::<XdpContext>(lookup::config()?, packet)?;
             let result = without_ports(ctx.ctx).unpack()?;
             match XdpStage::of(result) {
                 Some(XdpStage::Balance) => packet.family.narrowed(track::current_flow()?),
@@ -109,7 +113,7 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         return Ok(for_node(ctx, config, packet, &flow)?);
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let found = if let Some(found) = table.decide(ctx, frontend, packet, &flow) {
+    let found = if let Some(found) = table.decide(ctx, frontend, packet, &flow)? {
         found
     } else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
@@ -143,6 +147,7 @@ fn for_node(
     if decap::is_vxlan(config, flow) {
         return decap::strip_vxlan(ctx.ctx).unpack();
     }
+    guard::check_node::<XdpContext>(config, packet)?;
     let is_reply = nat::is_port(flow.destination_port_be);
     if !is_reply && !decap::is_gue(flow) || !config.is_own(&flow.destination) {
         return Ok(XDP_PASS);

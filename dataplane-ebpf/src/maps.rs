@@ -200,6 +200,15 @@ pub static VIP_PREFIXES: LpmTrie<RouteKey, VipPrefix> =
 pub static SOURCE_RANGES: LpmTrie<SourceRangeKey, u32> =
     LpmTrie::with_max_entries(SOURCE_RANGES_MAX, 0);
 
+/// The lists of sources and the rate limits. The loader sets the capacity.
+#[map(name = "guards")]
+pub static GUARDS: Array<u64> = Array::with_max_entries(1, BPF_F_MMAPABLE);
+
+/// The sources' debts under rate limits. The loader sets the capacity. A mappable array starts on a page, so no pair of
+/// cells spans two cache lines.
+#[map(name = "rates")]
+pub static RATES: Array<u64> = Array::with_max_entries(1, BPF_F_MMAPABLE);
+
 /// Pod address to policy identity, for the whole cluster.
 #[map(name = "identities")]
 pub static IDENTITIES: HashMap<EndpointKey, [u32; 2]> =

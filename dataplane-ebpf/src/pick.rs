@@ -8,8 +8,8 @@ use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EXTERNAL,
     FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK, NODE_LOCAL,
     SERVICE_ALL_TRACKED, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL,
-    SERVICE_NAT, SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH,
-    SERVICE_SOURCE_RANGES, ServiceEntry, hash,
+    SERVICE_GUARDED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS,
+    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, ServiceEntry, hash,
 };
 
 use crate::frame::{Frame, is_dr_frame};
@@ -22,7 +22,7 @@ use crate::track::{
     SocketQuery,
 };
 use crate::verdict::Refusal;
-use crate::{lookup, recent, reset};
+use crate::{guard, lookup, recent, reset};
 
 /// The backend that was picked for a packet.
 #[derive(Clone, Copy)]
@@ -79,7 +79,7 @@ pub fn read_table(
 impl TableRead {
     /// The pick, unless the packet needs [`prepare_query`] and [`resolve`]. Three kinds do not: a
     /// segment at a stable slot of a plain service, a datagram there whose flow is marked as
-    /// [`recent`], and a packet from the middle of a tracked flow.
+    /// [`recent`], and a packet from the middle of a tracked flow. Fails if a [`guard`] drops the packet.
     #[inline(always)]
     pub fn decide<F: Frame>(
         &self,
@@ -87,15 +87,33 @@ impl TableRead {
         frontend: Frontend,
         packet: &Packet,
         flow: &FlowKey,
-    ) -> Option<Found> {
-        let obstacles = self.service.flags & (tracking_flags(frontend) | SERVICE_DATAGRAMS)
-            | self.element & LUT_STATE_MASK;
+    ) -> Result<Option<Found>, Refusal> {
+        let flags = tracking_flags(frontend) | SERVICE_DATAGRAMS;
+        let obstacles =
+            self.service.flags & (flags | SERVICE_GUARDED) | self.element & LUT_STATE_MASK;
         if obstacles == 0 {
-            return Some(Found::plain(self.element, packet.opens));
+            return Ok(Some(Found::plain(self.element, packet.opens)));
         }
         // The compiler then spills registers from here on, and not for a plain segment.
         hint::cold_path();
-        if obstacles == SERVICE_DATAGRAMS {
+        if obstacles & SERVICE_GUARDED != 0 {
+            guard::check_service::<F>(frontend.service(), packet, &flow.source)?;
+        }
+        Ok(self.decide_despite(obstacles & !SERVICE_GUARDED, frame, packet, flow))
+    }
+
+    /// [`Self::decide`] for a packet that the guards have admitted.
+    #[inline(always)]
+    fn decide_despite<F: Frame>(
+        &self,
+        obstacles: u32,
+        frame: &F,
+        packet: &Packet,
+        flow: &FlowKey,
+    ) -> Option<Found> {
+        if obstacles == 0 {
+            Some(Found::plain(self.element, packet.opens))
+        } else if obstacles == SERVICE_DATAGRAMS {
             recent::is_marked(self.wide_hash).then_some(Found::plain(self.element, false))
         } else if self.is_decided_by_entry(obstacles)
             && packet.is_plain()

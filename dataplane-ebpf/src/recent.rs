@@ -65,7 +65,13 @@ fn try_mark(key: u64, service_index: u32) -> Option<bool> {
 
 #[inline(always)]
 fn now() -> u32 {
-    period(kernel::jiffies(), PERIODS_PER_JIFFY.load())
+    period(kernel::jiffies(), periods_in_a_jiffy())
+}
+
+/// This kernel's [`periods_per_jiffy`].
+#[inline(always)]
+pub fn periods_in_a_jiffy() -> u32 {
+    PERIODS_PER_JIFFY.load()
 }
 
 #[inline(always)]

@@ -20,6 +20,8 @@ pub(crate) struct Scratch {
     pub port_search: snat::Search,
     /// A pod's packet for [`observe`](crate::observe), until its verdict is known.
     pub event: FlowEvent,
+    /// The jiffy, the service and the reason of the last drop, for [`verdict`](crate::verdict).
+    pub last_drop: u64,
 }
 
 #[map(name = "scratch")]

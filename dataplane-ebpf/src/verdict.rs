@@ -9,7 +9,7 @@ use fairlead_dataplane_common::{DropReason, DropSample, DropSampleKey, ServiceDr
 use crate::frame::Frame;
 use crate::maps::{DROP_SAMPLES, DROPS, SERVICE_DROPS, SERVICE_STATS};
 use crate::stage::Next;
-use crate::{atomic, kernel, observe};
+use crate::{atomic, kernel, observe, scratch};
 
 /// Lets the operation on a socket proceed.
 pub const SOCKET_PROCEED: i32 = 1;
@@ -216,11 +216,14 @@ fn count(reason: u32, service: u32, bytes: u32) {
 /// Saves the start of a frame, at most once per jiffy for each service and reason.
 #[inline(always)]
 fn sample<F: Frame>(frame: &F, ifindex: u32, reason: u32, service: u32) {
+    let now = kernel::jiffies();
+    if is_repeated(now << 32 | u64::from(service << 8 | reason)) {
+        return;
+    }
     let key = DropSampleKey { service, reason };
     let Some(sample) = sample_of(&key) else {
         return;
     };
-    let now = kernel::jiffies();
     // SAFETY: the pointer is to an aligned word of a live map element.
     if unsafe { atomic::swap(&raw mut (*sample).seen_jiffies, now) } == now {
         return;
@@ -230,6 +233,14 @@ fn sample<F: Frame>(frame: &F, ifindex: u32, reason: u32, service: u32) {
     sample.length = frame.length();
     sample.ifindex = ifindex;
     sample.captured = frame.load(&mut sample.bytes);
+}
+
+/// Whether this CPU's previous drop had the same `stamp`. Most packets of a flood then touch no shared sample.
+#[inline(always)]
+fn is_repeated(stamp: u64) -> bool {
+    // SAFETY: the element is this CPU's own, and programs for packets do not interleave here.
+    scratch::get()
+        .is_some_and(|scratch| unsafe { (&raw mut (*scratch).last_drop).replace(stamp) } == stamp)
 }
 
 /// Finds or creates the sample for a service and a reason.

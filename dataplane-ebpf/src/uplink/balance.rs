@@ -7,7 +7,7 @@ use crate::parse::{self, Packet};
 use crate::pick::{self, Choice};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal};
-use crate::{forward, lookup, reset, track};
+use crate::{forward, guard, lookup, reset, track};
 
 /// Picks a backend for the saved flow of an unencapsulated packet, and saves the pick. If the table
 /// does not decide, leaves a query for [`Stage::Resolve`].
@@ -26,10 +26,11 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
     let config = lookup::config()?;
     let flow = *track::current_flow()?;
     let Some(frontend) = lookup::external(config, &flow) else {
+        guard::check_node::<TcContext>(config, packet)?;
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let Some(found) = table.decide(ctx, frontend, packet, &flow) else {
+    let Some(found) = table.decide(ctx, frontend, packet, &flow)? else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         return Ok(Stage::Resolve.into());
     };

@@ -54,6 +54,7 @@ mod flow;
 pub mod flow_limits;
 pub mod flow_table;
 mod frontend;
+pub mod guard;
 pub mod hash;
 pub mod history;
 pub mod mac;

@@ -65,8 +65,10 @@ pub const SERVICE_DATAGRAMS: u32 = 1 << 14;
 /// With [`SERVICE_EXTERNAL_LOCAL`]: all local backends drain, and another node has a ready one. New
 /// connections to a VIP then pick from the whole table, and are tracked.
 pub const SERVICE_LEAVING: u32 = 1 << 15;
-/// The service or the node has a guard: lists of sources, or rate limits.
-pub const SERVICE_GUARDED: u32 = 1 << 24;
+/// The service or the node has a [guard](crate::guard): lists of sources, or rate limits.
+pub const SERVICE_GUARDED: u32 = 1 << 23;
+// The programs test the flags and a slot's state in one word.
+const _: () = assert!((SERVICE_GUARDED | SERVICE_SLOW) & LUT_STATE_MASK == 0);
 /// Flags that send a packet to the slow path even if its table slot is stable. Without them, one
 /// read of the table is enough.
 pub const SERVICE_SLOW: u32 = SERVICE_TRACK

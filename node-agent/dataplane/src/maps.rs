@@ -6,6 +6,7 @@ mod counters;
 pub mod entries;
 mod error;
 mod flows;
+mod guards;
 mod history;
 mod lut;
 mod observe;
@@ -32,6 +33,7 @@ use fairlead_dataplane_common::{
 use self::entries::Entries;
 pub use error::Error;
 pub use flows::Flows;
+pub use guards::Guards;
 pub use history::{Bank, HistoryMaps};
 pub use lut::Lut;
 pub use slots::Slots;
@@ -81,6 +83,8 @@ pub struct Tables {
     pub policy_counts: HashMap<MapData, RuleKey, u64>,
     pub epochs: Array<MapData, u32>,
     pub source_ranges: LpmTrie<MapData, SourceRangeKey, u32>,
+    pub guards: Guards,
+    pub rates: Array<MapData, u64>,
     pub turns: Array<MapData, u32>,
     pub loads: Slots<LoadEntry>,
     pub flow_counts: Slots<FlowCount>,

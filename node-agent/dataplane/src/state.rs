@@ -235,6 +235,11 @@ impl State {
     pub(crate) fn set_aside(&self) -> Vec<String> {
         let unusable = self.desired.iter().flat_map(Desired::set_aside);
         let unusable = unusable.map(str::to_owned).chain(self.left_out.messages());
+        let guarded = self
+            .desired
+            .iter()
+            .filter(|_| !self.observed.guards.is_empty());
+        let unusable = unusable.chain(guarded.flat_map(Desired::missing_lists));
         unusable.chain(self.policies_left_out.messages()).collect()
     }
 
@@ -343,7 +348,10 @@ impl State {
         let is_bookkeeping = |action: &&Action| {
             matches!(
                 action,
-                Action::KeepTable { .. } | Action::FreeTable { .. } | Action::SetGeneration { .. }
+                Action::KeepTable { .. }
+                    | Action::FreeTable { .. }
+                    | Action::FreeGuards
+                    | Action::SetGeneration { .. }
             )
         };
         let actions = plan.enter.iter().chain(&plan.leave);

@@ -7,6 +7,7 @@ use fairlead_types::{BackendId, Generation};
 
 use crate::entries::{Load, Prefix, SourceRange};
 use crate::policies;
+use crate::tables::guards::Image;
 use crate::tables::moving::Moving;
 use crate::tables::recipe::Recipe;
 use crate::tables::{cuckoo, lut};
@@ -129,6 +130,13 @@ pub enum Action {
         /// The service and the clients' prefix.
         range: SourceRange,
     },
+    /// Writes the lists of sources and the rate limits beside those in force, and then switches to them.
+    WriteGuards {
+        /// The new content, with its place.
+        image: Image,
+    },
+    /// Releases the place of the previous guards. Writes no map.
+    FreeGuards,
     /// Writes an element of `services`. An all-zero entry frees the slot.
     WriteService {
         /// The inactive bank.

@@ -31,11 +31,14 @@ impl Capacities {
         tables: TableSizes::INITIAL,
         has_history: true,
     };
-    /// The default on a large machine, after all maps have grown to their limits.
+    /// The default on a large machine, after the arrays of services have grown to their limits, and `guards` for a few long lists.
     pub const LARGE: Self = Self {
         flows: maps::FLOW_CAPACITY_DEFAULT,
         connections: maps::REPLIES_MAX,
-        tables: TableSizes::MAX,
+        tables: TableSizes {
+            guards: 1 << 20,
+            ..TableSizes::MAX
+        },
         has_history: true,
     };
 
@@ -65,6 +68,8 @@ pub struct TableSizes {
     pub backends: u32,
     /// Slots of the LUT.
     pub lut: u32,
+    /// Words of `guards`.
+    pub guards: u32,
 }
 
 impl TableSizes {
@@ -73,12 +78,14 @@ impl TableSizes {
         services: 1 << 12,
         backends: 1 << 13,
         lut: 1 << 20,
+        guards: 1,
     };
     /// The limits.
     pub const MAX: Self = Self {
         services: maps::SERVICES_MAX,
         backends: maps::BACKENDS_MAX,
         lut: maps::LUT_SLOTS,
+        guards: maps::GUARD_WORDS_MAX,
     };
 
     /// The smallest sizes that contain every slot that `actions` take into use.
@@ -89,6 +96,10 @@ impl TableSizes {
                 Action::ResetStats { slot } => (&mut needed.services, slot + 1),
                 Action::WriteBackend { slot, .. } => (&mut needed.backends, slot + 1),
                 Action::WriteTable { range, .. } => (&mut needed.lut, range.offset + range.len),
+                // With space for the next image, the first change of a list waits for no growth.
+                Action::WriteGuards { image } => {
+                    (&mut needed.guards, image.end().max(2 * image.len()))
+                }
                 _ => continue,
             };
             *size = end.max(*size);
@@ -102,6 +113,7 @@ impl TableSizes {
             services: observed.services(observed.active()).count() as u32,
             backends: observed.backends.count() as u32,
             lut: observed.lut().capacity() - observed.lut().free_slots(),
+            guards: observed.guards.end(),
         }
     }
 
@@ -112,6 +124,7 @@ impl TableSizes {
             services: enlarge(self.services, Self::MAX.services),
             backends: enlarge(self.backends, Self::MAX.backends),
             lut: enlarge(self.lut, Self::MAX.lut),
+            guards: enlarge(self.guards, Self::MAX.guards),
         }
     }
 }

@@ -8,6 +8,7 @@ mod claims;
 mod field;
 mod guard;
 pub mod inquiry;
+mod lists;
 mod network;
 mod own;
 mod policy;
@@ -18,6 +19,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fairlead_dataplane_common::maps;
 use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, ServiceId, VpcId};
@@ -29,6 +31,8 @@ pub use field::Invalid;
 pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
 pub use policy::{Block, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, Subject, Workload};
 pub use service::{Backend, Frontend, HealthCheck, HealthCheckKind, Service, Timeouts};
+
+use crate::tables::sources::Sources;
 
 /// All state that a node's programs need, except the local pods' entries. Cloning takes constant
 /// time, and successive states share their unchanged parts.
@@ -46,6 +50,10 @@ pub struct Desired {
     pub node_id: u32,
     /// This node's protection against floods. It applies in addition to each service's.
     pub guard: Guard,
+    /// The lists of sources, by name.
+    pub lists: OrdMap<String, Sources>,
+    /// Their parts by name, each with its list and its packed prefixes.
+    list_parts: OrdMap<String, (String, Bytes)>,
     /// All nodes, including this one.
     pub nodes: OrdMap<NodeName, Node>,
     /// Service ports.

@@ -12,6 +12,7 @@ use fairlead_types::{Generation, ServiceId};
 use crate::action::Action;
 use crate::entries::{Load, Prefix, SourceRange, range_of};
 use crate::policies;
+use crate::tables::guards::Image;
 use crate::tables::moving::{self, Moving, Seconds};
 use crate::tables::recipe::Recipe;
 use crate::tables::slot_map::SlotMap;
@@ -54,6 +55,8 @@ pub struct Observed {
     pub policies: policies::Held,
     /// `source_ranges`.
     pub source_ranges: BTreeSet<SourceRange>,
+    /// The image in force in `guards`.
+    pub guards: Image,
     /// `loads` by backend slot, for services that count or search connections.
     pub loads: HashMap<u32, Load>,
     /// Backend slot → the service slot whose tables contain it, or once did.
@@ -94,6 +97,7 @@ impl Default for Observed {
             vpcs: BTreeMap::new(),
             policies: policies::Held::default(),
             source_ranges: BTreeSet::new(),
+            guards: Image::default(),
             loads: HashMap::new(),
             backend_owners: HashMap::new(),
             moving: BTreeSet::new(),
@@ -402,6 +406,8 @@ impl Observed {
             Action::RemoveVpc { vpc } => {
                 self.vpcs.remove(vpc);
             }
+            Action::WriteGuards { image } => self.guards = image.clone(),
+            Action::FreeGuards => {}
             Action::Policy(action) => self.policies.record(action),
             Action::WriteConfig { config } => self.config = *config,
             Action::SetGeneration { generation } => self.generation = *generation,

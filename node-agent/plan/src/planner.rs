@@ -5,7 +5,7 @@
 //! action. A plan *enters* the new state in three steps:
 //!
 //! 1. It writes the data that the state refers to, before programs use it: nodes, backends, ranges
-//!    of the LUT, the inactive bank of services and frontends, routes and VIP prefixes.
+//!    of the LUT, the inactive bank of services and frontends, routes, VIP prefixes and guards.
 //! 2. It flips the bank with one write of `config`, unless services and frontends are unchanged.
 //! 3. It writes the generation.
 //!
@@ -16,6 +16,7 @@
 mod backends;
 mod close;
 mod frontends;
+mod guards;
 mod nodes;
 mod routes;
 mod services;
@@ -24,9 +25,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    Address, CONFIG_ADDRESSES, CONFIG_NODE_SUBJECT, CONFIG_SOURCE_RANGES, CONFIG_TRANSLATED,
-    CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_HERE, FRONTEND_TRANSLATED,
-    FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
+    Address, CONFIG_ADDRESSES, CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, CONFIG_SOURCE_RANGES,
+    CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_HERE,
+    FRONTEND_TRANSLATED, FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
 };
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
@@ -125,6 +126,7 @@ pub fn plan(
     if *scope == Scope::Everything {
         planner.plan_strays();
     }
+    planner.plan_guards()?;
     let bank = planner.plan_bank(frontends);
     planner.plan_config(bank);
 
@@ -358,6 +360,11 @@ impl Planner<'_> {
             bank: bank as u32,
             vxlan_port_be: self.desired.vxlan_port.to_be(),
             flags: self.config_flags(),
+            more_flags: if self.desired.guard.drops() {
+                CONFIG_NODE_GUARD
+            } else {
+                0
+            },
             ..self.local.in_config(self.observed.config)
         };
         if config != self.observed.config {

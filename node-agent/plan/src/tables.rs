@@ -2,8 +2,10 @@
 //! the allocators of slots and ranges.
 
 pub mod cuckoo;
+pub mod guards;
 pub mod lut;
 pub mod maglev;
 pub mod moving;
 pub mod recipe;
 pub mod slot_map;
+pub mod sources;

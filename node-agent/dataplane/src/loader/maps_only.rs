@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aya::EbpfLoader;
 use fairlead_dataplane_common::maps;
-use fairlead_plan::capacity::Capacities;
+use fairlead_plan::capacity::{Capacities, TableSizes};
 use tokio::sync::watch;
 
 use super::error::Error;
@@ -73,6 +73,10 @@ impl Loaded {
             // The object declares these sizes, and they never grow.
             sizes: Sizes::of(Capacities {
                 has_history: false,
+                tables: TableSizes {
+                    guards: 1,
+                    ..TableSizes::MAX
+                },
                 ..Capacities::LARGE
             }),
             bytes: watch::Sender::default(),

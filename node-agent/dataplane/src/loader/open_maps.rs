@@ -16,7 +16,7 @@ use super::error::{Error, files, of};
 use super::sizes::Sizes;
 use crate::kernel::sys;
 use crate::maps::entries::Entries;
-use crate::maps::{Flows, Lut, Slots, SweptMaps, Tables};
+use crate::maps::{Flows, Guards, Lut, Slots, SweptMaps, Tables};
 
 /// The expected capacity of a map in [`Sizes`].
 const ANY_SIZE: Option<u32> = None;
@@ -172,6 +172,8 @@ impl Tables {
             policy_counts: open(ebpf, maps::POLICY_COUNTS, maps::POLICY_COUNTS_MAX)?,
             epochs: open(ebpf, maps::EPOCHS, 1)?,
             source_ranges: open(ebpf, maps::SOURCE_RANGES, maps::SOURCE_RANGES_MAX)?,
+            guards: Guards(array(ebpf, maps::GUARDS, ANY_SIZE)?),
+            rates: open(ebpf, maps::RATES, ANY_SIZE)?,
             turns: open(ebpf, maps::TURNS, ANY_SIZE)?,
             loads: Slots::take(ebpf, maps::LOADS, ANY_SIZE)?,
             flow_counts: Slots::take(ebpf, maps::FLOW_COUNTS, ANY_SIZE)?,

@@ -102,7 +102,7 @@ impl Sizes {
 }
 
 /// The maps that [grow](super::growth), and the elements that each needs for `tables`.
-pub(super) fn growing(tables: TableSizes) -> [(&'static str, u32); 9] {
+pub(super) fn growing(tables: TableSizes) -> [(&'static str, u32); 11] {
     [
         (maps::LUT, tables.lut.div_ceil(2)),
         (maps::BACKENDS, tables.backends),
@@ -111,6 +111,15 @@ pub(super) fn growing(tables: TableSizes) -> [(&'static str, u32); 9] {
         (maps::REQUESTS, tables.backends),
         (maps::SERVICE_STATS, tables.services),
         (maps::TURNS, tables.services),
+        (maps::GUARDS, tables.guards),
+        (
+            maps::RATES,
+            if tables.guards > 1 {
+                maps::RATE_CELLS
+            } else {
+                1
+            },
+        ),
         // These two begin with the total of all services.
         (maps::FLOW_COUNTS, tables.services + 1),
         (maps::RECENT_COUNTS, tables.services + 1),

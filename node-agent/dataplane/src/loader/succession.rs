@@ -160,7 +160,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 41] = [
+const SHARED: [(&str, Needs); 42] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -170,6 +170,7 @@ const SHARED: [(&str, Needs); 41] = [
     (maps::NAT, Nothing),
     (maps::FRAGMENTS, Nothing),
     (maps::RECENT, Nothing),
+    (maps::RATES, Nothing),
     (maps::FLOW_TAGS, BackendSlots),
     (maps::FLOW_CELLS, BackendSlots),
     (maps::FLOW_HEADS, BackendSlots),
@@ -206,7 +207,7 @@ const SHARED: [(&str, Needs); 41] = [
 
 /// The maps that the first applied state fills. In general they cannot carry over: a frontend's
 /// position depends on a hash function, which a layout check cannot compare.
-const DERIVED: [&str; 11] = [
+const DERIVED: [&str; 12] = [
     maps::FRONTENDS,
     maps::VIP_PREFIXES,
     maps::NODE_IDS,
@@ -216,6 +217,7 @@ const DERIVED: [&str; 11] = [
     maps::VPCS,
     maps::FLOATING,
     maps::SOURCE_RANGES,
+    maps::GUARDS,
     maps::PORT_PLAN,
     maps::SOURCE_PORTS,
 ];

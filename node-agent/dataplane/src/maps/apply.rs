@@ -75,7 +75,11 @@ impl Tables {
                 .lut
                 .write(range.offset, elements)
                 .map_err(Error::of("write", names::LUT)),
-            Action::KeepTable { .. } | Action::FreeTable { .. } => Ok(()),
+            Action::WriteGuards { image } => self
+                .guards
+                .write(image)
+                .map_err(Error::of("write", names::GUARDS)),
+            Action::KeepTable { .. } | Action::FreeTable { .. } | Action::FreeGuards => Ok(()),
             Action::ResetStats { slot } => self.reset_stats(*slot),
             Action::ForgetDrops { slot } => self.forget_drops(*slot),
             Action::FoldStats { slot, service } => self.fold_stats(*slot, *service),

@@ -104,6 +104,10 @@ impl Tables {
                 bits: key.prefix_len(),
             });
         }
+        observed.guards = self
+            .guards
+            .read()
+            .map_err(Error::of("read", names::GUARDS))?;
         observed.policies = self.observe_policies()?;
         let loads = used(&self.loads, names::LOADS, 0, names::BACKENDS_MAX, |load| {
             load.weight | load.elsewhere | load.next != 0

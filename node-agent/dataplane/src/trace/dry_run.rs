@@ -50,6 +50,7 @@ const SHARED: &[&str] = &[
     maps::POLICY_BLOCKS,
     maps::EPOCHS,
     maps::SOURCE_RANGES,
+    maps::GUARDS,
     maps::PORT_PLAN,
     maps::SOURCE_PORTS,
     maps::UPLINKS,

@@ -45,6 +45,7 @@ impl Desired {
         }
         next.change_networks(changes)?;
         next.change_policies(changes)?;
+        next.change_lists(&changes.prefix_lists)?;
         let mut touched = next.change_services(&changes.services)?;
         touched.addresses = next.change_announcements(&changes.announcements)?;
         let is_local = !changes.is_whole
@@ -52,6 +53,7 @@ impl Desired {
             && changes.nodes.is_empty()
             && routes.iter().all(|place| next.is_apart(self, *place))
             && changes.vpcs.is_empty()
+            && changes.prefix_lists.is_empty()
             && changes.nat_gateways.is_empty()
             && changes.floating_ips.is_empty();
         let scope = if is_local {

@@ -6,7 +6,7 @@ use std::mem::take;
 use bytes::Bytes;
 use fairlead_proto::node::{
     Announcement, DataplaneState, Delta, Endpoint, EndpointKey, FloatingIp, NatGateway,
-    NodeAddress, Parameters, Route, RouteKey, Service, SubjectPolicy, Vpc,
+    NodeAddress, Parameters, PrefixList, Route, RouteKey, Service, SubjectPolicy, Vpc,
 };
 
 /// Changes to the desired state. Later changes can be merged into earlier ones that are not yet
@@ -36,6 +36,8 @@ pub struct Changes {
     pub nat_gateways: BTreeMap<String, Option<NatGateway>>,
     /// Floating IPs by the octets of the external address.
     pub floating_ips: BTreeMap<Bytes, Option<FloatingIp>>,
+    /// The parts of lists of sources, by their own names.
+    pub prefix_lists: BTreeMap<String, Option<PrefixList>>,
     /// The policy rules of this node's pods, by identity.
     pub policies: BTreeMap<u64, Option<SubjectPolicy>>,
 }
@@ -64,6 +66,7 @@ impl Changes {
             endpoints: named(state.endpoints, endpoint_key).collect(),
             nat_gateways: named(state.nat_gateways, nat_gateway_key).collect(),
             floating_ips: named(state.floating_ips, floating_ip_key).collect(),
+            prefix_lists: named(state.prefix_lists, part_key).collect(),
             policies: BTreeMap::new(),
         }
     }
@@ -106,6 +109,9 @@ impl Changes {
             floating_ips: gone(take(&mut delta.removed_floating_ips))
                 .chain(named(take(&mut delta.floating_ips), floating_ip_key))
                 .collect(),
+            prefix_lists: gone(take(&mut delta.removed_prefix_lists))
+                .chain(named(take(&mut delta.prefix_lists), part_key))
+                .collect(),
             policies: gone(take(&mut delta.removed_policies))
                 .chain(named(take(&mut delta.policies), policy_key))
                 .collect(),
@@ -129,6 +135,7 @@ impl Changes {
         self.endpoints.extend(later.endpoints);
         self.nat_gateways.extend(later.nat_gateways);
         self.floating_ips.extend(later.floating_ips);
+        self.prefix_lists.extend(later.prefix_lists);
         self.policies.extend(later.policies);
     }
 }
@@ -182,6 +189,10 @@ fn nat_gateway_key(gateway: &NatGateway) -> String {
 
 fn floating_ip_key(floating_ip: &FloatingIp) -> Bytes {
     floating_ip.address.clone()
+}
+
+fn part_key(list: &PrefixList) -> String {
+    list.part.clone()
 }
 
 fn policy_key(policy: &SubjectPolicy) -> u64 {

@@ -5,10 +5,10 @@ use std::mem;
 
 use fairlead_dataplane_common::{
     FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_CLOSE,
-    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
-    SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_NAT,
-    SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry,
-    SourceRangeKey, hash, maps, protocol, recent,
+    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL,
+    SERVICE_GUARDED, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD,
+    SERVICE_LEAVING, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
+    SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol, recent,
 };
 use fairlead_types::balancing::{Forwarding, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
@@ -137,6 +137,9 @@ impl Planner<'_> {
             let mut flags = flags(service);
             if matches!(close, PreferredBackends::Listed(_)) {
                 flags |= SERVICE_INTERNAL_LOCAL | SERVICE_CLOSE;
+            }
+            if service.is_external() && (service.guard.drops() || self.desired.guard.drops()) {
+                flags |= SERVICE_GUARDED;
             }
             if self.is_leaving(service) {
                 flags |= SERVICE_LEAVING;

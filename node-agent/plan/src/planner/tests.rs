@@ -5,6 +5,7 @@ mod backends;
 mod close;
 mod frontends;
 mod full;
+mod guards;
 mod histories;
 mod local_policy;
 mod nodes;
@@ -293,6 +294,8 @@ fn kinds(actions: &[Action]) -> Vec<&'static str> {
             Action::SetVpc { .. } => "set vpc",
             Action::RemoveVpc { .. } => "remove vpc",
             Action::WriteConfig { .. } => "write config",
+            Action::WriteGuards { .. } => "write guards",
+            Action::FreeGuards => "free guards",
             Action::Policy(_) => "change policies",
             Action::SetGeneration { .. } => "set generation",
         })

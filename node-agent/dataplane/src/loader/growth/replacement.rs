@@ -49,7 +49,7 @@ impl Replacement {
     /// periods correct them.
     pub(super) fn fill(&mut self) -> Result<(), Error> {
         let copied = match self.name {
-            maps::LUT => self.copy_mapped(),
+            maps::LUT | maps::GUARDS => self.copy_mapped(),
             maps::BACKENDS => self.copy::<BackendEntry>(),
             maps::LOADS => self.copy::<LoadEntry>(),
             maps::TURNS => self.copy::<u32>(),

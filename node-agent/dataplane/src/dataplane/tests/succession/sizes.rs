@@ -12,6 +12,7 @@ const TINY: Capacities = Capacities {
         services: 4,
         backends: 4,
         lut: 1_024,
+        guards: 1,
     },
     ..Capacities::SMALL
 };

@@ -1,0 +1,79 @@
+//! Finds an address in a table of prefixes, with two or three cache misses. The kernel's trie takes one for nearly
+//! every bit.
+//!
+//! A table has one *level* for the first 32 bits of an address. If a prefix is longer, an entry leads to a level for the
+//! next 32 bits. A level is a header, an index, and entries that are sorted by their first value. The index cuts the
+//! level's span into equal buckets, so a binary search has only one bucket's entries left.
+//!
+//! | word | high half | low half |
+//! |---|---|---|
+//! | header | the first entry's value | log₂ of a bucket's width (8 bits), the number of buckets (24 bits) |
+//! | header without an index | as above | [`NO_INDEX`], the number of entries |
+//! | bucket | the offset of the first entry that may match | the number of entries that may match |
+//! | entry | its first value | its last value minus its first; or [`DEEPER`] and the offset of the next level |
+//!
+//! Offsets count from the level's header, so a table works at any place.
+
+/// In place of a bucket's width: the entries follow the header.
+pub const NO_INDEX: u32 = 0xff;
+/// Marks an entry that matches one value, and leaves the decision to another level.
+pub const DEEPER: u32 = 1 << 31;
+/// The halvings that any bucket needs, because no image has more than 2²² words.
+const HALVINGS_MAX: u32 = 22;
+
+const _: () = assert!(crate::maps::GUARD_IMAGE_MAX <= 1 << HALVINGS_MAX);
+
+/// Whether the table whose first level is at `level` contains an address. `read` gives the word at an index.
+///
+/// `high` and `low` are the address's halves in host order. An IPv4 address fills the top 32 bits.
+#[inline(always)]
+pub fn contains(
+    read: impl Fn(u32) -> Option<u64>,
+    mut level: u32,
+    mut high: u64,
+    mut low: u64,
+) -> bool {
+    for _ in 0..4 {
+        let value = (high >> 32) as u32;
+        let Some(entry) = candidate(&read, level, value) else {
+            return false;
+        };
+        let (distance, rest) = (value.wrapping_sub((entry >> 32) as u32), entry as u32);
+        if rest & DEEPER == 0 {
+            return distance <= rest;
+        }
+        if distance != 0 {
+            return false;
+        }
+        level = level.wrapping_add(rest & !DEEPER);
+        (high, low) = (high << 32 | low >> 32, low << 32);
+    }
+    false
+}
+
+/// The last entry that begins at or before `value`. If none does, it is any entry.
+#[inline(always)]
+fn candidate(read: &impl Fn(u32) -> Option<u64>, level: u32, value: u32) -> Option<u64> {
+    let header = read(level)?;
+    let (shift, size) = (header as u32 >> 24, header as u32 & 0x00ff_ffff);
+    let (offset, mut count) = if shift == NO_INDEX {
+        (1, size)
+    } else {
+        let bucket = value.wrapping_sub((header >> 32) as u32) >> (shift & 31);
+        let bucket = bucket.min(size.wrapping_sub(1));
+        let bucket = read(level.wrapping_add(1).wrapping_add(bucket))?;
+        ((bucket >> 32) as u32, bucket as u32)
+    };
+    let mut first = level.wrapping_add(offset);
+    for _ in 0..HALVINGS_MAX {
+        if count <= 1 {
+            break;
+        }
+        let half = count / 2;
+        // Arithmetic instead of a branch, which a flood of random sources would mispredict.
+        let is_beyond = u64::from(value).wrapping_sub(read(first.wrapping_add(half))? >> 32) >> 32;
+        first = first.wrapping_add(half & !(is_beyond as u32));
+        count -= half;
+    }
+    read(first)
+}

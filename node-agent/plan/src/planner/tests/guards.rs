@@ -1,0 +1,79 @@
+//! Lists of sources and rate limits.
+
+use fairlead_dataplane_common::SERVICE_GUARDED;
+use fairlead_types::floods;
+
+use super::*;
+
+fn blocking() -> Option<proto::Guard> {
+    Some(proto::Guard {
+        block_lists: vec!["spam".to_owned()],
+        ..proto::Guard::default()
+    })
+}
+
+/// The example, whose first service blocks `count` addresses.
+fn with_list(count: u8) -> DataplaneState {
+    let addresses = (0..count).map(|number| IpAddr::from([192, 0, number, 1]));
+    let mut state = state();
+    state.services[0].guard = blocking();
+    state.prefix_lists = vec![proto::PrefixList {
+        part: "spam-0".to_owned(),
+        list: "spam".to_owned(),
+        prefixes: floods::Prefix::pack(addresses.map(floods::Prefix::from)).into(),
+    }];
+    state
+}
+
+#[test]
+fn new_lists_are_written_beside_those_in_force() {
+    let mut maps = Maps::default();
+    apply(&mut maps, &with_list(1), 1);
+    assert_ne!(maps.hello().flags & SERVICE_GUARDED, 0);
+    for (generation, count) in (2..).zip([9, 200, 3, 100, 2, 250]) {
+        let old = maps.observed.guards.clone();
+        let actions = apply(&mut maps, &with_list(count), generation);
+        assert_eq!(
+            kinds(&actions),
+            ["write guards", "set generation", "free guards"]
+        );
+        let new = &maps.observed.guards;
+        assert!(new.end() <= old.root().at() || old.end() <= new.root().at());
+        assert_eq!(planned(&with_list(count), &maps, generation), []);
+    }
+    apply(&mut maps, &state(), 9);
+    assert!(maps.observed.guards.is_empty());
+    assert_eq!(maps.hello().flags & SERVICE_GUARDED, 0);
+}
+
+#[test]
+fn guard_of_the_node_flags_only_its_external_services() {
+    for (node, is_guarded) in [(0, true), (1, false)] {
+        let mut state = state();
+        state.nodes[node].guard = blocking();
+        let mut maps = Maps::default();
+        apply(&mut maps, &state, 1);
+        let (_, inside) = maps.observed.service(ServiceId(2)).unwrap();
+        assert_eq!(inside.flags & SERVICE_GUARDED, 0);
+        assert_eq!(maps.hello().flags & SERVICE_GUARDED != 0, is_guarded);
+        assert_eq!(
+            maps.observed.config.more_flags & CONFIG_NODE_GUARD != 0,
+            is_guarded
+        );
+    }
+}
+
+#[test]
+fn list_is_reported_as_missing_once_its_last_part_has_gone() {
+    let before = desired(&with_list(1));
+    assert_eq!(before.missing_lists().count(), 0);
+    let mut changes = Changes::default();
+    changes.prefix_lists.insert("spam-0".to_owned(), None);
+    let (after, scope) = before.advance(&changes, &own()).unwrap();
+    assert_eq!(scope, Scope::Everything);
+    let messages = Vec::from_iter(after.missing_lists());
+    assert!(
+        messages[0].starts_with("demo/hello:http: the list spam does not exist"),
+        "{messages:?}"
+    );
+}
