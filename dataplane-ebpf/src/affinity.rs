@@ -21,7 +21,7 @@ pub fn last_backend(client: &Address, service: &ServiceEntry, is_local: bool) ->
     // SAFETY: the kernel keeps a removed element readable until the program has ended. A concurrent
     // update may tear the copy. Then the backend's id does not match, or the time is slightly old.
     let entry = unsafe { *entry };
-    let lasts_ns = u64::from(service.affinity_seconds) * NS_PER_SECOND;
+    let lasts_ns = u64::from(service.affinity_seconds()) * NS_PER_SECOND;
     if kernel::coarse_ns().saturating_sub(entry.seen_ns) >= lasts_ns {
         return LUT_EMPTY;
     }

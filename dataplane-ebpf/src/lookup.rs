@@ -86,7 +86,7 @@ pub fn address_role(config: &Config, vpc: u32, address: Address) -> u32 {
     of_packet(config, &FrontendKey::of_address(vpc, address)).map_or(0, Frontend::flags)
 }
 
-/// The frontend that matches `key` exactly or, failing that, by prefix.
+/// The frontend that matches `key` exactly or, failing that, by prefix or block of ports.
 #[inline(always)]
 fn of_packet(config: &Config, key: &FrontendKey) -> Option<Frontend> {
     match exact(config, key) {

@@ -85,6 +85,7 @@ pub fn prepare_request(flow: &FlowKey, pick: &Pick) -> Result<(), DropReason> {
     let translation = translation()?;
     translation.old = *flow;
     translation.backend = *pick.backend;
+    translation.backend.port_be = pick.backend.port_for(flow.destination_port_be);
     translation.entry.backend_slot = pick.found.backend_slot();
     translation.hash = pick.hash;
     translation.port_be = pick.found.nat_port_be();

@@ -1,4 +1,5 @@
-//! Finds the frontend of a VIP prefix, for an address and port without an exact match.
+//! Finds the frontend of a VIP prefix or of a block of ports, for an address and port without an
+//! exact match.
 //!
 //! Few nodes have such VIPs, so the lookup is not inlined. Other nodes only read one flag, and
 //! callers need no stack for it.
@@ -12,6 +13,9 @@ use crate::frontend::Frontend;
 use crate::maps::{CONFIG, FRONTENDS, VIP_PREFIXES};
 use crate::scratch;
 
+/// One round for the address, and two for each prefix.
+const ROUNDS: u32 = 1 + 2 * VIP_PREFIXES_NESTED_MAX;
+
 /// The keys of a prefix lookup.
 #[repr(C)]
 pub struct Query {
@@ -20,6 +24,8 @@ pub struct Query {
     place: RouteKey,
     /// The key of `frontends`. It holds the address at first, then each enclosing prefix in turn.
     frontend: FrontendKey,
+    /// The port that `frontend` does not hold now: the packet's, or that of its block.
+    other_port_be: u16,
 }
 
 impl Query {
@@ -31,7 +37,8 @@ impl Query {
     }
 
     /// The frontend of the longest prefix that contains the address of [`Self::frontend`] and
-    /// serves its port.
+    /// serves its port. The rounds alternate: the address and the port's block, the longest prefix
+    /// and the port, that prefix and the block, and so on.
     ///
     /// `vip_prefixes` covers both banks, so only `frontends` tells which prefixes are in force. The
     /// keys are written field by field, because temporaries would exceed the stack limit.
@@ -44,12 +51,19 @@ impl Query {
         self.bits = RouteKey::BITS;
         self.place.vpc_be = self.frontend.vpc.to_be();
         self.place.address.words = words(&self.frontend.address);
-        for _ in 0..VIP_PREFIXES_NESTED_MAX {
-            let prefix = VIP_PREFIXES.get(self.key())?;
-            self.frontend.address.words = words(&prefix.network);
-            self.frontend.prefix = prefix.length as u8;
-            // The next round looks for a shorter prefix.
-            self.bits = prefix.bits() - 1;
+        self.other_port_be = FrontendKey::block_port_be(self.frontend.port_be);
+        for round in 0..ROUNDS {
+            let port_be = self.frontend.port_be;
+            self.frontend.port_be = self.other_port_be;
+            self.other_port_be = port_be;
+            self.frontend.protocol ^= FrontendKey::BLOCK;
+            if round % 2 == 1 {
+                let prefix = VIP_PREFIXES.get(self.key())?;
+                self.frontend.address.words = words(&prefix.network);
+                self.frontend.prefix = prefix.length as u8;
+                // The next lookup finds a shorter prefix.
+                self.bits = prefix.bits() - 1;
+            }
             let [first, second] = self.frontend.buckets();
             let found = match entry(first, &self.frontend) {
                 None => entry(second, &self.frontend),
@@ -104,6 +118,7 @@ pub fn of_socket(key: &FrontendKey) -> Option<Frontend> {
         bits: 0,
         place: RouteKey::default(),
         frontend: *key,
+        other_port_be: 0,
     };
     Frontend::of_number(find_for_socket(&mut query))
 }

@@ -7,7 +7,7 @@ use fairlead_dataplane_common::maps::SERVICES_MAX;
 use fairlead_dataplane_common::{
     BACKEND_ACTIVE, LEAST_LOAD_BACKENDS_MAX, LUT_EMPTY, LUT_SLOT_MASK, LoadEntry,
     SCHEDULER_LEAST_CONNECTIONS, SCHEDULER_NEVER_QUEUE, SCHEDULER_SHORTEST_EXPECTED_DELAY,
-    SERVICE_IN_TURN, hash,
+    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LIMITED, hash,
 };
 
 use crate::maps::{BACKENDS, LOADS, SERVICES, TURNS};
@@ -15,6 +15,9 @@ use crate::{atomic, lookup};
 
 /// The slot of the next or least loaded backend, or [`LUT_EMPTY`] if there is none. The search
 /// starts at `hash`, which spreads ties evenly. If `is_local` is not 0, only local backends count.
+///
+/// With [`SERVICE_LIMITED`], this also serves schedulers that hash. If the turn or the hash selects
+/// a full server, the one with the fewest connections replaces it.
 #[inline(never)]
 #[unsafe(export_name = "schedule_next")]
 pub extern "C" fn next(service_index: u32, hash: u32, is_local: u32) -> u32 {
@@ -32,11 +35,18 @@ pub extern "C" fn next(service_index: u32, hash: u32, is_local: u32) -> u32 {
             length: service.lut_length,
         }
     };
-    if service.flags & SERVICE_IN_TURN != 0 {
-        in_turn(&table, service_index % SERVICES_MAX)
-    } else {
-        least_load(&table, service.scheduler(), hash)
+    let limited = service.flags & SERVICE_LIMITED;
+    if service.flags & SERVICE_LEAST_LOAD == 0 {
+        let slot = if service.flags & SERVICE_IN_TURN != 0 {
+            in_turn(&table, service_index % SERVICES_MAX)
+        } else {
+            element(table.offset + hash::reduce(hash, table.length))
+        };
+        if limited == 0 || slot != LUT_EMPTY && !LOADS.get(slot).is_some_and(LoadEntry::is_full) {
+            return slot;
+        }
     }
+    least_load(&table, service.scheduler() | limited, hash)
 }
 
 /// A part of `lut`.
@@ -109,6 +119,7 @@ struct Search {
     offset: u32,
     length: u32,
     first: u32,
+    /// The `SCHEDULER_*` formula, with [`SERVICE_LIMITED`] if full servers are skipped.
     scheduler: u32,
 }
 
@@ -124,12 +135,13 @@ unsafe extern "C" fn consider(count: u32, search: *mut Search) -> i64 {
     let Some(load) = LOADS.get(slot) else {
         return 0;
     };
-    if slot == LUT_EMPTY {
+    if slot == LUT_EMPTY || search.scheduler & SERVICE_LIMITED != 0 && load.is_full() {
         return 0;
     }
-    let cost = Cost::of(load, search.scheduler);
+    let scheduler = search.scheduler & !SERVICE_LIMITED;
+    let cost = Cost::of(load, scheduler);
     let is_idle = load.connections | load.elsewhere == 0 && load.weight != 0;
-    if search.scheduler == SCHEDULER_NEVER_QUEUE && is_idle {
+    if scheduler == SCHEDULER_NEVER_QUEUE && is_idle {
         search.best = slot;
         return 1;
     }

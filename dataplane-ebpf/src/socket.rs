@@ -106,7 +106,7 @@ fn translate(
         return Err(refused(Refusal::of_service(reason, frontend.service())));
     }
     remember(ctx, &destination, backend);
-    set_peer(ctx, family, backend.address, backend.port_be);
+    set_peer(ctx, family, backend.address, backend.port_for(port_be));
     Ok(Some(backend_slot))
 }
 
@@ -135,7 +135,7 @@ fn remember(ctx: &SockAddrContext, destination: &FrontendKey, backend: &BackendE
     };
     // An LRU map evicts when full. If the insert still fails, the socket works but sees the
     // backend's address.
-    let key = key(ctx, backend.address, backend.port_be);
+    let key = key(ctx, backend.address, backend.port_for(destination.port_be));
     let _ = SOCKET_ORIGINS.insert(&key, &origin, u64::from(BPF_ANY));
 }
 

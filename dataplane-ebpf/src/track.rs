@@ -12,8 +12,8 @@ mod table;
 
 use fairlead_dataplane_common::{
     BACKEND_EMPTY, Counter, DropReason, LUT_EMPTY, LUT_MOVING, LUT_STABLE, SERVICE_AFFINITY,
-    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_SOURCE_RANGES, ServiceEntry,
-    protocol,
+    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_SOURCE_RANGES,
+    ServiceEntry, protocol,
 };
 
 use self::entry::{EntryLookup, follow, insert, is_left_to_tc};
@@ -54,8 +54,13 @@ fn find() -> Found {
     if service.flags & SERVICE_LEAVING != 0 && query.opens() && query.may_be_remote(service) {
         query.traits |= QUERY_HANDED_ON;
     }
-    let flow = &query.flow;
-    let (source, destination) = (&flow.source, &flow.destination);
+    let source = if service.flags & SERVICE_AFFINITY != 0 {
+        set_client(query, service);
+        &query.client
+    } else {
+        &query.flow.source
+    };
+    let (flow, destination) = (&query.flow, &query.flow.destination);
     // As in `resolve_socket`, a pod's affinity needs no hash of its address.
     let hash = if service.flags & SERVICE_AFFINITY != 0 && query.has(QUERY_POD) {
         query.hash
@@ -100,6 +105,12 @@ fn find() -> Found {
     // The backend's node may have a newer table, and could not repeat the pick for a tracked flow.
     found.0 |= Found::IS_PRIVATE;
     found
+}
+
+/// Sets [`Query::client`]. It is not inlined, because [`find`] has no stack to spare.
+#[inline(never)]
+fn set_client(query: &mut Query, service: &ServiceEntry) {
+    query.client = service.affinity_client(&query.flow.source);
 }
 
 /// The backend that the flow's packets reach without a flow entry. Sets [`QUERY_RECENT`].
@@ -168,8 +179,15 @@ fn pick_new(query: &Query, service: &ServiceEntry, hash: u32, current: u32) -> F
     if service.flags & SERVICE_AFFINITY != 0 && !query.has(QUERY_HANDED_ON) {
         picked = last_backend();
     }
-    if picked == LUT_EMPTY && service.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) != 0 {
+    // As in IPVS, limits apply neither to a client with affinity nor to an open connection.
+    let is_limited = || service.flags & SERVICE_LIMITED != 0 && !query.is_midway();
+    if picked == LUT_EMPTY
+        && (service.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) != 0 || is_limited())
+    {
         picked = schedule::next(query.service_index, hash, query.is_local(service).into());
+        if picked == LUT_EMPTY && current != LUT_EMPTY && is_limited() {
+            return Found::refused(DropReason::ServersFull);
+        }
     }
     let found = Found(insert_new(picked, current));
     if found.0 & Found::SETS_AFFINITY != 0 {
@@ -218,7 +236,7 @@ fn query_and_service() -> Option<(&'static mut Query, &'static ServiceEntry)> {
 #[unsafe(export_name = "track_last_backend")]
 extern "C" fn last_backend() -> u32 {
     query_and_service().map_or(LUT_EMPTY, |(query, service)| {
-        affinity::last_backend(&query.flow.source, service, query.is_local(service))
+        affinity::last_backend(&query.client, service, query.is_local(service))
     })
 }
 
@@ -229,7 +247,7 @@ extern "C" fn record_affinity(slot: u32) -> bool {
     let (Some((query, service)), Some(backend)) = (query_and_service(), BACKENDS.get(slot)) else {
         return false;
     };
-    affinity::record(&query.flow.source, service, slot, backend.id);
+    affinity::record(&query.client, service, slot, backend.id);
     true
 }
 
@@ -276,7 +294,7 @@ fn try_insert_new(
         stats::count(Counter::FlowTableFull);
         return Found::plain(query.untracked, query.opens());
     }
-    if service.flags & SERVICE_LEAST_LOAD != 0 {
+    if service.flags & (SERVICE_LEAST_LOAD | SERVICE_LIMITED) != 0 {
         schedule::count_connection(picked);
     }
     let mut found = Found::plain(picked, begins);

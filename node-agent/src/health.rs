@@ -164,9 +164,21 @@ fn target(check: &ServerCheck) -> Target {
         address: *address,
         probe: match kind {
             HealthCheckKind::Tcp => Probe::Tcp { port: *port },
-            HealthCheckKind::Http { path } => Probe::Http {
+            HealthCheckKind::Http(check) => Probe::Http {
                 port: *port,
-                path: path.clone(),
+                check: check.clone(),
+            },
+            HealthCheckKind::Udp(check) => Probe::Udp {
+                port: *port,
+                check: check.clone(),
+            },
+            HealthCheckKind::Dns(check) => Probe::Dns {
+                port: *port,
+                check: check.clone(),
+            },
+            HealthCheckKind::Script(check) => Probe::Script {
+                port: *port,
+                check: check.clone(),
             },
             HealthCheckKind::Ping => Probe::Ping,
         },
@@ -181,12 +193,7 @@ fn target(check: &ServerCheck) -> Target {
 
 /// What people call a server and its check, "198.51.100.7 tcp port 80".
 fn name(target: &Target) -> String {
-    let address = target.address;
-    match &target.probe {
-        Probe::Tcp { port } => format!("{address} tcp port {port}"),
-        Probe::Http { port, path } => format!("{address} http port {port} {path}"),
-        Probe::Ping => format!("{address} ping"),
-    }
+    format!("{} {}", target.address, target.probe)
 }
 
 #[cfg(test)]

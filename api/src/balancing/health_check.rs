@@ -6,6 +6,9 @@ const MILLISECONDS_MAX: u32 = 3_600_000;
 /// More often is an attack on servers.
 const MILLISECONDS_MIN: u32 = 50;
 const IN_A_ROW_MAX: u32 = 100;
+/// The kinds that an annotation may name. The others need a standalone balancer's file: a Service
+/// must not run a script on nodes, and agents of older releases refuse these kinds.
+const ANNOTATION_KINDS: [&str; 3] = ["tcp", "http", "ping"];
 
 /// Why a check cannot be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +44,7 @@ impl HealthCheck {
     /// # Errors
     /// The first field that cannot be, or not together with another.
     pub fn check(&self) -> Result<(), BrokenRule> {
-        let is_http = self.kind == CheckKind::Http;
+        let is_http = matches!(self.kind, CheckKind::Http | CheckKind::Https);
         let times = MILLISECONDS_MIN..=MILLISECONDS_MAX;
         let time = || format!("must be from {MILLISECONDS_MIN}ms to 1h");
         let count = || format!("must be a whole number from 1 to {IN_A_ROW_MAX}");
@@ -88,7 +91,8 @@ impl HealthCheck {
             None => (what, None),
         };
         let kind = CheckKind::from_name(kind)
-            .ok_or_else(|| format!("{kind:?} is none of {}, none", CheckKind::NAMES.join(", ")))?;
+            .filter(|_| ANNOTATION_KINDS.contains(&kind))
+            .ok_or_else(|| format!("{kind:?} is none of {}, none", ANNOTATION_KINDS.join(", ")))?;
         let port = match port {
             None => 0,
             Some(port) => match port.parse() {
@@ -192,6 +196,7 @@ mod tests {
         for (text, expected) in [
             ("", r#""" is none of tcp, http, ping, none"#),
             ("smtp:25", r#""smtp" is none of tcp, http, ping, none"#),
+            ("script", r#""script" is none of tcp, http, ping, none"#),
             ("tcp:0", r#"port "0" is none from 1 to 65535"#),
             ("ping:7", "port: ping has no port"),
             ("tcp:80/healthz", "path: tcp has no path"),

@@ -118,6 +118,7 @@ fn health_check(asked: balancing::HealthCheck) -> node::HealthCheck {
         timeout_milliseconds: asked.timeout_milliseconds,
         rise: asked.rise,
         fall: asked.fall,
+        ..node::HealthCheck::default()
     }
 }
 
@@ -205,6 +206,7 @@ mod tests {
                 timeout_milliseconds: 500,
                 rise: 1,
                 fall: 2,
+                ..Default::default()
             }),
             ..Default::default()
         };

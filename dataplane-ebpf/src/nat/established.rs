@@ -101,7 +101,7 @@ fn try_fast_request(ctx: &XdpContext) -> Option<u32> {
         source: server::own_address(config, family).ok()?,
         source_port_be: tracked.nat_port_be,
         destination: &backend.address,
-        destination_port_be: backend.port_be,
+        destination_port_be: backend.port_for(query.flow.destination_port_be),
     };
     // Any padding of a short frame does not matter for the MTU.
     let length = query.bytes - NETWORK as u32 + overhead;

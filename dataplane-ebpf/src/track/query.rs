@@ -1,9 +1,9 @@
 //! The input and the result of a pick, and the per-CPU state that holds them.
 
 use fairlead_dataplane_common::{
-    DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_ALL_TRACKED,
-    SERVICE_DATAGRAMS, SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_SERVERS, ServiceEntry,
-    TrackEntry, hash, protocol,
+    Address, DropReason, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK,
+    SERVICE_ALL_TRACKED, SERVICE_DATAGRAMS, SERVICE_EXTERNAL_LOCAL, SERVICE_NAT, SERVICE_SERVERS,
+    ServiceEntry, TrackEntry, hash, protocol,
 };
 
 use crate::header::Tcp;
@@ -62,6 +62,8 @@ pub struct Query {
     pub searches: u32,
     /// The slot of the backend that the flow's packets reach without a flow entry.
     pub(super) untracked: u32,
+    /// The flow's source under the netmask, if the service has session affinity.
+    pub(super) client: Address,
     /// Scratch space for a new flow entry.
     pub(super) entry: TrackEntry,
     /// The pending delivery.
@@ -166,12 +168,14 @@ impl Found {
             Self::NO_LOCAL_BACKEND => Err(DropReason::NoLocalBackend),
             Self::SOURCE_NOT_ALLOWED => Err(DropReason::SourceNotAllowed),
             Self::NAT_EXHAUSTED => Err(DropReason::NatExhausted),
+            Self::SERVERS_FULL => Err(DropReason::ServersFull),
             _ => Err(DropReason::NoBackend),
         }
     }
 
     const NO_LOCAL_BACKEND: u32 = DropReason::NoLocalBackend as u32;
     const SOURCE_NOT_ALLOWED: u32 = DropReason::SourceNotAllowed as u32;
+    const SERVERS_FULL: u32 = DropReason::ServersFull as u32;
     const NAT_EXHAUSTED: u32 = DropReason::NatExhausted as u32;
 }
 

@@ -29,7 +29,8 @@ pub struct BackendEntry {
     pub node: u32,
     /// The network its address belongs to.
     pub vpc: u32,
-    /// The port that the backend listens on, network order.
+    /// The port that the backend listens on, network order. If 0, a real server gets each flow at
+    /// the port that the client used.
     pub port_be: u16,
     /// [`BACKEND_EMPTY`], [`BACKEND_ACTIVE`] or [`BACKEND_DRAINING`].
     pub state: u8,
@@ -37,3 +38,15 @@ pub struct BackendEntry {
     pub flags: u8,
 }
 map_struct!(BackendEntry, 32);
+
+impl BackendEntry {
+    /// The backend's port for a flow to `asked_be`, both in network order.
+    #[inline(always)]
+    pub const fn port_for(&self, asked_be: u16) -> u16 {
+        if self.port_be == 0 {
+            asked_be
+        } else {
+            self.port_be
+        }
+    }
+}

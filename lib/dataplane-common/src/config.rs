@@ -40,7 +40,7 @@ pub struct Config {
 }
 map_struct!(Config, 104);
 
-/// `vip_prefixes` is not empty.
+/// `vip_prefixes` is not empty, or a frontend is a [block of ports](crate::FrontendKey::at_block).
 pub const CONFIG_VIP_PREFIXES: u8 = 1;
 /// VPCs other than the default one exist.
 pub const CONFIG_VPCS: u8 = 2;

@@ -95,6 +95,43 @@ impl VipPrefix {
 }
 
 impl FrontendKey {
+    /// The ports of a block. A block starts at a multiple of this number.
+    pub const BLOCK_PORTS: u16 = 256;
+    /// Flipped in the protocol of a block's key. TCP, UDP and SCTP have this bit clear.
+    pub const BLOCK: u8 = 0x40;
+
+    /// The port in the key of the block that contains `port_be`: the block's last port. Port 0
+    /// belongs to no block and stays 0.
+    #[inline(always)]
+    pub const fn block_port_be(port_be: u16) -> u16 {
+        if port_be == 0 {
+            0
+        } else {
+            port_be | (Self::BLOCK_PORTS - 1).to_be()
+        }
+    }
+
+    /// The key of the block of ports that contains this key's port. Blocks keep a long port range
+    /// to a few hundred entries. At the same address, the entry of a single port wins.
+    #[inline(always)]
+    pub const fn at_block(self) -> Self {
+        Self {
+            port_be: Self::block_port_be(self.port_be),
+            protocol: self.protocol ^ Self::BLOCK,
+            ..self
+        }
+    }
+
+    /// The IP protocol, and the first and last port that this key matches.
+    pub fn ports(&self) -> (u8, u16, u16) {
+        let last = u16::from_be(self.port_be);
+        if self.protocol & Self::BLOCK == 0 {
+            return (self.protocol, last, last);
+        }
+        let first = last & !(Self::BLOCK_PORTS - 1);
+        (self.protocol ^ Self::BLOCK, first.max(1), last)
+    }
+
     /// The key of `protocol` at `address`:`port_be` in `vpc`.
     #[inline(always)]
     pub const fn new(vpc: u32, address: Address, protocol: u8, port_be: u16) -> Self {

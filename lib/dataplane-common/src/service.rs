@@ -1,5 +1,5 @@
-use crate::hash;
 use crate::maps::SERVICES_MAX;
+use crate::{Address, hash};
 
 /// The bits of a `lut` element that are the backend slot. The others are the state of the table
 /// slot: [`LUT_STABLE`], [`LUT_MOVING`] or [`LUT_SETTLING`].
@@ -69,6 +69,12 @@ pub const SERVICE_LEAVING: u32 = 1 << 15;
 pub const SERVICE_GUARDED: u32 = 1 << 23;
 // The programs test the flags and a slot's state in one word.
 const _: () = assert!((SERVICE_GUARDED | SERVICE_SLOW) & LUT_STATE_MASK == 0);
+/// Some real servers have a [limit](crate::LoadEntry::is_full) on connections. The agent also sets
+/// [`SERVICE_TRACK`].
+pub const SERVICE_LIMITED: u32 = 1 << 26;
+/// Too few real servers are healthy, so only the sorry server gets new connections. The programs
+/// ignore this flag. The next plan reads it for the quorum's hysteresis.
+pub const SERVICE_BELOW_QUORUM: u32 = 1 << 27;
 /// Flags that send a packet to the slow path even if its table slot is stable. Without them, one
 /// read of the table is enough.
 pub const SERVICE_SLOW: u32 = SERVICE_TRACK
@@ -137,12 +143,47 @@ pub struct ServiceEntry {
     /// that owned the slot between the base and the table, newest first. It has
     /// [`FORMERS_PER_SLOT`] elements, padded with [`LUT_EMPTY`].
     pub former_length: u32,
-    /// Seconds for which a client keeps its backend, with [`SERVICE_AFFINITY`].
-    pub affinity_seconds: u32,
+    /// With [`SERVICE_AFFINITY`]: the duration and the netmasks, see [`Self::pack_affinity`].
+    pub affinity: u32,
 }
 map_struct!(ServiceEntry, 32);
 
 impl ServiceEntry {
+    /// The longest affinity, three days. Kubernetes and the standalone file allow one day.
+    const AFFINITY_SECONDS_MAX: u32 = (1 << 18) - 1;
+
+    /// Builds [`Self::affinity`]: 18 bits of seconds, then the number of ignored low bits of a
+    /// client's address, 6 bits for IPv4 and 8 for IPv6. Plain seconds thus mean whole addresses.
+    pub fn pack_affinity(seconds: u64, ipv4_prefix: u8, ipv6_prefix: u8) -> u32 {
+        seconds.min(Self::AFFINITY_SECONDS_MAX.into()) as u32
+            | u32::from(32_u8.saturating_sub(ipv4_prefix)) << 18
+            | u32::from(128_u8.saturating_sub(ipv6_prefix)) << 24
+    }
+
+    /// Seconds for which a client keeps its backend.
+    #[inline(always)]
+    pub const fn affinity_seconds(&self) -> u32 {
+        self.affinity & Self::AFFINITY_SECONDS_MAX
+    }
+
+    /// The client for session affinity: `source` under the service's netmask.
+    #[inline(always)]
+    pub fn affinity_client(&self, source: &Address) -> Address {
+        let ignored = if source.is_v4() {
+            self.affinity >> 18 & 0x3f
+        } else {
+            self.affinity >> 24
+        };
+        // Not `Address::mask`: eBPF cannot shift 128 bits.
+        let mask = |bits_after: u32| {
+            let bits = ignored.saturating_sub(bits_after).min(32);
+            ((u64::MAX << bits) as u32).to_be()
+        };
+        source.masked(&Address {
+            words: [mask(96), mask(64), mask(32), mask(0)],
+        })
+    }
+
     /// The index in `services` of service slot `slot` in `bank`.
     #[inline(always)]
     pub const fn index(bank: u32, slot: u32) -> u32 {
@@ -249,6 +290,25 @@ mod tests {
                 assert!((6361..6863).contains(&index), "{index}");
             }
         }
+    }
+
+    #[test]
+    fn affinity_masks_clients_as_a_prefix_does() {
+        let v4 = Address::from(core::net::Ipv4Addr::BROADCAST);
+        let v6 = Address::from_bytes([0xff; 16]);
+        for length in 1..=128_u8 {
+            let short = length.div_ceil(4);
+            let service = ServiceEntry {
+                affinity: ServiceEntry::pack_affinity(86_400, short, length),
+                ..ServiceEntry::default()
+            };
+            assert_eq!(service.affinity_seconds(), 86_400);
+            let mask = Address::mask(96 + u32::from(short));
+            assert_eq!(service.affinity_client(&v4), v4.masked(&mask));
+            assert_eq!(service.affinity_client(&v6), Address::mask(length.into()));
+        }
+        // Entries of agents that knew no netmask hold plain seconds.
+        assert_eq!(ServiceEntry::pack_affinity(10_800, 32, 128), 10_800);
     }
 
     #[test]

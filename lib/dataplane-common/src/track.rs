@@ -142,9 +142,22 @@ pub struct LoadEntry {
     pub weight: u32,
     /// The slot of the next backend in the service's ring, which a search for a connection follows.
     /// 0 if no other backend can have connections, or if the table determines the backend.
+    ///
+    /// A service with [`SERVICE_LIMITED`](crate::SERVICE_LIMITED) has only real servers, which are
+    /// never searched. This word then holds the server's limit of connections, or 0 for none.
     pub next: u32,
 }
 map_struct!(LoadEntry, 16);
+
+impl LoadEntry {
+    /// Whether a server of a service with [`SERVICE_LIMITED`](crate::SERVICE_LIMITED) has reached
+    /// its limit.
+    #[inline(always)]
+    pub const fn is_full(&self) -> bool {
+        // Without a limit, the subtraction wraps to a count that no server reaches.
+        self.connections > self.next.wrapping_sub(1)
+    }
+}
 
 /// Counts flow entries for the limits in [`flow_limits`](crate::flow_limits). `noted` is an array of these,
 /// indexed by [`Self::of_service`]. [`Self::OF_ALL`] holds the total.

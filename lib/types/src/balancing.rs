@@ -208,5 +208,13 @@ choice! {
         Http = "http",
         /// The backend replies to an ICMP echo request.
         Ping = "ping",
+        /// Like `http`, over TLS. The certificate is not verified.
+        Https = "https",
+        /// The backend does not refuse a datagram, or sends the expected reply.
+        Udp = "udp",
+        /// The backend answers a DNS question without an error.
+        Dns = "dns",
+        /// A program on the balancer exits with status 0.
+        Script = "script",
     }
 }

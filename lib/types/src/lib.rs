@@ -8,6 +8,7 @@
 pub mod balancing;
 mod error_chain;
 pub mod floods;
+pub mod health_check;
 mod identity;
 mod index;
 mod stamp;

@@ -75,6 +75,9 @@ pub struct Frontend {
     pub address: String,
     /// The destination port.
     pub port: u16,
+    /// The end of a range that starts at `port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_port: Option<u16>,
     /// The IP protocol.
     pub protocol: NameOrNumber,
     /// The VNI of the VPC in which the frontend is reachable.

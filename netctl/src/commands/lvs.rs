@@ -98,7 +98,8 @@ fn heading(options: &Options) -> String {
 
 fn service_line(service: &MergedService, frontend: &MergedFrontend, options: &Options) -> String {
     let protocol = &frontend.protocol;
-    let address = endpoint(&frontend.address, frontend.port);
+    let mut address = endpoint(&frontend.address, frontend.port);
+    address.extend(frontend.last_port.map(|last| format!("-{last}")));
     if has_numbers(options) {
         let numbers = numbers(service.stats.totals, service.stats.rates, options);
         return format!("{:<33}{numbers}\n", format!("{protocol:<4} {address}"));

@@ -209,7 +209,8 @@ fn describe(service: MergedService, is_wide: bool) -> String {
 }
 
 fn frontend_name(frontend: &MergedFrontend) -> String {
-    let endpoint = endpoint(&frontend.address, frontend.port);
+    let mut endpoint = endpoint(&frontend.address, frontend.port);
+    endpoint.extend(frontend.last_port.map(|last| format!("-{last}")));
     format!("{endpoint}/{}", frontend.protocol)
 }
 

@@ -1,16 +1,23 @@
 //! Health checks of servers. As with keepalived, a server's health changes only after several equal results in a row.
 //!
-//! This crate has the probes (TCP, HTTP, ICMP echo), their schedule, and the pure state machine [`Verdict`]. The
-//! caller decides what happens to an unhealthy server.
+//! This crate has the probes (TCP, HTTP, HTTPS, UDP, DNS, ICMP echo, a script), their schedule, and the pure state
+//! machine [`Verdict`]. The caller decides what happens to an unhealthy server.
 
 #![forbid(unsafe_code)]
 
+mod datagram;
+mod http;
 mod monitor;
+mod pattern;
 mod ping;
 mod probe;
+mod script;
 mod verdict;
 
+pub use datagram::{dns_name, dns_record};
+pub use fairlead_types::health_check::{DnsCheck, HttpCheck, ScriptCheck, UdpCheck};
 pub use monitor::{Monitor, Report};
+pub use pattern::Pattern;
 pub use probe::{Failure, Probe};
 pub use verdict::{Health, Verdict};
 

@@ -144,7 +144,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{Probe, Timing};
+    use crate::{HttpCheck, Probe, Timing};
 
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
     const LIMIT: Duration = Duration::from_secs(30);
@@ -206,7 +206,10 @@ mod tests {
         let mut monitor = Monitor::new(sender);
         let target = target(Probe::Http {
             port,
-            path: "/".to_owned(),
+            check: HttpCheck {
+                path: "/".to_owned(),
+                ..HttpCheck::default()
+            },
         });
         monitor.watch(BTreeMap::from([(target, Health::Healthy)]));
         let down = next(&mut reports).await;

@@ -1,12 +1,13 @@
 use std::{
-    io,
+    fmt, io,
     net::{IpAddr, SocketAddr},
+    process::ExitStatus,
     time::Duration,
 };
 
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::ping;
+use crate::{DnsCheck, HttpCheck, ScriptCheck, UdpCheck, datagram, http, ping, script};
 
 /// What a server is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -16,12 +17,33 @@ pub enum Probe {
         /// At this port.
         port: u16,
     },
-    /// For a document (RFC 9110); an answer of 2xx or 3xx is a success.
+    /// For a document (RFC 9110).
     Http {
         /// At this port.
         port: u16,
-        /// Which: the path of the URL.
-        path: String,
+        /// The request and the expected reply.
+        check: HttpCheck,
+    },
+    /// To take a datagram.
+    Udp {
+        /// At this port.
+        port: u16,
+        /// The datagram and the expected reply.
+        check: UdpCheck,
+    },
+    /// For a DNS record (RFC 1035).
+    Dns {
+        /// At this port.
+        port: u16,
+        /// The question and the expected answer.
+        check: DnsCheck,
+    },
+    /// Whatever a program asks.
+    Script {
+        /// The value of `{port}`.
+        port: u16,
+        /// The program.
+        check: ScriptCheck,
     },
     /// For an echo (RFC 792, RFC 4443 §4.1).
     Ping,
@@ -36,12 +58,60 @@ pub enum Failure {
     /// It cannot be reached, or refuses.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// It answers with another status than 2xx or 3xx.
+    /// It answers with an unexpected status.
     #[error("HTTP status {0}")]
     Status(u16),
     /// What answers does not speak HTTP.
     #[error("an answer that is no HTTP")]
     Malformed,
+    /// The reply lacks the expected pattern.
+    #[error("the reply does not match {0:?}")]
+    Mismatch(String),
+    /// The name server answers with an error.
+    #[error("DNS response code: {0}")]
+    Dns(String),
+    /// The script fails.
+    #[error("the script ended with {0}")]
+    Script(ExitStatus),
+    /// The check itself is wrong.
+    #[error("the check cannot run: {0}")]
+    Unusable(String),
+}
+
+/// Names the probe on one line, such as "tcp port 80". Different probes have different names.
+impl fmt::Display for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let body = match self {
+            Self::Tcp { port } => return write!(f, "tcp port {port}"),
+            Self::Ping => return f.write_str("ping"),
+            Self::Script { port, check } => {
+                write!(f, "script {:?} port {port}", check.command)?;
+                return check
+                    .user
+                    .iter()
+                    .try_for_each(|user| write!(f, " as {user:?}"));
+            }
+            Self::Http { port, check } => {
+                let scheme = if check.is_tls { "https" } else { "http" };
+                let host = check.host.as_deref().unwrap_or_default();
+                write!(f, "{scheme} port {port} {host}{}", check.path)?;
+                for (first, last) in &check.statuses {
+                    write!(f, " {first}-{last}")?;
+                }
+                &check.body
+            }
+            Self::Udp { port, check } => {
+                write!(f, "udp port {port} \"{}\"", check.send.escape_ascii())?;
+                &check.body
+            }
+            Self::Dns { port, check } => {
+                write!(f, "dns port {port} {} {}", check.name, check.record)?;
+                &check.body
+            }
+        };
+        body.iter()
+            .try_for_each(|body| write!(f, " matching {body:?}"))
+    }
 }
 
 impl Probe {
@@ -50,39 +120,31 @@ impl Probe {
     /// # Errors
     /// The server did not answer as it should within `limit`.
     pub async fn ask(&self, address: IpAddr, limit: Duration) -> Result<(), Failure> {
+        let at = |port: &u16| SocketAddr::new(address, *port);
         let asked = async {
             match self {
-                Self::Tcp { port } => drop(connect(address, *port).await?),
-                Self::Http { port, path } => get(address, *port, path).await?,
+                Self::Tcp { port } => drop(connect(at(port)).await?),
+                Self::Http { port, check } => http::get(at(port), check).await?,
+                Self::Udp { port, check } => datagram::send(at(port), check).await?,
+                Self::Dns { port, check } => datagram::resolve(at(port), check).await?,
+                Self::Script { port, check } => script::run(at(port), check).await?,
                 Self::Ping => ping::ask(address).await?,
             }
             Ok(())
         };
-        timeout(limit, asked)
-            .await
-            .unwrap_or(Err(Failure::Silent(limit)))
-    }
-}
-
-async fn get(address: IpAddr, port: u16, path: &str) -> Result<(), Failure> {
-    let host = SocketAddr::new(address, port).to_string();
-    let headers = [
-        ("Host", &*host),
-        ("User-Agent", "fairlead-health"),
-        ("Accept", "*/*"),
-        ("Connection", "close"),
-    ];
-    match fairlead_http::status(connect(address, port).await?, path, &headers).await? {
-        Some(200..=399) => Ok(()),
-        Some(other) => Err(Failure::Status(other)),
-        None => Err(Failure::Malformed),
+        // Boxed, or the task of every TCP check would hold the buffers of TLS and DNS.
+        match timeout(limit, Box::pin(asked)).await {
+            Ok(answer) => answer,
+            Err(_) if matches!(self, Self::Udp { check, .. } if check.body.is_none()) => Ok(()),
+            Err(_) => Err(Failure::Silent(limit)),
+        }
     }
 }
 
 /// Connects, and has the connection end by a reset: a check every second leaves no TIME_WAIT behind
 /// on the server's side or ours.
-async fn connect(address: IpAddr, port: u16) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((address, port)).await?;
+pub(crate) async fn connect(server: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(server).await?;
     stream.set_zero_linger()?;
     Ok(stream)
 }
@@ -100,6 +162,21 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(5);
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+    fn get(port: u16, path: &str) -> Probe {
+        let check = HttpCheck {
+            path: path.to_owned(),
+            ..HttpCheck::default()
+        };
+        Probe::Http { port, check }
+    }
+
+    #[test]
+    fn plain_probes_keep_the_names_that_older_agents_recorded() {
+        assert_eq!(get(80, "/healthz").to_string(), "http port 80 /healthz");
+        assert_eq!(Probe::Tcp { port: 22 }.to_string(), "tcp port 22");
+        assert_eq!(Probe::Ping.to_string(), "ping");
+    }
 
     /// A server that answers one connection with `text`, and gives what it was asked.
     async fn server(text: &'static str) -> (u16, tokio::task::JoinHandle<String>) {
@@ -133,8 +210,7 @@ mod tests {
         ];
         for (text, expected) in cases {
             let (port, asked) = server(text).await;
-            let path = "/healthz?full".to_owned();
-            let answer = Probe::Http { port, path }.ask(HERE, LIMIT).await;
+            let answer = get(port, "/healthz?full").ask(HERE, LIMIT).await;
             let told = answer.map_or_else(|failure| failure.to_string(), |()| "fine".to_owned());
             assert_eq!(told, expected, "{text}");
             let request = asked.await.unwrap();
@@ -161,12 +237,8 @@ mod tests {
     async fn server_that_says_nothing_fails_by_its_time_limit() {
         let listener = TcpListener::bind((HERE, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let path = "/".to_owned();
         let limit = Duration::from_millis(20);
-        let failure = Probe::Http { port, path }
-            .ask(HERE, limit)
-            .await
-            .unwrap_err();
+        let failure = get(port, "/").ask(HERE, limit).await.unwrap_err();
         assert!(matches!(failure, Failure::Silent(_)), "{failure}");
     }
 }

@@ -7,6 +7,7 @@ mod changes;
 mod claims;
 mod field;
 mod guard;
+mod health_check;
 pub mod inquiry;
 mod lists;
 mod network;
@@ -14,6 +15,7 @@ mod own;
 mod policy;
 mod service;
 mod set_aside;
+mod thresholds;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -28,9 +30,11 @@ use ipnetwork::IpNetwork;
 
 pub use changes::Changes;
 pub use field::Invalid;
+pub use health_check::{HealthCheck, HealthCheckKind};
 pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
 pub use policy::{Block, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, Subject, Workload};
-pub use service::{Backend, Frontend, HealthCheck, HealthCheckKind, Service, Timeouts};
+pub use service::{Backend, Frontend, Service, Timeouts};
+pub use thresholds::{Limit, Quorum};
 
 use crate::tables::sources::Sources;
 
@@ -81,6 +85,8 @@ pub struct Desired {
     pub vips: OrdMap<(VpcId, IpAddr), u32>,
     /// VIPs that are prefixes, with the number of frontends at each.
     pub vip_prefixes: OrdMap<(VpcId, IpNetwork), u32>,
+    /// The number of frontends that are blocks of ports.
+    pub port_blocks: usize,
     /// The service that owns each node port. A node port applies at every node's addresses.
     pub node_ports: OrdMap<NodePortAt, ServiceId>,
     /// The service that owns each backend.
@@ -108,7 +114,7 @@ pub struct Desired {
 pub const DEFAULT_NETWORK: VpcId = VpcId(0);
 
 /// A frontend's key: VPC, address or prefix, IP protocol and port. A single address is a
-/// full-length prefix.
+/// full-length prefix. A block of ports has the protocol and port of its map key.
 pub type FrontendAt = (VpcId, IpNetwork, u8, u16);
 
 /// The only address in `range`, or `None` if the range holds several.

@@ -20,7 +20,8 @@ pub struct Load {
     pub weight: u32,
     /// Its connections on other nodes.
     pub elsewhere: u32,
-    /// The slot of the next backend to try in a search for an unknown connection.
+    /// The slot of the next backend to try in a search for an unknown connection. For a real
+    /// server: its limit of connections.
     pub next: u32,
 }
 

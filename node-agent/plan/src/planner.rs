@@ -18,6 +18,7 @@ mod close;
 mod frontends;
 mod guards;
 mod nodes;
+mod quorum;
 mod routes;
 mod services;
 
@@ -93,6 +94,7 @@ pub fn plan(
         free_nodes: Box::new(observed.nodes.free()),
         backend_slots: HashMap::new(),
         shrunk: BTreeSet::new(),
+        below_quorum: BTreeSet::new(),
         services: BTreeMap::new(),
         new_source_ranges: 0,
         stale_source_ranges: 0,
@@ -119,6 +121,7 @@ pub fn plan(
     };
     planner.plan_networks();
     planner.plan_servers(&touched.servers)?;
+    planner.plan_quorums(&touched.services);
     planner.plan_backends(&touched.backends)?;
     planner.plan_services(&touched.services)?;
     let frontends = planner.plan_frontends(touched)?;
@@ -153,6 +156,8 @@ struct Planner<'a> {
     backend_slots: HashMap<BackendId, u32>,
     /// The slots of the services that lose a backend's slot in this plan.
     shrunk: BTreeSet<u32>,
+    /// The services of this plan that lack their quorum.
+    below_quorum: BTreeSet<ServiceId>,
     /// The changed elements of `services`, by slot.
     services: BTreeMap<u32, ServiceEntry>,
     new_source_ranges: usize,
@@ -336,7 +341,10 @@ impl Planner<'_> {
 
     fn config_flags(&self) -> u8 {
         let flags = [
-            (CONFIG_VIP_PREFIXES, !self.desired.vip_prefixes.is_empty()),
+            (
+                CONFIG_VIP_PREFIXES,
+                !self.desired.vip_prefixes.is_empty() || self.desired.port_blocks > 0,
+            ),
             (CONFIG_VPCS, !self.vpcs().is_empty()),
             (CONFIG_TRANSLATED, !self.translated.is_empty()),
             (CONFIG_SOURCE_RANGES, self.has_source_ranges()),

@@ -63,7 +63,7 @@ impl Rules {
 
     fn counts_connections(&self, service: u32) -> bool {
         let service = self.desired.services.get(&ServiceId(service));
-        service.is_some_and(|service| service.scheduler.counts_connections())
+        service.is_some_and(|service| service.counts_connections())
     }
 
     /// The hash by which the programs find a flow's slot in the table of a service with `flags`.

@@ -113,6 +113,7 @@ impl<'a> Port<'a> {
                         None => vip.value.prefix().into(),
                     },
                     vpc: 0,
+                    last_port: 0,
                 })
                 .collect(),
             backends: service
@@ -190,6 +191,7 @@ fn health_check(health: &Health) -> proto::HealthCheck {
         timeout_milliseconds: asked.timeout_milliseconds,
         rise: asked.rise,
         fall: asked.fall,
+        ..proto::HealthCheck::default()
     }
 }
 

@@ -104,7 +104,7 @@ impl World {
             flags: service.flags,
             base_length: service.base.len() as u32,
             former_length: service.formers.len() as u32 / FORMERS_PER_SLOT,
-            affinity_seconds: service.affinity_seconds,
+            affinity: service.affinity_seconds,
         };
         self.tables
             .services

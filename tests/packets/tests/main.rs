@@ -16,6 +16,7 @@ mod ingress;
 mod ipv6;
 mod limits;
 mod local_policy;
+mod lvs;
 mod masquerade;
 mod mss;
 mod nat;

@@ -170,7 +170,7 @@ impl Sockets {
                 local_length: service.local.len() as u32,
                 id: slot,
                 flags: service.flags,
-                affinity_seconds: service.affinity_seconds,
+                affinity: service.affinity_seconds,
                 ..ServiceEntry::default()
             };
             let tables = &mut self.loaded.tables;

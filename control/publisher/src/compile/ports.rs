@@ -111,6 +111,7 @@ pub(super) fn compile_ports(
                 for_nodes: hinted(endpoint, |hints| {
                     names_of(&hints.for_nodes, |one| &one.name)
                 }),
+                ..node::Backend::default()
             })
         });
         let mut backends: Vec<_> = backends.collect();

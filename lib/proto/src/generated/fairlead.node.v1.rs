@@ -954,6 +954,17 @@ pub struct Service {
     /// No backend is ready, so the active ones are terminating. The health-check node port does not count them.
     #[prost(bool, tag = "22")]
     pub only_terminating: bool,
+    /// Clients share their affinity if this many bits of their addresses are equal. 0: all bits.
+    #[prost(uint32, tag = "30")]
+    pub affinity_prefix_ipv4: u32,
+    #[prost(uint32, tag = "31")]
+    pub affinity_prefix_ipv6: u32,
+    /// The least total weight of usable backends. Below it, only sorry servers get new connections. 0: no quorum.
+    #[prost(uint32, tag = "32")]
+    pub quorum: u32,
+    /// The quorum is lost below quorum - hysteresis, and regained at quorum + hysteresis.
+    #[prost(uint32, tag = "33")]
+    pub hysteresis: u32,
     /// For packets from outside. Absent: only the node's guard applies.
     #[prost(message, optional, tag = "60")]
     pub guard: ::core::option::Option<Guard>,
@@ -1008,9 +1019,9 @@ pub struct Timeouts {
     pub udp_seconds: u32,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HealthCheck {
-    /// "tcp", "http" or "ping".
+    /// "tcp", "http" or "ping". A standalone balancer also has "https", "udp", "dns" and "script".
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// Of each backend, 0: the one that is balanced.
@@ -1029,6 +1040,35 @@ pub struct HealthCheck {
     pub rise: u32,
     #[prost(uint32, tag = "7")]
     pub fall: u32,
+    /// Of "http" and "https": the Host header and TLS server name. Of "dns": the name in the question.
+    #[prost(string, tag = "8")]
+    pub host: ::prost::alloc::string::String,
+    /// Of "http" and "https": the statuses that count as a success, instead of 2xx and 3xx.
+    #[prost(message, repeated, tag = "9")]
+    pub statuses: ::prost::alloc::vec::Vec<StatusRange>,
+    /// A regular expression that the reply must match. Empty: none.
+    #[prost(string, tag = "10")]
+    pub body: ::prost::alloc::string::String,
+    /// Of "udp": the datagram.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub send: ::prost::bytes::Bytes,
+    /// Of "dns": the type in the question, such as "SOA".
+    #[prost(string, tag = "12")]
+    pub record: ::prost::alloc::string::String,
+    /// Of "script": the program and its arguments, and the user who runs it (empty: the agent's).
+    #[prost(string, repeated, tag = "13")]
+    pub command: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "14")]
+    pub user: ::prost::alloc::string::String,
+}
+/// HTTP statuses, both ends included.
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatusRange {
+    #[prost(uint32, tag = "1")]
+    pub first: u32,
+    #[prost(uint32, tag = "2")]
+    pub last: u32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1048,6 +1088,9 @@ pub struct Frontend {
     /// service in a VPC is there twice: in the VPC, and in the default one (0), where packets from outside are.
     #[prost(uint32, tag = "5")]
     pub vpc: u32,
+    /// The end of a range that starts at `port`; 0: a single port. External frontends only.
+    #[prost(uint32, tag = "6")]
+    pub last_port: u32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1057,6 +1100,7 @@ pub struct Backend {
     pub id: u32,
     #[prost(bytes = "bytes", tag = "2")]
     pub address: ::prost::bytes::Bytes,
+    /// 0, for a machine outside the cluster: the port that the client used.
     #[prost(uint32, tag = "3")]
     pub port: u32,
     /// The node it runs on; empty for a machine outside the cluster.
@@ -1075,6 +1119,15 @@ pub struct Backend {
     pub for_zones: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "9")]
     pub for_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A sorry server gets new connections only while its service is below its quorum.
+    #[prost(bool, tag = "10")]
+    pub sorry: bool,
+    /// At this many connections it gets no new ones, until it has fewer than `resume_below`. 0: no limit.
+    /// All backends of the service must be outside the cluster.
+    #[prost(uint32, tag = "11")]
+    pub max_connections: u32,
+    #[prost(uint32, tag = "12")]
+    pub resume_below: u32,
 }
 /// Where a node is reached by the other nodes.
 #[allow(clippy::all)]

@@ -35,6 +35,9 @@ pub struct MergedFrontend {
     pub address: String,
     /// The destination port.
     pub port: u16,
+    /// The end of a range that starts at `port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_port: Option<u16>,
     /// The IP protocol.
     pub protocol: NameOrNumber,
     /// The kind of address.
@@ -90,6 +93,7 @@ impl MergedService {
             self.frontends.push(MergedFrontend {
                 address: new.address,
                 port: new.port,
+                last_port: new.last_port,
                 protocol: new.protocol,
                 scope: new.scope,
                 announced_by: Vec::new(),

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fairlead_dataplane_common::LUT_SETTLING;
+use fairlead_dataplane_common::{LUT_SETTLING, SERVICE_BELOW_QUORUM};
 use fairlead_plan::action::Action;
-use fairlead_plan::desired::{Desired, Scope};
+use fairlead_plan::desired::{Desired, Limit, Scope};
 use fairlead_plan::entries::{Load, range_of};
 use fairlead_plan::observed::Content;
 use fairlead_plan::sweep::{Rules, Swept};
@@ -100,8 +100,12 @@ impl State {
             .filter(|(_, load)| load.weight > 0)
         {
             if let Some(backend) = self.observed.backends.get(*slot) {
-                let counted = swept.connections.get(&BackendId(backend.id));
-                let counted = counted.copied().unwrap_or(0);
+                let id = BackendId(backend.id);
+                let mut counted = swept.connections.get(&id).copied().unwrap_or(0);
+                if let Some(limit) = self.limit(id) {
+                    let held = self.loaded.tables.load(*slot)?.connections;
+                    counted = limit.corrected(held, counted);
+                }
                 self.loaded.tables.set_connections(*slot, counted)?;
             }
         }
@@ -115,6 +119,17 @@ impl State {
         let actions = self.progress(self.now(), Some(&swept), PROGRESS_MAX);
         self.swept = swept.without_hashes();
         actions
+    }
+
+    fn limit(&self, id: BackendId) -> Option<Limit> {
+        let desired = self.desired.as_ref()?;
+        let service = desired.services.get(desired.backends.get(&id)?)?;
+        service.backends.get(&id)?.limit
+    }
+
+    fn is_below_quorum(&self, id: ServiceId) -> bool {
+        let held = self.observed.service(id);
+        held.is_some_and(|(_, entry)| entry.flags & SERVICE_BELOW_QUORUM != 0)
     }
 
     /// The backends' connection counts on this node, for services whose scheduler uses them.
@@ -160,7 +175,17 @@ impl State {
             return Ok(0);
         }
         self.settle()?;
+        let quorums = Vec::from_iter(services.iter().map(|&id| (id, self.is_below_quorum(id))));
         let scope = Scope::Services(desired.touching(services));
-        self.enter(&desired, scope, self.observed.generation)
+        let actions = self.enter(&desired, scope, self.observed.generation)?;
+        for (id, was_below) in quorums {
+            let service = &desired.services[&id].name;
+            match (was_below, self.is_below_quorum(id)) {
+                (false, true) => tracing::warn!(service, "a service has lost its quorum"),
+                (true, false) => tracing::info!(service, "a service has its quorum again"),
+                (false, false) | (true, true) => {}
+            }
+        }
+        Ok(actions)
     }
 }

@@ -362,7 +362,7 @@ impl DryRun {
         copy(&live.snat_in, &mut self.snat_in, maps::SNAT_IN, key)?;
         if let (Some(service), Some(affinity)) = (facts.service, facts.affinity) {
             let key = AffinityKey {
-                client: key.source,
+                client: service.affinity_client(&key.source),
                 service: service.id,
             };
             let written = self.affinity.insert(key, affinity, 0);

@@ -198,7 +198,7 @@ impl Explanation<'_> {
         if service.flags & SERVICE_AFFINITY != 0 {
             text.push_str(&format!(
                 ", clients keep their backend for {} s",
-                service.affinity_seconds
+                service.affinity_seconds()
             ));
         }
         if service.flags & SERVICE_LEAVING != 0 {
@@ -376,7 +376,8 @@ impl Explanation<'_> {
         let Some(entry) = facts::backend(self.live, slot)? else {
             return Ok((None, "a backend that is gone".to_owned()));
         };
-        let at = socket(entry.address, entry.port_be);
+        let asked_be = self.facts().key.destination_port_be;
+        let at = socket(entry.address, entry.port_for(asked_be));
         let node = match facts::node(self.live, entry.node)? {
             _ if entry.node == NODE_LOCAL => None,
             Some(node) => self.names.node(node.id).or(Some(node.id.to_string())),

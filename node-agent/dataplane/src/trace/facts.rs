@@ -124,7 +124,11 @@ impl Facts {
     ) -> Result<(), Error> {
         let has = |flags| service.flags & flags != 0;
         self.service = Some(service);
-        self.hash = pick_hash(&self.config.seed, &self.key, service.flags);
+        let client = FlowKey {
+            source: service.affinity_client(&self.key.source),
+            ..self.key
+        };
+        self.hash = pick_hash(&self.config.seed, &client, service.flags);
         let (table, index) = if has(SERVICE_EXTERNAL_LOCAL) {
             let first = service.lut_offset + service.lut_length;
             (
@@ -161,7 +165,7 @@ impl Facts {
         }
         if has(SERVICE_AFFINITY) {
             let key = AffinityKey {
-                client: self.key.source,
+                client: client.source,
                 service: service.id,
             };
             self.affinity = absent(live.affinity.get(&key, 0), maps::AFFINITY)?;
@@ -270,6 +274,9 @@ fn find(live: &Tables, config: &Config, key: &FrontendKey) -> Result<Option<Fron
     if found.is_some() || !config.has(CONFIG_VIP_PREFIXES) || config.is_own(&key.address) {
         return Ok(found);
     }
+    if let Some(found) = find_exact(live, config, &key.at_block())? {
+        return Ok(Some(found));
+    }
     let place = RouteKey {
         vpc_be: key.vpc.to_be(),
         address: key.address,
@@ -282,8 +289,10 @@ fn find(live: &Tables, config: &Config, key: &FrontendKey) -> Result<Option<Fron
         )
     };
     while let Some(prefix) = vip(bits)? {
-        if let Some(found) = find_exact(live, config, &key.at_prefix(&prefix))? {
-            return Ok(Some(found));
+        for key in [*key, key.at_block()] {
+            if let Some(found) = find_exact(live, config, &key.at_prefix(&prefix))? {
+                return Ok(Some(found));
+            }
         }
         bits = prefix.bits() - 1;
     }

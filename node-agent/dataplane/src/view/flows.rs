@@ -136,7 +136,9 @@ pub(crate) fn flows(
             vpc: flow.vpc,
             from: flow.from,
             to: flow.to,
-            via: flow.via.or_else(|| backend_at(state, flow.backend)),
+            via: flow
+                .via
+                .or_else(|| backend_at(state, flow.backend, flow.to.port())),
         },
         service: service_name(state, flow.backend),
         backend: (flow.backend != 0).then_some(flow.backend),
@@ -154,10 +156,10 @@ fn service_name(state: &State, backend: u32) -> Option<String> {
     Names::service(state, service.0)
 }
 
-fn backend_at(state: &State, id: u32) -> Option<SocketAddr> {
+fn backend_at(state: &State, id: u32, asked_port: u16) -> Option<SocketAddr> {
     let slot = state.observed.backend_ids.get(&id)?;
     let entry = state.observed.backends.get(*slot)?;
-    Some(socket(entry.address, entry.port_be))
+    Some(socket(entry.address, entry.port_for(asked_port.to_be())))
 }
 
 /// Converts an entry whose key is the client's packet to the VIP.

@@ -61,7 +61,7 @@ pub(crate) fn services(
                 forwarding: described.map(|service| service.forwarding.to_string()),
                 tracked: entry.flags & SERVICE_ALL_TRACKED != 0,
                 affinity_seconds: (entry.flags & SERVICE_AFFINITY != 0)
-                    .then_some(entry.affinity_seconds),
+                    .then_some(entry.affinity_seconds()),
                 local_only: entry.flags & SERVICE_EXTERNAL_LOCAL != 0,
             },
             frontends: frontends.remove(&slot).unwrap_or_default(),
@@ -146,15 +146,29 @@ fn frontends(state: &State) -> BTreeMap<u32, Vec<Frontend>> {
         .map(|entry| (entry.key.vpc, entry.key.address))
         .collect();
     let mut frontends: BTreeMap<u32, Vec<Frontend>> = BTreeMap::new();
-    for entry in state.observed.frontends(bank).iter() {
+    let mut entries = Vec::from_iter(state.observed.frontends(bank).iter());
+    entries.sort_by_key(|entry| (entry.key.vpc, range_of_key(&entry.key), entry.key.ports()));
+    for entry in entries {
         // Protocol 0 marks an entry for the address itself, which has no service.
         if entry.key.protocol == 0 {
             continue;
         }
-        frontends.entry(entry.service).or_default().push(Frontend {
-            address: range_text(range_of_key(&entry.key)),
-            port: u16::from_be(entry.key.port_be),
-            protocol: protocol_name(entry.key.protocol),
+        let (protocol, port, last) = entry.key.ports();
+        let address = range_text(range_of_key(&entry.key));
+        let of_service = frontends.entry(entry.service).or_default();
+        // A range of ports has many entries, and is shown as one frontend.
+        if let Some(before) = of_service.last_mut()
+            && (&before.address, before.vpc) == (&address, entry.key.vpc)
+            && before.last_port.unwrap_or(before.port).checked_add(1) == Some(port)
+        {
+            before.last_port = Some(last);
+            continue;
+        }
+        of_service.push(Frontend {
+            address,
+            port,
+            last_port: (last != port).then_some(last),
+            protocol: protocol_name(protocol),
             vpc: entry.key.vpc,
             scope: frontend_scope(entry.flags),
             announced_here: entry.key.prefix == 0

@@ -72,6 +72,7 @@ impl Desired {
                 external: frontend.external,
             };
             self.claim_frontend(place, owner);
+            self.port_blocks += usize::from(frontend.is_block);
             if frontend.external {
                 match single(frontend.address) {
                     Some(address) => count_up(&mut self.vips, (frontend.vpc, address)),
@@ -132,6 +133,7 @@ impl Desired {
         }
         for (place, frontend) in service.places().zip(&service.frontends) {
             self.release_frontend(place, id);
+            self.port_blocks -= usize::from(frontend.is_block);
             if frontend.external {
                 match single(frontend.address) {
                     Some(address) => count_down(&mut self.vips, (frontend.vpc, address)),

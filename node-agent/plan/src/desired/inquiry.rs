@@ -40,7 +40,8 @@ pub fn server_checks(desired: &Desired) -> Vec<ServerCheck> {
         let Some(check) = &service.health_check else {
             continue;
         };
-        let outside = service.backends.iter();
+        // A sorry server is the last resort, so it stays whether it answers or not.
+        let outside = service.backends.iter().filter(|(_, one)| !one.is_sorry);
         checks.extend(outside.filter(|(_, backend)| backend.is_outside()).map(
             |(&backend, server)| ServerCheck {
                 backend,

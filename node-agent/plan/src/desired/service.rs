@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use fairlead_dataplane_common::protocol;
+use fairlead_dataplane_common::{FrontendKey, protocol};
 use fairlead_proto::node::{self as proto, BackendState, FrontendScope, Protocol};
-use fairlead_types::balancing::{CheckKind, Choice, Forwarding, Scheduler, Tracking, Tunnel};
+use fairlead_types::balancing::{Choice, Forwarding, Scheduler, Tracking, Tunnel};
 use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
 use super::field::{Invalid, address, invalid, network, nonzero, optional_port, port, vpc};
-use super::{DEFAULT_NETWORK, FrontendAt, NodePortAt};
+use super::thresholds::{Limit, Quorum};
+use super::{DEFAULT_NETWORK, FrontendAt, HealthCheck, NodePortAt};
 use crate::tables::moving::Seconds;
 
 /// One port of a service.
@@ -41,6 +42,12 @@ pub struct Service {
     /// How long session affinity keeps a client on its backend. With `None`, each connection gets a
     /// new pick.
     pub affinity: Option<Duration>,
+    /// The prefix lengths, for IPv4 and IPv6, of the networks whose clients share one affinity.
+    pub affinity_prefixes: (u8, u8),
+    /// The weight that the usable backends need, if any.
+    pub quorum: Option<Quorum>,
+    /// Whether any backend has a limit of connections.
+    pub is_limited: bool,
     /// Whether packets from outside go only to backends on the node that receives them.
     pub external_local: bool,
     /// Whether a node's sockets connect only to backends on that node.
@@ -90,44 +97,15 @@ impl Default for Timeouts {
     }
 }
 
-/// The health check of a service's real servers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HealthCheck {
-    /// The kind of request.
-    pub kind: HealthCheckKind,
-    /// The port to check; `None` for the backend's own port.
-    pub port: Option<u16>,
-    /// The time between two checks.
-    pub interval: Duration,
-    /// The time to wait for a reply.
-    pub timeout: Duration,
-    /// The number of consecutive successes that make a server healthy.
-    pub rise: u32,
-    /// The number of consecutive failures that make a server unhealthy.
-    pub fall: u32,
-}
-
-/// The kind of request that a health check sends.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HealthCheckKind {
-    /// Opens a TCP connection.
-    Tcp,
-    /// Sends an HTTP request. A status of 2xx or 3xx is a success.
-    Http {
-        /// The request's path, such as "/healthz".
-        path: String,
-    },
-    /// Sends an ICMP echo request (RFC 792, RFC 4443).
-    Ping,
-}
-
 /// An address and port at which clients reach a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frontend {
     /// A single address or a prefix.
     pub address: IpNetwork,
-    /// The port.
+    /// The port, or the last port of a block.
     pub port: u16,
+    /// Whether this is a [block of ports](FrontendKey::at_block).
+    pub is_block: bool,
     /// True for a VIP, which accepts packets from outside. False if only clients inside the cluster
     /// can use it.
     pub external: bool,
@@ -140,7 +118,7 @@ pub struct Frontend {
 pub struct Backend {
     /// The address.
     pub address: IpAddr,
-    /// The port.
+    /// The port. A real server with port 0 gets each flow at the port that the client used.
     pub port: u16,
     /// The backend's node; empty for a real server.
     pub node: NodeName,
@@ -148,6 +126,10 @@ pub struct Backend {
     pub weight: u32,
     /// Whether it is draining, and so gets no new connections.
     pub draining: bool,
+    /// Whether it is a sorry server, which gets new connections only below the service's quorum.
+    pub is_sorry: bool,
+    /// Its limit of connections.
+    pub limit: Option<Limit>,
     /// The name shown to users.
     pub name: String,
     /// Topology hints: the zones that should prefer this backend.
@@ -191,6 +173,11 @@ impl Service {
             && self.forwarding != Forwarding::Nat
     }
 
+    /// Whether the scheduler or a limit needs the backends' connection counts.
+    pub fn counts_connections(&self) -> bool {
+        self.scheduler.counts_connections() || self.is_limited
+    }
+
     /// Whether any backend has topology hints.
     pub fn prefers_close(&self) -> bool {
         let mut backends = self.backends.values();
@@ -199,9 +186,10 @@ impl Service {
 
     /// The keys of its frontends, without the node port.
     pub(super) fn places(&self) -> impl Iterator<Item = FrontendAt> {
-        self.frontends
-            .iter()
-            .map(|at| (at.vpc, at.address, self.protocol, at.port))
+        self.frontends.iter().map(|at| {
+            let block = if at.is_block { FrontendKey::BLOCK } else { 0 };
+            (at.vpc, at.address, self.protocol ^ block, at.port)
+        })
     }
 
     /// The service's own VPC and the VPCs of its frontends.
@@ -250,6 +238,17 @@ impl Service {
             },
             timeouts: check_timeouts(service.timeouts.as_ref()),
             affinity: seconds(service.affinity_seconds),
+            affinity_prefixes: (
+                prefix_length(at, "affinity_prefix_ipv4", service.affinity_prefix_ipv4, 32)?,
+                prefix_length(
+                    at,
+                    "affinity_prefix_ipv6",
+                    service.affinity_prefix_ipv6,
+                    128,
+                )?,
+            ),
+            quorum: Quorum::of(service),
+            is_limited: service.backends.iter().any(|one| one.max_connections > 0),
             external_local: service.external_local,
             internal_local: service.internal_local,
             source_ranges: BTreeSet::new(),
@@ -262,7 +261,7 @@ impl Service {
             )?,
             only_terminating: service.only_terminating,
             health_check: match &service.health_check {
-                Some(check) => Some(check_health_check(&format!("{at}.health_check"), check)?),
+                Some(check) => Some(HealthCheck::check(&format!("{at}.health_check"), check)?),
                 None => None,
             },
             drain: seconds(service.drain_seconds),
@@ -272,8 +271,19 @@ impl Service {
             checked.source_ranges.insert(range);
         }
         for (index, frontend) in service.frontends.iter().enumerate() {
-            let frontend = check_frontend(&format!("{at}.frontends[{index}]"), frontend)?;
-            checked.frontends.push(frontend);
+            let at = format!("{at}.frontends[{index}]");
+            let first = check_frontend(&at, frontend)?;
+            let last = optional_port(&at, "last_port", frontend.last_port)?;
+            match last {
+                None => checked.frontends.push(first),
+                Some(last) if last >= first.port && first.external => {
+                    checked.frontends.extend(port_range(first, last));
+                }
+                Some(_) => {
+                    let problem = "is below the port, or the frontend is not external";
+                    return Err(invalid(&format!("{at}.last_port"), problem));
+                }
+            }
         }
         for (index, backend) in service.backends.iter().enumerate() {
             let at = format!("{at}.backends[{index}]");
@@ -282,6 +292,10 @@ impl Service {
             if checked.backends.insert(id, backend).is_some() {
                 return Err(invalid(&format!("{at}.id"), format!("{id} is given twice")));
             }
+        }
+        if checked.is_limited && !checked.backends.values().all(Backend::is_outside) {
+            let problem = "have a limit of connections, but are not all real servers";
+            return Err(invalid(&format!("{at}.backends"), problem));
         }
         if checked.forwarding == Forwarding::Auto && checked.has_server_at_another_port() {
             checked.forwarding = Forwarding::Nat;
@@ -299,10 +313,39 @@ impl Service {
     /// Whether a real server's port differs from an external frontend's. Only nat rewrites the port
     /// for a real server.
     fn has_server_at_another_port(&self) -> bool {
-        let external = self.frontends.iter().filter(|at| at.external);
-        let asked = external.map(|at| at.port);
-        let mut pairs = asked.flat_map(|port| self.backends.values().map(move |one| (port, one)));
-        pairs.any(|(port, backend)| backend.is_outside() && backend.port != port)
+        let mut servers = self
+            .backends
+            .values()
+            .filter(|one| one.is_outside() && one.port != 0);
+        servers.any(|server| {
+            let mut external = self.frontends.iter().filter(|at| at.external);
+            external.any(|at| at.is_block || at.port != server.port)
+        })
+    }
+}
+
+/// Splits the ports from `first`'s to `last` into whole blocks and single ports.
+fn port_range(first: Frontend, last: u16) -> impl Iterator<Item = Frontend> {
+    const LOW_BITS: u16 = FrontendKey::BLOCK_PORTS - 1;
+    (first.port..=last).filter_map(move |port| {
+        let is_block = (port & !LOW_BITS).max(1) >= first.port && port | LOW_BITS <= last;
+        (!is_block || port & LOW_BITS == LOW_BITS).then_some(Frontend {
+            port,
+            is_block,
+            ..first
+        })
+    })
+}
+
+/// Validates a prefix length; 0 means all `bits` of an address.
+fn prefix_length(at: &str, field: &str, length: u32, bits: u8) -> Result<u8, Invalid> {
+    match u8::try_from(length) {
+        Ok(0) => Ok(bits),
+        Ok(length) if length <= bits => Ok(length),
+        Ok(_) | Err(_) => Err(invalid(
+            &format!("{at}.{field}"),
+            format!("is more than {bits}"),
+        )),
     }
 }
 
@@ -345,30 +388,6 @@ fn seconds(value: u32) -> Option<Duration> {
     (value > 0).then(|| Duration::from_secs(value.into()))
 }
 
-fn check_health_check(at: &str, check: &proto::HealthCheck) -> Result<HealthCheck, Invalid> {
-    let kind = match choice(at, "kind", &check.kind)? {
-        CheckKind::Tcp => HealthCheckKind::Tcp,
-        CheckKind::Http if check.path.starts_with('/') => HealthCheckKind::Http {
-            path: check.path.clone(),
-        },
-        CheckKind::Http => {
-            let problem = format!("\"{}\" does not begin with a slash", check.path);
-            return Err(invalid(&format!("{at}.path"), problem));
-        }
-        CheckKind::Ping => HealthCheckKind::Ping,
-    };
-    let milliseconds =
-        |name, value| nonzero(at, name, value).map(|value| Duration::from_millis(value.into()));
-    Ok(HealthCheck {
-        kind,
-        port: optional_port(at, "port", check.port)?,
-        interval: milliseconds("interval_milliseconds", check.interval_milliseconds)?,
-        timeout: milliseconds("timeout_milliseconds", check.timeout_milliseconds)?,
-        rise: nonzero(at, "rise", check.rise)?,
-        fall: nonzero(at, "fall", check.fall)?,
-    })
-}
-
 fn check_frontend(at: &str, frontend: &proto::Frontend) -> Result<Frontend, Invalid> {
     let external = match FrontendScope::try_from(frontend.scope) {
         Ok(FrontendScope::External) => true,
@@ -390,6 +409,7 @@ fn check_frontend(at: &str, frontend: &proto::Frontend) -> Result<Frontend, Inva
     Ok(Frontend {
         address,
         port: port(at, "port", frontend.port)?,
+        is_block: false,
         external,
         vpc: vpc(at, frontend.vpc)?,
     })
@@ -418,10 +438,15 @@ fn check_backend(at: &str, backend: &proto::Backend) -> Result<Backend, Invalid>
     };
     Ok(Backend {
         address: address(at, &backend.address)?,
-        port: port(at, "port", backend.port)?,
+        port: match backend.port {
+            0 if backend.node.is_empty() => 0,
+            number => port(at, "port", number)?,
+        },
         node: NodeName::new(&backend.node),
         weight: backend.weight,
         draining,
+        is_sorry: backend.sorry,
+        limit: Limit::of(backend),
         name: backend.name.clone(),
         for_zones: backend.for_zones.clone(),
         for_nodes: backend.for_nodes.iter().map(NodeName::new).collect(),

@@ -168,6 +168,7 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
     let frontends = places.map(|address| Frontend {
         address: address.into(),
         port: port.port,
+        is_block: false,
         external: !address.is_loopback(),
         vpc: DEFAULT_NETWORK,
     });
@@ -183,6 +184,9 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         is_always_tracked: false,
         timeouts: Timeouts::default(),
         affinity: None,
+        affinity_prefixes: (32, 128),
+        quorum: None,
+        is_limited: false,
         external_local: false,
         internal_local: false,
         source_ranges: Default::default(),
@@ -202,6 +206,8 @@ fn backend(pod: &Connected<'_>, port: &HostPort, address: IpAddr, node: &NodeNam
         node: node.clone(),
         weight: 1,
         draining: false,
+        is_sorry: false,
+        limit: None,
         name: pod.name.clone(),
         for_zones: Vec::new(),
         for_nodes: Vec::new(),

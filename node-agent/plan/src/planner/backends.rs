@@ -109,10 +109,13 @@ impl Planner<'_> {
             let owner = self.desired.backends[id];
             let service = &self.desired.services[&owner];
             let ring = rings.entry(owner).or_insert_with(|| self.ring(service));
-            let next = ring.get(id).copied().unwrap_or(0);
-            let load = if service.scheduler.counts_connections() {
+            let backend = &service.backends[id];
+            // A limited service has only real servers, and thus no ring.
+            let limit = backend.limit.map(|limit| limit.max);
+            let next = limit.or(ring.get(id).copied()).unwrap_or(0);
+            let load = if service.counts_connections() {
                 Load {
-                    weight: service.backends[id].weight,
+                    weight: backend.weight,
                     elsewhere: self.local.loads_elsewhere.get(id).copied().unwrap_or(0),
                     next,
                 }
@@ -158,7 +161,10 @@ impl Planner<'_> {
 
     /// Whether a backend is eligible for new connections from any node.
     pub(super) fn is_picked(&self, id: BackendId, backend: &Backend) -> bool {
-        !backend.draining && backend.weight > 0 && !self.local.is_lapsed(id)
+        !backend.draining
+            && backend.weight > 0
+            && !self.local.is_lapsed(id)
+            && !self.stands_by(id, backend)
     }
 
     /// Whether a backend is silent and others take its new connections. If no other backend can, a
@@ -209,6 +215,7 @@ impl Planner<'_> {
             port_be: backend.port.to_be(),
             state: if backend.draining && !self.is_stand_in(id, service, backend)
                 || self.is_covered_for(service, backend)
+                || self.stands_by(id, backend)
             {
                 BACKEND_DRAINING
             } else {

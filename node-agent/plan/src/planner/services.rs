@@ -4,11 +4,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::mem;
 
 use fairlead_dataplane_common::{
-    FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_CLOSE,
-    SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL,
+    FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_BELOW_QUORUM,
+    SERVICE_CLOSE, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL,
     SERVICE_GUARDED, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD,
-    SERVICE_LEAVING, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
-    SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol, recent,
+    SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH,
+    SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol,
+    recent,
 };
 use fairlead_types::balancing::{Forwarding, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
@@ -94,9 +95,10 @@ impl Placed {
             flags,
             base_length: self.base_length,
             former_length: self.former_length,
-            affinity_seconds: service
-                .affinity
-                .map_or(0, |time| u32::try_from(time.as_secs()).unwrap_or(u32::MAX)),
+            affinity: service.affinity.map_or(0, |time| {
+                let (ipv4, ipv6) = service.affinity_prefixes;
+                ServiceEntry::pack_affinity(time.as_secs(), ipv4, ipv6)
+            }),
         }
     }
 }
@@ -143,6 +145,9 @@ impl Planner<'_> {
             }
             if self.is_leaving(service) {
                 flags |= SERVICE_LEAVING;
+            }
+            if self.below_quorum.contains(&id) {
+                flags |= SERVICE_BELOW_QUORUM;
             }
             let before = before.map(|(_, entry)| entry);
             let placed = self.plan_tables(id, slot, service, flags, before.as_ref(), &close)?;
@@ -513,6 +518,7 @@ fn flags(service: &Service) -> u32 {
         (service.external_local, SERVICE_EXTERNAL_LOCAL),
         (service.internal_local, SERVICE_INTERNAL_LOCAL),
         (service.is_always_tracked, SERVICE_TRACK),
+        (service.is_limited, SERVICE_LIMITED | SERVICE_TRACK),
         // The filter of recent flows knows only one timeout.
         (
             is_udp && service.window() != recent::PERIOD_SECONDS,

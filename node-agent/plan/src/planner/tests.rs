@@ -9,6 +9,7 @@ mod guards;
 mod histories;
 mod local_policy;
 mod nodes;
+mod real_servers;
 mod services;
 mod states;
 

@@ -266,7 +266,7 @@ impl Services {
             flags,
             base_length: base.len() as u32,
             former_length: formers.len() as u32 / FORMERS_PER_SLOT,
-            affinity_seconds: 1,
+            affinity: 1,
         };
         let tables = [list(backends, state), local, base, formers].concat();
         world

@@ -104,7 +104,7 @@ fn what_a_service_asks_for_is_in_its_flags() {
     for (change, flags) in cases {
         let (_, entry) = planned_as(*change);
         assert_eq!(entry.flags, *flags, "{:#x}", entry.flags);
-        assert_eq!(entry.affinity_seconds > 0, flags & SERVICE_AFFINITY != 0);
+        assert_eq!(entry.affinity_seconds() > 0, flags & SERVICE_AFFINITY != 0);
     }
 }
 

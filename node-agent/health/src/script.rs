@@ -1,0 +1,88 @@
+//! Checks by a program, like keepalived's `MISC_CHECK`.
+
+use std::{io, net::SocketAddr, process::Stdio};
+
+use nix::{
+    sys::signal::{Signal, killpg},
+    unistd::{Pid, User},
+};
+use tokio::process::{Child, Command};
+
+use crate::{Failure, ScriptCheck};
+
+/// Runs the program without a shell. If the future is dropped, the program and its children die.
+pub(crate) async fn run(server: SocketAddr, check: &ScriptCheck) -> Result<(), Failure> {
+    let (address, port) = (server.ip().to_string(), server.port().to_string());
+    let mut words = (check.command.iter())
+        .map(|word| word.replace("{address}", &address).replace("{port}", &port));
+    let program = words.next().unwrap_or_default();
+    let mut command = Command::new(&program);
+    command.args(words).current_dir("/").process_group(0);
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    if let Some(name) = &check.user {
+        let user = User::from_name(name).map_err(io::Error::from)?;
+        let user = user.ok_or_else(|| Failure::Unusable(format!("there is no user {name:?}")))?;
+        command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
+    }
+    let child = command.spawn();
+    let mut group = Group(child.map_err(|error| Failure::Unusable(format!("{program}: {error}")))?);
+    let status = group.0.wait().await?;
+    status
+        .success()
+        .then_some(())
+        .ok_or(Failure::Script(status))
+}
+
+/// The leader of a process group, which is killed on drop.
+struct Group(Child);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        // A reaped child has no id, so this never hits a reused one.
+        if let Some(id) = self.0.id() {
+            let _ = killpg(Pid::from_raw(id.cast_signed()), Signal::SIGKILL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::{io::AsyncReadExt, net::TcpListener, time::timeout};
+
+    use super::*;
+
+    fn shell(text: &str) -> ScriptCheck {
+        ScriptCheck {
+            command: ["/bin/bash", "-c", text].map(str::to_owned).into(),
+            user: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn exit_status_decides_and_arguments_name_the_server() {
+        let server = "192.0.2.1:25".parse().unwrap();
+        run(server, &shell("test {address}:{port} = 192.0.2.1:25"))
+            .await
+            .unwrap();
+        let failure = run(server, &shell("exit 3")).await.unwrap_err();
+        assert_eq!(failure.to_string(), "the script ended with exit status: 3");
+    }
+
+    #[tokio::test]
+    async fn abandoned_script_dies_with_its_children() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let check = shell("cat </dev/tcp/{address}/{port} & wait");
+        let (mut stream, _) = tokio::select! {
+            ended = run(listener.local_addr().unwrap(), &check) => panic!("{ended:?}"),
+            accepted = listener.accept() => accepted.unwrap(),
+        };
+        let mut byte = [0];
+        let read = timeout(Duration::from_secs(30), stream.read(&mut byte)).await;
+        assert_eq!(read.unwrap().unwrap(), 0);
+    }
+}

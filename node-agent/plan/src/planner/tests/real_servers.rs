@@ -1,0 +1,105 @@
+//! Port ranges, quorums and limits of services with real servers.
+
+use fairlead_dataplane_common::{CONFIG_VIP_PREFIXES, SERVICE_LIMITED, SERVICE_NAT, SERVICE_TRACK};
+
+use super::*;
+
+/// The example, with real servers 11 to 13 for the service `hello`. They keep the client's port.
+fn with_servers() -> DataplaneState {
+    let mut state = state();
+    state.services[0].frontends.truncate(1);
+    for (number, backend) in (1..).zip(&mut state.services[0].backends) {
+        backend.node = String::new();
+        backend.address = vec![192, 0, 2, number].into();
+        backend.port = 0;
+    }
+    state
+}
+
+fn enter(maps: &mut Maps, state: &DataplaneState, local: &Local) {
+    for action in actions(maps, &desired(state), &Scope::Everything, local, 1) {
+        maps.execute(&action);
+    }
+}
+
+#[test]
+fn range_takes_exactly_its_ports_in_few_entries() {
+    let mut maps = Maps::default();
+    for (first, last, entries) in [
+        (1, 65_535, 256),
+        (250, 1030, 6 + 3 + 7),
+        (256, 511, 1),
+        (80, 81, 2),
+    ] {
+        let mut state = with_servers();
+        state.services[0].frontends[0].port = first;
+        state.services[0].frontends[0].last_port = last;
+        assert_eq!(
+            desired(&state).services[&ServiceId(1)].frontends.len(),
+            entries
+        );
+        enter(&mut maps, &state, &local());
+        let table = maps.observed.frontends(maps.observed.active());
+        for port in 0..=u16::MAX {
+            let key = FrontendKey::new(0, IpAddr::from(HELLO_VIP).into(), 6, port.to_be());
+            let is_served = table.get(&key).or(table.get(&key.at_block())).is_some();
+            assert_eq!(
+                is_served,
+                (first..=last).contains(&u32::from(port)),
+                "{port}"
+            );
+        }
+        assert_eq!(maps.observed.config.has(CONFIG_VIP_PREFIXES), first != 80);
+        assert_eq!(maps.hello().flags & SERVICE_NAT, 0);
+    }
+}
+
+#[test]
+fn sorry_server_takes_new_connections_below_the_quorum() {
+    let mut state = with_servers();
+    let hello = &mut state.services[0];
+    (hello.quorum, hello.hysteresis) = (2, 1);
+    hello.backends.push(proto::Backend {
+        id: 14,
+        address: vec![192, 0, 2, 4].into(),
+        sorry: true,
+        ..hello.backends[0].clone()
+    });
+    let mut maps = Maps::default();
+    let steps: [(&[u32], &[u32]); 5] = [
+        (&[], &[11, 12, 13]),
+        (&[11, 12], &[13]),
+        (&[11, 12, 13], &[14]),
+        (&[11], &[14]),
+        (&[], &[11, 12, 13]),
+    ];
+    for (unhealthy, expected) in steps {
+        let mut local = local();
+        local.unhealthy = unhealthy.iter().copied().map(BackendId).collect();
+        enter(&mut maps, &state, &local);
+        let backend = |slot| maps.observed.backends.get(slot).unwrap();
+        let table = maps.table(&maps.hello()).into_iter();
+        let picked: BTreeSet<u32> = table.map(|one| backend(moving::slot_of(one)).id).collect();
+        assert_eq!(Vec::from_iter(picked), expected, "{unhealthy:?}");
+        for id in (11..=14).filter(|id| !unhealthy.contains(id)) {
+            let is_active = backend(maps.slot(id)).state == BACKEND_ACTIVE;
+            assert_eq!(is_active, expected.contains(&id), "{id} {unhealthy:?}");
+        }
+    }
+}
+
+#[test]
+fn limit_makes_all_servers_of_a_service_count() {
+    let mut state = with_servers();
+    state.services[0].backends[0].max_connections = 7;
+    let mut maps = Maps::default();
+    enter(&mut maps, &state, &local());
+    let flags = SERVICE_LIMITED | SERVICE_TRACK;
+    assert_eq!(maps.hello().flags & flags, flags);
+    let loads = [11, 12].map(|id| maps.observed.loads[&maps.slot(id)]);
+    assert_eq!(loads.map(|load| (load.weight, load.next)), [(1, 7), (1, 0)]);
+
+    state.services[0].backends[1] = backend(1, 2);
+    let refused = Desired::default().advance(&Changes::whole(state), &own());
+    assert_eq!(refused.unwrap_err().field, "services[1].backends");
+}
