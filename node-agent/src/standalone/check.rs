@@ -1,19 +1,23 @@
 //! What a file must not say although its shape allows it. The first thing that is wrong is told,
 //! with its line.
 
+mod health;
+mod thresholds;
+
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     path::Path,
 };
 
 use fairlead_api::VpcId;
-use fairlead_api::balancing::{BrokenRule, Forwarding};
+use fairlead_api::balancing::Forwarding;
 use fairlead_plan::desired::{DEFAULT_NETWORK, DEPTH_MAX, depth, range_text, single};
 use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use serde_saphyr::{Location, Spanned};
 
-use super::file::{File, Health, Invalid, Node, Protocol, Service};
+use super::field::{Interval, Ports};
+use super::file::{File, Invalid, Node, Protocol, Service};
 
 /// What no prefix may have addresses of: those that are nobody's, the machine's own ones, those that are
 /// good on one segment only, groups, and IPv4 addresses that are written as IPv6 ones.
@@ -46,8 +50,8 @@ struct Checker<'a> {
     path: &'a Path,
     file: &'a File,
     names: HashSet<&'a str>,
-    /// Whose an address, or a prefix, and a port are, by protocol.
-    places: HashMap<(IpNetwork, Protocol, u16), &'a str>,
+    /// The owners of each VIP's ports, by protocol. Port 0 stands for `all`.
+    places: HashMap<(IpNetwork, Protocol), BTreeMap<Interval, &'a str>>,
     /// Those that are prefixes.
     prefixes: BTreeSet<(VpcId, IpNetwork)>,
 }
@@ -71,8 +75,11 @@ impl<'a> Checker<'a> {
                 self.check_range(field, range)?;
             }
             if let Some(health) = &service.health {
-                self.check_health(&format!("{at}.health"), health)?;
+                self.check_health(&format!("{at}.health"), service, health)?;
             }
+            self.check_affinity(&at, service)?;
+            self.check_quorum(&at, service)?;
+            self.check_limits(&at, service)?;
         }
         Ok(())
     }
@@ -127,8 +134,22 @@ impl<'a> Checker<'a> {
                 return Err(self.invalid(format!("{at}.{field}"), place, "is empty"));
             }
         }
-        for (index, port) in service.ports.value.iter().enumerate() {
-            self.check_port(format!("{at}.ports[{index}]"), port)?;
+        for (index, ports) in service.ports.value.iter().enumerate() {
+            let problem = match ports.value {
+                Ports::Listed(Interval { first: 0, .. }) => {
+                    "0 is no port; for every port, write `all`"
+                }
+                Ports::All if service.ports.value.len() > 1 => "`all` must be the only entry",
+                Ports::Listed(_) | Ports::All => continue,
+            };
+            return Err(self.invalid(format!("{at}.ports[{index}]"), ports.referenced, problem));
+        }
+        if let Some(group) = &service.group_ports
+            && !group.value
+            && service.has_range()
+        {
+            let problem = "cannot be false with a range or `all`";
+            return Err(self.invalid(format!("{at}.group_ports"), group.referenced, problem));
         }
         for (index, vip) in service.vips.value.iter().enumerate() {
             let field = format!("{at}.vips[{index}]");
@@ -165,6 +186,11 @@ impl<'a> Checker<'a> {
         if !is_host(address) {
             return Some(format!("{name} is nobody's address"));
         }
+        if service.has_range() && self.is_own(address) {
+            return Some(format!(
+                "{name} is the node's own, which takes only single ports"
+            ));
+        }
         (is_announced && self.is_own(address))
             .then(|| format!("{name} is the node's own: its kernel answers for it"))
     }
@@ -173,14 +199,26 @@ impl<'a> Checker<'a> {
     /// at its ports, and the wider one at those that it leaves.
     fn claim(&mut self, service: &'a Service, vip: IpNetwork) -> Option<String> {
         let name = range_text(vip);
-        for port in &service.ports.value {
-            let place = (vip, service.protocol, port.value);
-            if let Some(other) = self.places.insert(place, &service.name.value) {
-                return Some(format!(
-                    "{name} port {} is \"{other}\"'s already",
-                    port.value
-                ));
+        let owners = self.places.entry((vip, service.protocol)).or_default();
+        for ports in &service.ports.value {
+            let wanted = match ports.value {
+                Ports::Listed(interval) => interval,
+                Ports::All => Interval::of(0),
+            };
+            // Claims are disjoint, so only the last one that starts early enough can overlap.
+            let end = Interval {
+                first: wanted.last,
+                last: u16::MAX,
+            };
+            if let Some((held, other)) = owners.range(..=end).next_back()
+                && held.last >= wanted.first
+            {
+                return Some(match held.first.max(wanted.first) {
+                    0 => format!("{name} has `all` ports in \"{other}\" already"),
+                    port => format!("{name} port {port} is \"{other}\"'s already"),
+                });
             }
+            owners.insert(wanted, &service.name.value);
         }
         if single(vip).is_none() && self.prefixes.insert((DEFAULT_NETWORK, vip)) {
             let depth = depth(&self.prefixes);
@@ -196,9 +234,13 @@ impl<'a> Checker<'a> {
 
     fn check_backends(&self, at: &str, service: &Service) -> Result<(), Invalid> {
         let mut seen = HashSet::new();
-        for (index, backend) in service.backends.iter().enumerate() {
-            let at = format!("{at}.backends[{index}]");
-            let (address, place) = (backend.address.value, backend.address.referenced);
+        for (index, (address, port)) in service.servers().enumerate() {
+            let at = if index < service.backends.len() {
+                format!("{at}.backends[{index}]")
+            } else {
+                format!("{at}.sorry")
+            };
+            let (address, place) = (address.value, address.referenced);
             let wrong = |problem: &str| self.invalid(format!("{at}.address"), place, problem);
             if !is_host(address) {
                 return Err(wrong(&format!("{address} is nobody's address")));
@@ -213,7 +255,7 @@ impl<'a> Checker<'a> {
                     None => format!("is in {vip}, a VIP of the service itself"),
                 }));
             }
-            if !seen.insert((address, backend.port.as_ref().map(|port| port.value))) {
+            if !seen.insert((address, port.map(|port| port.value))) {
                 return Err(wrong("is given twice"));
             }
             let is_other_family =
@@ -231,17 +273,12 @@ impl<'a> Checker<'a> {
                     "is of a family that this node has no address of, see node.other_address",
                 ));
             }
-            if let Some(port) = &backend.port {
+            if let Some(port) = port {
                 let field = format!("{at}.port");
                 self.check_port(field.clone(), port)?;
                 let is_translated =
                     matches!(service.forwarding, Forwarding::Nat | Forwarding::Auto);
-                let is_other = service
-                    .ports
-                    .value
-                    .iter()
-                    .any(|one| one.value != port.value);
-                if is_other && !is_translated {
+                if is_other_port(service, port) && !is_translated {
                     let problem = "is not the service's, and only nat translates ports";
                     return Err(self.invalid(field, port.referenced, problem));
                 }
@@ -269,24 +306,6 @@ impl<'a> Checker<'a> {
         Err(self.invalid(field, range.referenced, &problem))
     }
 
-    fn check_health(&self, at: &str, health: &Spanned<Health>) -> Result<(), Invalid> {
-        let (health, place) = (&health.value, health.referenced);
-        if let Some(port) = &health.port {
-            self.check_port(format!("{at}.port"), port)?;
-        }
-        let Err(BrokenRule { field, rule }) = health.asked().check() else {
-            return Ok(());
-        };
-        let told = match field {
-            "port" => health.port.as_ref().map(|port| port.referenced),
-            "path" => health.path.as_ref().map(|path| path.referenced),
-            "rise" => Some(health.rise.referenced),
-            "fall" => Some(health.fall.referenced),
-            _ => None,
-        };
-        Err(self.invalid(format!("{at}.{field}"), told.unwrap_or(place), &rule))
-    }
-
     fn check_port(&self, field: String, port: &Spanned<u16>) -> Result<(), Invalid> {
         if port.value == 0 {
             return Err(self.invalid(field, port.referenced, "0 is no port"));
@@ -308,18 +327,20 @@ impl<'a> Checker<'a> {
 /// Whether a service, or one of its ports, leads to its servers by nat: it says so, or leaves it open
 /// and has a server at another port than its own.
 fn is_translated(service: &Service) -> bool {
-    let is_other = |port: &Spanned<u16>| {
-        let mut own = service.ports.value.iter();
-        own.any(|one| one.value != port.value)
-    };
     match service.forwarding {
         Forwarding::Nat => true,
         Forwarding::Auto => {
-            let mut ports = service.backends.iter().filter_map(|one| one.port.as_ref());
-            ports.any(is_other)
+            let mut ports = service.servers().filter_map(|(_, port)| port);
+            ports.any(|port| is_other_port(service, port))
         }
         Forwarding::Dr | Forwarding::Tun => false,
     }
+}
+
+/// Whether the service has another port than a server's `port`.
+fn is_other_port(service: &Service, port: &Spanned<u16>) -> bool {
+    let mut own = service.ports.value.iter();
+    own.any(|ports| ports.value.single() != Some(port.value))
 }
 
 const fn v4(octets: [u8; 4], length: u8) -> IpNetwork {

@@ -2,12 +2,15 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use fairlead_api::balancing::CheckKind;
 use fairlead_plan::desired::single;
 use fairlead_proto::{node as proto, octets};
+use ipnetwork::IpNetwork;
+use serde_saphyr::Spanned;
 
 use super::{
-    field::{Seconds, Seed},
-    file::{Backend, File, Health, Protocol, Service},
+    field::{Interval, Ports, Seconds, Seed},
+    file::{Backend, File, Health, Protocol, Service, Sorry},
     ids,
 };
 
@@ -20,15 +23,17 @@ const VXLAN_PORT: u32 = 4789;
 /// The state that a file, which was checked, asks for.
 pub(crate) fn compile(file: &File, seed: Seed) -> proto::DataplaneState {
     let node = &file.node.value;
-    let ports: Vec<Port<'_>> = file.services.iter().flat_map(Port::all).collect();
+    let ports: Vec<Port<'_>> = file
+        .services
+        .iter()
+        .flat_map(|service| Port::all(file, service))
+        .collect();
     let names: Vec<String> = ports.iter().map(Port::key).collect();
     let backend_names: Vec<String> = ports
         .iter()
         .flat_map(|port| {
-            port.service
-                .backends
-                .iter()
-                .map(|backend| port.backend_key(backend))
+            let servers = port.service.servers();
+            servers.map(|(address, own)| port.backend_key(address, own))
         })
         .collect();
     let services = ids::assign(names.iter().map(String::as_str));
@@ -56,45 +61,103 @@ pub(crate) fn compile(file: &File, seed: Seed) -> proto::DataplaneState {
     }
 }
 
-/// One port of a service of the file: what the dataplane calls a service.
+/// One port of a service of the file, or all its ports if they are grouped. The dataplane calls this
+/// a service.
 struct Port<'a> {
+    file: &'a File,
     service: &'a Service,
-    number: u16,
+    /// `None` for a group.
+    number: Option<u16>,
 }
 
 impl<'a> Port<'a> {
-    fn all(service: &'a Service) -> impl Iterator<Item = Self> {
-        let numbers = service.ports.value.iter();
-        numbers.map(move |port| Self {
+    fn all(file: &'a File, service: &'a Service) -> impl Iterator<Item = Self> {
+        let numbers = if service.is_grouped() {
+            vec![None]
+        } else {
+            service
+                .ports
+                .value
+                .iter()
+                .map(|ports| ports.value.single())
+                .collect()
+        };
+        numbers.into_iter().map(move |number| Self {
+            file,
             service,
-            number: port.value,
+            number,
         })
     }
 
-    /// What its id is made of.
+    /// The source of its id. A group keeps its id if its ports change.
     fn key(&self) -> String {
-        format!(
-            "{}/{}/{:?}",
-            self.service.name.value, self.number, self.service.protocol
-        )
+        let (service, number) = (self.service, self.number.unwrap_or(0));
+        format!("{}/{number}/{:?}", service.name.value, service.protocol)
     }
 
-    fn backend_key(&self, backend: &Backend) -> String {
-        let port = self.port_of(backend);
-        format!("{}/{}/{port}", self.key(), backend.address.value)
+    fn backend_key(&self, address: &Spanned<IpAddr>, port: Option<&Spanned<u16>>) -> String {
+        format!("{}/{}/{}", self.key(), address.value, self.port_of(port))
     }
 
-    fn port_of(&self, backend: &Backend) -> u16 {
-        backend.port.as_ref().map_or(self.number, |port| port.value)
+    /// A server's port. In a group, 0 stands for the port that the client used.
+    fn port_of(&self, own: Option<&Spanned<u16>>) -> u16 {
+        own.map(|port| port.value).or(self.number).unwrap_or(0)
+    }
+
+    /// The ports that it has at `vip`.
+    fn ports_at(&self, vip: IpNetwork) -> Vec<Interval> {
+        if let Some(number) = self.number {
+            return vec![Interval::of(number)];
+        }
+        let listed = |service: &'a Service| {
+            service
+                .ports
+                .value
+                .iter()
+                .filter_map(|ports| match ports.value {
+                    Ports::Listed(interval) => Some(interval),
+                    Ports::All => None,
+                })
+        };
+        if listed(self.service).next().is_some() {
+            return listed(self.service).collect();
+        }
+        let neighbours = self.file.services.iter().filter(|other| {
+            other.protocol == self.service.protocol
+                && other.vips.value.iter().any(|one| one.value == vip)
+        });
+        free_ports(neighbours.flat_map(listed).collect())
+    }
+
+    fn frontends(&self, vip: IpNetwork) -> impl Iterator<Item = proto::Frontend> {
+        self.ports_at(vip)
+            .into_iter()
+            .map(move |Interval { first, last }| proto::Frontend {
+                address: octets(vip.ip()),
+                port: first.into(),
+                last_port: if last == first { 0 } else { last.into() },
+                scope: proto::FrontendScope::External.into(),
+                prefix_length: match single(vip) {
+                    Some(_) => 0,
+                    None => vip.prefix().into(),
+                },
+                vpc: 0,
+            })
     }
 
     fn compile(&self, id: u32, backends: &BTreeMap<&str, u32>) -> proto::Service {
         let service = self.service;
+        let prefix = service.affinity_prefix.as_ref().map(|prefix| prefix.value);
+        let servers = service
+            .backends
+            .iter()
+            .map(|one| self.backend(backends, one));
+        let sorry = service.sorry.iter().map(|one| self.sorry(backends, one));
         proto::Service {
             id,
             namespace: NAMESPACE.to_owned(),
             name: service.name.value.clone(),
-            port_name: self.number.to_string(),
+            port_name: self.number.map(|port| port.to_string()).unwrap_or_default(),
             protocol: match service.protocol {
                 Protocol::Tcp => proto::Protocol::Tcp,
                 Protocol::Udp => proto::Protocol::Udp,
@@ -104,23 +167,9 @@ impl<'a> Port<'a> {
                 .vips
                 .value
                 .iter()
-                .map(|vip| proto::Frontend {
-                    address: octets(vip.value.ip()),
-                    port: self.number.into(),
-                    scope: proto::FrontendScope::External.into(),
-                    prefix_length: match single(vip.value) {
-                        Some(_) => 0,
-                        None => vip.value.prefix().into(),
-                    },
-                    vpc: 0,
-                    last_port: 0,
-                })
+                .flat_map(|vip| self.frontends(vip.value))
                 .collect(),
-            backends: service
-                .backends
-                .iter()
-                .map(|backend| self.backend(backends[&*self.backend_key(backend)], backend))
-                .collect(),
+            backends: servers.chain(sorry).collect(),
             scheduler: service.scheduler.to_string(),
             forwarding: service.forwarding.to_string(),
             tunnel: service.tunnel.to_string(),
@@ -131,6 +180,10 @@ impl<'a> Port<'a> {
                 udp_seconds: seconds(service.timeouts.udp),
             }),
             affinity_seconds: seconds(service.affinity),
+            affinity_prefix_ipv4: prefix.and_then(|prefix| prefix.ipv4).map_or(0, u32::from),
+            affinity_prefix_ipv6: prefix.and_then(|prefix| prefix.ipv6).map_or(0, u32::from),
+            quorum: number(service.quorum.as_ref()).max(service.sorry.is_some().into()),
+            hysteresis: number(service.hysteresis.as_ref()),
             source_ranges: service
                 .source_ranges
                 .iter()
@@ -145,23 +198,65 @@ impl<'a> Port<'a> {
         }
     }
 
-    fn backend(&self, id: u32, backend: &Backend) -> proto::Backend {
-        let address = backend.address.value;
+    fn backend(&self, ids: &BTreeMap<&str, u32>, backend: &Backend) -> proto::Backend {
         let state = match backend.weight {
             0 => proto::BackendState::Draining,
             _ => proto::BackendState::Active,
         };
         proto::Backend {
-            id,
-            address: octets(address),
-            port: self.port_of(backend).into(),
-            node: String::new(),
             weight: backend.weight.into(),
             state: state.into(),
-            name: address.to_string(),
+            max_connections: number(backend.max_connections.as_ref()),
+            resume_below: number(backend.resume_below.as_ref()),
+            ..self.server(ids, &backend.address, backend.port.as_ref())
+        }
+    }
+
+    fn sorry(&self, ids: &BTreeMap<&str, u32>, sorry: &Sorry) -> proto::Backend {
+        proto::Backend {
+            weight: 1,
+            state: proto::BackendState::Active.into(),
+            sorry: true,
+            name: format!("sorry-{}", sorry.address.value),
+            ..self.server(ids, &sorry.address, sorry.port.as_ref())
+        }
+    }
+
+    fn server(
+        &self,
+        ids: &BTreeMap<&str, u32>,
+        address: &Spanned<IpAddr>,
+        port: Option<&Spanned<u16>>,
+    ) -> proto::Backend {
+        proto::Backend {
+            id: ids[&*self.backend_key(address, port)],
+            address: octets(address.value),
+            port: self.port_of(port).into(),
+            name: address.value.to_string(),
             ..proto::Backend::default()
         }
     }
+}
+
+/// The ranges of ports between those that are `taken`, which are disjoint.
+fn free_ports(mut taken: Vec<Interval>) -> Vec<Interval> {
+    taken.sort_unstable();
+    let (mut free, mut first) = (Vec::new(), 1);
+    for interval in taken {
+        if first < interval.first {
+            let last = interval.first - 1;
+            free.push(Interval { first, last });
+        }
+        let Some(next) = interval.last.checked_add(1) else {
+            return free;
+        };
+        first = next;
+    }
+    free.push(Interval {
+        first,
+        last: u16::MAX,
+    });
+    free
 }
 
 /// The VIPs that some service wants this node to answer for.
@@ -183,6 +278,21 @@ fn announcements(file: &File) -> Vec<proto::Announcement> {
 
 fn health_check(health: &Health) -> proto::HealthCheck {
     let asked = health.asked();
+    let text = |given: &Option<Spanned<String>>, default: &str| {
+        given
+            .as_ref()
+            .map_or(default, |text| text.value.as_str())
+            .to_owned()
+    };
+    let (host, record) = if asked.kind == CheckKind::Dns {
+        (text(&health.name, "."), text(&health.record, "SOA"))
+    } else {
+        (text(&health.host, ""), String::new())
+    };
+    let statuses = health.status.iter().map(|status| proto::StatusRange {
+        first: status.value.first.into(),
+        last: status.value.last.into(),
+    });
     proto::HealthCheck {
         kind: asked.kind.to_string(),
         port: asked.port.into(),
@@ -191,8 +301,22 @@ fn health_check(health: &Health) -> proto::HealthCheck {
         timeout_milliseconds: asked.timeout_milliseconds,
         rise: asked.rise,
         fall: asked.fall,
-        ..proto::HealthCheck::default()
+        host,
+        statuses: statuses.collect(),
+        body: text(&health.body, ""),
+        send: health.datagram().expect("the file was checked").into(),
+        record,
+        command: health
+            .command
+            .iter()
+            .map(|word| word.value.clone())
+            .collect(),
+        user: text(&health.user, ""),
     }
+}
+
+fn number(given: Option<&Spanned<u32>>) -> u32 {
+    given.map_or(0, |number| number.value)
 }
 
 fn seconds(duration: Option<Seconds>) -> u32 {
@@ -254,6 +378,24 @@ mod tests {
             .map(|one| one.address.len())
             .collect();
         assert_eq!(announced, [4, 16]);
+    }
+
+    #[test]
+    fn all_is_one_service_at_the_ports_that_others_leave() {
+        let state = state(
+            "node: {name: lb, address: 192.0.2.11, uplinks: [eth0]}\n\
+             services:\n\
+             - {name: rest, vips: [203.0.113.1], ports: [all], backends: [{address: 192.0.2.21}]}\n\
+             - {name: ftp, vips: [203.0.113.1], ports: [60000-65535, 21, 23], backends: []}\n\
+             - {name: dns, vips: [203.0.113.1], ports: [53], protocol: udp, backends: []}\n",
+        );
+        let ports = |index: usize| {
+            let frontends = state.services[index].frontends.iter();
+            Vec::from_iter(frontends.map(|one| (one.port, one.last_port)))
+        };
+        assert_eq!(ports(0), [(1, 20), (22, 0), (24, 59_999)]);
+        assert_eq!(ports(1), [(60_000, 65_535), (21, 0), (23, 0)]);
+        assert_eq!(state.services[0].backends[0].port, 0);
     }
 
     #[test]

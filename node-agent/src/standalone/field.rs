@@ -1,4 +1,4 @@
-//! Values of the file that are more than their YAML type: durations with their unit, seeds.
+//! Values of the file that are more than their YAML type: durations with their unit, ranges, seeds.
 
 use std::fmt;
 
@@ -19,6 +19,22 @@ pub(crate) struct Seconds(pub(crate) u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Milliseconds(pub(crate) u32);
 
+/// A number, or a range such as "200-299" that includes both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Interval {
+    pub(crate) first: u16,
+    pub(crate) last: u16,
+}
+
+/// An entry of a service's `ports`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ports {
+    /// A port or a range.
+    Listed(Interval),
+    /// Every port that no other service has at the same VIP.
+    All,
+}
+
 /// Keys the flow hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seed(pub(crate) [u8; 16]);
@@ -31,6 +47,75 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Word<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?.to_ascii_lowercase();
         T::deserialize(text.into_deserializer()).map(Self)
+    }
+}
+
+impl Interval {
+    pub(crate) fn of(number: u16) -> Self {
+        Self {
+            first: number,
+            last: number,
+        }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        (first <= last).then_some(Self { first, last })
+    }
+}
+
+impl Ports {
+    /// The port, if this is just one.
+    pub(crate) fn single(self) -> Option<u16> {
+        match self {
+            Self::Listed(Interval { first, last }) if first == last => Some(first),
+            Self::Listed(_) | Self::All => None,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Interval {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = deserializer.deserialize_any(Scalar)?;
+        let problem = "has to be a number, or a rising range such as 200-299";
+        Self::parse(&text).ok_or_else(|| D::Error::custom(problem))
+    }
+}
+
+impl<'de> Deserialize<'de> for Ports {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = deserializer.deserialize_any(Scalar)?;
+        if text.eq_ignore_ascii_case("all") {
+            return Ok(Self::All);
+        }
+        let problem = "has to be a port up to 65535, a rising range such as 6000-6063, or `all`";
+        Interval::parse(&text)
+            .map(Self::Listed)
+            .ok_or_else(|| D::Error::custom(problem))
+    }
+}
+
+/// Reads a whole number or a string, as text.
+struct Scalar;
+
+impl Visitor<'_> for Scalar {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a whole number or a range")
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<String, E> {
+        Ok(text.to_owned())
     }
 }
 

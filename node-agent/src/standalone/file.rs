@@ -2,6 +2,7 @@
 //! check may refuse it.
 
 pub(super) mod failover;
+mod health;
 
 use std::{
     fmt,
@@ -9,14 +10,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fairlead_api::balancing::{CheckKind, Forwarding, HealthCheck, Scheduler, Tracking, Tunnel};
+use fairlead_api::balancing::{Forwarding, Scheduler, Tracking, Tunnel};
 use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_saphyr::{Location, Spanned};
 
 use self::failover::Failover;
+pub(crate) use self::health::Health;
 use super::{
-    field::{Milliseconds, Seconds, Word},
+    field::{Milliseconds, Ports, Seconds, Word},
     problem::Problem,
 };
 use crate::config::{Flows, default_cgroup, default_xdp};
@@ -118,8 +120,13 @@ pub(crate) struct Service {
     pub(crate) name: Spanned<String>,
     /// Addresses, or prefixes such as `203.0.113.0/28`.
     pub(crate) vips: Spanned<Vec<Spanned<IpNetwork>>>,
-    /// Every VIP serves each of these ports.
-    pub(crate) ports: Spanned<Vec<Spanned<u16>>>,
+    /// Every VIP serves each of these ports or ranges. `all` is every port that other services
+    /// leave free.
+    pub(crate) ports: Spanned<Vec<Spanned<Ports>>>,
+    /// Whether all ports share affinity, connection counts and limits, like an `fwmark` in IPVS
+    /// [default: only with a range or `all`].
+    #[serde(default)]
+    pub(crate) group_ports: Option<Spanned<bool>>,
     /// The protocol of all ports.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) protocol: Protocol,
@@ -138,6 +145,9 @@ pub(crate) struct Service {
     /// How long a client keeps its server [default: no affinity].
     #[serde(default)]
     pub(crate) affinity: Option<Seconds>,
+    /// Clients in one network share their affinity.
+    #[serde(default)]
+    pub(crate) affinity_prefix: Option<Spanned<AffinityPrefix>>,
     /// How long a flow entry lasts after the flow's last packet.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) timeouts: Timeouts,
@@ -154,8 +164,70 @@ pub(crate) struct Service {
     /// The servers' health check. Without it, all servers count as healthy.
     #[serde(default)]
     pub(crate) health: Option<Spanned<Health>>,
+    /// Below this total weight of healthy servers, they get no new connections [default: 1].
+    #[serde(default)]
+    pub(crate) quorum: Option<Spanned<u32>>,
+    /// The margin by which the total must fall below or rise above `quorum` [default: 0].
+    #[serde(default)]
+    pub(crate) hysteresis: Option<Spanned<u32>>,
+    /// The server that gets new connections below the quorum. It is never checked.
+    #[serde(default)]
+    pub(crate) sorry: Option<Sorry>,
     /// The service's real servers. This key is required.
     pub(crate) backends: Vec<Backend>,
+}
+
+impl Service {
+    /// Whether the dataplane gets one service for all ports, instead of one for each.
+    pub(crate) fn is_grouped(&self) -> bool {
+        self.group_ports.as_ref().is_some_and(|group| group.value) || self.has_range()
+    }
+
+    /// Whether `ports` has a range or `all`.
+    pub(crate) fn has_range(&self) -> bool {
+        self.ports
+            .value
+            .iter()
+            .any(|ports| ports.value.single().is_none())
+    }
+
+    /// The address and port of each backend, and then of the sorry server.
+    pub(crate) fn servers(
+        &self,
+    ) -> impl Iterator<Item = (&Spanned<IpAddr>, Option<&Spanned<u16>>)> {
+        let backends = self
+            .backends
+            .iter()
+            .map(|one| (&one.address, one.port.as_ref()));
+        backends.chain(
+            self.sorry
+                .iter()
+                .map(|one| (&one.address, one.port.as_ref())),
+        )
+    }
+}
+
+/// The lengths of the networks whose clients share one affinity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AffinityPrefix {
+    /// The prefix length for IPv4 clients [default: 32].
+    #[serde(default)]
+    pub(crate) ipv4: Option<u16>,
+    /// The prefix length for IPv6 clients [default: 128].
+    #[serde(default)]
+    pub(crate) ipv6: Option<u16>,
+}
+
+/// A server of last resort.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Sorry {
+    /// The server's address.
+    pub(crate) address: Spanned<IpAddr>,
+    /// The server's port [default: the service's port].
+    #[serde(default)]
+    pub(crate) port: Option<Spanned<u16>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
@@ -181,60 +253,6 @@ pub(crate) struct Timeouts {
     pub(crate) udp: Option<Seconds>,
 }
 
-/// A health check of real servers.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Health {
-    /// `tcp` connects, `http` expects a 2xx or 3xx status, and `ping` expects an echo reply.
-    pub(crate) check: Word<CheckKind>,
-    /// The port to check [default: the server's port].
-    #[serde(default)]
-    pub(crate) port: Option<Spanned<u16>>,
-    /// The path that `http` requests [default: `/`].
-    #[serde(default)]
-    pub(crate) path: Option<Spanned<String>>,
-    /// The time between two checks.
-    #[serde(
-        default = "default_interval",
-        deserialize_with = "or::default_interval"
-    )]
-    pub(crate) interval: Milliseconds,
-    /// How long a server may take to answer. The default shrinks to `interval` if that is shorter.
-    #[serde(default)]
-    pub(crate) timeout: Option<Milliseconds>,
-    /// An unhealthy server returns after this many successes in a row.
-    #[serde(default = "default_rise", deserialize_with = "or::default_rise")]
-    pub(crate) rise: Spanned<u32>,
-    /// A server becomes unhealthy after this many failures in a row.
-    #[serde(default = "default_fall", deserialize_with = "or::default_fall")]
-    pub(crate) fall: Spanned<u32>,
-}
-
-impl Health {
-    /// The same check in the form that a Service's annotation gives.
-    pub(crate) fn asked(&self) -> HealthCheck {
-        let kind = self.check.0;
-        let path = match &self.path {
-            Some(path) => &path.value,
-            None if kind == CheckKind::Http => "/",
-            None => "",
-        };
-        let interval_milliseconds = self.interval.0;
-        HealthCheck {
-            kind,
-            port: self.port.as_ref().map_or(0, |port| port.value),
-            path: path.to_owned(),
-            interval_milliseconds,
-            timeout_milliseconds: match self.timeout {
-                Some(timeout) => timeout.0,
-                None => TIMEOUT_MILLISECONDS.min(interval_milliseconds),
-            },
-            rise: self.rise.value,
-            fall: self.fall.value,
-        }
-    }
-}
-
 /// A real server.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -248,6 +266,12 @@ pub(crate) struct Backend {
     /// ones.
     #[serde(default = "default_weight", deserialize_with = "or::default_weight")]
     pub(crate) weight: u16,
+    /// With this many connections, the server gets no new ones [default: no limit].
+    #[serde(default)]
+    pub(crate) max_connections: Option<Spanned<u32>>,
+    /// A full server gets connections again below this count [default: three quarters of the limit].
+    #[serde(default)]
+    pub(crate) resume_below: Option<Spanned<u32>>,
 }
 
 impl File {
@@ -386,6 +410,7 @@ mod tests {
             sources: &[
                 "node-agent/src/standalone/file.rs",
                 "node-agent/src/standalone/file/failover.rs",
+                "node-agent/src/standalone/file/health.rs",
                 "node-agent/src/config.rs",
                 "lib/types/src/balancing.rs",
             ],

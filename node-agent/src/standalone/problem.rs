@@ -167,7 +167,7 @@ services:
         assert_eq!(meaning("weight: 2", "weight: ~"), without);
         let without = meaning("  scheduler: rr\n", "");
         let optional = "scheduler protocol forwarding tunnel tracking affinity timeouts drain source_ranges \
-                        announce health";
+                        announce health group_ports affinity_prefix quorum hysteresis sorry";
         for field in optional.split_whitespace() {
             assert_eq!(
                 meaning("scheduler: rr", &format!("{field}:")),
@@ -184,7 +184,9 @@ services:
         }
         let health =
             |rest: &str| meaning("scheduler: rr", &format!("health: {{check: TCP{rest}}}"));
-        for field in "port path interval timeout rise fall".split_whitespace() {
+        for field in "port path host status body send name command interval timeout rise fall"
+            .split_whitespace()
+        {
             assert_eq!(health(&format!(", {field}: ")), health(""), "{field}");
         }
     }
@@ -266,11 +268,6 @@ services:
                 "[80]",
                 "80",
                 "f:7:10: services[0].ports: has to be a list: begin each entry with `- `, or write them as [a, b]",
-            ),
-            (
-                "[80]",
-                "[80, https]",
-                "f:7:15: services[0].ports[1]: has to be a whole number from 0 to 65535",
             ),
             (
                 "weight: 2",

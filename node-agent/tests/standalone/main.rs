@@ -3,6 +3,7 @@
 //! servers.
 
 mod client;
+mod lvs;
 mod metrics;
 mod modes;
 mod prefixes;

@@ -126,6 +126,8 @@ impl<'a> SettingsFile<'a> {
             "bool" => value("boolean", "`false`"),
             "u8" | "u16" | "u32" | "u64" | "usize" => value("integer", "`0`"),
             "String" | "NodeName" | "Seed" => value("string", ""),
+            "Ports" => value("N, N-M or `all`", ""),
+            "Interval" => value("N or N-M", ""),
             "PathBuf" => value("path", ""),
             "IpAddr" => value("IP", ""),
             "SocketAddr" => value("IP:PORT", ""),

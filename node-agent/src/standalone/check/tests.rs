@@ -39,8 +39,9 @@ fn every_mistake_is_told_with_its_line_and_field() {
         (
             "  backend: []\n",
             "9: services[0].backend: unknown field `backend`, expected one of name, vips, \
-                 ports, protocol, scheduler, forwarding, tunnel, tracking, affinity, timeouts, \
-                 drain, source_ranges, announce, health, backends",
+                 ports, group_ports, protocol, scheduler, forwarding, tunnel, tracking, affinity, \
+                 affinity_prefix, timeouts, drain, source_ranges, announce, health, quorum, \
+                 hysteresis, sorry, backends",
         ),
         (
             "  backends:\n  - address: 192.0.2.256\n",
@@ -193,4 +194,110 @@ fn every_mistake_is_told_with_its_line_and_field() {
 fn text_that_is_no_yaml_is_refused_by_its_line() {
     let told = told("node:\n  name: \"lb\nservices: []\n");
     assert!(told.contains("quoted scalar"), "{told}");
+}
+
+#[test]
+fn ranges_thresholds_and_checks_are_refused_by_their_field() {
+    // The keys of a second service at the same VIP, and the fault.
+    let cases = [
+        ("ports: [all]", ""),
+        ("ports: [81-90, 91]", ""),
+        (
+            "ports: [70-90]",
+            "vips[0]: 203.0.113.1 port 80 is \"web\"'s already",
+        ),
+        (
+            "ports: [81-90, 90-99]",
+            "vips[0]: 203.0.113.1 port 90 is \"b\"'s already",
+        ),
+        ("ports: [all, 81]", "ports[0]: `all` must be the only entry"),
+        (
+            "ports: [0]",
+            "ports[0]: 0 is no port; for every port, write `all`",
+        ),
+        (
+            "ports: [81, https]",
+            "ports[1]: has to be a port up to 65535",
+        ),
+        ("ports: [90-81]", "ports[0]: has to be a port up to 65535"),
+        (
+            "ports: [all], group_ports: false",
+            "group_ports: cannot be false",
+        ),
+        (
+            "ports: [all], health: {check: tcp}",
+            "health.port: is missing",
+        ),
+        ("ports: [all], health: {check: ping}", ""),
+        (
+            "ports: [all], forwarding: dr, sorry: {address: 192.0.2.9, port: 81}",
+            "sorry.port: is not the service's",
+        ),
+        (
+            "ports: [81], sorry: {address: 192.0.2.21}",
+            "sorry.address: is given twice",
+        ),
+        (
+            "ports: [81], affinity_prefix: {ipv4: 24}",
+            "affinity_prefix: needs `affinity`",
+        ),
+        (
+            "ports: [81], affinity: 1m, affinity_prefix: {ipv4: 64}",
+            "affinity_prefix.ipv4: must be from 1 to 32",
+        ),
+        ("ports: [81], hysteresis: 1", "hysteresis: needs `quorum`"),
+        ("ports: [81], quorum: 0", "quorum: must be at least 1"),
+        (
+            "ports: [81], health: {check: https, status: [200-299, 401], body: ok}",
+            "",
+        ),
+        (
+            "ports: [81], health: {check: tcp, body: ok}",
+            "health.body: tcp has no body",
+        ),
+        (
+            "ports: [81], health: {check: http, status: [20]}",
+            "health.status: must be from 100",
+        ),
+        (
+            "ports: [81], health: {check: http, body: \"(\"}",
+            "health.body: is no regular expression",
+        ),
+        (
+            "ports: [81], health: {check: http, host: a b}",
+            "health.host: must be printable",
+        ),
+        (
+            "ports: [81], health: {check: udp, send_hex: abc}",
+            "health.send_hex: must be pairs",
+        ),
+        (
+            "ports: [81], health: {check: dns, record: S-OA}",
+            "health.record: \"S-OA\" is no record",
+        ),
+        (
+            "ports: [81], health: {check: script}",
+            "health.command: is missing",
+        ),
+        (
+            "ports: [81], health: {check: script, command: [sh]}",
+            "health.command: \"sh\" is not the absolute",
+        ),
+    ];
+    for (keys, fault) in cases {
+        let told = told(&format!(
+            "{NODE}  backends: []\n\
+             - {{name: b, vips: [203.0.113.1], {keys}, backends: [{{address: 192.0.2.21}}]}}\n"
+        ));
+        let expected = match fault {
+            "" => "fine".to_owned(),
+            fault => format!("10: services[1].{fault}"),
+        };
+        assert!(told.starts_with(&expected), "{keys}: {told}");
+    }
+    let limit = "  backends: [{address: 192.0.2.21, max_connections: 5, resume_below: 6}]\n";
+    assert_eq!(
+        told(&format!("{NODE}{limit}")),
+        "9: services[0].backends[0].resume_below: must be from 1 to `max_connections`"
+    );
 }
