@@ -134,6 +134,13 @@ impl Trail {
         }
     }
 
+    /// Records the start of a watch that has no response of its own.
+    pub(crate) fn started(&self, code: u16) {
+        let mut event = self.event();
+        event.code = Some(code);
+        self.record(&event, Stage::ResponseStarted);
+    }
+
     pub(crate) fn panicked(&self) {
         self.event().stage = Stage::Panic;
     }

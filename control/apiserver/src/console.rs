@@ -63,9 +63,12 @@ impl<'a> Route<'a> {
     }
 }
 
-/// Whether every user may use this path. It concerns only the user's own sessions.
+/// Whether every user may use this path. It concerns only the user's own sessions, or checks each list by itself.
 pub(crate) fn is_for_every_user(target: Target<'_>) -> bool {
-    matches!(target, Target::Path(SESSION_PATH | LINK_PATH))
+    matches!(
+        target,
+        Target::Path(SESSION_PATH | LINK_PATH | crate::live::PATH)
+    )
 }
 
 /// The secret of the session that a request claims, or 403 for a page of another origin.

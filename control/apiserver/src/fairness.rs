@@ -26,6 +26,8 @@ const UID_HEADERS: [HeaderName; 2] = [
 ];
 /// A list takes one seat for this many objects.
 const OBJECTS_PER_SEAT: usize = 100;
+/// More objects take no more seats.
+pub(crate) const OBJECTS_MAX: usize = WIDTH_MAX as usize * OBJECTS_PER_SEAT;
 /// Decoding and checking this much JSON takes about a millisecond. A request that handles more steps aside.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
 
@@ -69,7 +71,7 @@ pub(crate) async fn seated(
         Target::Object(path) => weigh(api, request, path),
         Target::Path(_) => (1, 0),
     };
-    let seats = Arc::new(admit(api, flow, request, width).await?);
+    let seats = Arc::new(admit(api, flow, &request.user, width).await?);
     let unless_given_up = Arc::downgrade(&seats);
     holding(seats, async {
         // A deletion of many objects handles one at a time, and waits for each commit.
@@ -88,14 +90,34 @@ pub(crate) async fn seated(
     .await
 }
 
+/// Runs work that reads so many objects outside of a request, with the seats of a list. It fails with 429.
+pub(crate) async fn over_objects<F: Future>(
+    api: &Api,
+    flow: &Flow,
+    user: &User,
+    objects: usize,
+    work: Pin<&mut F>,
+) -> Result<F::Output, Status> {
+    let width = objects.clamp(1, OBJECTS_MAX).div_ceil(OBJECTS_PER_SEAT) as u32;
+    let seats = admit(api, flow, user, width).await?;
+    let output = holding(seats, async {
+        if width > 1 {
+            aside(work).await
+        } else {
+            work.await
+        }
+    });
+    Ok(output.await)
+}
+
 /// Gives the seats back before the response is sent, so a client that reads slowly holds none.
 pub(crate) fn release(response: &mut Response) {
     response.extensions_mut().remove::<Arc<Seats>>();
 }
 
-async fn admit(api: &Api, flow: &Flow, request: &Request, width: u32) -> Result<Seats, Status> {
+async fn admit(api: &Api, flow: &Flow, user: &User, width: u32) -> Result<Seats, Status> {
     api.fairness.admit(flow, width).await.map_err(|rejection| {
-        tracing::debug!(?rejection, user = request.user.name, "too many requests");
+        tracing::debug!(?rejection, user = user.name, "too many requests");
         Status {
             code: 429,
             reason: "TooManyRequests",
@@ -142,10 +164,9 @@ fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize) {
         .get("labelSelector")
         .or(query.get("fieldSelector"))
         .is_some();
-    let most = WIDTH_MAX as usize * OBJECTS_PER_SEAT;
     let most = match query.number("limit") {
-        Ok(Some(limit @ 1..)) if !has_selector => most.min(limit as usize),
-        _ => most,
+        Ok(Some(limit @ 1..)) if !has_selector => OBJECTS_MAX.min(limit as usize),
+        _ => OBJECTS_MAX,
     };
     let prefix = Key::prefix(&stored.group, &stored.plural, path.namespace);
     let entries = snapshot.range(&prefix, None).take(most);

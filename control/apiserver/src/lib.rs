@@ -22,6 +22,7 @@ mod fairness;
 mod forwarding;
 mod front_proxy;
 mod handlers;
+mod live;
 mod metrics;
 mod nodes;
 mod pod;

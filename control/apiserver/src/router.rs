@@ -28,7 +28,7 @@ use crate::{
         health, join, list, log, log_search, members, nodes, patch, proxy, review, root, scale,
         token, update, usage, watch,
     },
-    metrics,
+    live, metrics,
     query::Query,
     request::{ObjectPath, Request, Target},
     response::{self, Response},
@@ -64,7 +64,7 @@ pub(crate) async fn answer(
         request.extensions_mut().insert(visit.clone());
     }
     let encoding = Encoding::of(&request);
-    let answering = pin!(try_answer(&api, peer, path, request));
+    let answering = pin!(try_answer(&api, peer, source, path, request));
     let answered = AssertUnwindSafe(one_request(answering)).catch_unwind();
     let mut response = match answered.await {
         Ok(Ok(response)) => response,
@@ -104,14 +104,18 @@ pub(crate) async fn answer(
 /// Each request's future is as large as its largest step, and is copied a few times. All but a get's steps are
 /// therefore boxed, here and below.
 async fn try_answer(
-    api: &Api,
+    api: &Arc<Api>,
     peer: Option<Arc<User>>,
+    source: IpAddr,
     raw_path: &str,
     request: http::Request<Incoming>,
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
     if let Some(route) = console::Route::parse(&parts.method, raw_path) {
         return Box::pin(console::answer(api, peer, route, &parts, incoming)).await;
+    }
+    if raw_path == live::PATH {
+        return Box::pin(live::open(api, peer, source, parts)).await;
     }
     let path = percent_decode_str(raw_path).decode_utf8_lossy();
     let query = Query::parse(parts.uri.query());

@@ -11,6 +11,7 @@
 pub mod command;
 mod handshake;
 mod link;
+pub mod messages;
 pub mod output;
 pub mod port_forward;
 mod spdy;

@@ -14,7 +14,7 @@ use fairlead_stream::{
     pod::{ATTACH, EXEC, PORT_FORWARD, PortRequest, ProcessRequest, StdioOptions},
 };
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use hyper::upgrade::Upgraded;
+use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -150,7 +150,7 @@ async fn process(
     })
 }
 
-/// Responds with 101, and runs `serve` on the connection until it ends or the server stops.
+/// As [`switch`], for a connection to a pod, which only the leader can serve.
 pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
     api: &Api,
     request: &Request,
@@ -158,10 +158,17 @@ pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
     serve: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
 ) -> Result<Response, Status> {
     api.require_leader()?;
-    let upgrade = request
-        .upgrade
-        .clone()
-        .ok_or_else(|| refuse(HandshakeError::NoUpgrade))?;
+    switch(api, request.upgrade.clone(), headers, serve)
+}
+
+/// Responds with 101, and runs `serve` on the connection until it ends or the server stops.
+pub(crate) fn switch<F: Future<Output = io::Result<()>> + Send>(
+    api: &Api,
+    upgrade: Option<OnUpgrade>,
+    headers: HeaderMap,
+    serve: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
+) -> Result<Response, Status> {
+    let upgrade = upgrade.ok_or_else(|| refuse(HandshakeError::NoUpgrade))?;
     let session = async move {
         let io = upgrade.await.map_err(io::Error::other)?;
         serve(TokioIo::new(io)).await
@@ -169,7 +176,7 @@ pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
     let stopping = api.stopping.clone();
     tokio::spawn(async move {
         if let Some(Err(error)) = stopping.run_until_cancelled(Box::pin(session)).await {
-            tracing::debug!(%error, "a connection to a pod ended early");
+            tracing::debug!(%error, "an upgraded connection ended early");
         }
     });
     let mut response = Response::default();
@@ -188,7 +195,7 @@ async fn open(
     opened.map_err(|status| status.message)
 }
 
-pub(super) fn refuse(error: HandshakeError) -> Status {
+pub(crate) fn refuse(error: HandshakeError) -> Status {
     Status::bad_request(error.to_string())
 }
 

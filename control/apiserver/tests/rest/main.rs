@@ -20,6 +20,7 @@ mod front_proxy;
 mod gateway_api;
 mod kinds;
 mod lists;
+mod live;
 mod log_search;
 mod logs;
 mod long_work;

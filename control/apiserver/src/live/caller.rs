@@ -1,0 +1,126 @@
+//! Checks a list's watches as if each were a request with the credentials that opened the WebSocket.
+
+use std::{net::IpAddr, sync::Arc};
+
+use fairlead_access::User;
+use fairlead_api::{resource::Resource, status::Status};
+use http::request::Parts;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::{
+    access,
+    api::Api,
+    audit::Trail,
+    query::Query,
+    request::{ObjectPath, Target},
+    selection::Selection,
+};
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b':');
+
+/// The request that opened a WebSocket.
+pub(super) struct Caller {
+    pub(super) api: Arc<Api>,
+    peer: Option<Arc<User>>,
+    address: IpAddr,
+    head: Parts,
+}
+
+/// A watch of one kind, in one namespace or in all.
+pub(super) struct Watched {
+    pub(super) resource: Resource,
+    pub(super) namespace: Option<String>,
+    pub(super) name: Option<String>,
+    /// The encoded query, with `watch` and the selectors.
+    pub(super) query: String,
+}
+
+impl Caller {
+    pub(super) fn new(
+        api: Arc<Api>,
+        peer: Option<Arc<User>>,
+        address: IpAddr,
+        mut head: Parts,
+    ) -> Self {
+        // The handshake's event is complete with its response.
+        head.extensions.remove::<Arc<Trail>>();
+        Self {
+            api,
+            peer,
+            address,
+            head,
+        }
+    }
+
+    /// Begins a watch's event in the audit log, if there is one.
+    pub(super) fn trail(&self, watched: &Watched) -> Option<Arc<Trail>> {
+        self.api.audit.as_ref()?;
+        let mut request = http::Request::from_parts(self.head.clone(), ());
+        // A command is far shorter than the longest URI, and every part is escaped.
+        *request.uri_mut() = watched.uri().parse().unwrap_or_default();
+        let id = uuid::Uuid::new_v4().to_string();
+        Trail::begin(&self.api, &mut request, &id, self.address)
+    }
+
+    /// The user, or 401 if the credentials have ended, or 403.
+    pub(super) async fn check(
+        &self,
+        watched: &Watched,
+        trail: Option<&Arc<Trail>>,
+    ) -> Result<Arc<User>, Status> {
+        let mut head = self.head.clone();
+        if let Some(trail) = trail {
+            head.extensions.insert(Arc::clone(trail));
+        }
+        let (peer, query) = (self.peer.clone(), Query::parse(Some(&watched.query)));
+        let sender =
+            access::check_request(&self.api, peer, &head, watched.target(), &query).await?;
+        Ok(sender.user)
+    }
+}
+
+impl Watched {
+    pub(super) fn target(&self) -> Target<'_> {
+        Target::Object(ObjectPath {
+            group: &self.resource.group,
+            version: &self.resource.version,
+            plural: &self.resource.plural,
+            namespace: self.namespace.as_deref(),
+            name: self.name.as_deref(),
+            subresource: None,
+            has_tail: false,
+            has_watch_prefix: false,
+        })
+    }
+
+    pub(super) fn selection(&self) -> Result<Selection, Status> {
+        match &self.name {
+            Some(name) => Selection::named(&self.resource, name),
+            None => Selection::parse(&self.resource, &Query::parse(Some(&self.query))),
+        }
+    }
+
+    fn uri(&self) -> String {
+        let segment = |prefix: &str, name: &Option<String>| match name {
+            Some(name) => format!("{prefix}{}", utf8_percent_encode(name, ESCAPED)),
+            None => String::new(),
+        };
+        let root = if self.resource.group.is_empty() {
+            "api"
+        } else {
+            "apis"
+        };
+        format!(
+            "/{root}/{}{}/{}{}?{}",
+            self.resource.api_version(),
+            segment("/namespaces/", &self.namespace),
+            self.resource.plural,
+            segment("/", &self.name),
+            self.query,
+        )
+    }
+}

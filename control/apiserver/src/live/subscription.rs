@@ -1,0 +1,221 @@
+//! The task of one list: it loads the list, follows its feeds and its view, and sends the window's changes.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use fairlead_api::{catalog::Catalog, kinds::POD, resource::Resource, status::Status};
+use fairlead_live::{
+    List, concerns_pods,
+    protocol::{Message, Skipped, Source, View},
+};
+use fairlead_registry::step_aside_if;
+use fairlead_store::Event;
+use futures::future::select_all;
+use jiff::Timestamp;
+use tokio::{sync::watch, time::sleep};
+
+use super::{
+    Outbox,
+    caller::{Caller, Watched},
+    feed::{Feed, Role},
+    periods,
+};
+use crate::{api::one_request, fairness};
+
+/// Changes within this time after an update share the next one.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Rendering more rows can take several milliseconds.
+const INLINE_ROWS_MAX: usize = 100;
+
+pub(super) struct Subscription {
+    pub(super) id: u32,
+    pub(super) source: Source,
+    pub(super) views: watch::Receiver<View>,
+    pub(super) caller: Arc<Caller>,
+    pub(super) outbox: Outbox,
+}
+
+impl Subscription {
+    /// Runs until an error, which the page is told.
+    pub(super) async fn run(mut self) {
+        let status = loop {
+            match self.follow().await {
+                // The list must be loaded again: it fell behind, or its kinds or permissions have changed.
+                Ok(()) | Err(Status { code: 410, .. }) => sleep(PAUSE).await,
+                Err(status) => break status,
+            }
+        };
+        self.outbox.fail(Some(self.id), status).await;
+    }
+
+    async fn follow(&mut self) -> Result<(), Status> {
+        let view = self.views.borrow_and_update().clone();
+        let (mut list, mut feeds) = one_request(Box::pin(self.load(view))).await?;
+        let (api, mut periods) = (Arc::clone(&self.caller.api), periods());
+        loop {
+            let is_long = list.window_rows() > INLINE_ROWS_MAX;
+            if let Some(update) = step_aside_if(is_long, || list.update(Timestamp::now())) {
+                self.outbox
+                    .send(&Message::Rows {
+                        id: self.id,
+                        update,
+                    })
+                    .await;
+            }
+            sleep(PAUSE).await;
+            tokio::select! {
+                (index, event) = next_change(&mut feeds) => feeds[index].apply(&api, event?, &mut list).await?,
+                Ok(()) = self.views.changed() => {
+                    let view = self.views.borrow_and_update().clone();
+                    show(&self.caller, &feeds[feeds.len() - 1], &mut list, view).await?;
+                }
+                _ = periods.tick() => {
+                    if !one_request(Box::pin(still_hold(&self.caller, &feeds))).await? {
+                        return Ok(());
+                    }
+                    list.age();
+                }
+            }
+            for feed in &mut feeds {
+                feed.drain(&api, &mut list).await?;
+            }
+        }
+    }
+
+    /// Returns the list and its feeds, of which the last has rows. Sends `start`.
+    async fn load(&self, view: View) -> Result<(List, Vec<Feed>), Status> {
+        let (api, source) = (&self.caller.api, &self.source);
+        source.check()?;
+        api.latest().await?;
+        api.registry.catch_up(&api.store);
+        let catalog = api.registry.catalog();
+        let (mut resources, mut refusals) = (Vec::new(), Vec::new());
+        for kind in &source.kinds {
+            match resolve(&catalog, kind) {
+                Ok(resource) => resources.push(resource),
+                Err(status) => refusals.push((kind.clone(), None, status)),
+            }
+        }
+        let plan = watches(source, &resources);
+        let (mut list, mut feeds) = (List::new(source.clone(), resources, view)?, Vec::new());
+        for (watched, role) in plan {
+            let resource = &watched.resource;
+            let kind = format!("{}/{}", resource.api_version(), resource.plural);
+            let namespace = watched.namespace.clone();
+            match Feed::open(&self.caller, watched, role, &mut list).await {
+                Ok(feed) => feeds.push(feed),
+                // Without their pods, workloads still have their own errors.
+                Err(Status { code: 403, .. }) if role == Role::Pods => {}
+                Err(
+                    status @ Status {
+                        code: 403 | 405, ..
+                    },
+                ) => refusals.push((kind, namespace, status)),
+                Err(status) => return Err(status),
+            }
+        }
+        if feeds.last().is_none_or(|feed| feed.role != Role::Rows) {
+            return Err(refusals.swap_remove(0).2);
+        }
+        let start = Message::Start {
+            id: self.id,
+            columns: list.headings(),
+            skipped: skipped(refusals),
+        };
+        self.outbox.send(&start).await;
+        Ok((list, feeds))
+    }
+}
+
+fn resolve(catalog: &Catalog, kind: &str) -> Result<Resource, Status> {
+    let (api_version, plural) = kind.rsplit_once('/').unwrap_or_default();
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    let resource = catalog.by_path(group, version, plural).cloned();
+    resource.ok_or_else(|| Status {
+        message: format!("source.kinds names {kind:?}, which this server does not store: write GROUP/VERSION/PLURAL, or v1/PLURAL"),
+        ..Status::unknown_path()
+    })
+}
+
+/// The pods come first, so that each row is placed once.
+fn watches(source: &Source, resources: &[Resource]) -> Vec<(Watched, Role)> {
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    query.append_pair("watch", "true");
+    for (name, selector) in [
+        ("labelSelector", &source.labels),
+        ("fieldSelector", &source.fields),
+    ] {
+        if !selector.is_empty() {
+            query.append_pair(name, selector);
+        }
+    }
+    let query = query.finish();
+    let mut named = Vec::from_iter(source.namespaces.iter().cloned().map(Some));
+    named.sort_unstable();
+    named.dedup();
+
+    let needs_pods = source.with_pods && resources.iter().any(concerns_pods);
+    let pods = needs_pods.then_some((&*POD, Role::Pods));
+    let rows = resources.iter().map(|resource| (resource, Role::Rows));
+    let mut watches = Vec::new();
+    for (resource, role) in pods.into_iter().chain(rows) {
+        let is_split = resource.is_namespaced() && !named.is_empty();
+        for namespace in if is_split { named.clone() } else { vec![None] } {
+            let (name, query) = match role {
+                Role::Rows => (source.name.clone(), query.clone()),
+                Role::Pods => (None, "watch=true".to_owned()),
+            };
+            let resource = resource.clone();
+            watches.push((
+                Watched {
+                    resource,
+                    namespace,
+                    name,
+                    query,
+                },
+                role,
+            ));
+        }
+    }
+    watches
+}
+
+fn skipped(refusals: Vec<(String, Option<String>, Status)>) -> Vec<Skipped> {
+    let skipped = refusals
+        .into_iter()
+        .map(|(resource, namespace, status)| Skipped {
+            resource,
+            namespace,
+            failure: status.into(),
+        });
+    skipped.collect()
+}
+
+/// The next change of any feed, and that feed's index. Cancel safe.
+async fn next_change(feeds: &mut [Feed]) -> (usize, Result<Event, Status>) {
+    let mut changes = Vec::new();
+    for feed in feeds {
+        changes.push(Box::pin(feed.next()));
+    }
+    let (event, index, _) = select_all(changes).await;
+    (index, event)
+}
+
+/// A new text or order reads every object, so it needs seats as the loading did.
+async fn show(caller: &Caller, feed: &Feed, list: &mut List, view: View) -> Result<(), Status> {
+    let objects = list.cost_of(&view);
+    let showing = pin!(async { list.show(view, Timestamp::now()) });
+    fairness::over_objects(&caller.api, &feed.flow, &feed.user, objects, showing).await?
+}
+
+/// Whether every feed's kind is unchanged and still allowed. It fails if the credentials have ended.
+async fn still_hold(caller: &Caller, feeds: &[Feed]) -> Result<bool, Status> {
+    let catalog = caller.api.registry.catalog();
+    for feed in feeds {
+        match caller.check(&feed.watched, None).await {
+            Ok(_) if catalog.contains(&feed.watched.resource) => {}
+            Ok(_) | Err(Status { code: 403, .. }) => return Ok(false),
+            Err(status) => return Err(status),
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,195 @@
+//! The console's live lists, over a real WebSocket.
+
+use hyper::upgrade::{self, Upgraded};
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::timeout,
+};
+
+use crate::{
+    audit::{audited, events},
+    fixture::{Client, Server, TIMEOUT},
+    members::leader_and_follower,
+    objects::pod,
+    rbac::bind,
+};
+
+const LIVE: &str = "/fairlead/v1/live";
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const HANDSHAKE: [(&str, &str); 5] = [
+    ("connection", "Upgrade"),
+    ("upgrade", "websocket"),
+    ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+    ("sec-websocket-version", "13"),
+    ("sec-websocket-protocol", "v1.live.fairlead.io"),
+];
+
+struct Page(TokioIo<Upgraded>);
+
+impl Page {
+    async fn open(client: &Client) -> Self {
+        let response = client.request("GET", LIVE, &HANDSHAKE, "").await;
+        assert_eq!(response.status(), 101);
+        Self(TokioIo::new(upgrade::on(response).await.unwrap()))
+    }
+
+    /// A text frame with a mask of zeros (RFC 6455 §5.2).
+    async fn send(&mut self, command: Value) {
+        let text = command.to_string();
+        let mut frame = vec![0x81];
+        match u16::try_from(text.len()).unwrap() {
+            short @ ..126 => frame.push(0x80 | short as u8),
+            long => frame.extend([0xfe].into_iter().chain(long.to_be_bytes())),
+        }
+        frame.extend([0; 4].into_iter().chain(text.bytes()));
+        self.0.write_all(&frame).await.unwrap();
+        self.0.flush().await.unwrap();
+    }
+
+    async fn subscribe(&mut self, source: Value, view: Value) {
+        self.send(json!({"type": "subscribe", "id": 1, "source": source, "view": view}))
+            .await;
+    }
+
+    /// The next message that is no heartbeat.
+    async fn next(&mut self) -> Value {
+        let reading = async {
+            loop {
+                let is_binary = self.0.read_u8().await.unwrap() == 0x82;
+                let length = match self.0.read_u8().await.unwrap() {
+                    126 => self.0.read_u16().await.unwrap().into(),
+                    short => usize::from(short),
+                };
+                let mut payload = vec![0; length];
+                self.0.read_exact(&mut payload).await.unwrap();
+                if is_binary && payload != br#"{"type":"alive"}"# {
+                    return serde_json::from_slice::<Value>(&payload).unwrap();
+                }
+            }
+        };
+        timeout(TIMEOUT, reading).await.expect("a message arrives")
+    }
+
+    /// The next update's total, and the names of its rows.
+    async fn rows(&mut self) -> Value {
+        let update = self.next().await;
+        let rows = update["rows"]
+            .as_array()
+            .unwrap_or_else(|| panic!("{update}"));
+        json!([
+            update["total"],
+            Vec::from_iter(rows.iter().map(|row| &row["name"]))
+        ])
+    }
+}
+
+#[tokio::test]
+async fn follower_sends_a_window_and_its_changes() {
+    let (leader, follower) = leader_and_follower().await;
+    let admin = leader.admin();
+    for name in ["b", "c", "d", "other"] {
+        admin.post(PODS, &pod(name)).await.expect(201);
+    }
+    let mut page = Page::open(&follower.admin()).await;
+    let source = json!({"kinds": ["v1/pods"], "labels": "app!=other"});
+    page.subscribe(source, json!({"limit": 2})).await;
+    assert_eq!(page.next().await["columns"][0]["name"], "Ready");
+    assert_eq!(page.rows().await, json!([3, ["b", "c"]]));
+
+    admin.post(PODS, &pod("a")).await.expect(201);
+    assert_eq!(page.rows().await, json!([4, ["a"]]));
+
+    let leaving = json!({"metadata": {"labels": {"app": "other"}}});
+    admin
+        .patch(&format!("{PODS}/b"), "merge", &leaving)
+        .await
+        .expect(200);
+    assert_eq!(page.rows().await, json!([3, ["c"]]));
+
+    page.send(json!({"type": "view", "id": 1, "view": {"offset": 2}}))
+        .await;
+    assert_eq!(page.rows().await, json!([3, ["d"]]));
+}
+
+#[tokio::test]
+async fn list_has_the_users_rights_and_ends_with_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("audit.log");
+    let server = audited(&log).await;
+    let admin = server.admin();
+    admin.post(PODS, &pod("p")).await.expect(201);
+    bind(&admin, "view", "ann").await.expect(201);
+    let mut page = Page::open(&server.client("ann", None)).await;
+    page.subscribe(json!({"kinds": ["v1/pods"]}), json!({}))
+        .await;
+    assert_eq!(page.next().await["code"], 403);
+
+    let source = json!({"kinds": ["v1/secrets", "v1/pods"], "namespaces": ["default"]});
+    page.subscribe(source, json!({})).await;
+    assert_eq!(page.next().await["skipped"][0]["resource"], "v1/secrets");
+    assert_eq!(page.rows().await, json!([1, ["p"]]));
+    let uri = format!("{PODS}?watch=true");
+    let found = events(&log, "ResponseStarted", |event| event["requestURI"] == uri).await;
+    assert_eq!(found[0]["user"]["username"], "ann");
+    assert_eq!(found[0]["verb"], "watch");
+
+    let binding = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings/view";
+    admin.delete(binding).await.expect(200);
+    assert_eq!(page.next().await["code"], 403);
+}
+
+#[tokio::test]
+async fn bad_subscription_is_refused_by_its_field() {
+    let server = Server::start().await;
+    let mut page = Page::open(&server.admin()).await;
+    for (source, view, says) in [
+        (json!({}), json!({}), "source.kinds"),
+        (json!({"kinds": ["pods"]}), json!({}), "source.kinds"),
+        (
+            json!({"kinds": ["v1/pods"], "namespaces": [""]}),
+            json!({}),
+            "source.namespaces",
+        ),
+        (
+            json!({"kinds": ["v1/pods"], "name": "p", "labels": "a"}),
+            json!({}),
+            "source.name",
+        ),
+        (
+            json!({"kinds": ["v1/pods"], "fields": "size=1"}),
+            json!({}),
+            "size",
+        ),
+        (json!({"kinds": ["v1/pods"]}), json!({"page": 1}), "page"),
+    ] {
+        page.subscribe(source, view).await;
+        let error = page.next().await;
+        assert_eq!(error["id"], 1);
+        assert!(error["message"].as_str().unwrap().contains(says), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn strangers_and_foreign_pages_get_no_socket() {
+    let server = Server::start().await;
+    let stranger = server.stranger();
+    assert_eq!(
+        stranger.request("GET", LIVE, &HANDSHAKE, "").await.status(),
+        401
+    );
+    let admin = server.admin();
+    for (origin, code) in [
+        ("https://example.com", 403),
+        ("null", 403),
+        ("http://localhost:8001", 101),
+    ] {
+        let headers = [&HANDSHAKE[..], &[("origin", origin)]].concat();
+        assert_eq!(
+            admin.request("GET", LIVE, &headers, "").await.status(),
+            code,
+            "{origin}"
+        );
+    }
+}

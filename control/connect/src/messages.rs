@@ -1,0 +1,36 @@
+//! A WebSocket whose messages the caller interprets.
+
+use std::io;
+
+use bytes::Bytes;
+use http::HeaderMap;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::mpsc::{Receiver, Sender},
+};
+
+use crate::{Handshake, HandshakeError, link, websocket};
+
+/// Accepts a WebSocket with this subprotocol.
+///
+/// # Errors
+/// If the request is no such upgrade.
+pub fn negotiate(
+    request: &HeaderMap,
+    protocol: &'static str,
+) -> Result<Handshake<()>, HandshakeError> {
+    Handshake::negotiate(request, &[(protocol, ())], &[])
+}
+
+/// Runs `session` with the client's messages and a queue of binary messages to it. The connection closes when the
+/// session has ended and every copy of the sender is dropped.
+///
+/// # Errors
+/// If the connection or the session fails.
+pub async fn serve<F: Future<Output = io::Result<()>>>(
+    mut io: impl AsyncRead + AsyncWrite + Unpin,
+    session: impl FnOnce(Receiver<Bytes>, Sender<Bytes>) -> F,
+) -> io::Result<()> {
+    websocket::run(&mut io, |link| session(link.incoming, link.outgoing)).await?;
+    link::linger(io).await
+}

@@ -1,0 +1,188 @@
+//! An object's state and last error, from its status.
+
+mod pod;
+#[cfg(test)]
+mod tests;
+mod workload;
+
+use fairlead_api::{
+    json::{list, text},
+    resource::Resource,
+};
+use jiff::Timestamp;
+use serde_json::Value;
+
+pub(crate) use self::pod::Pod;
+use crate::protocol::State;
+
+/// A longer message is cut, because each change of a row sends it again.
+const MESSAGE_BYTES_MAX: usize = 500;
+/// The conditions that Kubernetes, the Gateway API and most operators set to True on a working object.
+const GOOD_CONDITIONS: [&str; 6] = [
+    "Accepted",
+    "ResolvedRefs",
+    "Programmed",
+    "Established",
+    "Available",
+    "Ready",
+];
+
+/// The summary that a row shows first. A text is empty if there is nothing to say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Health {
+    pub(crate) state: State,
+    pub(crate) reason: String,
+    pub(crate) error: String,
+    pub(crate) waiting: String,
+}
+
+impl Health {
+    /// Of any kind but Pod, for which see [`Pod::health`].
+    pub(crate) fn of(resource: &Resource, object: &Value) -> Self {
+        if !object["metadata"]["deletionTimestamp"].is_null() {
+            let finalizers = list(object, "/metadata/finalizers").iter();
+            let finalizers = Vec::from_iter(finalizers.filter_map(Value::as_str));
+            return Self::terminating().waiting_for(&finalizers.join(", "));
+        }
+        match (resource.group.as_str(), resource.kind.as_str()) {
+            ("apps", "Deployment") => workload::deployment(object),
+            ("apps", "StatefulSet") => workload::stateful_set(object),
+            ("apps", "DaemonSet") => workload::daemon_set(object),
+            ("apps", "ReplicaSet") | ("", "ReplicationController") => workload::replica_set(object),
+            ("batch", "Job") => workload::job(object),
+            ("batch", "CronJob") => workload::cron_job(object),
+            ("", "Node") => node(object),
+            ("" | "events.k8s.io", "Event") => event(object),
+            ("", "Service") if object["spec"]["type"] == "LoadBalancer" => {
+                match list(object, "/status/loadBalancer/ingress") {
+                    [] => Self::new(State::Progressing, "Pending").waiting_for("an address"),
+                    _ => generic(object),
+                }
+            }
+            _ => generic(object),
+        }
+    }
+
+    fn new(state: State, reason: &str) -> Self {
+        Self {
+            state,
+            reason: reason.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    fn terminating() -> Self {
+        Self::new(State::Progressing, "Terminating")
+    }
+
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.reason == "Terminating"
+    }
+
+    /// With the reason and the message of a condition.
+    fn by_condition(state: State, condition: &Value) -> Self {
+        let reason = first_text(condition, &["/reason", "/type"]);
+        Self::new(state, reason).with_error(text(condition, "/message"))
+    }
+
+    fn with_error(mut self, error: &str) -> Self {
+        self.error = cut(error).to_owned();
+        self
+    }
+
+    fn waiting_for(mut self, waiting: &str) -> Self {
+        self.waiting = cut(waiting).to_owned();
+        self
+    }
+}
+
+/// The first text at these pointers that is not empty.
+pub(crate) fn first_text<'a>(object: &'a Value, pointers: &[&str]) -> &'a str {
+    let mut texts = pointers.iter().map(|pointer| text(object, pointer));
+    texts.find(|text| !text.is_empty()).unwrap_or_default()
+}
+
+/// The first time at these pointers, in seconds since 1970.
+pub(crate) fn first_time(object: &Value, pointers: &[&str]) -> Option<i64> {
+    let time: Timestamp = first_text(object, pointers).parse().ok()?;
+    Some(time.as_second())
+}
+
+fn cut(message: &str) -> &str {
+    let message = message.trim();
+    &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]
+}
+
+fn condition<'a>(object: &'a Value, kind: &str, status: &str) -> Option<&'a Value> {
+    let mut conditions = list(object, "/status/conditions").iter();
+    conditions.find(|one| one["type"] == kind && one["status"] == status)
+}
+
+fn node(node: &Value) -> Health {
+    if condition(node, "Ready", "True").is_none() {
+        let told = condition(node, "Ready", "False").or(condition(node, "Ready", "Unknown"));
+        return match told {
+            Some(told) => {
+                Health::new(State::Failing, "NotReady").with_error(text(told, "/message"))
+            }
+            None => Health::new(State::Progressing, "Joining").waiting_for("its first status"),
+        };
+    }
+    let troubles = [
+        "MemoryPressure",
+        "DiskPressure",
+        "PIDPressure",
+        "NetworkUnavailable",
+    ];
+    let trouble = troubles
+        .into_iter()
+        .find_map(|kind| condition(node, kind, "True"));
+    match trouble {
+        Some(told) => {
+            Health::new(State::Warning, text(told, "/type")).with_error(text(told, "/message"))
+        }
+        None if node["spec"]["unschedulable"] == true => Health::new(State::Paused, "Cordoned"),
+        None => Health::new(State::Ok, "Ready"),
+    }
+}
+
+fn event(event: &Value) -> Health {
+    let reason = text(event, "/reason");
+    if event["type"] == "Warning" {
+        Health::new(State::Warning, reason).with_error(first_text(event, &["/message", "/note"]))
+    } else {
+        Health::new(State::Ok, reason)
+    }
+}
+
+/// By the conventions for conditions and phases. A route of the Gateway API has conditions for each parent.
+fn generic(object: &Value) -> Health {
+    let of_parents = list(object, "/status/parents").iter();
+    let of_parents = of_parents.flat_map(|parent| list(parent, "/conditions"));
+    let all = list(object, "/status/conditions").iter().chain(of_parents);
+    let good = Vec::from_iter(all.filter(|one| GOOD_CONDITIONS.contains(&text(one, "/type"))));
+    let with = |status: &str| good.iter().find(|one| one["status"] == status).copied();
+    let bad = || {
+        let mut kinds = ["Failed", "Degraded", "Stalled"].into_iter();
+        kinds.find_map(|kind| condition(object, kind, "True"))
+    };
+    if let Some(told) = with("False").or_else(bad) {
+        return Health::by_condition(State::Failing, told);
+    }
+    if let Some(told) = with("Unknown") {
+        return Health::new(State::Progressing, first_text(told, &["/reason", "/type"]))
+            .waiting_for(text(told, "/message"));
+    }
+    if let Some(told) = condition(object, "ScalingActive", "False") {
+        return Health::by_condition(State::Warning, told);
+    }
+    match text(object, "/status/phase") {
+        "" => Health::new(State::Ok, good.last().map_or("", |one| text(one, "/type"))),
+        phase @ ("Failed" | "Lost") => {
+            Health::new(State::Failing, phase).with_error(text(object, "/status/message"))
+        }
+        phase @ "Pending" => Health::new(State::Progressing, phase),
+        phase @ ("Succeeded" | "Completed") => Health::new(State::Done, phase),
+        phase => Health::new(State::Ok, phase),
+    }
+}

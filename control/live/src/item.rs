@@ -1,0 +1,154 @@
+//! An object in a list. It shares its bytes with the store, and is decoded again only while it is on the screen.
+
+use fairlead_api::{object, resource::Resource};
+use fairlead_store::Entry;
+use jiff::Timestamp;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::Value;
+
+use crate::{
+    health::{Health, Pod, first_time},
+    order::Rank,
+};
+
+/// The indexed fields that a search reads.
+const SEARCHED_FIELDS: [&str; 5] = [
+    "metadata.namespace",
+    "spec.nodeName",
+    "status.podIP",
+    "spec.clusterIP",
+    "involvedObject.name",
+];
+/// The times of an event's last occurrence, in both of its groups.
+const LAST_SEEN: [&str; 4] = [
+    "/series/lastObservedTime",
+    "/lastTimestamp",
+    "/deprecatedLastTimestamp",
+    "/eventTime",
+];
+
+/// Times are seconds since 1970.
+pub(crate) struct Item {
+    pub(crate) id: u64,
+    pub(crate) resource: Resource,
+    pub(crate) entry: Entry,
+    pub(crate) created: i64,
+    pub(crate) recent: i64,
+    /// An older pod says nothing about this workload: it belongs to a CronJob's earlier run.
+    pub(crate) pods_since: i64,
+    /// By the object alone.
+    pub(crate) own_health: Health,
+    /// Set if its pods tell more.
+    pub(crate) joined_health: Option<Box<Health>>,
+    pub(crate) rank: Rank,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Metadata {
+    creation_timestamp: Option<Timestamp>,
+    pub(crate) deletion_timestamp: Option<IgnoredAny>,
+    owner_references: Vec<Owner>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Owner {
+    pub(crate) api_version: String,
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    pub(crate) uid: String,
+    controller: Option<bool>,
+}
+
+impl Metadata {
+    pub(crate) fn created(&self) -> i64 {
+        self.creation_timestamp.map_or(0, Timestamp::as_second)
+    }
+
+    pub(crate) fn controller(&self) -> Option<&Owner> {
+        (self.owner_references.iter()).find(|owner| owner.controller == Some(true))
+    }
+}
+
+impl Item {
+    /// The list sets its id and its rank.
+    pub(crate) fn read(resource: &Resource, entry: Entry) -> (Self, Metadata) {
+        let (mut recent, mut pods_since) = (None, None);
+        let (own_health, metadata) = if resource.group.is_empty() && resource.kind == "Pod" {
+            let pod = Pod::decode(&entry.value);
+            (pod.health(), pod.metadata)
+        } else {
+            let object = decode(&entry);
+            match resource.kind.as_str() {
+                "Event" => recent = first_time(&object, &LAST_SEEN),
+                "CronJob" => pods_since = first_time(&object, &["/status/lastScheduleTime"]),
+                _ => {}
+            }
+            let metadata = Metadata::deserialize(&object["metadata"]).unwrap_or_default();
+            (Health::of(resource, &object), metadata)
+        };
+        let item = Self {
+            id: 0,
+            resource: resource.clone(),
+            entry,
+            created: metadata.created(),
+            recent: recent.unwrap_or(metadata.created()),
+            pods_since: pods_since.unwrap_or(0),
+            own_health,
+            joined_health: None,
+            rank: Rank::default(),
+        };
+        (item, metadata)
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        self.joined_health.as_deref().unwrap_or(&self.own_health)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.entry.key.name()
+    }
+
+    /// Empty for a kind without namespaces.
+    pub(crate) fn namespace(&self) -> &str {
+        let fields = &self.entry.index.fields;
+        fields.get("metadata.namespace").unwrap_or_default()
+    }
+
+    pub(crate) fn object(&self) -> Value {
+        decode(&self.entry)
+    }
+
+    /// Whether it has all of these words, which are in lower case.
+    pub(crate) fn has_words(&self, words: &[String]) -> bool {
+        if words.is_empty() {
+            return true;
+        }
+        let (index, health) = (&self.entry.index, self.health());
+        let own = [
+            self.name(),
+            self.resource.kind.as_str(),
+            health.reason.as_str(),
+            health.error.as_str(),
+        ];
+        let fields = SEARCHED_FIELDS
+            .iter()
+            .filter_map(|name| index.fields.get(name));
+        let mut text = String::with_capacity(256);
+        text.extend(own.into_iter().chain(fields).flat_map(|part| [part, " "]));
+        text.extend(
+            index
+                .labels
+                .iter()
+                .flat_map(|(key, value)| [key, "=", value, " "]),
+        );
+        let text = text.to_lowercase();
+        words.iter().all(|word| text.contains(word.as_str()))
+    }
+}
+
+/// The API has encoded a stored object, so decoding cannot fail.
+fn decode(entry: &Entry) -> Value {
+    serde_json::from_slice(&object::without_managed_fields(&entry.value)).unwrap_or_default()
+}

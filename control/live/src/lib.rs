@@ -1,0 +1,17 @@
+//! The console's live lists: an object's state and last error, a list's filter, order and window, and the messages
+//! that carry a window's changes. docs/console-api.md describes the protocol.
+//!
+//! Refuses to know: sockets, users, clocks, how objects are watched.
+
+#![forbid(unsafe_code)]
+
+mod facts;
+mod health;
+mod item;
+mod list;
+mod order;
+mod pods;
+pub mod protocol;
+
+pub use list::List;
+pub use pods::concerns_pods;

@@ -1,0 +1,335 @@
+//! A filtered and sorted list, and the window of it that a page has.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use fairlead_api::{
+    resource::{Column, Resource},
+    status::Status,
+};
+use fairlead_store::{Entry, Key};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::{
+    facts,
+    item::{Item, Owner},
+    order::{Order, Rank},
+    pods::{Pods, is_node},
+    protocol::{Heading, Source, State, Update, View},
+};
+
+/// One subscription's objects. A change costs one object's work, and only the window's rows are rendered.
+pub struct List {
+    source: Source,
+    resources: Vec<Resource>,
+    columns: Vec<Column>,
+    view: View,
+    order: Order,
+    items: HashMap<Key, Item>,
+    matches: Matches,
+    /// Set once the list is [given pods](Self::expect_pods).
+    pods: Option<Pods>,
+    last_id: u64,
+    /// `None` until the first update.
+    sent: Option<Sent>,
+    /// The sent rows that are still current.
+    current: HashSet<u64>,
+}
+
+/// The items that have the view's words.
+#[derive(Default)]
+struct Matches {
+    words: Vec<String>,
+    states: Vec<State>,
+    counts: BTreeMap<State, usize>,
+    /// Those of them that have one of the view's states.
+    sorted: BTreeSet<(Rank, Key)>,
+}
+
+/// The page's copy of the window.
+#[derive(Default)]
+struct Sent {
+    total: usize,
+    counts: BTreeMap<State, usize>,
+    offset: usize,
+    order: Vec<u64>,
+    rows: HashMap<u64, Value>,
+}
+
+impl List {
+    /// An empty list. `resources` are the source's kinds, as far as they exist.
+    ///
+    /// # Errors
+    /// 400 if the view is invalid.
+    pub fn new(source: Source, resources: Vec<Resource>, view: View) -> Result<Self, Status> {
+        let columns = match (source.kinds.len(), resources.first()) {
+            (1, Some(resource)) => {
+                let is_own = |column: &&Column| column.format != "name" && column.name != "Age";
+                resource.columns.iter().filter(is_own).cloned().collect()
+            }
+            _ => Vec::new(),
+        };
+        view.check(&source)?;
+        Ok(Self {
+            order: Order::parse(&view.sort, &columns)?,
+            matches: Matches::of(&view),
+            source,
+            resources,
+            columns,
+            view,
+            items: HashMap::new(),
+            pods: None,
+            last_id: 0,
+            sent: None,
+            current: HashSet::new(),
+        })
+    }
+
+    /// The columns of the rows' cells.
+    pub fn headings(&self) -> Vec<Heading> {
+        let headings = self.columns.iter().map(|column| Heading {
+            name: column.name.to_string(),
+            kind: column.kind,
+            wide: column.priority > 0,
+            description: column.description.to_string(),
+        });
+        headings.collect()
+    }
+
+    /// The number of objects that [`show`](Self::show) reads for this view.
+    pub fn cost_of(&self, view: &View) -> usize {
+        if self.keeps_matches(view) {
+            0
+        } else {
+            self.items.len()
+        }
+    }
+
+    /// The most rows that an update renders.
+    pub fn window_rows(&self) -> usize {
+        self.view.limit.min(self.matches.sorted.len())
+    }
+
+    /// Replaces the view.
+    ///
+    /// # Errors
+    /// 400 if the view is invalid. The list is then unchanged.
+    pub fn show(&mut self, view: View, now: Timestamp) -> Result<(), Status> {
+        view.check(&self.source)?;
+        self.order = Order::parse(&view.sort, &self.columns)?;
+        if !self.keeps_matches(&view) {
+            self.matches = Matches::of(&view);
+            for item in self.items.values_mut() {
+                if view.sort != self.view.sort {
+                    item.rank = self.order.rank(item, now);
+                }
+                self.matches.add(item);
+            }
+        }
+        self.view = view;
+        Ok(())
+    }
+
+    /// Adds or replaces an object that the source's selectors select.
+    pub fn put(&mut self, resource: &Resource, entry: Entry, now: Timestamp) {
+        let old = self.take(&entry.key);
+        let (mut item, metadata) = Item::read(resource, entry);
+        if !self.admits(metadata.controller()) {
+            return;
+        }
+        self.last_id += u64::from(old.is_none());
+        item.id = old.map_or(self.last_id, |old| old.id);
+        self.place(item, now);
+    }
+
+    /// Removes an object, if the list has it.
+    pub fn remove(&mut self, key: &Key) {
+        self.take(key);
+    }
+
+    /// Announces that [`change_pod`](Self::change_pod) will report the pods, even if there are none.
+    pub fn expect_pods(&mut self) {
+        self.pods.get_or_insert_with(|| Pods::new(&self.resources));
+    }
+
+    /// Takes a change of any pod that may belong to the list's workloads or nodes. `before` must be the state that
+    /// was last given for the pod.
+    pub fn change_pod(&mut self, before: Option<&Entry>, after: Option<&Entry>, now: Timestamp) {
+        let Some(pods) = &mut self.pods else {
+            return;
+        };
+        let mut keys = Vec::new();
+        for (entry, is_added) in [(before, false), (after, true)] {
+            if let Some(entry) = entry {
+                keys.extend(pods.note(entry, is_added));
+            }
+        }
+        for key in keys {
+            if let Some(item) = self.take(&key) {
+                self.place(item, now);
+            }
+        }
+    }
+
+    /// Has the next update render the whole window, because cells with ages change without their objects.
+    pub fn age(&mut self) {
+        if !self.columns.is_empty() {
+            self.current.clear();
+        }
+    }
+
+    /// The window's changes since the last call, if there are any. The first call returns the whole window.
+    pub fn update(&mut self, now: Timestamp) -> Option<Update> {
+        let is_first = self.sent.is_none();
+        let mut old = self.sent.take().unwrap_or_default();
+        let mut sent = Sent {
+            total: self.matches.sorted.len(),
+            counts: self.matches.counts.clone(),
+            offset: self.view.offset,
+            ..Sent::default()
+        };
+        let mut rows = Vec::new();
+        for item in self.window() {
+            let row = match old.rows.remove(&item.id) {
+                Some(row) if self.current.contains(&item.id) => row,
+                before => {
+                    let row = self.row(item, now);
+                    if before.as_ref() != Some(&row) {
+                        rows.push(row.clone());
+                    }
+                    row
+                }
+            };
+            sent.order.push(item.id);
+            sent.rows.insert(item.id, row);
+        }
+        self.current = sent.order.iter().copied().collect();
+        let order = (is_first || sent.order != old.order).then(|| sent.order.clone());
+        let is_recounted =
+            (sent.total, sent.offset, &sent.counts) != (old.total, old.offset, &old.counts);
+        let update = (order.is_some() || is_recounted || !rows.is_empty()).then(|| Update {
+            total: sent.total,
+            counts: sent.counts.clone(),
+            offset: sent.offset,
+            order,
+            rows,
+        });
+        self.sent = Some(sent);
+        update
+    }
+
+    fn keeps_matches(&self, view: &View) -> bool {
+        (&view.text, &view.states, &view.sort)
+            == (&self.view.text, &self.view.states, &self.view.sort)
+    }
+
+    fn admits(&self, controller: Option<&Owner>) -> bool {
+        let is_listed = |owner: &Owner| {
+            (self.resources.iter())
+                .any(|it| it.kind == owner.kind && it.api_version() == owner.api_version)
+        };
+        let is_hidden = self.source.top_level && controller.is_some_and(is_listed);
+        let wanted = self.source.owner.as_ref();
+        !is_hidden && wanted.is_none_or(|uid| controller.is_some_and(|owner| owner.uid == *uid))
+    }
+
+    fn take(&mut self, key: &Key) -> Option<Item> {
+        let item = self.items.remove(key)?;
+        self.matches.remove(&item);
+        self.current.remove(&item.id);
+        Some(item)
+    }
+
+    fn place(&mut self, mut item: Item, now: Timestamp) {
+        item.joined_health = self.pods.as_ref().and_then(|pods| pods.health(&item));
+        item.rank = self.order.rank(&item, now);
+        self.matches.add(&item);
+        self.items.insert(item.entry.key.clone(), item);
+    }
+
+    fn window(&self) -> Vec<&Item> {
+        let (sorted, view) = (self.matches.sorted.iter(), &self.view);
+        let places: Vec<_> = if view.descending {
+            sorted.rev().skip(view.offset).take(view.limit).collect()
+        } else {
+            sorted.skip(view.offset).take(view.limit).collect()
+        };
+        places
+            .into_iter()
+            .filter_map(|(_, key)| self.items.get(key))
+            .collect()
+    }
+
+    /// `Row` of `console/src/lib/live/protocol.ts`.
+    fn row(&self, item: &Item, now: Timestamp) -> Value {
+        let (resource, object, health) = (&item.resource, item.object(), item.health());
+        let cells = self
+            .columns
+            .iter()
+            .map(|column| column.cell.render(&object, now));
+        let mut row = facts::without_empty(json!({
+            "id": item.id,
+            "uid": object["metadata"]["uid"],
+            "resource": format!("{}/{}", resource.api_version(), resource.plural),
+            "kind": resource.kind,
+            "namespace": item.namespace(),
+            "name": item.name(),
+            "created": item.created,
+            "recent": item.recent,
+            "state": health.state,
+            "error": health.error,
+            "waiting": health.waiting,
+        }));
+        row["reason"] = health.reason.as_str().into();
+        row["cells"] = cells.collect();
+        row["facts"] = facts::of(resource, &object);
+        if let Some(pods) = self.pods.as_ref().filter(|_| is_node(resource)) {
+            row["facts"]["pods"] = pods.count(&item.entry.key).into();
+        }
+        if self.source.objects {
+            row["object"] = facts::shown(resource, object);
+        }
+        row
+    }
+}
+
+impl Matches {
+    fn of(view: &View) -> Self {
+        Self {
+            words: view
+                .text
+                .split_whitespace()
+                .map(str::to_lowercase)
+                .collect(),
+            states: view.states.clone(),
+            ..Self::default()
+        }
+    }
+
+    fn add(&mut self, item: &Item) {
+        if !item.has_words(&self.words) {
+            return;
+        }
+        let state = item.health().state;
+        *self.counts.entry(state).or_default() += 1;
+        if self.states.is_empty() || self.states.contains(&state) {
+            self.sorted
+                .insert((item.rank.clone(), item.entry.key.clone()));
+        }
+    }
+
+    fn remove(&mut self, item: &Item) {
+        if !item.has_words(&self.words) {
+            return;
+        }
+        self.counts
+            .entry(item.health().state)
+            .and_modify(|count| *count -= 1);
+        self.counts.retain(|_, count| *count > 0);
+        self.sorted
+            .remove(&(item.rank.clone(), item.entry.key.clone()));
+    }
+}
