@@ -25,6 +25,12 @@ pub(crate) enum Subject {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// The console's first load; the traffic, memory and delay of its pod list with 30,000 pods and 50 changes a second.
+    Console {
+        /// `--nodes 200`, `--seconds 10`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Nanoseconds a packet in the loaded programs; packets a second through a node; how long tables
     /// take to program; requests and datagrams a second through the test network, against nftables
     /// DNAT in the same topology.
@@ -141,6 +147,10 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         with_control(name, arguments)
     };
     match subject {
+        Subject::Console { arguments } => {
+            crate::console::install(workspace, progress)?;
+            with_control("bench-console", arguments)
+        }
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Proxy { arguments } => proxy(workspace, progress, arguments),

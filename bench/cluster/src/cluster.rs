@@ -57,6 +57,12 @@ pub fn pod(service: u32, replica: u32, nodes: u32) -> (String, u32) {
     (format!("pod-{number}"), number % nodes)
 }
 
+/// The namespace and the name of one of all [`pods`].
+pub fn numbered_pod(number: u32) -> (String, String) {
+    let (service, replica) = (number / PODS_PER_SERVICE, number % PODS_PER_SERVICE);
+    (namespace(service), pod(service, replica, 1).0)
+}
+
 /// Lets this process and its children open the connections of so many nodes.
 pub fn allow_connections(nodes: u32) -> Result<()> {
     // During an election each node has a connection to every member.
