@@ -16,14 +16,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fairlead_supervisor::descriptors::receive;
 use tokio::{
     io::Interest,
     net::{TcpSocket, TcpStream, UnixStream, lookup_host},
     sync::Semaphore,
     time::sleep,
 };
-
-use crate::descriptors::receive;
 
 /// The VPC of the nodes.
 const DEFAULT_VPC: u32 = 0;

@@ -7,18 +7,16 @@
 
 use std::{
     fs,
-    io::{self, IoSlice, Write},
+    io::{self, Write},
     net::TcpListener,
-    os::{fd::AsRawFd, unix::net::UnixStream},
+    os::{fd::AsFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
+use fairlead_supervisor::descriptors::{self, receive};
 use tokio::io::{AsyncReadExt, Interest};
-
-use crate::descriptors::receive;
 
 /// Less than the 10 s that the supervisor allows for a start.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -67,18 +65,7 @@ pub(crate) async fn give(
     sockets: Vec<Arc<TcpListener>>,
 ) -> io::Result<()> {
     for socket in sockets.into_iter().map(Some).chain([None]) {
-        let send = || {
-            let descriptor = socket.as_ref().map(|socket| [socket.as_raw_fd()]);
-            let rights = descriptor.as_ref().map(|fd| ControlMessage::ScmRights(fd));
-            let (to, byte) = (successor.as_raw_fd(), [IoSlice::new(&[0])]);
-            Ok(sendmsg::<()>(
-                to,
-                &byte,
-                rights.as_slice(),
-                MsgFlags::empty(),
-                None,
-            )?)
-        };
+        let send = || descriptors::send(&successor, socket.as_ref().map(AsFd::as_fd));
         successor.async_io(Interest::WRITABLE, send).await?;
     }
     successor.read_u8().await.map(drop)

@@ -11,7 +11,6 @@ mod alarm;
 mod body;
 mod client;
 mod connection;
-mod descriptors;
 mod dial;
 mod handover;
 mod hop;

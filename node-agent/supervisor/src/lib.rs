@@ -9,9 +9,10 @@
 //!
 //! Refuses to know: what a daemon does, and what its requests mean.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod connection;
+pub mod descriptors;
 mod life;
 mod listener;
 pub mod privileges;
