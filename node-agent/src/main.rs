@@ -221,6 +221,12 @@ fn main() -> ExitCode {
     }
     if arguments
         .get(1)
+        .is_some_and(|argument| argument == fairlead_bgp::PROCESS_ARGUMENT)
+    {
+        return ExitCode::from(fairlead_bgp::process::main(&arguments[2..]));
+    }
+    if arguments
+        .get(1)
         .is_some_and(|argument| argument == legs::process::ARGUMENT)
     {
         return legs::process::main(&arguments[2..]);

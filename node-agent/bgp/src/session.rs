@@ -1,0 +1,387 @@
+//! One BGP session over one TCP connection (RFC 4271 §8), without I/O or a clock.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use fairlead_proto::bgp::{PeerStatus, State};
+use ipnet::IpNet;
+use netgauze_bgp_pkt::{
+    BgpMessage,
+    notification::{
+        BgpNotificationMessage, CeaseError, FiniteStateMachineError, HoldTimerExpiredError,
+    },
+};
+
+use crate::{
+    Config,
+    config::Terms,
+    message::{
+        self, Fault, Message,
+        open::{self, Open},
+        update::{self, PREFIXES_MAX, Sender},
+    },
+    protocol::SavedSession,
+    route::{self, Attributes, Routes},
+};
+
+/// How long a router may take to send its OPEN.
+const OPEN_WAIT: Duration = Duration::from_secs(30);
+
+/// A session from the moment that its connection stands.
+///
+/// After an error it is over: its user writes the [pending](Self::pending) bytes, and closes the connection.
+pub struct Session {
+    terms: Terms,
+    /// The connection's local address.
+    address: IpAddr,
+    state: State,
+    open: Option<Open>,
+    /// The start of a message.
+    input: Vec<u8>,
+    output: Vec<u8>,
+    wanted: Arc<Routes>,
+    /// The routes that have been put into `output`.
+    sent: Routes,
+    owed: Owed,
+    heard_at: Instant,
+    keepalive_at: Instant,
+    updates_sent: u64,
+    updates_received: u64,
+}
+
+/// The updates that the router is due, once `output` is empty. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Owed {
+    Nothing,
+    Changes,
+    Everything,
+    EndOfRib,
+}
+
+/// Why we end a healthy session (RFC 4486, RFC 9384).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cease {
+    Removed,
+    Reconfigured,
+    BfdDown,
+}
+
+impl Session {
+    /// Sends the OPEN. `is_restart` tells the router that an earlier speaker has left its routes there.
+    pub fn new(config: &Config, address: IpAddr, is_restart: bool, now: Instant) -> Self {
+        let mut output = Vec::new();
+        message::encode(
+            &open::ours(&config.terms, address.is_ipv6(), is_restart),
+            &mut output,
+        );
+        Self {
+            terms: config.terms.clone(),
+            address,
+            state: State::OpenSent,
+            open: None,
+            input: Vec::new(),
+            output,
+            wanted: Arc::clone(&config.routes),
+            sent: Routes::new(),
+            owed: Owed::EndOfRib,
+            heard_at: now,
+            keepalive_at: now,
+            updates_sent: 0,
+            updates_received: 0,
+        }
+    }
+
+    /// Continues an established session of another process.
+    pub(crate) fn resume(
+        config: &Config,
+        address: IpAddr,
+        saved: &SavedSession,
+        now: Instant,
+    ) -> Option<Self> {
+        let (Message::Open(open), _) = message::decode(&saved.open).ok()?? else {
+            return None;
+        };
+        Some(Self {
+            state: State::Established,
+            open: Some(open),
+            input: saved.input.to_vec(),
+            output: saved.output.to_vec(),
+            sent: route::read_all(&saved.sent).0,
+            owed: Owed::Changes,
+            ..Self::new(config, address, false, now)
+        })
+    }
+
+    /// All that [`resume`](Self::resume) needs. `None` unless the session is established.
+    pub(crate) fn save(&mut self) -> Option<SavedSession> {
+        if self.state != State::Established {
+            return None;
+        }
+        self.send_updates();
+        Some(SavedSession {
+            open: self.open.as_ref()?.frame.clone(),
+            input: Bytes::copy_from_slice(&self.input),
+            output: Bytes::copy_from_slice(&self.output),
+            sent: route::write_all(&self.sent),
+        })
+    }
+
+    /// `Idle` once it is over.
+    pub fn state(&self) -> State {
+        self.state
+    }
+
+    /// Takes the routes of `config` as those to announce.
+    pub fn announce(&mut self, config: &Config) {
+        self.wanted = Arc::clone(&config.routes);
+        self.owed = self.owed.max(Owed::Changes);
+    }
+
+    /// Takes bytes from the connection.
+    ///
+    /// # Errors
+    /// The session is over, for the reason in this sentence.
+    pub fn receive(&mut self, bytes: &[u8], now: Instant) -> Result<(), String> {
+        self.input.extend_from_slice(bytes);
+        self.take_messages(now).map_err(|fault| self.end(fault))
+    }
+
+    /// Acts on the timers that have expired.
+    ///
+    /// # Errors
+    /// As for [`receive`](Self::receive).
+    pub fn tick(&mut self, now: Instant) -> Result<(), String> {
+        let Some(hold) = self.hold_time() else {
+            return Ok(());
+        };
+        if now >= self.heard_at + hold {
+            let error = HoldTimerExpiredError::Unspecific {
+                sub_code: 0,
+                value: Box::default(),
+            };
+            let reason = format!("the router sent nothing for {} s", hold.as_secs());
+            return Err(self.end(Fault::new(
+                reason,
+                BgpNotificationMessage::HoldTimerExpiredError(error),
+            )));
+        }
+        if self.open.is_some() && now >= self.keepalive_at {
+            self.keepalive_at = now + hold / 3;
+            // Any message keeps the session alive, and a router that does not read must not fill our memory.
+            if self.output.is_empty() {
+                message::encode(&BgpMessage::KeepAlive, &mut self.output);
+            }
+        }
+        Ok(())
+    }
+
+    /// When [`tick`](Self::tick) is due.
+    pub fn deadline(&self) -> Option<Instant> {
+        let expiry = self.heard_at + self.hold_time()?;
+        Some(if self.open.is_some() {
+            expiry.min(self.keepalive_at)
+        } else {
+            expiry
+        })
+    }
+
+    /// The bytes to write. Updates are made only once all earlier bytes are written, so a slow router skips states.
+    pub fn pending(&mut self) -> &[u8] {
+        if self.output.is_empty() && self.state == State::Established {
+            self.send_updates();
+        }
+        &self.output
+    }
+
+    /// Drops the first `count` pending bytes.
+    pub fn wrote(&mut self, count: usize) {
+        self.output.drain(..count);
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        !self.output.is_empty()
+    }
+
+    /// Ends the session in a way that makes the router remove our routes at once.
+    pub(crate) fn cease(&mut self, why: Cease) {
+        let value = Box::<[u8]>::default();
+        let error = match why {
+            Cease::Removed => CeaseError::PeerDeConfigured { value },
+            Cease::Reconfigured => CeaseError::OtherConfigurationChange { value },
+            Cease::BfdDown => CeaseError::BfdDown { value },
+        };
+        self.end(Fault::new("", BgpNotificationMessage::CeaseError(error)));
+    }
+
+    /// Moves the counts of updates into `status`.
+    pub(crate) fn count_into(&mut self, status: &mut PeerStatus) {
+        status.updates_sent += std::mem::take(&mut self.updates_sent);
+        status.updates_received += std::mem::take(&mut self.updates_received);
+    }
+
+    pub(crate) fn describe(&self, status: &mut PeerStatus) {
+        status.set_state(self.state);
+        let (State::Established, Some(open)) = (self.state, &self.open) else {
+            return;
+        };
+        status.peer_as = open.peer_as;
+        status.peer_router_id = open.id.into();
+        status.hold_seconds = open.hold_seconds.min(self.terms.hold_seconds).into();
+        status.graceful_restart = open.helps_restart && self.terms.restart_seconds > 0;
+        status.announced = route::write_all(&self.sent);
+        let mut families = self.wanted.keys().map(is_ipv6);
+        if let Some(reason) = families.find_map(|is_ipv6| self.next_hop(open, is_ipv6).err()) {
+            reason.clone_into(&mut status.withheld);
+        }
+    }
+
+    /// `None` if the router wants no keepalives.
+    fn hold_time(&self) -> Option<Duration> {
+        let Some(open) = &self.open else {
+            return Some(OPEN_WAIT);
+        };
+        let seconds = open.hold_seconds.min(self.terms.hold_seconds);
+        (seconds > 0).then(|| Duration::from_secs(seconds.into()))
+    }
+
+    fn take_messages(&mut self, now: Instant) -> Result<(), Fault> {
+        let mut taken = 0;
+        while let Some((message, length)) = message::decode(&self.input[taken..])? {
+            taken += length;
+            self.heard_at = now;
+            self.take(message, now)?;
+        }
+        self.input.drain(..taken);
+        Ok(())
+    }
+
+    fn take(&mut self, message: Message, now: Instant) -> Result<(), Fault> {
+        match (self.state, message) {
+            (_, Message::Notification(reason)) => {
+                return Err(Fault {
+                    reason,
+                    reply: None,
+                });
+            }
+            (State::OpenSent, Message::Open(open)) => {
+                open.check(&self.terms)?;
+                self.open = Some(open);
+                self.state = State::OpenConfirm;
+                self.keepalive_at = now + self.hold_time().unwrap_or_default() / 3;
+                message::encode(&BgpMessage::KeepAlive, &mut self.output);
+            }
+            (State::OpenConfirm | State::Established, Message::Keepalive) => {
+                self.state = State::Established
+            }
+            (State::Established, Message::Update) => self.updates_received += 1,
+            (State::Established, Message::RouteRefresh) => {
+                self.owed = self.owed.max(Owed::Everything)
+            }
+            (_, _) => {
+                let error = FiniteStateMachineError::Unspecific {
+                    value: Box::default(),
+                };
+                let reply = BgpNotificationMessage::FiniteStateMachineError(error);
+                return Err(Fault::new("the router sent a message out of order", reply));
+            }
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, fault: Fault) -> String {
+        self.state = State::Idle;
+        if let Some(reply) = fault.reply {
+            message::encode(&BgpMessage::Notification(reply), &mut self.output);
+        }
+        fault.reason
+    }
+
+    /// The next hop for a family's routes, or why they cannot be sent.
+    fn next_hop(&self, open: &Open, is_ipv6: bool) -> Result<IpAddr, &'static str> {
+        let mut own = std::iter::once(self.address).chain(self.terms.addresses.iter().copied());
+        match (is_ipv6, own.find(|address| address.is_ipv6() == is_ipv6)) {
+            (true, _) if !open.takes_ipv6 => {
+                Err("the router takes no IPv6 routes: activate that family there")
+            }
+            (false, _) if !open.takes_ipv4 => {
+                Err("the router takes no IPv4 routes: activate that family there")
+            }
+            (false, _) if self.address.is_ipv6() && open.takes_ipv4_via_ipv6 => Ok(self.address),
+            (_, Some(address)) => Ok(address),
+            (true, None) => Err("IPv6 routes need a next hop: give this node an IPv6 address"),
+            (false, None) => Err(
+                "IPv4 routes need a next hop: give this node an IPv4 address, or enable extended next hops on the router",
+            ),
+        }
+    }
+
+    fn send_updates(&mut self) {
+        let Some(open) = self.open.clone().filter(|_| self.owed > Owed::Nothing) else {
+            return;
+        };
+        let owed = std::mem::replace(&mut self.owed, Owed::Nothing);
+        let sender = Sender {
+            local_as: self.terms.local_as,
+            is_internal: self.terms.is_internal(),
+            has_long_as: open.has_long_as,
+        };
+        let mut messages = Vec::new();
+        for (of_ipv6, is_taken) in [(false, open.takes_ipv4), (true, open.takes_ipv6)] {
+            if let Ok(next_hop) = self.next_hop(&open, of_ipv6) {
+                messages.extend(self.changes(of_ipv6, sender, next_hop, owed >= Owed::Everything));
+            }
+            // After a restart, this marker makes the router drop every route that it has not been sent again.
+            if is_taken && owed == Owed::EndOfRib {
+                messages.push(update::withdrawal(of_ipv6, &[]));
+            }
+        }
+        for message in &messages {
+            message::encode(message, &mut self.output);
+            self.updates_sent += 1;
+        }
+    }
+
+    /// Announcements come first, so that an aggregate arrives before its parts leave.
+    fn changes(
+        &mut self,
+        of_ipv6: bool,
+        sender: Sender,
+        next_hop: IpAddr,
+        is_whole: bool,
+    ) -> Vec<BgpMessage> {
+        let mut groups = BTreeMap::<&Attributes, Vec<IpNet>>::new();
+        for (prefix, attributes) in self.wanted.iter() {
+            if is_ipv6(prefix) == of_ipv6 && (is_whole || self.sent.get(prefix) != Some(attributes))
+            {
+                groups.entry(attributes).or_default().push(*prefix);
+                self.sent.insert(*prefix, attributes.clone());
+            }
+        }
+        let is_gone =
+            |prefix: &IpNet| is_ipv6(prefix) == of_ipv6 && !self.wanted.contains_key(prefix);
+        let gone = Vec::from_iter(self.sent.keys().copied().filter(is_gone));
+        for prefix in &gone {
+            self.sent.remove(prefix);
+        }
+        let announcements = groups.iter().flat_map(|(attributes, prefixes)| {
+            let parts = prefixes.chunks(PREFIXES_MAX);
+            parts.map(move |part| update::announcement(sender, next_hop, part, attributes))
+        });
+        let withdrawals = gone
+            .chunks(PREFIXES_MAX)
+            .map(|part| update::withdrawal(of_ipv6, part));
+        announcements.chain(withdrawals).collect()
+    }
+}
+
+fn is_ipv6(prefix: &IpNet) -> bool {
+    matches!(prefix, IpNet::V6(_))
+}
