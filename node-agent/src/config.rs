@@ -307,6 +307,7 @@ impl Config {
             }),
             flow_limits: self.flows.limits(),
             tunnel_sources: self.tunnel_sources.clone(),
+            shared_addresses: Vec::new(),
         }
     }
 

@@ -215,6 +215,7 @@ impl Node {
             node_name: NodeName::new(&self.name),
             address: self.address,
             other_address: self.other_address,
+            shared_addresses: self.shared_addresses.clone(),
             uplinks: self.uplinks.clone(),
             bpffs: self.bpffs.clone(),
             cgroup: self.cgroup.clone(),

@@ -3,6 +3,7 @@
 mod history;
 mod inside;
 mod legs;
+mod partner;
 mod pods;
 mod viewer;
 
@@ -59,6 +60,8 @@ pub struct Config {
     pub address: IpAddr,
     /// Its address of the other family, if it has one.
     pub other_address: Option<IpAddr>,
+    /// See [`Local::shared_addresses`].
+    pub shared_addresses: Vec<IpAddr>,
     /// Interfaces that lead to other nodes and to clients, the one with `address` first.
     pub uplinks: Vec<String>,
     /// The node's own directory on a bpffs. The agent mounts a bpffs if necessary.
@@ -196,6 +199,7 @@ impl Dataplane {
         let history = loaded.history()?.map(Mutex::new);
         let addresses = (config.address, config.other_address);
         let local = Local {
+            shared_addresses: config.shared_addresses.clone(),
             flow_limits: config.flow_limits,
             tunnel_sources: config.tunnel_sources.clone(),
             has_one_uplink: config.uplinks.len() == 1,

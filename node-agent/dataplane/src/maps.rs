@@ -2,6 +2,7 @@
 
 mod access;
 mod apply;
+pub mod copies;
 mod counters;
 pub mod entries;
 mod error;

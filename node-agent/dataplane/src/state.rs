@@ -393,6 +393,10 @@ impl State {
     /// The services in `touched` that no packet has used on this node. Call it only when nothing is
     /// [unsettled](Self::unsettled).
     fn unused(&self, touched: &Touched) -> Result<BTreeSet<ServiceId>, Error> {
+        if self.local.has_partner {
+            // The partner's connections may come here at any time.
+            return Ok(BTreeSet::new());
+        }
         let mut unused = BTreeMap::new();
         let tables = &self.loaded.tables;
         for &id in &touched.services {

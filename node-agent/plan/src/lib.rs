@@ -17,6 +17,7 @@
 
 pub mod action;
 pub mod capacity;
+pub mod copies;
 pub mod desired;
 pub mod entries;
 #[cfg(any(test, feature = "examples"))]

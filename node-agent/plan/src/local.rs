@@ -26,6 +26,11 @@ pub struct Local {
     pub address: IpAddr,
     /// Its address of the other family, if it has one.
     pub other_address: Option<IpAddr>,
+    /// At most one address per family that the programs use in place of those two. It moves between
+    /// standalone balancers, and the node announces it like a VIP.
+    pub shared_addresses: Vec<IpAddr>,
+    /// Whether another balancer may hand its connections to this node.
+    pub has_partner: bool,
     /// All addresses of the host.
     pub addresses: BTreeSet<IpAddr>,
     /// The node's pod ranges, one per family; empty until they are assigned.
@@ -82,6 +87,8 @@ impl Local {
         Self {
             address,
             other_address,
+            shared_addresses: Vec::new(),
+            has_partner: false,
             addresses: BTreeSet::new(),
             pod_ranges,
             flow_limits: FlowLimits::default(),
@@ -172,14 +179,21 @@ impl Local {
         let config = self.flow_limits.in_config(config);
         let flags = config.flags & !(CONFIG_PORTS | CONFIG_REDIRECTS) | self.config_flags();
         Config {
-            node_address: self.address.into(),
-            other_address: self.other_address.unwrap_or(self.address).into(),
+            node_address: self.source(self.address),
+            other_address: self.source(self.other_address.unwrap_or(self.address)),
             pod_prefix,
             pod_mask,
             uplink_ifindex: self.uplink,
             flags,
             ..config
         }
+    }
+
+    /// The shared address in the family of `own`, or else `own`.
+    fn source(&self, own: IpAddr) -> Address {
+        let mut shared = self.shared_addresses.iter().copied();
+        let shared = shared.find(|shared| shared.is_ipv4() == own.is_ipv4());
+        shared.unwrap_or(own).into()
     }
 
     /// The `CONFIG_*` flags that depend only on this node.

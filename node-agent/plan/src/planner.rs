@@ -27,8 +27,9 @@ use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
     Address, CONFIG_ADDRESSES, CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, CONFIG_SOURCE_RANGES,
-    CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_HERE,
-    FRONTEND_TRANSLATED, FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
+    CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS,
+    FRONTEND_ANNOUNCED, FRONTEND_HERE, FRONTEND_TRANSLATED, FrontendEntry, FrontendKey,
+    ServiceEntry, VPC_MASQUERADE, maps,
 };
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
@@ -209,7 +210,8 @@ impl Planner<'_> {
         let backends = observed.backend_ids.keys();
         let entries = || observed.frontends(active).iter();
         let is_address = |entry: &&FrontendEntry| {
-            entry.flags & (FRONTEND_ADDRESS | FRONTEND_TRANSLATED | FRONTEND_HERE) != 0
+            let roles = FRONTEND_ADDRESS | FRONTEND_TRANSLATED | FRONTEND_HERE;
+            entry.flags & (roles | FRONTEND_ANNOUNCED) != 0
         };
         let frontends = entries()
             .filter(|entry| !is_address(entry))
@@ -222,6 +224,7 @@ impl Planner<'_> {
         let translated = self.translated.iter();
         let translated = translated.map(|&address| (DEFAULT_NETWORK, address.into()));
         let further = desired.further_addresses().iter();
+        let further = further.chain(&self.local.shared_addresses);
         let further = further.map(|&address| (DEFAULT_NETWORK, address.into()));
         let prefixes = observed.vip_prefixes.iter().map(Prefix::range);
         Touched {

@@ -68,6 +68,7 @@ impl Fixture {
             capacities: Capacities::SMALL,
             flow_limits: FlowLimits::default(),
             tunnel_sources: Vec::new(),
+            shared_addresses: Vec::new(),
         };
         fs::create_dir(&config.cgroup).unwrap();
         let host = NetNs::unique("dp-host").unwrap();

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
 
 use fairlead_plan::tables::moving::Seconds;
 
@@ -30,6 +31,23 @@ impl Jiffies {
         sys::run_jiffies_program(self.program.as_fd())
     }
 
+    /// The current count, for timestamps that the programs will read.
+    pub(crate) fn whole_now(&self) -> io::Result<u64> {
+        // The count starts 300 s before its low half wraps (`INITIAL_JIFFIES`).
+        let start = (1 << 32) - self.count(Duration::from_secs(300));
+        Ok(nearest(start + self.count(sys::coarse_now()?), self.now()?))
+    }
+
+    /// The jiffies in `time`.
+    pub(crate) fn count(&self, time: Duration) -> u64 {
+        time.as_millis() as u64 * u64::from(self.per_second) / 1_000
+    }
+
+    /// The length of `count` jiffies.
+    pub(crate) fn duration(&self, count: u64) -> Duration {
+        Duration::from_secs(count) / self.per_second
+    }
+
     /// The time from `seen` to `now`. Correct for up to 49 days, even with `HZ` at 1000.
     pub(crate) fn age(&self, seen: u64, now: u32) -> Seconds {
         age(seen, now, self.per_second)
@@ -54,6 +72,12 @@ impl Jiffies {
     }
 }
 
+/// The number with the low half `low` that is nearest to `estimate`.
+fn nearest(estimate: u64, low: u32) -> u64 {
+    let error = low.wrapping_sub(estimate as u32).cast_signed();
+    estimate.wrapping_add_signed(error.into())
+}
+
 fn age(seen: u64, now: u32, per_second: u32) -> Seconds {
     let passed = now.wrapping_sub(seen as u32);
     // A program may have written the timestamp after `now` was read.
@@ -66,8 +90,6 @@ fn age(seen: u64, now: u32, per_second: u32) -> Seconds {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -79,6 +101,12 @@ mod tests {
             0,
             "seen after the clock was read"
         );
+    }
+
+    #[test]
+    fn high_half_comes_from_the_estimate() {
+        assert_eq!(nearest(0x1_ffff_fff0, 5), 0x2_0000_0005);
+        assert_eq!(nearest(0x2_0000_0005, 0xffff_fff0), 0x1_ffff_fff0);
     }
 
     #[test]

@@ -123,7 +123,7 @@ fn remove_unless_tracked(
 }
 
 /// The flow (client → VIP) whose replies match this entry of `nat`.
-fn flow_of(key: &FlowKey, entry: &NatEntry) -> FlowKey {
+pub(super) fn flow_of(key: &FlowKey, entry: &NatEntry) -> FlowKey {
     FlowKey {
         source: entry.client,
         destination: entry.vip,

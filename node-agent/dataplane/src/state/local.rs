@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use fairlead_dataplane_common::{NODE_SERVER, SourceRangeKey};
 use fairlead_plan::Mac;
 use fairlead_plan::action::Action;
-use fairlead_plan::desired::{Desired, Scope};
+use fairlead_plan::desired::Scope;
 use fairlead_plan::entries::SourceRange;
 use fairlead_plan::local::NodePath;
 use fairlead_plan::local::source_ports::SourcePorts;
@@ -72,8 +72,13 @@ impl State {
 
     /// The VIPs that are announced here.
     pub(crate) fn announced(&self) -> BTreeSet<IpAddr> {
-        let desired = self.desired.as_ref();
-        desired.map(Desired::announced).unwrap_or_default()
+        let Some(desired) = &self.desired else {
+            return BTreeSet::new();
+        };
+        let shared = self.local.shared_addresses.iter().copied();
+        let mut announced = desired.announced();
+        announced.extend(shared.filter(|shared| desired.announces(*shared)));
+        announced
     }
 
     /// The VIPs of this node that other hosts have announced since the last call, with those hosts'

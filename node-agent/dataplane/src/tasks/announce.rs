@@ -103,6 +103,11 @@ impl Announcer {
         change(&self.wanted, |wanted| wanted.uplinks = uplinks);
     }
 
+    /// Announces all VIPs again.
+    pub(crate) fn repeat(&self) {
+        change(&self.wanted, |wanted| wanted.defences += 1);
+    }
+
     /// Rechecks the neighbour entries through which the node's own processes reach its VIPs.
     pub(crate) fn restore_vip_neighbours(&self) {
         if !self.wanted.borrow().vips.is_empty() {
@@ -191,9 +196,12 @@ async fn heed_claims(
     let mut turn = interval(CLAIMS_PERIOD);
     turn.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut defence: Option<Instant> = None;
+    let mut had_vips = false;
     loop {
         turn.tick().await;
-        if wanted.borrow().vips.is_empty() {
+        // One turn after the last VIP has left discards its successor's claim.
+        let has_vips = !wanted.borrow().vips.is_empty();
+        if !std::mem::replace(&mut had_vips, has_vips) && !has_vips {
             continue;
         }
         let is_in_session = is_in_session.load(Ordering::Relaxed);

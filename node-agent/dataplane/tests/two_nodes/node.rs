@@ -48,6 +48,7 @@ impl Node {
             capacities: Capacities::SMALL,
             flow_limits: FlowLimits::default(),
             tunnel_sources: Vec::new(),
+            shared_addresses: Vec::new(),
         };
         fs::create_dir(&config.cgroup).unwrap();
         let host = segment.host(100 + number);

@@ -140,6 +140,14 @@ impl Planner<'_> {
                 flags: FRONTEND_USED | FRONTEND_TRANSLATED | FRONTEND_ANNOUNCED,
             });
         }
+        let is_shared = |address: &IpAddr| self.local.shared_addresses.contains(address);
+        if let Some(shared) = single(vip).filter(is_shared).filter(|_| is_default) {
+            return self.desired.announces(shared).then(|| FrontendEntry {
+                key: key_of(&(vpc, vip, 0, 0)),
+                service: 0,
+                flags: FRONTEND_USED | FRONTEND_ANNOUNCED,
+            });
+        }
         let (is_vip, is_announced) = match single(vip) {
             Some(address) => (
                 self.desired.vips.contains_key(&(vpc, address))

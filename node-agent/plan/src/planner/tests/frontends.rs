@@ -42,6 +42,39 @@ fn node_port_answers_at_the_nodes_own_address_alone() {
     assert_eq!(planned(&state, &maps, 2), []);
 }
 
+#[test]
+fn shared_address_is_the_source_and_is_announced_by_its_holder() {
+    let shared: IpAddr = "198.18.0.9".parse().unwrap();
+    let local = Local {
+        shared_addresses: vec![shared],
+        ..local()
+    };
+    let mut maps = Maps::default();
+    for (generation, is_held) in [(1, false), (2, true), (3, false)] {
+        let mut state = state();
+        state
+            .announcements
+            .extend(is_held.then(|| fairlead_proto::node::Announcement {
+                address: fairlead_proto::octets(shared),
+                node: own().to_string(),
+            }));
+        let actions = actions(
+            &maps,
+            &desired(&state),
+            &Scope::Everything,
+            &local,
+            generation,
+        );
+        execute(&mut maps, &actions);
+        let announced = (0, fairlead_dataplane_common::FRONTEND_ANNOUNCED);
+        assert_eq!(
+            entry_at(&maps, "198.18.0.9", 0, 0),
+            is_held.then_some(announced)
+        );
+        assert!(maps.observed.config.is_own(&shared.into()));
+    }
+}
+
 fn state_with_node_port(port: u32) -> DataplaneState {
     let mut state = state();
     state.services[0].node_port = port;
