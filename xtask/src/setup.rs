@@ -10,6 +10,7 @@ mod console;
 mod containerd;
 mod debian;
 pub(crate) mod guest;
+mod keepalived;
 pub(crate) mod kernels;
 mod kubectl;
 mod kubernetes;
@@ -239,7 +240,7 @@ const NEED_OF_CONSOLE: Need = Need {
 };
 
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 19] = [
+const NEEDS_OF_TESTS: [Need; 20] = [
     NEED_OF_BGP,
     Need {
         name: "cargo-nextest",
@@ -271,6 +272,12 @@ const NEEDS_OF_TESTS: [Need; 19] = [
         purpose: "a runtime of the CRI, with runc and CNI plugins, in target/tools/containerd",
         find: containerd::find,
         install: containerd::install,
+    },
+    Need {
+        name: "keepalived",
+        purpose: "a partner for VRRP, in target/tools/bin/keepalived",
+        find: keepalived::find,
+        install: keepalived::install,
     },
     Need {
         name: "docker-registry",

@@ -1,5 +1,6 @@
 //! Debian's packages.
 
+use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -93,4 +94,25 @@ pub(super) fn unpack(
     let mut dpkg = Command::new("dpkg");
     dpkg.arg("-x").arg(super::only_file(&folder)?).arg(root);
     crate::cargo::run_to_end(&mut dpkg, &format!("unpack {package}"))
+}
+
+/// Puts the program `name` of the package `name` among the tools, and installs only its `libraries`.
+///
+/// # Errors
+/// Debian's packages are out of reach.
+pub(super) fn unpack_daemon(
+    workspace: &testbed::Workspace,
+    name: &str,
+    libraries: &[&str],
+) -> Result<()> {
+    if find(libraries).is_none() {
+        install(libraries)?;
+    }
+    let folder = super::fresh_folder(workspace, "daemon")?;
+    unpack(workspace, name, &folder)?;
+    let program = workspace.tools().join(name);
+    fs::create_dir_all(workspace.tools())
+        .and_then(|()| fs::rename(folder.join("usr/sbin").join(name), &program))
+        .and_then(|()| fs::remove_dir_all(&folder))
+        .with_context(|| format!("place {}", program.display()))
 }

@@ -1,8 +1,6 @@
 //! The peers of `bench proxy`. Debian's are only unpacked, because installing them would start services.
 
-use std::fs;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use testbed::Workspace;
 
 use super::{conda::Program, packages, tools::version_of};
@@ -27,16 +25,7 @@ pub(super) fn find_debians(workspace: &Workspace, name: &str) -> Option<String> 
 /// # Errors
 /// Debian's packages are out of reach.
 pub(super) fn install_debians(workspace: &Workspace, name: &str) -> Result<()> {
-    if packages::find(LIBRARIES).is_none() {
-        packages::install(LIBRARIES)?;
-    }
-    let folder = super::fresh_folder(workspace, "proxies")?;
-    packages::unpack(workspace, name, &folder)?;
-    let program = workspace.tools().join(name);
-    fs::create_dir_all(workspace.tools())
-        .and_then(|()| fs::rename(folder.join("usr/sbin").join(name), &program))
-        .and_then(|()| fs::remove_dir_all(&folder))
-        .with_context(|| format!("place {}", program.display()))
+    packages::unpack_daemon(workspace, name, LIBRARIES)
 }
 
 pub(super) fn find_traefik(workspace: &Workspace) -> Option<String> {
