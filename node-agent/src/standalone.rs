@@ -3,6 +3,7 @@
 
 mod check;
 mod compile;
+mod failover;
 mod field;
 mod file;
 mod ids;
@@ -21,6 +22,7 @@ use fairlead_api::{Generation, NodeName, error_chain};
 use fairlead_dataplane::{Dataplane, Tc};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
+use fairlead_vrrp::Failover;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::{
@@ -48,10 +50,12 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     tokio::spawn(fairlead_dataplane::return_unused_memory());
     let listener = socket::bind(&node.socket()).context("cannot bind the agent's socket")?;
     let mut watch = Watch::new(path).with_context(|| format!("cannot watch {}", path.display()))?;
+    let failover = Failover::new(Arc::clone(&dataplane), node.name.clone());
     let mut balancer = Balancer {
         path: path.to_owned(),
         dataplane: Arc::clone(&dataplane),
-        metrics_port: MetricsPort::new(Arc::clone(&dataplane)),
+        metrics_port: MetricsPort::new(Arc::clone(&dataplane), failover.metrics()),
+        failover,
         seed,
         node,
         text,
@@ -84,6 +88,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
             _ = interrupt.recv() => break,
             () = &mut serving => break,
             () = &mut health => break,
+            () = balancer.failover.changed() => balancer.failover.announce().await,
             _ = hang_up.recv() => balancer.reload().await,
             changed = watch.changed() => {
                 changed.with_context(|| format!("cannot watch {} any more", path.display()))?;
@@ -91,6 +96,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
             }
         }
     }
+    balancer.failover.hand_over().await;
     tracing::info!("stopped; traffic goes on");
     Ok(())
 }
@@ -123,6 +129,7 @@ struct Balancer {
     path: PathBuf,
     dataplane: Arc<Dataplane>,
     metrics_port: MetricsPort,
+    failover: Failover,
     seed: Seed,
     node: Node,
     text: String,
@@ -196,13 +203,22 @@ impl Balancer {
         }
     }
 
-    async fn apply(&self, file: &File) -> anyhow::Result<()> {
-        let changes = Arc::new(Changes::whole(compile(file, self.seed)));
+    async fn apply(&mut self, file: &File) -> anyhow::Result<()> {
+        let routers = failover::routers(file);
+        let mut state = compile(file, self.seed);
+        state
+            .announcements
+            .extend(self.failover.announcements(&routers));
+        let changes = Arc::new(Changes::whole(state));
+        self.dataplane.set_has_partner(!routers.is_empty());
         let next = Generation(self.dataplane.generation().0 + 1);
         let applied = self.dataplane.apply(changes, next).await.map_err(|error| {
             // What the file's own check lets pass and the dataplane does not has no line.
             anyhow::anyhow!("{}: {}", self.path.display(), error_chain(&error))
         })?;
+        let sync = failover::sync(file, self.seed);
+        let configured = self.failover.configure(routers, sync).await;
+        configured.context("cannot start the virtual routers")?;
         let (services, actions) = (file.services.len(), applied.actions);
         tracing::info!(generation = %next, services, actions, "the file is in force");
         Ok(())

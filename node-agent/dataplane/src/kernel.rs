@@ -9,3 +9,5 @@ pub mod packet_socket;
 pub(crate) mod requests;
 pub(crate) mod socket_diag;
 pub(crate) mod sys;
+
+pub use sys::register_socket;

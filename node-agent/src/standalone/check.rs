@@ -1,6 +1,7 @@
 //! What a file must not say although its shape allows it. The first thing that is wrong is told,
 //! with its line.
 
+mod failover;
 mod health;
 mod thresholds;
 
@@ -81,7 +82,7 @@ impl<'a> Checker<'a> {
             self.check_quorum(&at, service)?;
             self.check_limits(&at, service)?;
         }
-        Ok(())
+        self.check_failover()
     }
 
     fn check_node(&self, node: &Spanned<Node>) -> Result<(), Invalid> {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fairlead_api::error_chain;
 use fairlead_dataplane::Dataplane;
 use fairlead_metrics::{CONTENT_TYPE, Page, write_process};
+use fairlead_vrrp::Metrics;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -31,16 +32,21 @@ pub(super) struct MetricsPort {
 #[derive(Clone)]
 struct Pages {
     dataplane: Arc<Dataplane>,
+    failover: Metrics,
     /// The newest page, and when it was made.
     newest: Arc<Mutex<Option<(Instant, Bytes)>>>,
 }
 
 impl MetricsPort {
     /// A port that is closed.
-    pub(super) fn new(dataplane: Arc<Dataplane>) -> Self {
+    pub(super) fn new(dataplane: Arc<Dataplane>, failover: Metrics) -> Self {
         let newest = Arc::default();
         Self {
-            pages: Pages { dataplane, newest },
+            pages: Pages {
+                dataplane,
+                failover,
+                newest,
+            },
             open: None,
         }
     }
@@ -86,7 +92,11 @@ impl Pages {
     }
 
     async fn page(self) -> Result<Bytes, String> {
-        let Self { dataplane, newest } = self;
+        let Self {
+            dataplane,
+            failover,
+            newest,
+        } = self;
         let mut newest = newest.lock_owned().await;
         if let Some((made, page)) = &*newest
             && made.elapsed() < PAGE_AGE_MAX
@@ -98,6 +108,7 @@ impl Pages {
             let packets = dataplane.metrics().map_err(|error| error_chain(&error))?;
             let mut process = Page::default();
             write_process(&mut process);
+            failover.write(&mut process);
             let page = Bytes::from(packets + &process.finish());
             *newest = Some((Instant::now(), page.clone()));
             Ok(page)

@@ -3,6 +3,7 @@
 //! servers.
 
 mod client;
+mod failover;
 mod lvs;
 mod metrics;
 mod modes;

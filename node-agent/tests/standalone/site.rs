@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -121,6 +121,19 @@ impl Site {
         site
     }
 
+    /// A further host on the client's segment.
+    pub(crate) fn add_host(&self, number: u8) -> NetNs {
+        let host = NetNs::unique("lvs-host").unwrap();
+        attach(&self.switch, &host, 0, number);
+        host
+    }
+
+    /// Changes the switch's port of such a host, in the words of `ip link set`.
+    pub(crate) fn set_port(&self, number: u8, change: &str) {
+        let command = format!("link set port0-{number} {change}");
+        self.switch.ip(&command).unwrap();
+    }
+
     fn file(&self) -> PathBuf {
         self.files.path().join("services.yaml")
     }
@@ -206,13 +219,7 @@ impl Site {
 
     /// A view as netctl gets it.
     pub(crate) fn view(&self, view: &str) -> serde_json::Value {
-        let mut socket = UnixStream::connect(self.state_dir().join("agent.sock")).unwrap();
-        let request = format!("GET /{view} HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n");
-        socket.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).unwrap();
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        serde_json::from_str(body).unwrap()
+        view_at(&self.state_dir(), view)
     }
 
     /// Packets that were dropped for this reason.
@@ -273,6 +280,17 @@ impl Drop for Site {
         let _ = cleanup.map(|mut command| command.output());
         let _ = fs::remove_dir(self.cgroup());
     }
+}
+
+/// A view of the agent with this state directory.
+pub(crate) fn view_at(state_dir: &Path, view: &str) -> serde_json::Value {
+    let mut socket = UnixStream::connect(state_dir.join("agent.sock")).unwrap();
+    let request = format!("GET /{view} HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n");
+    socket.write_all(request.as_bytes()).unwrap();
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).unwrap();
+    let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+    serde_json::from_str(body).unwrap()
 }
 
 /// Gives a host an interface on a segment of the switch, called as the segment is numbered.

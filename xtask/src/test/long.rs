@@ -39,7 +39,7 @@ pub(super) enum Part {
     Takeovers,
     /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
     Sizes,
-    /// The documented times after the death of a node or the leader.
+    /// The documented times after the death of a node, the leader or a standalone balancer.
     Failover,
     /// The same pods and objects on Fairlead and on Kubernetes, and the move from one to the other.
     Kubernetes,
@@ -98,7 +98,8 @@ pub(super) fn run(
             ),
             Part::Failover => at_full_size(
                 "(package(cluster-tests) & test(/^(api_address|services|three_controls)::/)) \
-                 | (package(fairlead-dataplane) & test(hosts_follow_a_vip))",
+                 | (package(fairlead-dataplane) & test(hosts_follow_a_vip)) \
+                 | (package(fairlead-agent) & test(/^failover::/))",
             ),
             Part::Kubernetes => setup::ensure_kubernetes(workspace, progress).and_then(|()| {
                 let filter = "package(kubernetes-tests)";

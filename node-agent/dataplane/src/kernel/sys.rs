@@ -100,6 +100,15 @@ pub(crate) fn register(socket: Socket) -> io::Result<AsyncFd<Socket>> {
     Ok(unsafe { AsyncFd::register(socket) }?)
 }
 
+/// Registers any other non-blocking socket with the runtime.
+///
+/// # Errors
+/// The runtime refuses it.
+pub fn register_socket(socket: socket2::Socket) -> io::Result<AsyncFd<socket2::Socket>> {
+    // SAFETY: as in `register`.
+    Ok(unsafe { AsyncFd::register(socket) }?)
+}
+
 /// Where a link attaches its program.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target<'a> {

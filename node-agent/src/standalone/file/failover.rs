@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 
+use super::Node;
 use crate::standalone::field::{Milliseconds, Seed};
 
 /// Shares VIPs with other machines by VRRP. It needs `node.hash_seed`.
@@ -70,4 +71,15 @@ pub(crate) struct FlowSync {
     /// The TCP port on all balancers [default: `9647`].
     #[serde(default)]
     pub(crate) port: Option<Spanned<u16>>,
+}
+
+impl VirtualRouter {
+    pub(crate) fn is_version_2(&self) -> bool {
+        self.version.as_ref().is_some_and(|one| one.value == 2)
+    }
+
+    /// The interface for advertisements. `node` must have an uplink.
+    pub(crate) fn interface_on<'a>(&'a self, node: &'a Node) -> &'a str {
+        self.interface.as_ref().unwrap_or(&node.uplinks[0])
+    }
 }

@@ -1,0 +1,234 @@
+//! [`Failover`], the agent's handle on its virtual routers and the sync of flows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_dataplane::Dataplane;
+use fairlead_plan::desired::Changes;
+use fairlead_proto::node::Announcement;
+use fairlead_proto::octets;
+use tokio::runtime::{self, Runtime};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+
+use crate::metrics::Metrics;
+use crate::router::{Command, Router, Status, Statuses};
+use crate::settings::{RouterKey, RouterSettings, SyncSettings};
+use crate::sync::{Completions, FlowSync};
+
+/// The time after which a failed change of the maps is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The virtual routers of a balancer, and its sync of flows. Without either, it runs nothing.
+pub struct Failover {
+    dataplane: Arc<Dataplane>,
+    node: String,
+    /// The routers' own thread. The agent's threads may wait for the maps' lock, and a late
+    /// advertisement would cause a takeover.
+    runtime: Option<Runtime>,
+    routers: BTreeMap<RouterKey, Running>,
+    statuses: watch::Sender<Statuses>,
+    changes: watch::Receiver<Statuses>,
+    /// Whether the maps have missed a change.
+    is_behind: bool,
+    sync: Option<FlowSync>,
+    completions: watch::Sender<Completions>,
+}
+
+struct Running {
+    settings: RouterSettings,
+    commands: mpsc::UnboundedSender<Command>,
+    task: JoinHandle<()>,
+    /// The [`Status::announcements`] that were carried out.
+    announcements: u64,
+}
+
+impl Failover {
+    /// A handle without routers, for the node called `node`.
+    pub fn new(dataplane: Arc<Dataplane>, node: String) -> Self {
+        let (statuses, changes) = watch::channel(Statuses::new());
+        Self {
+            dataplane,
+            node,
+            runtime: None,
+            routers: BTreeMap::new(),
+            statuses,
+            changes,
+            is_behind: false,
+            sync: None,
+            completions: watch::Sender::default(),
+        }
+    }
+
+    /// The source of the routers' and the sync's metrics.
+    pub fn metrics(&self) -> Metrics {
+        Metrics {
+            statuses: self.statuses.subscribe(),
+            completions: self.completions.subscribe(),
+        }
+    }
+
+    /// The announcements that belong into a whole state with these routers.
+    pub fn announcements(&self, routers: &[RouterSettings]) -> Vec<Announcement> {
+        let held = routers.iter().filter(|router| self.holds(router));
+        let addresses = held.flat_map(RouterSettings::addresses);
+        addresses.map(|one| self.announcement(one)).collect()
+    }
+
+    /// Runs exactly these routers and this sync. A router that stays keeps its state. Call it after
+    /// the state with [`Self::announcements`] has been applied.
+    ///
+    /// # Errors
+    /// The routers' thread cannot be started.
+    pub async fn configure(
+        &mut self,
+        routers: Vec<RouterSettings>,
+        sync: Option<SyncSettings>,
+    ) -> io::Result<()> {
+        // The sync comes first, because a new router must know whether to wait for flows.
+        if self.sync.as_ref().map(FlowSync::settings) != sync.as_ref() {
+            if let Some(old) = self.sync.take() {
+                old.stop().await;
+            }
+            let start = |settings| FlowSync::start(settings, &self.dataplane, &self.completions);
+            self.sync = sync.map(start);
+        }
+        let keys: BTreeSet<RouterKey> = routers.iter().map(RouterSettings::key).collect();
+        self.routers.retain(|key, _| keys.contains(key));
+        self.statuses
+            .send_modify(|statuses| statuses.retain(|key, _| keys.contains(key)));
+        for settings in routers {
+            match self.routers.get_mut(&settings.key()) {
+                Some(running) => {
+                    running.settings = settings.clone();
+                    let _ended = running.commands.send(Command::Change(settings));
+                }
+                None => self.start(settings)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until [`Self::announce`] is due. It may be cancelled.
+    pub async fn changed(&mut self) {
+        tokio::select! {
+            _ = self.changes.changed() => {}
+            () = tokio::time::sleep(RETRY_PAUSE), if self.is_behind => {}
+        }
+    }
+
+    /// Makes the dataplane announce the addresses that the routers hold now. It must not run while
+    /// a whole state is being built or applied.
+    pub async fn announce(&mut self) {
+        let statuses = self.changes.borrow_and_update().clone();
+        let mut changes = Changes::default();
+        let mut is_due_again = false;
+        for (key, status) in &statuses {
+            let Some(running) = self.routers.get(key) else {
+                continue;
+            };
+            is_due_again |= status.holds && status.announcements != running.announcements;
+            for address in running.settings.addresses() {
+                if self.dataplane.answers_for(address) != status.holds {
+                    let wanted = status.holds.then(|| self.announcement(address));
+                    changes.announcements.insert(octets(address), wanted);
+                }
+            }
+        }
+        if !changes.announcements.is_empty() {
+            let generation = self.dataplane.generation();
+            if let Err(error) = self.dataplane.apply(Arc::new(changes), generation).await {
+                let error = &error as &dyn std::error::Error;
+                tracing::error!(error, "the VIPs could not be taken or given up");
+                self.is_behind = true;
+                return;
+            }
+        }
+        self.is_behind = false;
+        for (key, running) in &mut self.routers {
+            running.announcements = statuses.get(key).map_or(0, |status| status.announcements);
+        }
+        if is_due_again {
+            self.dataplane.announce_again();
+        }
+    }
+
+    /// Hands the addresses to a partner before the agent ends. Without a partner, they stay.
+    pub async fn hand_over(&mut self) {
+        self.flush().await;
+        for running in self.routers.values() {
+            let _ended = running.commands.send(Command::Leave);
+        }
+        for running in self.routers.values_mut() {
+            let _panicked = (&mut running.task).await;
+        }
+        self.announce().await;
+        self.flush().await;
+    }
+
+    async fn flush(&mut self) {
+        if let Some(sync) = &mut self.sync {
+            sync.flush().await;
+        }
+    }
+
+    /// A router that does not run yet holds its addresses if the maps announce them.
+    fn holds(&self, router: &RouterSettings) -> bool {
+        let status = self.statuses.borrow().get(&router.key()).copied();
+        match status {
+            Some(status) => status.holds,
+            None => router
+                .addresses()
+                .any(|one| self.dataplane.answers_for(one)),
+        }
+    }
+
+    fn announcement(&self, address: IpAddr) -> Announcement {
+        Announcement {
+            address: octets(address),
+            node: self.node.clone(),
+        }
+    }
+
+    fn start(&mut self, settings: RouterSettings) -> io::Result<()> {
+        let (key, holds) = (settings.key(), self.holds(&settings));
+        let runtime = match self.runtime.take() {
+            Some(runtime) => runtime,
+            None => runtime::Builder::new_multi_thread()
+                .worker_threads(1)
+                .thread_name("vrrp")
+                .enable_all()
+                .build()?,
+        };
+        let status = Status {
+            holds,
+            ..Status::default()
+        };
+        self.statuses.send_modify(|statuses| {
+            statuses.insert(key.clone(), status);
+        });
+        let (statuses, completions) = (self.statuses.clone(), self.completions.subscribe());
+        let router = Router::new(settings.clone(), holds, statuses, completions);
+        let (commands, received) = mpsc::unbounded_channel();
+        let running = Running {
+            settings,
+            commands,
+            task: self.runtime.insert(runtime).spawn(router.run(received)),
+            announcements: 0,
+        };
+        self.routers.insert(key, running);
+        Ok(())
+    }
+}
+
+impl Drop for Failover {
+    fn drop(&mut self) {
+        // A plain drop would block, which panics inside the agent's runtime.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

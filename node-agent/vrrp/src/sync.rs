@@ -1,0 +1,106 @@
+//! Copies flow entries and affinities between balancers, whichever of them is the master.
+//!
+//! Each balancer dials each peer and sends its whole table, and then the changes. It finds them by
+//! reading the maps in rounds, so the packet path does no extra work. A frame without records ends
+//! a round. Nothing is sent about removals: each balancer's sweep expires its own entries.
+
+mod channel;
+mod ledger;
+mod receiver;
+mod sender;
+mod wire;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairlead_dataplane::Dataplane;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::settings::SyncSettings;
+
+/// The longest wait for the peers to get the newest flows.
+const FLUSH_MAX: Duration = Duration::from_secs(2);
+
+/// For each peer, when this machine last had all its flows.
+pub(crate) type Completions = BTreeMap<IpAddr, Option<Instant>>;
+
+/// The tasks of the sync. They end with this value.
+pub(crate) struct FlowSync {
+    settings: SyncSettings,
+    tasks: JoinSet<()>,
+    /// For each connected peer, the start of the last round that was sent whole.
+    rounds: Vec<watch::Receiver<Option<Instant>>>,
+    completions: watch::Sender<Completions>,
+}
+
+/// The inputs of the two tasks for one peer.
+#[derive(Clone)]
+struct Peer {
+    address: IpAddr,
+    settings: SyncSettings,
+    dataplane: Arc<Dataplane>,
+}
+
+impl FlowSync {
+    pub(crate) fn start(
+        settings: SyncSettings,
+        dataplane: &Arc<Dataplane>,
+        completions: &watch::Sender<Completions>,
+    ) -> Self {
+        completions.send_replace(settings.peers.iter().map(|peer| (*peer, None)).collect());
+        let (mut tasks, mut rounds, mut inboxes) = (JoinSet::new(), Vec::new(), BTreeMap::new());
+        for &address in &settings.peers {
+            let peer = Peer {
+                address,
+                settings: settings.clone(),
+                dataplane: Arc::clone(dataplane),
+            };
+            let (sent, round) = watch::channel(None);
+            let (inbox, connections) = mpsc::channel(1);
+            tasks.spawn(sender::keep_sending(peer.clone(), sent));
+            tasks.spawn(receiver::keep_receiving(
+                peer,
+                connections,
+                completions.clone(),
+            ));
+            rounds.push(round);
+            inboxes.insert(address, inbox);
+        }
+        tasks.spawn(receiver::keep_listening(settings.port, inboxes));
+        Self {
+            settings,
+            tasks,
+            rounds,
+            completions: completions.clone(),
+        }
+    }
+
+    pub(crate) fn settings(&self) -> &SyncSettings {
+        &self.settings
+    }
+
+    /// Waits until the flows of this moment are on their way to all connected peers.
+    pub(crate) async fn flush(&mut self) {
+        let now = Instant::now();
+        for round in &mut self.rounds {
+            let sent = round.wait_for(|began| began.is_none_or(|began| began >= now));
+            let _late = tokio::time::timeout_at((now + FLUSH_MAX).into(), sent).await;
+        }
+    }
+
+    /// Ends the tasks, and frees the port.
+    pub(crate) async fn stop(mut self) {
+        self.tasks.shutdown().await;
+        self.completions.send_replace(Completions::new());
+    }
+}
+
+impl Peer {
+    /// The secret of a [`channel`].
+    fn secret(&self) -> Vec<u8> {
+        [self.settings.key, self.settings.hash_seed].concat()
+    }
+}
