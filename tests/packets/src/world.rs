@@ -15,7 +15,7 @@ use fairlead_dataplane_common::{
     ROUTE_UNREACHABLE, RouteEntry, RouteKey, SERVICE_DR, ServiceEntry, ServiceStats, maps,
     protocol,
 };
-use fairlead_plan::capacity::Capacities;
+use fairlead_plan::capacity::{Capacities, TableSizes};
 use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
@@ -123,6 +123,10 @@ fn open_embedded(flows: u32) -> Ebpf {
     let object = object::embedded().expect("the object is built before the packet tests run");
     let capacities = Capacities {
         flows,
+        tables: TableSizes {
+            guards: 1 << 10,
+            ..CAPACITIES.tables
+        },
         ..CAPACITIES
     };
     open_object(object, None, capacities).expect("the maps can be made")

@@ -7,6 +7,7 @@ mod decap;
 mod dr;
 mod flow_table;
 mod fragments;
+mod guards;
 mod history;
 mod hooks;
 mod hops;
