@@ -54,6 +54,7 @@ pub mod persistent_volume_claim;
 pub mod pod;
 pub mod pod_disruption_budget;
 pub mod pod_template;
+pub mod prefix_list;
 pub mod priority_class;
 pub mod priority_level_configuration;
 pub mod proxy_settings;

@@ -29,6 +29,7 @@ pub mod notifier;
 mod own_keys;
 pub mod placement;
 pub mod policy;
+pub mod prefix_list;
 pub mod proxy_settings;
 pub mod qos;
 pub mod storage;

@@ -13,6 +13,7 @@ use fairlead_api::{
     log_pipeline::{ClusterLogPipeline, LogPipeline},
     network::{FloatingIp, NatGateway, Subnet, Vpc, VpcPeering, VpcRoute},
     node_policy::NodePolicy,
+    prefix_list::PrefixList,
     proxy_settings::ProxySettings,
     resource::Resource,
     storage,
@@ -416,6 +417,8 @@ cache! {
     network_policies: NetworkPolicy,
     /// NodePolicies.
     node_policies: NodePolicy,
+    /// PrefixLists.
+    prefix_lists: PrefixList,
     /// LogPipelines.
     log_pipelines: LogPipeline,
     /// ClusterLogPipelines.

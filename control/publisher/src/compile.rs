@@ -169,8 +169,10 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         vpcs: networks.vpcs.clone(),
         nat_gateways: networks.nat_gateways.clone(),
         floating_ips: networks.floating_ips.clone(),
+        prefix_lists: told.prefix_lists.clone(),
         digest: 0,
     };
+    dataplane.prefix_lists = crate::prefix_lists::compile(&before.cache, input.cache, &dataplane);
     dataplane.digest = digest::of_dataplane(told, &dataplane);
     let dataplane = Arc::new(dataplane);
     let mut departures = BTreeMap::new();

@@ -113,7 +113,11 @@ fn dataplane_snapshot(dataplane: &Dataplane) -> node::Snapshot {
             endpoints: endpoints(dataplane),
             nat_gateways: dataplane.nat_gateways.values().cloned().collect(),
             floating_ips: dataplane.floating_ips.values().cloned().collect(),
-            prefix_lists: Vec::new(),
+            prefix_lists: dataplane
+                .prefix_lists
+                .values()
+                .map(|one| node::PrefixList::clone(one))
+                .collect(),
         }),
         ..node::Snapshot::default()
     }
@@ -156,6 +160,9 @@ fn dataplane_delta(old: &Dataplane, new: &Dataplane) -> node::Delta {
     let owned = |endpoint: &Arc<node::Endpoint>| node::Endpoint::clone(endpoint);
     (delta.endpoints, delta.removed_endpoints) =
         differences(&old.endpoints, &new.endpoints, owned, endpoint_key);
+    let owned = |part: &Arc<node::PrefixList>| node::PrefixList::clone(part);
+    (delta.prefix_lists, delta.removed_prefix_lists) =
+        differences(&old.prefix_lists, &new.prefix_lists, owned, Clone::clone);
     (delta.nat_gateways, delta.removed_nat_gateways) = differences(
         &old.nat_gateways,
         &new.nat_gateways,

@@ -57,6 +57,9 @@ pub(crate) fn of_dataplane(before: &Dataplane, now: &Dataplane) -> u64 {
             &now.floating_ips,
             Message::encode_to_vec,
         ),
+        growth("lists", &before.prefix_lists, &now.prefix_lists, |one| {
+            one.encode_to_vec()
+        }),
     ];
     terms.into_iter().fold(0, u64::wrapping_add)
 }

@@ -31,6 +31,7 @@ mod networks;
 mod nodes;
 mod peer;
 mod policies;
+mod prefix_lists;
 mod progress;
 mod protocol;
 mod proxies;

@@ -44,6 +44,8 @@ pub(crate) struct Dataplane {
     pub(crate) nat_gateways: OrdMap<String, node::NatGateway>,
     /// By address, as octets.
     pub(crate) floating_ips: OrdMap<Bytes, node::FloatingIp>,
+    /// By the name of the part. One that did not change is the same as in the state before.
+    pub(crate) prefix_lists: OrdMap<String, Arc<node::PrefixList>>,
     /// A [hash](crate::digest) of all the above.
     pub(crate) digest: u64,
 }

@@ -287,6 +287,7 @@ fn concerns_nodes(change: &Change) -> bool {
         | Changed::Node(_)
         | Changed::NodePolicy(_)
         | Changed::Pod(_)
+        | Changed::PrefixList(_)
         | Changed::PersistentVolume(_)
         | Changed::PersistentVolumeClaim(_)
         | Changed::VolumeAttachment(_)

@@ -130,6 +130,11 @@
     - [{spec: {poll: {}}}, 'spec.image: Required value']
   status: {polledTag: v1}
 
+- path: /apis/net.fairlead.io/v1alpha1/prefixlists
+  object: {spec: {prefixes: [192.0.2.0/24, "2001:db8::1"]}}
+  invalid:
+    - [{spec: {prefixes: [192.0.2.1/24]}}, 'spec.prefixes[0]: Invalid value: "192.0.2.1/24": must not have bits set']
+
 - path: /apis/net.fairlead.io/v1alpha1/proxysettings
   object: {metadata: {name: default}, spec: {trustedNetworks: [192.0.2.0/24]}}
   invalid:

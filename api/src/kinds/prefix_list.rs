@@ -1,0 +1,97 @@
+//! Lists of sources, for the annotations against floods.
+
+use fairlead_types::floods::{LIST_LABEL, PART_PREFIXES_MAX, Prefix};
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, count, list};
+use super::definition::{Builtin, builtin, through};
+use super::validation::metadata;
+use crate::decode::REPORTED_FIELDS_MAX;
+use crate::prefix_list::PrefixList;
+use crate::resource::{Column, Definition, Resource};
+use crate::status::FieldError;
+use crate::{generation, names};
+
+/// The kind PrefixList.
+pub static PREFIX_LIST: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        columns: COLUMNS.to_vec(),
+        generation: Some(generation::content),
+        normalize: Box::new(through::<PrefixList>),
+        validate: Box::new(validate),
+        ..builtin::<PrefixList>()
+    })
+});
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("List", |part, _| list_name(part).1.into()),
+    count("Prefixes", |part, _| {
+        list(part, "/spec/prefixes").len().into()
+    }),
+    AGE,
+];
+
+/// The field that names the object's list, and that name.
+fn list_name(part: &Value) -> (String, &str) {
+    let metadata = &part["metadata"];
+    match metadata["labels"][LIST_LABEL].as_str() {
+        Some(name) => (format!("metadata.labels[{LIST_LABEL}]"), name),
+        None => (
+            "metadata.name".to_owned(),
+            metadata["name"].as_str().unwrap_or_default(),
+        ),
+    }
+}
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut errors = metadata(new, old, names::dns_1123_subdomain);
+    let (field, name) = list_name(new);
+    if errors.is_empty() {
+        errors.extend(
+            names::dns_1123_label(name).map(|rule| FieldError::invalid(field, name, &rule)),
+        );
+    }
+    let prefixes = list(new, "/spec/prefixes");
+    if prefixes.len() > PART_PREFIXES_MAX {
+        let mut error = FieldError::too_many("spec.prefixes", prefixes.len(), PART_PREFIXES_MAX);
+        error.message += ": `netctl prefixes load` divides a longer list into several objects";
+        errors.push(error);
+    }
+    let invalid = prefixes
+        .iter()
+        .enumerate()
+        .filter_map(|(position, prefix)| {
+            let text = prefix.as_str().unwrap_or_default();
+            let rule = text.parse::<Prefix>().err()?;
+            Some(FieldError::invalid(
+                format!("spec.prefixes[{position}]"),
+                text,
+                &rule,
+            ))
+        });
+    errors.extend(invalid.take(REPORTED_FIELDS_MAX));
+    errors
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn list_needs_a_plain_name_and_a_bounded_length() {
+        let fields = |name: &str, labels: Value, count: usize| {
+            let spec = json!({"prefixes": vec!["192.0.2.1"; count]});
+            let part = json!({"metadata": {"name": name, "labels": labels}, "spec": spec});
+            Vec::from_iter(validate(&part, None).into_iter().map(|error| error.field))
+        };
+        assert_eq!(
+            fields("spam.7", json!({LIST_LABEL: "spam"}), 10_000),
+            [""; 0]
+        );
+        assert_eq!(fields("spam.7", json!({}), 1), ["metadata.name"]);
+        assert_eq!(fields("spam", json!({}), 10_001), ["spec.prefixes"]);
+    }
+}
