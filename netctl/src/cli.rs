@@ -57,6 +57,9 @@ pub(crate) enum Command {
     Image(images::Command),
     /// Print a one-time link that signs a browser in to the console, and open it.
     Console(console::Options),
+    /// Lists of sources that Services and Nodes block, allow or exempt.
+    #[command(subcommand)]
+    Prefixes(crate::commands::prefixes::Command),
     /// Print a shell completion script: `source <(netctl completion bash)`.
     Completion {
         /// The shell.

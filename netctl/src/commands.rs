@@ -14,6 +14,7 @@ pub(crate) mod networks;
 pub(crate) mod nodes;
 pub(crate) mod observe;
 pub(crate) mod policies;
+pub(crate) mod prefixes;
 pub(crate) mod services;
 pub(crate) mod trace;
 pub(crate) mod upgrade;

@@ -50,6 +50,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
         Command::Logs(options) => logs::run(&global, &options).await,
         Command::Image(command) => images::run(global, command).await,
         Command::Console(options) => console::run(&global, &options).await,
+        Command::Prefixes(command) => commands::prefixes::run(&global, command).await,
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),
     }

@@ -3,6 +3,7 @@
 //! that answer for VIPs.
 
 mod counting;
+mod floods;
 mod outside;
 mod ports;
 mod silent;
@@ -35,6 +36,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "source_ranges_let_in_who_is_named_and_nobody_else",
         check: source_ranges_are_kept,
+    },
+    Step {
+        name: "long_block_list_and_rate_limit_stop_a_client_until_they_change",
+        check: floods::client_is_stopped,
     },
     Step {
         name: "client_keeps_its_pod_under_session_affinity",
