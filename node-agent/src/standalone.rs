@@ -6,6 +6,7 @@ mod compile;
 mod failover;
 mod field;
 mod file;
+mod floods;
 mod ids;
 mod metrics_port;
 mod problem;
@@ -49,13 +50,14 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let dataplane = Arc::new(dataplane.context("cannot open the dataplane")?);
     tokio::spawn(fairlead_dataplane::return_unused_memory());
     let listener = socket::bind(&node.socket()).context("cannot bind the agent's socket")?;
-    let mut watch = Watch::new(path).with_context(|| format!("cannot watch {}", path.display()))?;
+    let watch = Watch::new(path).with_context(|| format!("cannot watch {}", path.display()))?;
     let failover = Failover::new(Arc::clone(&dataplane), node.name.clone());
     let mut balancer = Balancer {
         path: path.to_owned(),
         dataplane: Arc::clone(&dataplane),
         metrics_port: MetricsPort::new(Arc::clone(&dataplane), failover.metrics()),
         failover,
+        watch,
         seed,
         node,
         text,
@@ -90,7 +92,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
             () = &mut health => break,
             () = balancer.failover.changed() => balancer.failover.announce().await,
             _ = hang_up.recv() => balancer.reload().await,
-            changed = watch.changed() => {
+            changed = balancer.watch.changed() => {
                 changed.with_context(|| format!("cannot watch {} any more", path.display()))?;
                 balancer.reload().await;
             }
@@ -130,6 +132,7 @@ struct Balancer {
     dataplane: Arc<Dataplane>,
     metrics_port: MetricsPort,
     failover: Failover,
+    watch: Watch,
     seed: Seed,
     node: Node,
     text: String,
@@ -162,6 +165,10 @@ impl Balancer {
     }
 
     async fn take(&mut self, file: &File) -> anyhow::Result<()> {
+        for list in floods::paths(&self.path, file) {
+            let watched = self.watch.add(&list);
+            watched.with_context(|| format!("cannot watch {}", list.display()))?;
+        }
         if file.node.value != self.node {
             return Err(Invalid {
                 path: self.path.clone(),
@@ -254,12 +261,14 @@ impl Node {
     }
 }
 
+/// The file at `path`, and a text that changes whenever that file or one of its lists does.
 fn read(path: &Path) -> anyhow::Result<(String, File)> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let file = File::parse(path, &text)?;
+    let mut file = File::parse(path, &text)?;
     check(path, &file)?;
-    Ok((text, file))
+    let lists = floods::load(path, &mut file)?;
+    Ok((text + &lists, file))
 }
 
 /// The seed that the file gives, else one of this balancer's own, made once.

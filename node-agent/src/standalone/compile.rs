@@ -54,9 +54,11 @@ pub(crate) fn compile(file: &File, seed: Seed) -> proto::DataplaneState {
             id: ids::assign([&*node.name])[&*node.name],
             address: octets(node.address),
             other_address: node.other_address.map(octets).unwrap_or_default(),
+            guard: file.floods.as_ref().map(super::floods::guard),
             ..proto::NodeAddress::default()
         }],
         announcements: announcements(file),
+        prefix_lists: super::floods::lists(file),
         ..proto::DataplaneState::default()
     }
 }
@@ -193,6 +195,7 @@ impl<'a> Port<'a> {
                 .health
                 .as_ref()
                 .map(|health| health_check(&health.value)),
+            guard: service.floods.as_ref().map(super::floods::guard),
             drain_seconds: seconds(service.drain),
             ..proto::Service::default()
         }

@@ -2,6 +2,7 @@
 //! check may refuse it.
 
 pub(super) mod failover;
+pub(super) mod floods;
 mod health;
 
 use std::{
@@ -16,6 +17,7 @@ use serde::Deserialize;
 use serde_saphyr::{Location, Spanned};
 
 use self::failover::Failover;
+use self::floods::{Floods, PrefixList};
 pub(crate) use self::health::Health;
 use super::{
     field::{Milliseconds, Ports, Seconds, Word},
@@ -61,6 +63,12 @@ pub(crate) struct File {
     /// Where `/metrics` is served, without TLS or a login. Quote an IPv6 address [default: nowhere].
     #[serde(default)]
     pub(crate) metrics: Option<Spanned<SocketAddr>>,
+    /// A list of sources that `floods` can name.
+    #[serde(default, deserialize_with = "or::default")]
+    pub(crate) prefix_lists: Vec<PrefixList>,
+    /// Protects this machine and all its services against floods.
+    #[serde(default)]
+    pub(crate) floods: Option<Floods>,
     /// Shares VIPs with other machines by VRRP. It needs `node.hash_seed`.
     #[serde(default)]
     pub(crate) failover: Option<Spanned<Failover>>,
@@ -157,6 +165,9 @@ pub(crate) struct Service {
     /// The clients that may use the service [default: all].
     #[serde(default)]
     pub(crate) source_ranges: Vec<Spanned<IpNetwork>>,
+    /// Protects the service against floods, in addition to the machine's `floods`.
+    #[serde(default)]
+    pub(crate) floods: Option<Floods>,
     /// Whether this machine announces the VIPs on its segment. Leave it off if a router routes them
     /// here [default: `false`].
     #[serde(default)]
@@ -410,6 +421,7 @@ mod tests {
             sources: &[
                 "node-agent/src/standalone/file.rs",
                 "node-agent/src/standalone/file/failover.rs",
+                "node-agent/src/standalone/file/floods.rs",
                 "node-agent/src/standalone/file/health.rs",
                 "node-agent/src/config.rs",
                 "lib/types/src/balancing.rs",

@@ -19,6 +19,7 @@ const QUIET: Duration = Duration::from_millis(100);
 /// Changes of the directories that the file and what it links to are in. The file itself could not
 /// be watched: a rename puts another in its place.
 pub(crate) struct Watch {
+    inotify: Inotify,
     events: pipe::Receiver,
 }
 
@@ -26,6 +27,17 @@ impl Watch {
     /// Watches for changes of the file at `path` from now on.
     pub(crate) fn new(path: &Path) -> io::Result<Self> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+        // The runtime's receiving end of a pipe reads whatever bytes a descriptor is readable for;
+        // that there are some is all that is asked here.
+        let events =
+            pipe::Receiver::from_owned_fd_unchecked(inotify.as_fd().try_clone_to_owned()?)?;
+        let watch = Self { inotify, events };
+        watch.add(path)?;
+        Ok(watch)
+    }
+
+    /// Watches the file at `path` too.
+    pub(crate) fn add(&self, path: &Path) -> io::Result<()> {
         let changes = AddWatchFlags::IN_CLOSE_WRITE
             | AddWatchFlags::IN_MOVED_TO
             | AddWatchFlags::IN_CREATE
@@ -33,13 +45,9 @@ impl Watch {
         let target = fs::canonicalize(path)?;
         let directories = BTreeSet::from([directory(path), directory(&target)]);
         for directory in &directories {
-            inotify.add_watch(directory, changes)?;
+            self.inotify.add_watch(directory, changes)?;
         }
-        // The runtime's receiving end of a pipe reads whatever bytes a descriptor is readable for;
-        // that there are some is all that is asked here.
-        let events =
-            pipe::Receiver::from_owned_fd_unchecked(inotify.as_fd().try_clone_to_owned()?)?;
-        Ok(Self { events })
+        Ok(())
     }
 
     /// Waits until something has changed there, and nothing any more for a moment.

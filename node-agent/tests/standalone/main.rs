@@ -4,6 +4,7 @@
 
 mod client;
 mod failover;
+mod floods;
 mod lvs;
 mod metrics;
 mod modes;

@@ -40,7 +40,7 @@ fn every_mistake_is_told_with_its_line_and_field() {
             "  backend: []\n",
             "9: services[0].backend: unknown field `backend`, expected one of name, vips, \
                  ports, group_ports, protocol, scheduler, forwarding, tunnel, tracking, affinity, \
-                 affinity_prefix, timeouts, drain, source_ranges, announce, health, quorum, \
+                 affinity_prefix, timeouts, drain, source_ranges, floods, announce, health, quorum, \
                  hysteresis, sorry, backends",
         ),
         (
