@@ -7,7 +7,7 @@ use fairlead_dataplane_common::{DropReason, mac};
 
 use crate::encap;
 use crate::frame::{Frame, is_dr_frame};
-use crate::header::{Ethernet, Udp};
+use crate::header::{Ethernet, NETWORK, Udp};
 use crate::parse::Family;
 use crate::wire::OnWire;
 
@@ -35,6 +35,28 @@ pub fn next_flow(ctx: &XdpContext) {
     if let Ok(udp) = ctx.header::<Udp>(family.transport()) {
         // SAFETY: as above.
         unsafe { (*udp).source_be = (*udp).source_be.wrapping_add(1) };
+    }
+}
+
+/// Two bytes of a source address.
+#[derive(Clone, Copy)]
+#[repr(transparent)]
+struct SourcePart(u16);
+
+// SAFETY: the type has alignment 2 and holds only an integer.
+unsafe impl OnWire for SourcePart {}
+
+/// Steps through all values of the first 16 bits of an IPv4 source, or the second 16 bits of an IPv6 source. The steps
+/// are wide, so no prefetcher foresees the lookups.
+#[inline(always)]
+pub fn next_source(ctx: &XdpContext) {
+    let offset = match ctx.ethertype().map(Family::of) {
+        Ok(Some(Family::V4)) => NETWORK + 12,
+        _ => NETWORK + 10,
+    };
+    if let Ok(part) = ctx.header::<SourcePart>(offset) {
+        // SAFETY: `header` checked the bounds.
+        unsafe { (*part).0 = (*part).0.wrapping_add(0x9e37) };
     }
 }
 

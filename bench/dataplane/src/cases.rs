@@ -34,6 +34,8 @@ pub(crate) enum Program {
     Restored,
     /// The same, each packet being another flow's.
     RestoredFlows,
+    /// The same, each packet being another source's.
+    RestoredSources,
     /// Balances, and puts all headers back.
     PutBack,
     /// Takes what a pod sends to another one, which changes nothing but MAC addresses.
@@ -61,6 +63,7 @@ impl Program {
             Self::FloorPutBack => "xdp_floor_rewritten",
             Self::Restored => "xdp_measured",
             Self::RestoredFlows => "xdp_measured_flows",
+            Self::RestoredSources => "xdp_measured_sources",
             Self::PutBack => "xdp_rewritten",
             Self::Leaving { .. } => "tc_from_pod",
             Self::Arriving { .. } => "tc_uplink_in",
@@ -71,7 +74,7 @@ impl Program {
     pub(crate) const fn method(self) -> &'static str {
         match self {
             Self::Floor | Self::FloorFlows | Self::Leaving { .. } | Self::Arriving { .. } => "none",
-            Self::Restored | Self::RestoredFlows => "restored",
+            Self::Restored | Self::RestoredFlows | Self::RestoredSources => "restored",
             Self::FloorPutBack | Self::PutBack => "put back",
         }
     }

@@ -22,7 +22,7 @@ use crate::services::{self, NODE_1_V6, SERVERS_V4};
 
 /// Backends of most services here, on another node: slots that neither the packet tests nor the other
 /// services use.
-const BACKENDS: [u32; 10] = [40, 41, 42, 43, 44, 45, 46, 47, 48, 49];
+pub(crate) const BACKENDS: [u32; 10] = [40, 41, 42, 43, 44, 45, 46, 47, 48, 49];
 /// Slot of a node that is reached over IPv6, and of the backend there.
 const NODE_V6: u32 = 60;
 /// The packet tests' pod on this node, and one on another, by family.

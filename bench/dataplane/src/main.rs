@@ -10,6 +10,7 @@
 mod cases;
 mod features;
 mod flatness;
+mod guards;
 mod maglev_quality;
 mod measure;
 mod packets;

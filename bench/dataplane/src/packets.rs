@@ -48,6 +48,7 @@ pub(crate) fn measure(
         if turn == 0 {
             // What a feature costs does not depend on other services.
             cases.extend(features::all(&mut world)?);
+            cases.extend(crate::guards::all(&mut world)?);
             cases.extend(pods::all());
         }
         cases.retain(|case| selection.has(case));

@@ -60,6 +60,18 @@ pub fn xdp_measured_flows(ctx: XdpContext) -> u32 {
     action
 }
 
+/// Like `xdp_measured`, but cycles through 65,536 sources.
+#[xdp]
+#[inline]
+pub fn xdp_measured_sources(ctx: XdpContext) -> u32 {
+    measure::next_source(&ctx);
+    let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
+    if action == XDP_TX && measure::restore(&ctx).is_err() {
+        return XDP_DROP;
+    }
+    action
+}
+
 /// Runs `xdp_ingress` and restores the frame after any change.
 #[xdp]
 #[inline]
