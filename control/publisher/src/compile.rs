@@ -31,7 +31,7 @@ use self::{
 pub(crate) use self::{input::Input, ports::allocated_vips};
 use crate::{
     announcements::{self, Vip},
-    digest,
+    bgp, digest,
     identities::{Identities, Wanted},
     legs::Legs,
     log_pipelines::{self, Claims},
@@ -39,7 +39,7 @@ use crate::{
     nodes::{self, internal_addresses, pod_cidrs},
     policies, proxies,
     set_aside::SetAside,
-    state::{Compiled, Dataplane, carried, replaced},
+    state::{Compiled, Dataplane, Workload, carried, replaced},
 };
 
 /// The results of the last compilation. A result is reused if its source objects are the same by
@@ -60,6 +60,7 @@ pub(crate) struct Memory {
     proxies: proxies::Memory,
     legs: Legs,
     logs: log_pipelines::Memory,
+    bgp: bgp::Memory,
     dataplane: Arc<Dataplane>,
 }
 
@@ -79,11 +80,12 @@ impl Memory {
         self.logs.claims = claims;
     }
 
-    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod, a log pipeline or the proxies use one that has
+    /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod, a log pipeline, a BGP peer or the proxies use one that has
     /// changed. Returns whether it did; they then need no compilation.
     pub(crate) fn absorb_unused_objects(&mut self, cache: &Cache) -> bool {
         if self.proxies.update(&mut cache.clone())
             || self.logs.uses_changes(&self.cache.others, &cache.others)
+            || self.bgp.uses_changes(&self.cache.others, &cache.others)
         {
             return false;
         }
@@ -130,6 +132,10 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     };
     let nodes = nodes::addresses(input.cache, input.identities, &mut set_aside);
     let proxy_nodes = Vec::from_iter(memory.proxies.nodes().filter_map(|name| nodes.get(name)));
+    memory.bgp = before.bgp;
+    memory
+        .bgp
+        .update(&before.cache, input.cache, &vips, has_vips);
     memory.logs = before.logs;
     memory.logs.update(&log_pipelines::Input {
         before: &before.cache,
@@ -184,6 +190,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         let name = node.object_name().name;
         let policies = policies.of_node(&name);
         let logs = memory.logs.of_node(&name);
+        let bgp = memory.bgp.of_node(&name);
         let known = before.nodes.remove(&name);
         let is_same = |known: &KnownNode| {
             // Nodes without policies share no map.
@@ -195,6 +202,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
                 && has_same_policies
                 && (Arc::ptr_eq(&known.workload.log_pipelines, logs)
                     || known.workload.log_pipelines == *logs)
+                && known.workload.bgp == *bgp
         };
         let known = match known {
             Some(known) if is_same(&known) => known,
@@ -206,8 +214,12 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
                     &networks,
                     node,
                     &then,
-                    policies,
-                    logs,
+                    Workload {
+                        policies,
+                        log_pipelines: Arc::clone(logs),
+                        bgp: Arc::clone(bgp),
+                        ..Workload::default()
+                    },
                     &mut departures,
                 );
                 referrers.replace(&name, &references, &now.references);
@@ -240,6 +252,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         dataplane,
         workloads,
         proxies: memory.proxies.proxies().clone(),
+        bgp_verdicts: Arc::clone(&memory.bgp.verdicts),
         log_verdicts: Arc::clone(&memory.logs.verdicts),
         vips,
         departures,

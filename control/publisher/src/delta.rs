@@ -34,6 +34,7 @@ pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
             .collect(),
         proxy: None,
         log_pipelines: Some(node::LogPipelines::clone(&workload.log_pipelines)),
+        bgp: Some(node::Bgp::clone(&workload.bgp)),
     };
     let encode = || dataplane_snapshot(&state.dataplane).encode_to_vec();
     let proxy = state.proxy.as_ref().map(|new| {
@@ -219,6 +220,9 @@ pub(crate) fn diff(
             .collect();
         delta.policies = replaced(&old.policies, &new.policies).collect();
         delta.removed_policies = removed(&old.policies, &new.policies).copied().collect();
+        if old.bgp != new.bgp {
+            delta.bgp = Some(node::Bgp::clone(&new.bgp));
+        }
         if old.log_pipelines != new.log_pipelines {
             delta.log_pipelines = Some(node::LogPipelines::clone(&new.log_pipelines));
         }

@@ -83,6 +83,7 @@ pub(crate) fn of_workload(workload: &Workload) -> u64 {
         &workload.pod_blocks,
         Vec::from_iter(policies),
         workload.log_pipelines.encode_to_vec(),
+        workload.bgp.encode_to_vec(),
     ))
 }
 

@@ -15,6 +15,7 @@ mod addresses;
 mod announcements;
 mod authorities;
 mod balancing;
+mod bgp;
 mod compile;
 mod config;
 mod delta;

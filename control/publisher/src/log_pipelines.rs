@@ -19,7 +19,12 @@ use fairlead_store::Key;
 use imbl::{OrdMap, ordmap::DiffItem};
 
 use self::pipeline::Pipeline;
-pub(crate) use self::{legs::PipelineLeg, reports::LogReports, status::keep_statuses};
+pub(crate) use self::{
+    legs::PipelineLeg,
+    pipeline::{secret_value, selects},
+    reports::LogReports,
+    status::{keep_statuses, set_ready},
+};
 use crate::{
     networks::{DEFAULT_VPC, Networks},
     set_aside::Problem,
@@ -85,7 +90,8 @@ pub(crate) fn is_news(changed: &Changed) -> bool {
     }
 }
 
-fn differ<K: Object>(one: Option<&Arc<K>>, other: Option<&Arc<K>>) -> bool {
+/// Whether two versions of an object differ in more than their status and their labels.
+pub(crate) fn differ<K: Object>(one: Option<&Arc<K>>, other: Option<&Arc<K>>) -> bool {
     let version = |object: &Arc<K>| (object.uid().to_owned(), object.metadata().generation);
     one.map(version) != other.map(version)
 }

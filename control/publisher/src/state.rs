@@ -11,6 +11,7 @@ use imbl::OrdMap;
 
 use crate::{
     announcements::Vip,
+    bgp,
     log_pipelines::Verdicts,
     proxies::{Proxies, ProxyState},
     published_pod::PublishedPod,
@@ -102,6 +103,7 @@ pub(crate) struct Workload {
     /// The policies of the node and its pods, by identity.
     pub(crate) policies: Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>,
     pub(crate) log_pipelines: Arc<node::LogPipelines>,
+    pub(crate) bgp: Arc<node::Bgp>,
 }
 
 /// The desired state of one node.
@@ -122,6 +124,7 @@ pub(crate) struct Compiled {
     /// By node.
     pub(crate) workloads: BTreeMap<String, Arc<Workload>>,
     pub(crate) proxies: Proxies,
+    pub(crate) bgp_verdicts: Arc<bgp::Verdicts>,
     pub(crate) log_verdicts: Arc<Verdicts>,
     /// The addresses that one node announces.
     pub(crate) vips: BTreeMap<IpAddr, Vip>,

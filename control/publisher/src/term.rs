@@ -21,6 +21,7 @@ use tracing::{debug, warn};
 
 use crate::{
     announcements::{self, Announcer},
+    bgp,
     compile::{self, Input, Memory},
     identities::Identities,
     liveness::LOOK_PERIOD,
@@ -102,6 +103,7 @@ impl Term<'_> {
             () = compiling => {}
             () = claiming => {}
             () = log_pipelines::keep_statuses(self.shared) => {}
+            () = bgp::keep_statuses(self.shared) => {}
             () = self.announce(informer) => {}
             () = self.mark_silence(informer, base) => {}
             () = self.let_pods_go() => {}
@@ -302,6 +304,6 @@ fn concerns_nodes(change: &Change) -> bool {
             .sides()
             .any(|lease| announcements::is_announcement(lease)),
         Changed::Other(_) => matches!(change.resource.kind.as_str(), "ConfigMap" | "Secret"),
-        changed => log_pipelines::is_news(changed),
+        changed => log_pipelines::is_news(changed) || bgp::is_news(changed),
     }
 }

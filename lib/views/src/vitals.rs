@@ -29,6 +29,21 @@ pub struct Vitals {
     pub drops: Vec<Rate>,
     /// The flows that a node could not track since its last report, by counter.
     pub untracked: Vec<Rate>,
+    /// A node's BGP sessions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bgp: Vec<BgpSession>,
+}
+
+/// A node's session with one peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct BgpSession {
+    /// The BGPPeer's name.
+    pub peer: String,
+    /// Whether the routes reach it.
+    pub is_up: bool,
+    /// Why they do not. It may be empty.
+    pub error: String,
 }
 
 /// A file system. One without a limit has 0 in all.

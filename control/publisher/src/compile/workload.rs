@@ -6,7 +6,7 @@ use std::{
 };
 
 use fairlead_objects::{Cache, Object, ObjectName, has_own_address};
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
 
@@ -43,23 +43,21 @@ pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String
         .collect()
 }
 
+/// `compiled` has the parts that are compiled for all nodes together.
 pub(super) fn compile_node(
     input: &Input<'_>,
     networks: &Networks,
     node: &Node,
     before: &Workload,
-    policies: Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>,
-    log_pipelines: &Arc<node::LogPipelines>,
+    compiled: Workload,
     departures: &mut BTreeMap<PodKey, BTreeSet<PodAddress>>,
 ) -> KnownNode {
     let name = node.object_name().name;
     let mut workload = Workload {
         pod_cidrs: pod_cidrs(node),
         pod_blocks: networks.blocks(&name),
-        policies,
-        log_pipelines: Arc::clone(log_pipelines),
         objects: storage::objects(input.cache, node),
-        ..Workload::default()
+        ..compiled
     };
     let (mut pods, mut referenced) = (Vec::new(), BTreeSet::new());
     for pod in input.cache.pods_on(&name) {

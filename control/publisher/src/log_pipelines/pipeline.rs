@@ -120,7 +120,7 @@ impl Pipeline {
     }
 }
 
-fn selects(selector: Option<&LabelSelector>, metadata: &ObjectMeta) -> bool {
+pub(crate) fn selects(selector: Option<&LabelSelector>, metadata: &ObjectMeta) -> bool {
     selector.is_some_and(|selector| match &metadata.labels {
         Some(labels) => selector.matches(labels),
         None => selector.matches(&Default::default()),
@@ -132,7 +132,8 @@ fn secret_name(own: &str, reference: &SecretKey) -> ObjectName {
     ObjectName::new(reference.namespace_for(own), &reference.name)
 }
 
-fn secret_value(
+/// `own` is the referring object's namespace, and `field` the path of the reference.
+pub(crate) fn secret_value(
     cache: &Cache,
     own: &str,
     field: &str,

@@ -221,7 +221,7 @@ pub(super) fn plan(shown: &LogPipelineStatus, facts: &Facts, now: Timestamp) -> 
     }
     let failing = reports().find(|(_, report)| report.failing);
     let silent = facts.nodes.iter().find(|(_, report)| report.is_none());
-    let (state, reason, message) = match (&facts.problem, failing, silent) {
+    let outcome = match (&facts.problem, failing, silent) {
         (Some(problem), ..) => ("False", problem.reason, problem.message.clone()),
         (_, Some((node, report)), _) => ("False", "Failing", error(node, report)),
         (.., Some((node, _))) => {
@@ -237,18 +237,28 @@ pub(super) fn plan(shown: &LogPipelineStatus, facts: &Facts, now: Timestamp) -> 
         ),
         _ => ("True", "Sending", "every node sends its lines".to_owned()),
     };
-    let same = shown
-        .conditions
+    set_ready(&mut status.conditions, outcome, facts.generation, now);
+    status
+}
+
+/// Replaces the condition `Ready`. Its time stays unless its state changes.
+pub(crate) fn set_ready(
+    conditions: &mut Vec<Condition>,
+    (state, reason, message): (&str, &str, String),
+    observed_generation: Option<i64>,
+    now: Timestamp,
+) {
+    let same = conditions
         .iter()
         .find(|one| one.type_ == READY && one.status == state);
-    status.conditions.retain(|one| one.type_ != READY);
-    status.conditions.push(Condition {
+    let last_transition_time = same.map_or(Time(now), |same| same.last_transition_time.clone());
+    conditions.retain(|one| one.type_ != READY);
+    conditions.push(Condition {
         type_: READY.to_owned(),
         status: state.to_owned(),
         reason: reason.to_owned(),
         message,
-        last_transition_time: same.map_or(Time(now), |same| same.last_transition_time.clone()),
-        observed_generation: facts.generation,
+        last_transition_time,
+        observed_generation,
     });
-    status
 }

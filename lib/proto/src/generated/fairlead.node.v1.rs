@@ -157,7 +157,7 @@ pub struct Hello {
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {}
-/// The node's facts for the doctor, when a session begins and every 30 s.
+/// The node's facts for the doctor, when a session begins, every 30 s, and when a BGP session changes.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Vitals {
@@ -448,6 +448,9 @@ pub struct Snapshot {
     /// A leader that knows no pipelines leaves it out, and the follower then keeps its work.
     #[prost(message, optional, tag = "20")]
     pub log_pipelines: ::core::option::Option<LogPipelines>,
+    /// A leader that knows no BGP leaves it out, and the speaker then keeps its routes.
+    #[prost(message, optional, tag = "50")]
+    pub bgp: ::core::option::Option<Bgp>,
 }
 /// A change from `base_generation`, which the agent must hold (acknowledged or in the queue).
 #[allow(clippy::all)]
@@ -526,11 +529,62 @@ pub struct Delta {
     /// All of them, when one changed.
     #[prost(message, optional, tag = "40")]
     pub log_pipelines: ::core::option::Option<LogPipelines>,
+    /// All of it, when a part changed.
+    #[prost(message, optional, tag = "50")]
+    pub bgp: ::core::option::Option<Bgp>,
     #[prost(message, repeated, tag = "60")]
     pub prefix_lists: ::prost::alloc::vec::Vec<PrefixList>,
     /// By `PrefixList.part`.
     #[prost(string, repeated, tag = "61")]
     pub removed_prefix_lists: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The node's peers and advertisements. The control plane has applied the selectors.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Bgp {
+    #[prost(message, repeated, tag = "1")]
+    pub peers: ::prost::alloc::vec::Vec<BgpPeer>,
+    #[prost(message, repeated, tag = "2")]
+    pub advertisements: ::prost::alloc::vec::Vec<BgpAdvertisement>,
+    /// Whether the node is cordoned, and so withdraws its VIPs.
+    #[prost(bool, tag = "3")]
+    pub cordoned: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BgpPeer {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its spec, as JSON.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub spec_json: ::prost::bytes::Bytes,
+    /// The value that the spec refers to.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub password: ::prost::bytes::Bytes,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BgpAdvertisement {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its spec, as JSON.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub spec_json: ::prost::bytes::Bytes,
+    /// The selected VIPs. The node announces those that its maps hold.
+    #[prost(message, repeated, tag = "3")]
+    pub vips: ::prost::alloc::vec::Vec<AddressRange>,
+    /// Whether all its nodes are cordoned or lost. A cordoned node then keeps the VIPs.
+    #[prost(bool, tag = "4")]
+    pub last_resort: bool,
+}
+/// Consecutive addresses, including both ends. 4 or 16 bytes each.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddressRange {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub first: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub last: ::prost::bytes::Bytes,
 }
 /// The log pipelines that have sources on the node, or that it has claimed.
 #[allow(clippy::all)]
