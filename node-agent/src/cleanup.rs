@@ -5,6 +5,7 @@ use std::{net::IpAddr, path::Path};
 
 use anyhow::Context;
 use async_trait::async_trait;
+use fairlead_bgp::Speaker;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_files::{remove_pin, remove_tree_if_any};
@@ -17,6 +18,9 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
     let config = layout.load_config()?;
     let dataplane = config.dataplane(&layout);
+    Speaker::stop(&config.bgp_folder())
+        .await
+        .context("cannot stop the BGP speaker")?;
     LogPipelines::destroy(&config.log_pipelines(&layout)?)
         .await
         .context("cannot stop the log follower")?;

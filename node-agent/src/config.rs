@@ -360,6 +360,11 @@ impl Config {
         }
     }
 
+    /// The BGP speaker's socket and settings.
+    pub(crate) fn bgp_folder(&self) -> PathBuf {
+        self.run_dir.join("bgp")
+    }
+
     /// How the proxy is run. Its program lies beside the agent's.
     pub(crate) fn proxy(&self, layout: &Layout) -> anyhow::Result<fairlead_proxy_handle::Config> {
         let agent = std::env::current_exe().context("cannot find the agent's own program")?;

@@ -10,7 +10,7 @@ use fairlead_api::{Generation, kinds::pod::mirror};
 use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_dns::Changes as NameChanges;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{Delta, LogPipelines, Object, Pod, PodBlocks, Snapshot};
+use fairlead_proto::node::{Bgp, Delta, LogPipelines, Object, Pod, PodBlocks, Snapshot};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -41,6 +41,8 @@ pub(crate) struct Desired {
     pub(crate) names: NameChanges,
     /// The names that the DNS cannot serve, by VPC, namespace and name.
     pub(crate) unusable_names: BTreeMap<(u32, String, String), fairlead_dns::Invalid>,
+    /// `None` if the leader knows no BGP.
+    pub(crate) bgp: Option<Bgp>,
     /// Another one after each change.
     pub(crate) workload: Arc<Workload>,
 }
@@ -86,6 +88,7 @@ impl Desired {
             pod_cidrs: snapshot.pod_cidrs,
             pod_blocks: snapshot.pod_blocks.into_iter().map(blocks).collect(),
             changes: Arc::new(Changes::whole(dataplane).with_policies(snapshot.policies)),
+            bgp: snapshot.bgp,
             workload: Arc::new(workload),
             ..Self::default()
         };
@@ -115,6 +118,9 @@ impl Desired {
             workload.upsert_objects(delta.objects);
             workload.log_pipelines = delta.log_pipelines.or(workload.log_pipelines);
             self.workload = Arc::new(workload);
+        }
+        if delta.bgp.is_some() {
+            self.bgp = delta.bgp;
         }
         if !delta.pod_cidrs.is_empty() {
             self.pod_cidrs = delta.pod_cidrs;

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bgp;
 mod cleanup;
 mod config;
 mod cut_off;

@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use crate::{
+    bgp::Bgp,
     config::Layout,
     cut_off,
     flow_history::FlowHistory,
@@ -57,6 +58,8 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         "/proc/self/exe".into(),
         config.dns(&layout),
     ));
+    let addresses = config.addresses().collect();
+    let bgp = Bgp::open(config.bgp_folder(), addresses, Arc::clone(&dataplane));
     let proxy = config.proxy(&layout)?;
     let legs = Legs::adopt(&config, proxy.state.clone(), Arc::clone(&dataplane))
         .await
@@ -79,6 +82,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let node = Arc::new(Node {
         data_dir: data_dir.to_owned(),
         dataplane: Arc::clone(&dataplane),
+        bgp: Arc::new(bgp),
         dns,
         proxy,
         proxy_view: Arc::new(proxy_view),
@@ -133,6 +137,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.work(received, static_pods) => {}
         () = node.acknowledge(unacknowledged) => {}
         () = node.watch_proxy() => {}
+        () = node.bgp.keep() => {}
         () = node.keep_log_pipelines() => {}
         () = node.proxy_view.keep_rates() => {}
         () = node.flow_history.keep() => {}
@@ -151,6 +156,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = socket::serve(listener, node.views()) => {}
     }
     node.flow_history.flush();
+    node.bgp.close().await;
     tracing::info!("stopped; pods and traffic go on");
     Ok(())
 }

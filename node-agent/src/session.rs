@@ -216,7 +216,12 @@ impl Session {
         } = opened;
         let own = self.node.config.node_name.as_str();
         let rotation = self.rotation.subscribe();
-        let vitals = vitals::report(&self.node.dataplane, &self.layout, sender.clone());
+        let vitals = vitals::report(
+            &self.node.dataplane,
+            &self.node.bgp,
+            &self.layout,
+            sender.clone(),
+        );
         tokio::select! {
             never = vitals => match never {},
             Err(error) = self.converse(channel, sender, stream, received) => Err(error),

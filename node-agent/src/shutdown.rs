@@ -60,6 +60,7 @@ async fn follow(node: &Node) -> anyhow::Result<std::convert::Infallible> {
         tracing::warn!(begins, "the machine's shutdown");
         node.is_shutting_down.store(begins, Ordering::Relaxed);
         node.report();
+        node.bgp.set_shutting_down(begins).await;
         if begins {
             node.pods.shut_down().await;
             tokio::time::sleep(LAST_REPORTS).await;

@@ -1,6 +1,7 @@
 //! A balancer without a control plane: services and their real servers come from one file, which is
 //! read again when it changes. What becomes of them is the same as what a control plane would send.
 
+mod bgp;
 mod check;
 mod compile;
 mod failover;
@@ -20,6 +21,7 @@ use std::{
 
 use anyhow::Context;
 use fairlead_api::{Generation, NodeName, error_chain};
+use fairlead_bgp::Speaker;
 use fairlead_dataplane::{Dataplane, Tc};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
@@ -34,7 +36,7 @@ use self::{
     metrics_port::MetricsPort,
     watch::Watch,
 };
-use crate::{health, socket, view::Views};
+use crate::{bgp::Bgp, health, socket, view::Views};
 
 /// Balances as the file at `path` says until told to stop. Traffic outlives it.
 pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
@@ -52,10 +54,21 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let listener = socket::bind(&node.socket()).context("cannot bind the agent's socket")?;
     let watch = Watch::new(path).with_context(|| format!("cannot watch {}", path.display()))?;
     let failover = Failover::new(Arc::clone(&dataplane), node.name.clone());
+    let addresses = [node.address].into_iter().chain(node.other_address);
+    let bgp = Arc::new(Bgp::open(
+        node.bgp_folder(),
+        addresses.collect(),
+        Arc::clone(&dataplane),
+    ));
     let mut balancer = Balancer {
+        bgp: Arc::clone(&bgp),
         path: path.to_owned(),
         dataplane: Arc::clone(&dataplane),
-        metrics_port: MetricsPort::new(Arc::clone(&dataplane), failover.metrics()),
+        metrics_port: MetricsPort::new(
+            Arc::clone(&dataplane),
+            failover.metrics(),
+            Arc::clone(&bgp),
+        ),
         failover,
         watch,
         seed,
@@ -77,13 +90,15 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let health = health::follow(Arc::clone(&dataplane), record, tell);
     let views = Views {
         dataplane: Arc::clone(&dataplane),
+        bgp: Arc::clone(&bgp),
         dns: None,
         flow_history: None,
         images: None,
         proxy: None,
     };
     let serving = socket::serve(listener, views);
-    tokio::pin!(serving, health);
+    let announcing = bgp.keep();
+    tokio::pin!(serving, health, announcing);
     loop {
         tokio::select! {
             _ = terminate.recv() => break,
@@ -91,6 +106,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
             () = &mut serving => break,
             () = &mut health => break,
             () = balancer.failover.changed() => balancer.failover.announce().await,
+            () = &mut announcing => break,
             _ = hang_up.recv() => balancer.reload().await,
             changed = balancer.watch.changed() => {
                 changed.with_context(|| format!("cannot watch {} any more", path.display()))?;
@@ -99,6 +115,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
         }
     }
     balancer.failover.hand_over().await;
+    bgp.close().await;
     tracing::info!("stopped; traffic goes on");
     Ok(())
 }
@@ -106,6 +123,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
 /// Says whether the file at `path` would be taken.
 pub(crate) fn try_out(path: &Path) -> anyhow::Result<()> {
     let (_, file) = read(path)?;
+    bgp::wanted(path, &file)?;
     let seed = Seed([0; 16]);
     let changes = Changes::whole(compile(&file, seed));
     let own = NodeName::new(&file.node.value.name);
@@ -119,6 +137,9 @@ pub(crate) fn try_out(path: &Path) -> anyhow::Result<()> {
 /// Removes everything that a balancer with the file at `path` made, but for its state directory.
 pub(crate) async fn cleanup(path: &Path) -> anyhow::Result<()> {
     let (_, file) = read(path)?;
+    Speaker::stop(&file.node.value.bgp_folder())
+        .await
+        .context("cannot stop the BGP speaker")?;
     Dataplane::destroy(&file.node.value.dataplane())
         .await
         .context("cannot remove the dataplane")?;
@@ -130,6 +151,7 @@ pub(crate) async fn cleanup(path: &Path) -> anyhow::Result<()> {
 struct Balancer {
     path: PathBuf,
     dataplane: Arc<Dataplane>,
+    bgp: Arc<Bgp>,
     metrics_port: MetricsPort,
     failover: Failover,
     watch: Watch,
@@ -211,6 +233,7 @@ impl Balancer {
     }
 
     async fn apply(&mut self, file: &File) -> anyhow::Result<()> {
+        let routes = bgp::wanted(&self.path, file)?;
         let routers = failover::routers(file);
         let mut state = compile(file, self.seed);
         state
@@ -223,6 +246,7 @@ impl Balancer {
             // What the file's own check lets pass and the dataplane does not has no line.
             anyhow::anyhow!("{}: {}", self.path.display(), error_chain(&error))
         })?;
+        self.bgp.follow(routes);
         let sync = failover::sync(file, self.seed);
         let configured = self.failover.configure(routers, sync).await;
         configured.context("cannot start the virtual routers")?;
@@ -253,6 +277,12 @@ impl Node {
             flow_limits: self.flows.limits(),
             tunnel_sources: Vec::new(),
         }
+    }
+
+    /// The BGP speaker's socket and settings. They must not survive a reboot, so they are not in `state_dir`.
+    fn bgp_folder(&self) -> PathBuf {
+        let owner = self.state_dir.to_string_lossy();
+        format!("/run/fairlead-bgp-{}", ids::assign([&*owner])[&*owner]).into()
     }
 
     /// Where `netctl --socket` finds this agent.

@@ -1,4 +1,4 @@
-//! Routes a query to the dataplane, the DNS server, flow history, the proxy's view or the store of images.
+//! Routes a query to the dataplane, BGP, the DNS server, flow history, the proxy's view or the store of images.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use fairlead_images::Images;
 use fairlead_views::{Query, View, query};
 use serde_json::{Value, json};
 
+use crate::bgp::Bgp;
 use crate::flow_history::FlowHistory;
 use crate::proxy_view::ProxyView;
 
@@ -15,6 +16,7 @@ use crate::proxy_view::ProxyView;
 #[derive(Clone)]
 pub(crate) struct Views {
     pub(crate) dataplane: Arc<Dataplane>,
+    pub(crate) bgp: Arc<Bgp>,
     /// `None` on a standalone balancer.
     pub(crate) dns: Option<Arc<DnsHandle>>,
     /// `None` on a standalone balancer.
@@ -29,6 +31,9 @@ impl Views {
     /// Answers the view called `name`. Dataplane views run on a blocking thread: a large one takes
     /// milliseconds, and a trace takes a fraction of a second.
     pub(crate) async fn of(&self, name: String, mut parameters: Value) -> Result<Value, String> {
+        if name == View::Bgp.name() {
+            return Ok(json!(self.bgp.view().await));
+        }
         if let Some(dns) = &self.dns
             && name == View::Dns.name()
         {

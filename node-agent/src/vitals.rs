@@ -16,24 +16,26 @@ use fairlead_views::vitals::{Certificate, Disk, Rate, Vitals};
 use tokio::{
     sync::mpsc,
     task::spawn_blocking,
-    time::{Instant, sleep},
+    time::{Instant, sleep_until, timeout_at},
 };
 
-use crate::config::Layout;
+use crate::{bgp::Bgp, config::Layout};
 
 const PERIOD: Duration = Duration::from_secs(30);
 
 /// Counters by name.
 type Counts = BTreeMap<&'static str, u64>;
 
-/// Reports at once, and then after each [`PERIOD`]. The first report has no rates.
+/// Reports at once, and then after each [`PERIOD`] and each change of a BGP session. The first report has no rates.
 pub(crate) async fn report(
     dataplane: &Arc<Dataplane>,
+    bgp: &Bgp,
     layout: &Layout,
     sender: mpsc::Sender<AgentMessage>,
 ) -> Infallible {
     let mut last: Option<(Instant, Counts, Counts)> = None;
     loop {
+        let next = Instant::now() + PERIOD;
         let (dataplane, layout) = (Arc::clone(dataplane), layout.clone());
         if let Ok((mut vitals, gauges)) =
             spawn_blocking(move || (of_files(&layout), dataplane.gauges())).await
@@ -51,12 +53,19 @@ pub(crate) async fn report(
                 }
                 Err(error) => tracing::debug!(%error, "the maps cannot be read for the doctor"),
             }
-            let json = vitals.encode(SystemTime::now()).into();
-            let message = Some(Message::Vitals(node::Vitals { json }));
-            // A report that waited would show a wrong clock, and another follows.
-            let _full = sender.try_send(AgentMessage { message });
+            vitals.bgp = bgp.sessions().await;
+            loop {
+                let json = vitals.clone().encode(SystemTime::now()).into();
+                let message = Some(Message::Vitals(node::Vitals { json }));
+                // A report that waited would show a wrong clock, and another follows.
+                let _full = sender.try_send(AgentMessage { message });
+                let Ok(sessions) = timeout_at(next, bgp.changed_sessions(&vitals.bgp)).await else {
+                    break;
+                };
+                vitals.bgp = sessions;
+            }
         }
-        sleep(PERIOD).await;
+        sleep_until(next).await;
     }
 }
 

@@ -27,6 +27,7 @@ use serde_json::Value;
 use tokio::sync::{Notify, mpsc, watch};
 
 use crate::{
+    bgp::{Bgp, Wanted},
     config::Config,
     desired::{Desired, Update, Workload},
     flow_history::FlowHistory,
@@ -49,6 +50,7 @@ pub(crate) struct Node {
     /// Whose file system holds what pods write.
     pub(crate) data_dir: PathBuf,
     pub(crate) dataplane: Arc<Dataplane>,
+    pub(crate) bgp: Arc<Bgp>,
     pub(crate) dns: Arc<DnsHandle>,
     pub(crate) proxy: Arc<ProxyHandle>,
     pub(crate) proxy_view: Arc<ProxyView>,
@@ -87,6 +89,7 @@ impl Node {
     pub(crate) fn views(&self) -> Views {
         Views {
             dataplane: Arc::clone(&self.dataplane),
+            bgp: Arc::clone(&self.bgp),
             dns: Some(Arc::clone(&self.dns)),
             flow_history: Some(Arc::clone(&self.flow_history)),
             images: Some(self.pods.images()),
@@ -100,10 +103,11 @@ impl Node {
             return Ok(self.pods.page(request).await);
         }
         let dataplane = Arc::clone(&self.dataplane);
-        let (pods, packets, dns, proxy) = tokio::join!(
+        let (pods, packets, dns, bgp, proxy) = tokio::join!(
             self.pods.page(request),
             tokio::task::spawn_blocking(move || dataplane.metrics()),
             self.dns.metrics(),
+            self.bgp.metrics(),
             self.proxy_view.metrics(),
         );
         let packets = packets.map_err(|error| error.to_string())?;
@@ -112,6 +116,7 @@ impl Node {
             pods,
             packets,
             dns,
+            bgp,
             self.pods.pull_metrics(),
             self.log_pipelines.metrics(),
             proxy?,
@@ -237,6 +242,9 @@ impl Node {
         let applied = self.dataplane.apply(changes, generation).await;
         if applied.is_ok() {
             self.legs.follow(&desired.changes).await;
+        }
+        if let Some(sent) = &desired.bgp {
+            self.bgp.follow(Wanted::of(sent, &desired.pod_cidrs));
         }
         let applied = match applied {
             Ok(_done) => self

@@ -21,6 +21,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod bgp;
 pub mod dns;
 pub mod doctor;
 pub mod drops;

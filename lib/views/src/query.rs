@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::named_enum::named_enum;
-use crate::{dns, drops, flows, history, http, images, network, policies, services, status, trace};
+use crate::{
+    bgp, dns, drops, flows, history, http, images, network, policies, services, status, trace,
+};
 
 /// Names and addresses stay as they are, because the sockets of older agents decode nothing.
 pub(crate) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -255,6 +257,9 @@ views! {
         /// The client's address.
         client,
     }
+
+    /// The node's BGP peers, with their sessions and routes.
+    Bgp = "bgp" -> Vec<bgp::Peer> {}
 }
 
 query! {
@@ -275,11 +280,11 @@ impl View {
         Self::ALL.iter().copied().find(|view| view.name() == name)
     }
 
-    /// Whether the dataplane answers it. A standalone balancer has no other views.
+    /// Whether the dataplane answers it. A standalone balancer has these views and [`Self::Bgp`].
     pub fn is_of_dataplane(self) -> bool {
         !matches!(
             self,
-            Self::Dns | Self::FlowHistory | Self::Images | Self::Http | Self::HttpTrace
+            Self::Dns | Self::FlowHistory | Self::Images | Self::Http | Self::HttpTrace | Self::Bgp
         )
     }
 }

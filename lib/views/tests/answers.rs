@@ -58,6 +58,7 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Images>(),
         check::<query::Http>(),
         check::<query::HttpTrace>(),
+        check::<query::Bgp>(),
     ];
     assert_eq!(checked, View::ALL, "a new view needs an example");
     replies::<query::Policies>(json!({"pod": "node"}));

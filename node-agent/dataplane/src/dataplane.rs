@@ -135,6 +135,7 @@ pub struct Dataplane {
     heartbeat: JoinHandle<()>,
     announcer: Arc<Announcer>,
     in_force: watch::Sender<Generation>,
+    unhealthy: watch::Sender<BTreeSet<BackendId>>,
     maps_bytes: watch::Receiver<u64>,
     redirects: JoinHandle<()>,
     resync: JoinHandle<()>,
@@ -277,6 +278,7 @@ impl Dataplane {
             heartbeat,
             announcer,
             in_force: watch::Sender::new(Generation::default()),
+            unhealthy: watch::Sender::default(),
             maps_bytes,
             redirects,
             resync,
@@ -333,6 +335,16 @@ impl Dataplane {
     /// Subscribes to the generation of the applied state.
     pub fn in_force(&self) -> watch::Receiver<Generation> {
         self.in_force.subscribe()
+    }
+
+    /// The state that the maps hold. `None` until this agent has applied one. The call may block.
+    pub fn applied(&self) -> Option<Desired> {
+        self.state().desired.clone()
+    }
+
+    /// Subscribes to the real servers that [fail their checks](Self::set_unhealthy).
+    pub fn unhealthy(&self) -> watch::Receiver<BTreeSet<BackendId>> {
+        self.unhealthy.subscribe()
     }
 
     /// Subscribes to the memory that the maps take while they are empty. It rises when they grow.
@@ -405,6 +417,9 @@ impl Dataplane {
     /// Replaces the set of unhealthy real servers. A server in the set is left out of its service's
     /// table and loses its connections.
     pub async fn set_unhealthy(&self, backends: BTreeSet<BackendId>) -> Result<(), Error> {
+        if *self.unhealthy.borrow() != backends {
+            self.unhealthy.send_replace(backends.clone());
+        }
         self.with_state(move |state| state.set_unhealthy(backends))
             .await?;
         settle_soon(&self.state);
@@ -426,7 +441,7 @@ impl Dataplane {
 
     /// A cheap snapshot of the current state, to be read without the lock.
     fn desired(&self) -> Desired {
-        self.state().desired.clone().unwrap_or_default()
+        self.applied().unwrap_or_default()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

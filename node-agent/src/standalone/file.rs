@@ -1,6 +1,7 @@
 //! The structure of a standalone balancer's file. A value keeps its line and column if a later
 //! check may refuse it.
 
+pub(super) mod bgp;
 pub(super) mod failover;
 pub(super) mod floods;
 mod health;
@@ -16,6 +17,7 @@ use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_saphyr::{Location, Spanned};
 
+use self::bgp::Bgp;
 use self::failover::Failover;
 use self::floods::{Floods, PrefixList};
 pub(crate) use self::health::Health;
@@ -72,6 +74,9 @@ pub(crate) struct File {
     /// Shares VIPs with other machines by VRRP. It needs `node.hash_seed`.
     #[serde(default)]
     pub(crate) failover: Option<Spanned<Failover>>,
+    /// Announces VIPs to routers by BGP.
+    #[serde(default)]
+    pub(crate) bgp: Option<Bgp>,
     /// A service: ports that are balanced over the same servers.
     #[serde(default)]
     pub(crate) services: Vec<Service>,
@@ -420,6 +425,7 @@ mod tests {
             root: "File",
             sources: &[
                 "node-agent/src/standalone/file.rs",
+                "node-agent/src/standalone/file/bgp.rs",
                 "node-agent/src/standalone/file/failover.rs",
                 "node-agent/src/standalone/file/floods.rs",
                 "node-agent/src/standalone/file/health.rs",

@@ -17,7 +17,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use tokio::{net::TcpListener, sync::Mutex, task::JoinHandle};
 
-use crate::plain_http;
+use crate::{bgp::Bgp, plain_http};
 
 /// How long a page is served again. Making one takes the dataplane's lock, and anybody may ask without a login.
 const PAGE_AGE_MAX: Duration = Duration::from_millis(500);
@@ -33,18 +33,20 @@ pub(super) struct MetricsPort {
 struct Pages {
     dataplane: Arc<Dataplane>,
     failover: Metrics,
+    bgp: Arc<Bgp>,
     /// The newest page, and when it was made.
     newest: Arc<Mutex<Option<(Instant, Bytes)>>>,
 }
 
 impl MetricsPort {
     /// A port that is closed.
-    pub(super) fn new(dataplane: Arc<Dataplane>, failover: Metrics) -> Self {
+    pub(super) fn new(dataplane: Arc<Dataplane>, failover: Metrics, bgp: Arc<Bgp>) -> Self {
         let newest = Arc::default();
         Self {
             pages: Pages {
                 dataplane,
                 failover,
+                bgp,
                 newest,
             },
             open: None,
@@ -95,6 +97,7 @@ impl Pages {
         let Self {
             dataplane,
             failover,
+            bgp,
             newest,
         } = self;
         let mut newest = newest.lock_owned().await;
@@ -103,13 +106,14 @@ impl Pages {
         {
             return Ok(page.clone());
         }
+        let sessions = bgp.metrics().await;
         // The thread keeps the lock even if the client leaves.
         let making = tokio::task::spawn_blocking(move || -> Result<Bytes, String> {
             let packets = dataplane.metrics().map_err(|error| error_chain(&error))?;
             let mut process = Page::default();
             write_process(&mut process);
             failover.write(&mut process);
-            let page = Bytes::from(packets + &process.finish());
+            let page = Bytes::from(packets + &sessions + &process.finish());
             *newest = Some((Instant::now(), page.clone()));
             Ok(page)
         });

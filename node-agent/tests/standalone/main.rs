@@ -2,6 +2,7 @@
 //! sockets, hosts made of namespaces. Here its file and what becomes of it; [`modes`] has the ways to the
 //! servers.
 
+mod bgp;
 mod client;
 mod failover;
 mod floods;

@@ -110,9 +110,12 @@ impl Dataplane {
             View::Trace => reply(params, |query| self.trace(query)),
             View::Events => reply(params, |query| self.events(query)),
             // Other parts of the agent answer these views. A standalone balancer lacks them.
-            View::Dns | View::FlowHistory | View::Images | View::Http | View::HttpTrace => {
-                Err(unknown())
-            }
+            View::Dns
+            | View::FlowHistory
+            | View::Images
+            | View::Http
+            | View::HttpTrace
+            | View::Bgp => Err(unknown()),
         }
     }
 

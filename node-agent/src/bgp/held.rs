@@ -1,0 +1,160 @@
+//! The outside addresses that the node's maps hold.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    ops::RangeInclusive,
+};
+
+use fairlead_api::{BackendId, address_pool::range_of};
+use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, Place};
+use ipnetwork::IpNetwork;
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Held {
+    pub(super) vips: BTreeMap<IpNetwork, Backing>,
+    /// The addresses of the NAT gateways on this node.
+    pub(super) gateways: Vec<IpAddr>,
+    /// The floating IPs of this node's pods.
+    pub(super) floating: Vec<IpAddr>,
+}
+
+/// The backends that packets for a VIP reach from this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Backing {
+    /// No port has a healthy backend.
+    None,
+    /// Any node's, or real servers. A draining one counts, because it still has connections.
+    Any,
+    /// With a local traffic policy: so many pods of this node take new connections.
+    Local(u32),
+}
+
+impl Held {
+    pub(super) fn of(desired: &Desired, unhealthy: &BTreeSet<BackendId>) -> Self {
+        let mut vips = BTreeMap::new();
+        let mut pods: BTreeMap<IpNetwork, BTreeSet<IpAddr>> = BTreeMap::new();
+        for service in desired.services.values() {
+            let frontends = service.frontends.iter();
+            let frontends = frontends.filter(|at| at.external && at.vpc == DEFAULT_NETWORK);
+            // A range of ports is many frontends at one address.
+            for vip in BTreeSet::from_iter(frontends.map(|at| at.address)) {
+                let backing = vips.entry(vip).or_insert(Backing::None);
+                if service.external_local {
+                    let here = service.backends.values().filter(|backend| {
+                        !backend.draining && matches!(desired.place(backend), Place::Here)
+                    });
+                    pods.entry(vip)
+                        .or_default()
+                        .extend(here.map(|it| it.address));
+                } else if service.backends.keys().any(|id| !unhealthy.contains(id)) {
+                    *backing = Backing::Any;
+                }
+            }
+        }
+        let counts = pods.into_iter();
+        vips.extend(counts.map(|(vip, pods)| (vip, Backing::Local(pods.len() as u32))));
+        let is_floating = |address: &IpAddr| desired.floating_ips.contains_key(address);
+        let (floating, gateways) = desired.translated().partition(is_floating);
+        Self {
+            vips,
+            gateways,
+            floating,
+        }
+    }
+
+    /// The VIPs whose addresses are all in `range`.
+    pub(super) fn vips_in(
+        &self,
+        range: &RangeInclusive<IpAddr>,
+    ) -> impl Iterator<Item = (IpNetwork, Backing)> {
+        // Networks sort by their address, and then by their length.
+        let first = IpNetwork::new(*range.start(), 0).expect("zero is a prefix length");
+        let vips = self
+            .vips
+            .range(first..)
+            .map(|(vip, backing)| (*vip, *backing));
+        vips.take_while(move |(vip, _)| vip.ip() <= *range.end())
+            .filter(move |(vip, _)| range_of(*vip).end() <= range.end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_api::NodeName;
+    use fairlead_plan::desired::Changes;
+    use fairlead_proto::{
+        node::{self, BackendState},
+        octets,
+    };
+
+    use super::*;
+
+    /// A Service with two ports. The first backend has the ids 11 and 21.
+    fn backing(is_local: bool, backends: &[(&str, BackendState)], unhealthy: &[u32]) -> Backing {
+        let at = |last: u32| octets([192, 0, 2, last as u8].into());
+        let port = |id: u32| node::Service {
+            id,
+            namespace: "shop".to_owned(),
+            name: "web".to_owned(),
+            port_name: id.to_string(),
+            protocol: node::Protocol::Tcp.into(),
+            frontends: vec![node::Frontend {
+                address: at(200),
+                port: 80 + id,
+                scope: node::FrontendScope::External.into(),
+                ..node::Frontend::default()
+            }],
+            backends: Vec::from_iter((1..).zip(backends).map(|(number, (node, state))| {
+                node::Backend {
+                    id: id * 10 + number,
+                    address: at(100 + number),
+                    port: 80 + id,
+                    node: (*node).to_owned(),
+                    weight: 1,
+                    state: (*state).into(),
+                    ..node::Backend::default()
+                }
+            })),
+            external_local: is_local,
+            ..node::Service::default()
+        };
+        let nodes = [(1, "here"), (2, "there")].map(|(id, name)| node::NodeAddress {
+            id,
+            name: name.to_owned(),
+            address: at(id),
+            ..node::NodeAddress::default()
+        });
+        let changes = Changes::whole(node::DataplaneState {
+            parameters: Some(node::Parameters {
+                hash_seed: vec![7; 16].into(),
+                vxlan_port: 4789,
+                ..node::Parameters::default()
+            }),
+            services: vec![port(1), port(2)],
+            nodes: nodes.into(),
+            ..node::DataplaneState::default()
+        });
+        let own = NodeName::new("here");
+        let (desired, _) = Desired::default().advance(&changes, &own).unwrap();
+        let unhealthy = unhealthy.iter().map(|id| BackendId(*id)).collect();
+        Held::of(&desired, &unhealthy).vips[&"192.0.2.200".parse::<IpNetwork>().unwrap()]
+    }
+
+    #[test]
+    fn vip_is_backed_by_any_healthy_backend_or_by_local_pods() {
+        use BackendState::{Active, Draining};
+        let mixed = [
+            ("here", Active),
+            ("here", Active),
+            ("here", Draining),
+            ("there", Active),
+        ];
+        assert_eq!(backing(false, &[], &[]), Backing::None);
+        assert_eq!(backing(false, &[("there", Draining)], &[]), Backing::Any);
+        assert_eq!(backing(false, &[("", Active)], &[11]), Backing::Any);
+        assert_eq!(backing(false, &[("", Active)], &[11, 21]), Backing::None);
+        assert_eq!(backing(true, &mixed, &[]), Backing::Local(2));
+        assert_eq!(backing(true, &mixed[2..], &[]), Backing::Local(0));
+    }
+}

@@ -1,0 +1,250 @@
+//! Reads the file's `bgp` section into the specs that a control plane would send, and checks them by the API's rules.
+
+use std::{fs, net::IpAddr, path::Path};
+
+use bytes::Bytes;
+use fairlead_api::{
+    address_pool::range_of,
+    bgp::{self as api, BGPAdvertisementSpec, BGPPeerSpec, Broken, PASSWORD_BYTES_MAX, SecretKey},
+};
+use serde_saphyr::Location;
+
+use super::{
+    field::Word,
+    file::{
+        File, Invalid,
+        bgp::{Bgp, BgpAdvertisement, BgpPeer, GatewayFamily},
+    },
+};
+use crate::bgp::{Advertisement, Peer, Wanted};
+
+/// The file's names for the fields that the API spells differently.
+const KEYS: [(&str, &str); 11] = [
+    ("defaultGateway", "default_gateway"),
+    ("kernelTable", "kernel_table"),
+    ("localASN", "local_asn"),
+    ("peerASN", "peer_asn"),
+    ("sourceAddress", "source_address"),
+    ("routerID", "router_id"),
+    ("password", "password_file"),
+    ("holdTimeSeconds", "hold_time"),
+    ("gracefulRestartSeconds", "graceful_restart_time"),
+    ("bfd.intervalMilliseconds", "bfd.interval"),
+    ("localPreference", "local_preference"),
+];
+
+/// Also reads the passwords' files.
+pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
+    let Some(bgp) = &file.bgp else {
+        return Ok(Wanted::default());
+    };
+    let invalid = |item: String, at: Location, Broken { field, rule }| {
+        let key = KEYS.iter().find(|(name, _)| *name == field);
+        Invalid {
+            path: path.to_owned(),
+            line: at.line(),
+            column: at.column(),
+            field: format!("bgp.{item}.{}", key.map_or(field, |(_, key)| *key)),
+            problem: rule,
+        }
+    };
+    let mut wanted = Wanted {
+        is_drained: bgp.drain,
+        ..Wanted::default()
+    };
+    for (index, given) in bgp.peers.iter().enumerate() {
+        let read = peer(&given.value, &wanted.peers);
+        let read = read.map_err(|it| invalid(format!("peers[{index}]"), given.referenced, it))?;
+        wanted.peers.push(read);
+    }
+    for (index, given) in bgp.advertisements.iter().enumerate() {
+        let item = format!("advertisements[{index}]");
+        check_advertisement(&given.value, bgp, file)
+            .map_err(|it| invalid(item, given.referenced, it))?;
+        wanted
+            .advertisements
+            .push(advertisement(&given.value, file));
+    }
+    if bgp.advertisements.is_empty() {
+        let all = advertisement(&BgpAdvertisement::default(), file);
+        wanted.advertisements.push(all);
+    }
+    Ok(wanted)
+}
+
+fn broken(field: &'static str, rule: impl Into<String>) -> Broken {
+    let rule = rule.into();
+    Broken { field, rule }
+}
+
+fn peer(given: &BgpPeer, earlier: &[Peer]) -> Result<Peer, Broken> {
+    if let Some(rule) = fairlead_api::names::dns_1123_label(&given.name) {
+        return Err(broken("name", rule));
+    }
+    if earlier.iter().any(|it| it.name == given.name) {
+        return Err(broken("name", "is that of an earlier peer"));
+    }
+    if given.graceful_restart == Some(false) && given.graceful_restart_time.is_some() {
+        let rule = "has no effect while graceful_restart is false";
+        return Err(broken("graceful_restart_time", rule));
+    }
+    if given.graceful_restart.is_some() && given.kernel_table.is_some() {
+        let rule = "a kernel table has no session: leave it out";
+        return Err(broken("graceful_restart", rule));
+    }
+    let spec = peer_spec(given);
+    if let Some(first) = spec.broken_rules().into_iter().next() {
+        return Err(first);
+    }
+    let password = given.password_file.as_deref().map(password).transpose()?;
+    Ok(Peer {
+        name: given.name.clone(),
+        spec,
+        password: password.unwrap_or_default(),
+    })
+}
+
+fn peer_spec(given: &BgpPeer) -> BGPPeerSpec {
+    let text = |address: Option<IpAddr>| address.map(|it| it.to_string()).unwrap_or_default();
+    let gateway = match given.default_gateway {
+        Some(Word(GatewayFamily::Ipv4)) => "IPv4",
+        Some(Word(GatewayFamily::Ipv6)) => "IPv6",
+        None => "",
+    };
+    // A duration of the file is at most a day, so its milliseconds fit.
+    let restart = given.graceful_restart_time.map(|it| it.0.cast_signed());
+    BGPPeerSpec {
+        node_selector: None,
+        address: text(given.address),
+        interface: given.interface.clone().unwrap_or_default(),
+        default_gateway: gateway.to_owned(),
+        kernel_table: given.kernel_table.map(i64::from),
+        port: given.port.map(i32::from),
+        local_asn: given.local_asn.map(i64::from),
+        peer_asn: given.peer_asn.map(i64::from),
+        source_address: text(given.source_address),
+        router_id: text(given.router_id),
+        password: given.password_file.as_ref().map(|_| SecretKey::default()),
+        hold_time_seconds: given.hold_time.map(|it| it.0.cast_signed()),
+        graceful_restart_seconds: restart.or((given.graceful_restart == Some(false)).then_some(0)),
+        multihop: given.multihop,
+        bfd: given.bfd.map(|bfd| api::Bfd {
+            interval_milliseconds: bfd.interval.map(|it| it.0.cast_signed()),
+            multiplier: bfd.multiplier.map(i32::from),
+        }),
+    }
+}
+
+fn password(path: &Path) -> Result<Bytes, Broken> {
+    let refusal = |why: String| broken("password", format!("{}: {why}", path.display()));
+    let content = fs::read(path).map_err(|error| refusal(error.to_string()))?;
+    let password = content.trim_ascii_end();
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
+        return Err(refusal(format!(
+            "must hold 1 to {PASSWORD_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(Bytes::copy_from_slice(password))
+}
+
+fn check_advertisement(given: &BgpAdvertisement, bgp: &Bgp, file: &File) -> Result<(), Broken> {
+    let is_peer = |name: &&String| bgp.peers.iter().any(|it| it.value.name == **name);
+    if let Some(name) = given.peers.iter().find(|name| !is_peer(name)) {
+        return Err(broken("peers", format!("the file has no peer {name:?}")));
+    }
+    let is_service = |name: &&String| file.services.iter().any(|it| it.name.value == **name);
+    if let Some(name) = given.services.iter().find(|name| !is_service(name)) {
+        return Err(broken(
+            "services",
+            format!("the file has no service {name:?}"),
+        ));
+    }
+    let broken = advertisement_spec(given).broken_rules();
+    broken.into_iter().next().map_or(Ok(()), Err)
+}
+
+fn advertisement(given: &BgpAdvertisement, file: &File) -> Advertisement {
+    let services = file.services.iter();
+    let services =
+        services.filter(|it| given.services.is_empty() || given.services.contains(&it.name.value));
+    let vips = services.flat_map(|service| &service.vips.value);
+    Advertisement {
+        spec: advertisement_spec(given),
+        vips: vips.map(|vip| range_of(vip.value)).collect(),
+        is_last_resort: false,
+    }
+}
+
+fn advertisement_spec(given: &BgpAdvertisement) -> BGPAdvertisementSpec {
+    BGPAdvertisementSpec {
+        peers: given.peers.clone(),
+        aggregation: given.aggregation.map(|lengths| api::Aggregation {
+            ipv4: lengths.ipv4.map(i32::from),
+            ipv6: lengths.ipv6.map(i32::from),
+        }),
+        communities: given.communities.clone(),
+        local_preference: given.local_preference.map(i64::from),
+        med: given.med.map(i64::from),
+        ..BGPAdvertisementSpec::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOR: &str = "name: tor, address: 192.0.2.1, local_asn: 64513";
+
+    fn read(peer: &str, advertisements: &str) -> Result<Wanted, Invalid> {
+        let text = format!(
+            "node: {{name: lb, address: 192.0.2.11, uplinks: [eth0]}}\n\
+             services:\n\
+             - {{name: web, vips: [203.0.113.1], ports: [80], backends: []}}\n\
+             - {{name: dns, vips: [203.0.113.16/28], ports: [53], backends: []}}\n\
+             bgp:\n  peers:\n  - {{{peer}}}\n  advertisements: [{advertisements}]\n"
+        );
+        let path = Path::new("services.yaml");
+        wanted(path, &File::parse(path, &text)?)
+    }
+
+    #[test]
+    fn peers_get_all_vips_unless_an_advertisement_chooses() {
+        let vips = |given| format!("{:?}", read(TOR, given).unwrap().advertisements[0].vips);
+        assert_eq!(
+            vips(""),
+            "[203.0.113.1..=203.0.113.1, 203.0.113.16..=203.0.113.31]"
+        );
+        assert_eq!(vips("{services: [web]}"), "[203.0.113.1..=203.0.113.1]");
+    }
+
+    #[test]
+    fn password_is_read_without_its_newline() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "word\n").unwrap();
+        let peer = format!("{TOR}, password_file: {}", file.path().display());
+        assert_eq!(read(&peer, "").unwrap().peers[0].password, "word");
+    }
+
+    #[test]
+    fn errors_name_the_line_and_the_files_own_key() {
+        let with = |more: &str| format!("{TOR}, {more}");
+        #[rustfmt::skip]
+        let cases = [
+            ("name: tor, address: 192.0.2.1".to_owned(), "", 7, "peers[0].local_asn"),
+            (with("default_gateway: IPv4"), "", 7, "peers[0].default_gateway"),
+            (with("hold_time: 2s"), "", 7, "peers[0].hold_time"),
+            (with("bfd: {interval: 1ms}"), "", 7, "peers[0].bfd.interval"),
+            (with("password_file: /dev/null"), "", 7, "peers[0].password_file"),
+            (TOR.to_owned(), "{peers: [spine]}", 8, "advertisements[0].peers"),
+            (TOR.to_owned(), "{}, {services: [mail]}", 8, "advertisements[1].services"),
+            (TOR.to_owned(), "{communities: [none]}", 8, "advertisements[0].communities"),
+        ];
+        for (peer, advertisements, line, field) in cases {
+            let invalid = read(&peer, advertisements).err().unwrap();
+            assert_eq!(
+                (invalid.line, invalid.field),
+                (line, format!("bgp.{field}"))
+            );
+        }
+    }
+}

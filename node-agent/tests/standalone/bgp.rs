@@ -1,0 +1,59 @@
+//! The file's `bgp` section, with a real router on the client's host.
+
+use std::net::IpAddr;
+
+use nix::sys::signal::Signal;
+use testbed::{Deadline, Router, RouterKind, RouterSpec, Workspace};
+
+use crate::site::{BALANCER, CLIENT, Family, TIMEOUT, skip};
+use crate::{serve, site, web};
+
+const HEALTH: &str = "  health: {check: tcp, interval: 200ms, timeout: 200ms, rise: 1, fall: 2}\n";
+
+fn file(drain: bool) -> String {
+    format!(
+        "{}bgp:\n  drain: {drain}\n  peers:\n  - {{name: tor, address: {}, local_asn: {}}}\n",
+        web([1, 1], HEALTH),
+        Family::V4.host(CLIENT),
+        RouterSpec::NODE_AS
+    )
+}
+
+#[test]
+fn route_follows_health_and_the_file_and_outlives_the_agent() {
+    if skip() {
+        return;
+    }
+    let (mut site, folder) = (site(), tempfile::tempdir().unwrap());
+    let own = [Family::V4.host(BALANCER)];
+    let spec = RouterSpec {
+        bfd: false,
+        ..RouterSpec::new(RouterKind::Bird, [198, 18, 0, CLIENT].into(), own.into())
+    };
+    let (workspace, files) = (Workspace::locate().unwrap(), folder.path().join("router"));
+    let router = Router::start(&workspace, &site.client, &files, None, &spec).unwrap();
+    let vip = format!("{}/32", Family::V4.vip());
+    let leads_to = |hops: &[IpAddr]| {
+        let arrived = router.await_next_hops(&vip, hops, Deadline::after(TIMEOUT));
+        arrived.unwrap();
+    };
+    let serving = serve(&site);
+    site.write(&file(false));
+    site.start_and_wait();
+    leads_to(&own);
+    site.wait_for_answer();
+
+    site.stop(Signal::SIGTERM);
+    assert_eq!(router.next_hops(&vip).unwrap(), own);
+    site.start_and_wait();
+    site.reload(&file(true));
+    leads_to(&[]);
+    site.reload(&file(false));
+    leads_to(&own);
+
+    drop(serving);
+    leads_to(&[]);
+    let peer = &site.view("bgp")[0];
+    assert_eq!(peer["withheld"][0], "198.18.0.200: no backend is healthy");
+    assert_eq!(peer["timesEstablished"], 1);
+}
