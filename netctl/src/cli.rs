@@ -100,6 +100,9 @@ pub(crate) enum ViewCommand {
     /// NAT gateways and floating IPs: the addresses that pods use outside the cluster.
     #[command(subcommand)]
     Nat(NamedCommand),
+    /// The nodes' BGP sessions, and the routes that they announce to each peer.
+    #[command(subcommand)]
+    Bgp(NamedCommand),
     /// Connections in the flow tables, and the history of pods' traffic.
     #[command(subcommand)]
     Flow(FlowCommand),

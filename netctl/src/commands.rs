@@ -1,6 +1,7 @@
 //! One module per group of commands. Each fetches views and defines the columns that show them.
 
 pub(crate) mod backends;
+pub(crate) mod bgp;
 pub(crate) mod console;
 pub(crate) mod dns;
 pub(crate) mod doctor;

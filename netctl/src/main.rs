@@ -27,8 +27,8 @@ use crate::{
         NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
-        backends, console, dns, doctor, drops, flows, http, images, logs, lvs, networks, nodes,
-        observe, policies, services, trace, upgrade,
+        backends, bgp, console, dns, doctor, drops, flows, http, images, logs, lvs, networks,
+        nodes, observe, policies, services, trace, upgrade,
     },
     source::Source,
 };
@@ -89,6 +89,10 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
             networks::endpoints(&source, command.name(), output).await
         }
         ViewCommand::Nat(command) => networks::nat(&source, command.name(), output).await,
+        ViewCommand::Bgp(command) => match command.name() {
+            None => bgp::list(&source, output).await,
+            Some(name) => bgp::show(&source, name, output).await,
+        },
         ViewCommand::Node(NodeCommand::Ls) => nodes::list(&source, output).await,
         ViewCommand::Node(NodeCommand::Upgrade(options)) => {
             upgrade::run(&source, &options, output).await

@@ -1,5 +1,6 @@
 //! The checks, which are pure, and how long each waits.
 
+mod bgp;
 mod machines;
 mod members;
 mod nodes;
@@ -18,11 +19,12 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 8] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 9] = [
         members::check,
         machines::check,
         versions::check,
         nodes::check,
+        bgp::check,
         services::check,
         pods::check,
         rollouts::check,
@@ -43,7 +45,7 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
-        CrashLoop | ServiceWithoutAddress => 2,
+        BgpFailing | CrashLoop | ServiceWithoutAddress => 2,
         MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,
         LogPipelineFailing | NotifierFailing => 5,
         EvenMembers | BackupFailing | PodStuck | RolloutStuck => 10,

@@ -166,6 +166,27 @@ fn passing_states_are_no_findings() {
 }
 
 #[test]
+fn peer_without_any_session_is_critical() {
+    for (established, severity) in [(0, "critical"), (2, "warning")] {
+        let ready = json!({
+            "type": "Ready", "status": "False", "reason": "SessionDown", "message": "node n1: refused",
+            "lastTransitionTime": ago(5),
+        });
+        let status = json!({"nodes": 3, "established": established, "conditions": [ready]});
+        let peer = json!({"metadata": {"name": "tor"}, "status": status});
+        let change =
+            |facts: &mut Facts| put(&mut facts.objects.bgp_peers, patched(peer.clone(), &[]));
+        after(0, change, &[]);
+        lasting(
+            change,
+            &[&format!(
+                "{severity} BgpFailing BGPPeer tor: {established} of 3 nodes have a session: node n1: refused"
+            )],
+        );
+    }
+}
+
+#[test]
 fn members_are_checked() {
     lasting(
         |facts| facts.members[2].answer = Answer::Silent,
