@@ -10,7 +10,7 @@ use testbed::cluster::{
     Certificate, Cluster, DEFAULT_NAME, Host, Published, Remains, Spec, client_of,
 };
 use testbed::traffic::Report;
-use testbed::{Progress, Workspace};
+use testbed::{Progress, RouterKind, Workspace};
 
 use crate::{build, setup, table};
 
@@ -31,6 +31,9 @@ pub(crate) struct Options {
     /// How many requests the client sends to the example.
     #[arg(long, default_value_t = 100)]
     requests: u64,
+    /// Run FRR on the router, which then learns the VIPs by BGP.
+    #[arg(long)]
+    bgp: bool,
 }
 
 /// Builds, starts a cluster, deploys the example with kubectl, sends it requests and says who
@@ -51,8 +54,11 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
          remove it with `cargo xtask down --name {name}`, or choose another `--name`"
     );
     setup::ensure(workspace, progress)?;
+    if options.bgp {
+        setup::ensure_routers(workspace, progress)?;
+    }
     build::cluster(workspace, progress)?;
-    bring_up(spec, options.requests, workspace, progress).with_context(|| {
+    bring_up(spec, options, workspace, progress).with_context(|| {
         format!(
             "cluster {name} did not come up; the programs' logs are {folder}/*/log, and `cargo \
              xtask down --name {name}` removes what is there",
@@ -61,9 +67,18 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     })
 }
 
-fn bring_up(spec: Spec, requests: u64, workspace: &Workspace, progress: &Progress) -> Result<()> {
+fn bring_up(
+    spec: Spec,
+    options: &Options,
+    workspace: &Workspace,
+    progress: &Progress,
+) -> Result<()> {
     let cluster = Cluster::up(spec, workspace, progress)?;
     let published = cluster.apply_hello(progress)?;
+    if options.bgp {
+        announce(&cluster, &published, progress)?;
+    }
+    let requests = options.requests;
     for vip in &published.vips {
         let target = SocketAddr::from((*vip, 80));
         let client = client_of(*vip);
@@ -107,6 +122,26 @@ fn console_link(cluster: &Cluster) -> Result<String> {
     let errors = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "netctl console: {errors}");
     Ok(String::from_utf8_lossy(&done.stdout).trim().to_owned())
+}
+
+/// Lets the router learn the VIPs from the nodes, and shows the sessions and the routes.
+fn announce(cluster: &Cluster, published: &Published, progress: &Progress) -> Result<()> {
+    let router = cluster.start_bgp(RouterKind::Frr, progress)?;
+    router.await_nodes(
+        &published.vips,
+        &Vec::from_iter(cluster.spec().node_hosts()),
+    )?;
+    // It is in the cluster's cgroup, so `down` ends it.
+    router.keep();
+    progress.step("netctl bgp ls; on the router: ip route");
+    let sessions = Command::new(cluster.workspace().binary("netctl")?)
+        .args(["bgp", "ls", "--kubeconfig"])
+        .arg(cluster.layout().kubeconfig())
+        .status();
+    ensure!(sessions.context("run netctl")?.success(), "netctl failed");
+    let show = format!("route show {}", published.vip);
+    println!("\n{}", cluster.netns(Host::Router)?.ip(&show)?);
+    Ok(())
 }
 
 /// Gives the example an Ingress with TLS, checks that a pod answers through it, and returns its VIP.

@@ -3,6 +3,7 @@
 mod api_address;
 mod backups;
 mod bad_input;
+mod bgp;
 mod certificates;
 mod clients;
 mod console;

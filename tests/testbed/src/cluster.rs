@@ -2,6 +2,7 @@
 
 mod application;
 mod baseline;
+mod bgp;
 mod fixture;
 mod https;
 mod layout;

@@ -33,6 +33,8 @@ pub(super) enum Part {
     Rollouts,
     /// 100,000 requests through an Ingress, while its routes, certificate, proxies and pods change.
     Ingress,
+    /// 100,000 requests through FRR and through BIRD, while nodes are upgraded, drained and added.
+    Bgp,
     /// Every path between pods of four VPCs, kept connections through failures, and the example shop.
     Combinations,
     /// Interrupted and reversed takeovers and growths of the maps.
@@ -89,6 +91,7 @@ pub(super) fn run(
             Part::Rollouts => {
                 at_full_size("package(cluster-tests) & test(/^(rollouts|datagrams)::/)")
             }
+            Part::Bgp => at_full_size("package(cluster-tests) & test(/^bgp::/)"),
             Part::Ingress => at_full_size("package(cluster-tests) & test(/^ingress_load::/)"),
             Part::Combinations => at_full_size(COMBINATIONS),
             Part::Takeovers => at_full_size(TAKEOVERS),

@@ -68,28 +68,43 @@ pub(super) fn build_forwarding(spec: &Spec, layout: &Layout) -> Result<()> {
     Ok(())
 }
 
+/// Plugs one more node into the running network. The router gets no static route through it.
+///
+/// # Errors
+/// As [`build`].
+pub(super) fn add_node(node: Host, layout: &Layout) -> Result<()> {
+    NetNs::create(&layout.netns(node))?.keep();
+    let port = Step {
+        host: Host::Switch,
+        ip: plug(node, layout).to_vec(),
+        wires: vec![node.to_string()],
+        sysctls: Vec::new(),
+    };
+    take(&port, layout)?;
+    take(&plugged_in(node), layout)?;
+    NetNs::open(&layout.netns(node))?.harden()
+}
+
 fn connect(spec: &Spec, layout: &Layout) -> Result<()> {
-    let mut hosts = Vec::new();
     for host in spec.hosts() {
-        let mut netns = NetNs::create(&layout.netns(host))?;
-        netns.keep();
-        hosts.push((host, netns));
+        NetNs::create(&layout.netns(host))?.keep();
     }
-    for step in plan(spec, layout) {
-        let (_, netns) = hosts
-            .iter()
-            .find(|(host, _)| *host == step.host)
-            .expect("every step is for a host of the spec");
-        netns.ip_batch(&step.ip)?;
-        for device in &step.wires {
-            netns.make_wire_like(device)?;
-            if step.host == Host::Switch {
-                netns.take_xdp_frames(device)?;
-            }
+    plan(spec, layout)
+        .iter()
+        .try_for_each(|step| take(step, layout))
+}
+
+fn take(step: &Step, layout: &Layout) -> Result<()> {
+    let netns = NetNs::open(&layout.netns(step.host))?;
+    netns.ip_batch(&step.ip)?;
+    for device in &step.wires {
+        netns.make_wire_like(device)?;
+        if step.host == Host::Switch {
+            netns.take_xdp_frames(device)?;
         }
-        for (key, value) in &step.sysctls {
-            netns.sysctl(key, value)?;
-        }
+    }
+    for (key, value) in &step.sysctls {
+        netns.sysctl(key, value)?;
     }
     Ok(())
 }
@@ -112,19 +127,21 @@ fn switch(spec: &Spec, layout: &Layout) -> Step {
         .into_iter()
         .filter(|host| !matches!(host, Host::Switch | Host::Client))
         .collect();
-    for host in &ports {
-        let netns = layout.netns(*host);
-        ip.push(format!(
-            "link add {host} type veth peer name eth0 netns {netns}"
-        ));
-        ip.push(format!("link set {host} master br0 up"));
-    }
+    ip.extend(ports.iter().flat_map(|host| plug(*host, layout)));
     Step {
         host: Host::Switch,
         ip,
         wires: ports.iter().map(Host::to_string).collect(),
         sysctls: Vec::new(),
     }
+}
+
+fn plug(host: Host, layout: &Layout) -> [String; 2] {
+    let netns = layout.netns(host);
+    [
+        format!("link add {host} type veth peer name eth0 netns {netns}"),
+        format!("link set {host} master br0 up"),
+    ]
 }
 
 /// Gives a device its addresses and brings it up. Nobody waits to learn whether an address is a

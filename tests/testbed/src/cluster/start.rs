@@ -46,6 +46,20 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Makes one more host, joins it as a node, and waits until it is ready.
+    ///
+    /// # Errors
+    /// A step failed.
+    pub fn add_node(&mut self) -> Result<()> {
+        self.state.spec.nodes += 1;
+        self.save()?;
+        let node = Host::Node(self.spec().nodes);
+        network::add_node(node, &self.layout)?;
+        self.make_node(node)?;
+        self.wait_for_nodes(&Progress::quiet())?;
+        self.route_pods()
+    }
+
     /// Makes the hosts, their network and their empty data directories. Starts no program.
     pub(super) fn stopped(spec: Spec, workspace: &Workspace, progress: &Progress) -> Result<Self> {
         spec.validate()?;
