@@ -6,9 +6,9 @@ use fairlead_api::{
     error_chain,
     notifier::{NotifierSpec, SecretKey},
 };
-use fairlead_outbound::{Cause, Destination, Endpoint, Outbound, Tls, Trust};
-use fairlead_store::{Key, Snapshot};
-use k8s_openapi::api::core::v1::Secret;
+use fairlead_objects::secret_text;
+use fairlead_outbound::{Cause, Destination, Outbound, Tls, Trust};
+use fairlead_store::Snapshot;
 use tokio::time::timeout;
 
 use crate::{
@@ -39,7 +39,8 @@ impl Receiver {
     /// An error names the field at fault.
     pub(crate) fn of(spec: &NotifierSpec, snapshot: &Snapshot) -> Result<Self, String> {
         let required = |field: &str, key: &SecretKey| {
-            value(snapshot, key).map_err(|why| format!("spec.{field}: {why}"))
+            secret_text(snapshot, &key.namespace, &key.name, &key.key)
+                .map_err(|why| format!("spec.{field}: {why}"))
         };
         let optional = |field: &str, key: &Option<SecretKey>| {
             key.as_ref().map(|key| required(field, key)).transpose()
@@ -80,28 +81,13 @@ impl Receiver {
 }
 
 impl Server {
-    /// Members are not on the pod network, so they look up the host `NAME.NAMESPACE.svc` themselves.
     pub(crate) fn new(host: &str, port: u16, trust: Trust) -> Self {
         let host = host
             .trim_matches(['[', ']'])
             .trim_end_matches('.')
             .to_ascii_lowercase();
-        let labels = Vec::from_iter(host.split('.'));
-        let destination = match labels[..] {
-            [name, namespace, "svc"] | [name, namespace, "svc", "cluster", "local"] => {
-                Destination::Service {
-                    namespace: namespace.to_owned(),
-                    name: name.to_owned(),
-                    port,
-                }
-            }
-            _ => Destination::Endpoint(Endpoint::Direct {
-                host: host.clone(),
-                port,
-            }),
-        };
         Self {
-            destination,
+            destination: Destination::of_host(&host, port),
             tls: Tls::new(host, trust),
         }
     }
@@ -141,30 +127,6 @@ pub(crate) fn advised(failure: String) -> String {
     }
 }
 
-/// A file's byte order mark and final newline are not part of the value.
-fn trimmed(text: &str) -> &str {
-    text.trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
-}
-
-fn value(
-    snapshot: &Snapshot,
-    SecretKey {
-        namespace,
-        name,
-        key,
-    }: &SecretKey,
-) -> Result<String, String> {
-    let entry = snapshot.get(&Key::object("", "secrets", Some(namespace), name));
-    let secret = entry.and_then(|entry| serde_json::from_slice::<Secret>(&entry.value).ok());
-    let secret = secret.ok_or_else(|| format!("the Secret {namespace}/{name} does not exist"))?;
-    let bytes = secret.data.and_then(|mut data| data.remove(key));
-    let text = bytes.and_then(|bytes| String::from_utf8(bytes.0).ok());
-    let text = text
-        .ok_or_else(|| format!("the Secret {namespace}/{name} has no text under the key {key}"))?;
-    Ok(trimmed(&text).to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use std::io;
@@ -187,11 +149,6 @@ mod tests {
                 "{host}"
             );
         }
-    }
-
-    #[test]
-    fn value_loses_only_what_an_editor_adds() {
-        assert_eq!(trimmed("\u{feff} pass word \r\n"), " pass word ");
     }
 
     #[test]

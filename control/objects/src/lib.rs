@@ -18,6 +18,7 @@ mod network;
 mod others;
 pub mod panic;
 pub mod pod_state;
+mod secret;
 pub mod volume_matching;
 mod write;
 
@@ -31,4 +32,5 @@ pub use metadata::{annotate, annotation, any_controller};
 pub use name::{Object, ObjectName};
 pub use network::{Floating, has_own_address, pod_addresses};
 pub use others::{Others, Serialized};
+pub use secret::secret_text;
 pub use write::{Grace, WriteError, Writer, Written};

@@ -35,6 +35,30 @@ pub enum Destination {
     },
 }
 
+impl Destination {
+    /// The server of a URL. Members are not on the pod network, so they look up the host `NAME.NAMESPACE.svc` themselves.
+    pub fn of_host(host: &str, port: u16) -> Self {
+        let host = host
+            .trim_matches(['[', ']'])
+            .trim_end_matches('.')
+            .to_ascii_lowercase();
+        let labels = Vec::from_iter(host.split('.'));
+        match labels[..] {
+            [name, namespace, "svc"] | [name, namespace, "svc", "cluster", "local"] => {
+                Self::Service {
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                    port,
+                }
+            }
+            _ => Self::Endpoint(Endpoint::Direct {
+                host: host.clone(),
+                port,
+            }),
+        }
+    }
+}
+
 impl Target {
     /// Reads a `WebhookClientConfig`: `url` or `service`, and `caBundle`.
     ///
