@@ -2,6 +2,7 @@
 //! when the disk fills.
 //!
 //! [`Images`] is the store. [`push`] uploads an archive, and [`NodeRegistry`] serves a store to other nodes.
+//! [`Remote`] asks a registry for tags and digests.
 //! The crate knows nothing of pods: the caller decides when to pull, and when to try again.
 
 #![forbid(unsafe_code)]
@@ -30,7 +31,7 @@ pub use fairlead_oci::ImageConfig;
 pub use node_registry::NodeRegistry;
 pub use overlay::mount_layers;
 pub use push::push;
-pub use registry::{NodeCertificate, Proxies};
+pub use registry::{Dial, NodeCertificate, Proxies, Remote, Stream};
 pub use settings::{CredentialProvider, RegistrySettings, Settings};
 pub use store::{
     COLLECT_INTERVAL, FullDisk, Images, LayersInUse, Listed, Policy, Request, is_fuller_than,

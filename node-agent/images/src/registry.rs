@@ -6,6 +6,7 @@
 mod challenge;
 mod login;
 mod proxy;
+mod remote;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -25,9 +26,11 @@ use url::{Position, Url};
 use self::challenge::Challenge;
 use self::login::Logins;
 pub use self::proxy::Proxies;
+pub use self::remote::Remote;
 pub use self::tls::NodeCertificate;
 pub(crate) use self::transport::{Body, Payload};
 use self::transport::{Call, Transport, shown};
+pub use self::transport::{Dial, Stream};
 use crate::credentials::Credential;
 use crate::{Error, RegistrySettings, Settings};
 
@@ -65,21 +68,14 @@ impl Repository {
             tls: tls::for_registry(registry)?,
             proxies: settings.proxies.clone(),
             stall: settings.stall(),
+            dial: None,
         };
         let scheme = if registry.plain_http { "http" } else { "https" };
-        let (host, prefix) = match host {
-            "index.docker.io" if !name.contains('/') => ("registry-1.docker.io", "library/"),
-            "docker.io" | "index.docker.io" => ("registry-1.docker.io", ""),
-            other => (other, ""),
-        };
+        let (host, name) = locate(host, name);
         let plain = settings.registries.iter().filter(|(_, one)| one.plain_http);
         Ok(Self {
             plain_hosts: plain.map(|(host, _)| host.clone()).collect(),
-            ..Self::at(
-                transport,
-                &format!("{scheme}://{host}"),
-                &format!("{prefix}{name}"),
-            )?
+            ..Self::at(transport, &format!("{scheme}://{host}"), &name)?
         })
     }
 
@@ -91,6 +87,7 @@ impl Repository {
             tls: certificate.ok_or_else(missing)?.client()?,
             proxies: Proxies::default(),
             stall: settings.stall(),
+            dial: None,
         };
         Self::at(transport, &format!("https://{peer}"), name)
     }
@@ -275,5 +272,16 @@ impl Repository {
             message.extend(reason.chars().filter(|c| !c.is_control()).take(200));
         }
         Error::Refused { status, message }
+    }
+}
+
+/// The server and the path of the repository `name` at `host`. Docker Hub's differ from its images' names.
+fn locate<'a>(host: &'a str, name: &str) -> (&'a str, String) {
+    match host {
+        "index.docker.io" if !name.contains('/') => {
+            ("registry-1.docker.io", format!("library/{name}"))
+        }
+        "docker.io" | "index.docker.io" => ("registry-1.docker.io", name.to_owned()),
+        other => (other, name.to_owned()),
     }
 }

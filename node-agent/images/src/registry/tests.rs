@@ -401,3 +401,46 @@ fn registry_with_tls_refers_only_to_allowed_plain_hosts() {
         .unwrap_err();
     assert!(error.to_string().contains("plain_http"), "{error}");
 }
+
+#[tokio::test]
+async fn remote_logs_in_and_reads_all_pages_of_tags() {
+    let server = Server::start(|request| {
+        if header(request, "authorization") != basic("me:pw") {
+            answer(
+                "401 Unauthorized\r\nwww-authenticate: Basic realm=\"r\"",
+                "",
+            )
+        } else if request.contains("last=a") {
+            answer("200 OK", r#"{"tags": ["b"]}"#)
+        } else if request.starts_with("GET /v2/shop/tags/list") {
+            answer(
+                "200 OK\r\nlink: </v2/shop/tags/list?last=a>; rel=\"next\"",
+                r#"{"tags": ["a"]}"#,
+            )
+        } else {
+            answer(
+                "200 OK",
+                if request.starts_with("HEAD") {
+                    ""
+                } else {
+                    BLOB
+                },
+            )
+        }
+    })
+    .await;
+    let dial: crate::Dial = Arc::new(|host, port| {
+        Box::pin(async move {
+            let stream = tokio::net::TcpStream::connect((host, port)).await?;
+            Ok(Box::new(stream) as Box<dyn crate::Stream>)
+        })
+    });
+    let keyring =
+        Keyring::parse(br#"{"auths": {"r.example": {"username": "me", "password": "pw"}}}"#);
+    let url = format!("http://{}", server.host);
+    let remote =
+        crate::Remote::new("r.example/shop", Some(&url), &keyring.unwrap(), None, dial).unwrap();
+    assert_eq!(remote.tags().await.unwrap(), ["a", "b"]);
+    assert_eq!(remote.digest("b").await.unwrap(), Digest::of(BLOB));
+    assert!(remote.digest("../b").await.is_err());
+}

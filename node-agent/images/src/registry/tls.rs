@@ -55,6 +55,27 @@ pub(super) fn for_registry(registry: &RegistrySettings) -> Result<Arc<ClientConf
     config.map(Arc::new).map_err(unusable(path))
 }
 
+/// Trusts the system's authorities, and those of `pem`.
+pub(super) fn trusting(pem: Option<&str>) -> Result<Arc<ClientConfig>, Error> {
+    fairlead_pki::install_crypto_provider();
+    let malformed =
+        || Error::Other("the registry's authorities are not PEM certificates".to_owned());
+    let found = CertificateDer::pem_slice_iter(pem.unwrap_or_default().as_bytes());
+    let found = found
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|_| malformed())?;
+    if pem.is_some() && found.is_empty() {
+        return Err(malformed());
+    }
+    let mut trusted = SYSTEM.clone();
+    for certificate in found {
+        trusted.add(certificate).map_err(|_| malformed())?;
+    }
+    let builder = ClientConfig::builder().dangerous();
+    let builder = builder.with_custom_certificate_verifier(Arc::new(trusted));
+    Ok(Arc::new(builder.with_no_client_auth()))
+}
+
 impl NodeCertificate {
     pub(super) fn client(&self) -> Result<Arc<ClientConfig>, Error> {
         let (leaf, authority, nodes) = self.load()?;

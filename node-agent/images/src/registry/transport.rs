@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_oci::{DOCUMENT_BYTES_MAX, Extent};
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{HeaderName, Method, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -35,12 +36,18 @@ const FILE_CHUNK_BYTES: usize = 256 * 1024;
 
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 
+/// Opens a connection to a host and a port.
+pub type Dial =
+    Arc<dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync>;
+
 /// How servers are reached.
 pub(super) struct Transport {
     pub(super) tls: Arc<ClientConfig>,
     pub(super) proxies: Proxies,
     /// How long a server may send nothing.
     pub(super) stall: Duration,
+    /// Replaces TCP.
+    pub(super) dial: Option<Dial>,
 }
 
 /// A request that can be sent more than once.
@@ -59,7 +66,8 @@ pub(crate) enum Payload {
     File(PathBuf, Extent),
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// Any kind of connection.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
@@ -151,7 +159,16 @@ impl Transport {
 
     async fn exchange(&self, call: &Call, proxy: Option<&Url>) -> io::Result<Response<Incoming>> {
         let url = &call.url;
-        let mut stream = connect(proxy.unwrap_or(url)).await?;
+        let mut stream = match &self.dial {
+            Some(dial) => {
+                dial(
+                    host(url).to_owned(),
+                    url.port_or_known_default().unwrap_or_default(),
+                )
+                .await?
+            }
+            None => connect(proxy.unwrap_or(url)).await?,
+        };
         let mut request = Request::builder()
             .method(&call.method)
             .uri(&url[Position::BeforePath..Position::AfterQuery])
