@@ -169,6 +169,12 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         doctor.findings(),
         stopped(stop.clone()),
     ));
+    workers.spawn(fairlead_trigger::run(
+        informer.clone(),
+        outbound.clone(),
+        config.cluster.service_cidr,
+        stopped(stop.clone()),
+    ));
     let asked = doctor.clone();
     let mut controllers = workers.spawn(run_controllers(
         store.clone(),

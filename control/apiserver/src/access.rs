@@ -16,7 +16,7 @@ use fairlead_access::{
 use fairlead_api::{
     kinds::{
         BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NOTIFIER,
-        SERVICE,
+        SERVICE, TRIGGER,
     },
     resource::Resource,
     status::Status,
@@ -199,6 +199,8 @@ pub(crate) fn check_write(
         senders::check_peer(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *NOTIFIER {
         senders::check_notifier(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *TRIGGER {
+        senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
     }
     if let Some(name) = user.node_name() {
         node::restrict_write(name, context.subject, &old()?, &decision.object)?;

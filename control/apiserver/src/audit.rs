@@ -87,7 +87,8 @@ impl Trail {
             let version = match target {
                 Target::Object(path) => path.version,
                 // Findings and searches of logs count as requests for pods.
-                Target::Path(_) => "v1",
+                Target::Path(_) if objects.group.is_empty() => "v1",
+                Target::Path(_) => fairlead_api::network::VERSION,
             };
             event.object = Some(ObjectReference {
                 resource: objects.resource.to_owned(),

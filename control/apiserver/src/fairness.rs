@@ -118,13 +118,17 @@ pub(crate) fn release(response: &mut Response) {
 async fn admit(api: &Api, flow: &Flow, user: &User, width: u32) -> Result<Seats, Status> {
     api.fairness.admit(flow, width).await.map_err(|rejection| {
         tracing::debug!(?rejection, user = user.name, "too many requests");
-        Status {
-            code: 429,
-            reason: "TooManyRequests",
-            message: "Too many requests, please try again later.".to_owned(),
-            details: Some(json!({"retryAfterSeconds": 1})),
-        }
+        too_many_requests()
     })
+}
+
+pub(crate) fn too_many_requests() -> Status {
+    Status {
+        code: 429,
+        reason: "TooManyRequests",
+        message: "Too many requests, please try again later.".to_owned(),
+        details: Some(json!({"retryAfterSeconds": 1})),
+    }
 }
 
 /// Tells the client which FlowSchema and which priority level applied, also with a refusal.

@@ -23,6 +23,7 @@ pub(crate) mod review;
 pub(crate) mod root;
 pub(crate) mod scale;
 pub(crate) mod token;
+pub(crate) mod trigger;
 pub(crate) mod update;
 pub(crate) mod usage;
 pub(crate) mod watch;

@@ -26,7 +26,7 @@ use crate::{
     handlers::{
         authorities, bind, connect, create, delete, delete_collection, evict, findings, get,
         health, join, list, log, log_search, members, nodes, patch, proxy, review, root, scale,
-        token, update, usage, watch,
+        token, trigger, update, usage, watch,
     },
     live, metrics,
     query::Query,
@@ -116,6 +116,9 @@ async fn try_answer(
     }
     if raw_path == live::PATH {
         return Box::pin(live::open(api, peer, source, parts)).await;
+    }
+    if let Some(route) = trigger::Route::of_hook(raw_path) {
+        return Box::pin(trigger::hook(api, route, &parts, incoming)).await;
     }
     let path = percent_decode_str(raw_path).decode_utf8_lossy();
     let query = Query::parse(parts.uri.query());
@@ -221,6 +224,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if request.method == Method::POST && path == join::PATH {
         return join::command(api, request).await;
+    }
+    if let Some(route) = trigger::Route::of_run(path) {
+        return Box::pin(trigger::run(api, request, route)).await;
     }
     if path == authorities::AUTHORITIES_PATH {
         return authorities::answer(api, request).await;

@@ -127,7 +127,11 @@ impl Writer {
     /// A writer that passes webhooks and policies as a service account of `kube-system`. It does so when it
     /// creates, when it deletes, and when [`update`](Self::update) changes more than metadata and status.
     pub fn admitted_as(&self, chain: &Chain, account: &str) -> Self {
-        let user = User::service_account("kube-system", account);
+        self.admitted_as_user(chain, User::service_account("kube-system", account))
+    }
+
+    /// As [`admitted_as`](Self::admitted_as), for any user. The caller checks that user's rights.
+    pub fn admitted_as_user(&self, chain: &Chain, user: User) -> Self {
         Self {
             admission: Some((chain.clone(), Arc::new(user))),
             ..self.clone()

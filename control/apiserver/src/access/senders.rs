@@ -7,6 +7,7 @@ use fairlead_api::{
     log_pipeline::{LogPipelineSpec, SecretKey},
     notifier::NotifierSpec,
     status::Status,
+    trigger::TriggerSpec,
 };
 use fairlead_registry::Subject;
 use serde::de::DeserializeOwned;
@@ -76,6 +77,51 @@ pub(super) fn check_peer(
     check(may, subject, of_secrets(keys.collect(), ""))
 }
 
+/// As [`check_pipeline`]. A Trigger also acts as a service account, and may send requests to a Service.
+pub(super) fn check_trigger(
+    may: impl Fn(&Action<'_>) -> bool,
+    subject: Subject<'_>,
+    old: &Value,
+    new: &Value,
+) -> Result<(), Status> {
+    let Some(spec) = changed_spec::<TriggerSpec>(old, new)? else {
+        return Ok(());
+    };
+    let service = spec.image.as_ref().and_then(fairlead_trigger::service_of);
+    let own = Objects {
+        namespace: subject.namespace.unwrap_or_default(),
+        ..Objects::default()
+    };
+    let account = Objects {
+        resource: "serviceaccounts",
+        name: &spec.service_account_name,
+        ..own
+    };
+    let mut needs = vec![("spec.serviceAccountName".to_owned(), "impersonate", account)];
+    for (field, name) in spec.secrets() {
+        needs.push((
+            field.to_owned(),
+            "get",
+            Objects {
+                resource: "secrets",
+                name,
+                ..own
+            },
+        ));
+    }
+    if let Some((namespace, name)) = &service {
+        let proxy = Objects {
+            resource: "services",
+            subresource: "proxy",
+            namespace,
+            name,
+            ..own
+        };
+        needs.push(("spec.image.server".to_owned(), "get", proxy));
+    }
+    check(may, subject, needs)
+}
+
 fn changed_spec<S: DeserializeOwned + PartialEq>(
     old: &Value,
     new: &Value,
@@ -130,9 +176,11 @@ fn check(
             namespace => format!("the namespace {namespace:?}"),
         };
         if !may(&Action::Resource(verb, objects)) {
-            let why = format!(
-                "{field}: it sends only what its writer may read: ask for the verb {verb:?} on {path} in {place}"
-            );
+            let rule = match verb {
+                "impersonate" => "it acts only as an account that its writer may use",
+                _ => "it sends only what its writer may read",
+            };
+            let why = format!("{field}: {rule}: ask for the verb {verb:?} on {path} in {place}");
             return Err(subject.resource.forbidden_because(subject.name, &why));
         }
     }

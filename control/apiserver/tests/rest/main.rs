@@ -42,6 +42,7 @@ mod spelling;
 mod stopping;
 mod store_quota;
 mod tokens;
+mod triggers;
 mod versions;
 mod watches;
 mod webhooks;

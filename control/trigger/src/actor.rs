@@ -1,0 +1,232 @@
+//! Reads and changes the objects of a run. Each change has the rights of the Trigger's service account.
+
+use fairlead_access::{Action, Authorizer, Objects, User};
+use fairlead_admission::Chain;
+use fairlead_api::{
+    FamilyRanges, error_chain,
+    json::text,
+    kinds::{DAEMON_SET, DEPLOYMENT, JOB, STATEFUL_SET},
+    resource::Resource,
+    trigger::{Run, Trigger},
+};
+use fairlead_images::Error as RegistryError;
+use fairlead_objects::{Object, ObjectName, Recorder, WriteError, Writer};
+use fairlead_outbound::Outbound;
+use fairlead_registry::Propagation;
+use fairlead_store::{Key, Snapshot};
+use serde_json::Value;
+
+use crate::{
+    job,
+    plan::{Effect, Observed},
+    readiness,
+    registry::Registry,
+    workload,
+};
+
+/// The name of a Job's pod begins with at least this much of the Job's.
+const POD_PREFIX_BYTES: usize = 50;
+
+/// The means that all workers of a term share.
+pub(crate) struct Actor {
+    pub writer: Writer,
+    pub recorder: Recorder,
+    pub outbound: Outbound,
+    pub authorizer: Authorizer,
+    pub admission: Chain,
+    pub service_cidr: FamilyRanges,
+}
+
+/// The failure of an effect.
+pub(crate) struct Fault {
+    /// It follows the kind and the name of the step's object.
+    pub why: String,
+    /// Whether another attempt may succeed.
+    pub is_passing: bool,
+}
+
+impl Actor {
+    pub(crate) fn observe(&self, trigger: &Trigger, run: &Run) -> Observed {
+        let Some(step) = run.steps.last() else {
+            return Observed::default();
+        };
+        let (snapshot, namespace) = (
+            self.writer.store().snapshot(),
+            trigger.object_name().namespace,
+        );
+        let entry =
+            snapshot.get(&ObjectName::new(&namespace, &step.name).key(resource(&step.kind)));
+        let object: Option<Value> = entry.and_then(|it| serde_json::from_slice(&it.value).ok());
+        let ended = object
+            .as_ref()
+            .filter(|it| step.kind == "Job" && job::outcome(it).is_some());
+        let pods = ended.map(|ended| {
+            let start = step.name.get(..POD_PREFIX_BYTES).unwrap_or(&step.name);
+            let pods = Key::prefix("", "pods", Some(&namespace));
+            owned(&snapshot, &pods, start, text(ended, "/metadata/uid"))
+        });
+        Observed {
+            object,
+            pods: pods.unwrap_or_default(),
+        }
+    }
+
+    pub(crate) async fn perform(
+        &self,
+        trigger: &Trigger,
+        effect: Effect,
+        run: &mut Run,
+    ) -> Result<(), Fault> {
+        let namespace = trigger.object_name().namespace;
+        match effect {
+            Effect::CreateJob(job) => {
+                self.writer_for(trigger, "create", &JOB, "")?
+                    .create(*job)
+                    .await?;
+            }
+            Effect::Replace { step, from, to } => {
+                let (resource, name) =
+                    (resource(&step.kind), ObjectName::new(namespace, &step.name));
+                let replace = |stored: &mut Value| {
+                    if workload::field(stored, &step) == from {
+                        workload::set_field(stored, &step, &to);
+                    }
+                };
+                let writer = self.writer_for(trigger, "patch", resource, &step.name)?;
+                writer
+                    .update_untyped(resource, &name, None, replace)
+                    .await?;
+            }
+            Effect::Resolve(tag) => {
+                run.values.digest = self.registry(trigger)?.digest(&tag).await?.to_string();
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn registry(&self, trigger: &Trigger) -> Result<Registry, RegistryError> {
+        let image = trigger.spec.image.clone().unwrap_or_default();
+        let (namespace, snapshot) = (
+            trigger.object_name().namespace,
+            self.writer.store().snapshot(),
+        );
+        Registry::new(&image, &namespace, &snapshot, &self.outbound)
+    }
+
+    /// Deletes the Jobs whose runs have left the status.
+    pub(crate) async fn prune(&self, trigger: &Trigger) -> Result<(), WriteError> {
+        let ObjectName { namespace, name } = trigger.object_name();
+        let prefix = Key::prefix("batch", "jobs", Some(&namespace));
+        let jobs = owned(
+            &self.writer.store().snapshot(),
+            &prefix,
+            &name,
+            trigger.uid(),
+        );
+        for job in &jobs {
+            let (name, uid) = (text(job, "/metadata/name"), text(job, "/metadata/uid"));
+            if trigger
+                .status
+                .runs
+                .iter()
+                .all(|run| run.steps.iter().all(|step| step.name != name))
+            {
+                let (name, propagation) = (
+                    ObjectName::new(&namespace, name),
+                    Some(Propagation::Background),
+                );
+                self.writer
+                    .delete_if(&JOB, &name, Some(uid), propagation, |_| true)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn writer_for(
+        &self,
+        trigger: &Trigger,
+        verb: &str,
+        resource: &Resource,
+        name: &str,
+    ) -> Result<Writer, Fault> {
+        let (namespace, snapshot) = (
+            trigger.object_name().namespace,
+            self.writer.store().snapshot(),
+        );
+        if let Some(why) = readiness::missing_account(trigger, &snapshot) {
+            return Err(Fault {
+                why: format!("cannot be written: {why}"),
+                is_passing: false,
+            });
+        }
+        let user = User::service_account(&namespace, &trigger.spec.service_account_name);
+        let objects = Objects {
+            group: &resource.group,
+            resource: &resource.plural,
+            subresource: "",
+            namespace: &namespace,
+            name,
+        };
+        let allowed =
+            self.authorizer
+                .authorize(&user, &Action::Resource(verb, objects), None, &snapshot);
+        allowed.map_err(WriteError::from)?;
+        Ok(self
+            .writer
+            .as_client(self.service_cidr)
+            .admitted_as_user(&self.admission, user))
+    }
+}
+
+impl From<WriteError> for Fault {
+    fn from(error: WriteError) -> Self {
+        let is_passing = match &error {
+            WriteError::Refused(status) => status.code >= 500,
+            // The next plan sees an object that has come or gone.
+            WriteError::Exists(_)
+            | WriteError::Missing(_)
+            | WriteError::Contended(_)
+            | WriteError::Store { .. } => true,
+            WriteError::NamespaceGone(_) | WriteError::Decode { .. } => false,
+        };
+        Self {
+            why: format!("cannot be written: {}", error_chain(&error)),
+            is_passing,
+        }
+    }
+}
+
+impl From<RegistryError> for Fault {
+    fn from(error: RegistryError) -> Self {
+        let is_passing = match &error {
+            RegistryError::Connection(_) => true,
+            RegistryError::Refused { status, .. } => {
+                status.is_server_error() || status.as_u16() == 429
+            }
+            RegistryError::Format(_) | RegistryError::Io(..) | RegistryError::Other(_) => false,
+        };
+        Self {
+            why: format!("lacks the image's digest: {error}"),
+            is_passing,
+        }
+    }
+}
+
+fn resource(kind: &str) -> &'static Resource {
+    match kind {
+        "Job" => &JOB,
+        "StatefulSet" => &STATEFUL_SET,
+        "DaemonSet" => &DAEMON_SET,
+        _ => &DEPLOYMENT,
+    }
+}
+
+/// The objects below `prefix` whose name begins with `start`, and which have this owner.
+fn owned(snapshot: &Snapshot, prefix: &str, start: &str, owner_uid: &str) -> Vec<Value> {
+    let entries = snapshot
+        .range(prefix, None)
+        .filter(|it| it.key.name().starts_with(start));
+    let objects = entries.filter_map(|it| serde_json::from_slice::<Value>(&it.value).ok());
+    objects.filter(|it| job::is_owned(it, owner_uid)).collect()
+}

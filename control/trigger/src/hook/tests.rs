@@ -1,0 +1,115 @@
+use http::HeaderName;
+use serde_json::{Value, from_value, json};
+
+use super::*;
+
+const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
+const FORMATS: [&str; 5] = ["GitHub", "Gitea", "GitLab", "Registry", "Plain"];
+
+fn spec(format: &str) -> TriggerSpec {
+    let webhook = json!({"format": format, "branches": ["main", "fix/*"], "tags": ["v*"]});
+    from_value(json!({"webhook": webhook, "image": {"repository": "r.example/a/shop"}})).unwrap()
+}
+
+fn signed(format: &str, secret: &str, body: &str) -> HeaderMap {
+    let hex = signature(secret, body.as_bytes());
+    let (name, value) = match format {
+        "GitHub" => ("x-hub-signature-256", format!("sha256={hex}")),
+        "Gitea" => ("x-gitea-signature", hex),
+        "GitLab" => ("x-gitlab-token", secret.to_owned()),
+        "Registry" => ("authorization", format!("Bearer {secret}")),
+        _ => ("x-fairlead-signature", format!("sha256={hex}")),
+    };
+    HeaderMap::from_iter([(HeaderName::from_static(name), value.parse().unwrap())])
+}
+
+fn deliver(format: &str, body: &Value) -> Result<Delivery, Refusal> {
+    let body = body.to_string();
+    read(
+        &spec(format),
+        "s",
+        &signed(format, "s", &body),
+        body.as_bytes(),
+    )
+}
+
+#[test]
+fn signature_is_that_of_rfc_4231() {
+    assert_eq!(
+        signature("Jefe", b"what do ya want for nothing?"),
+        "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"
+    );
+}
+
+#[test]
+fn wrong_missing_or_empty_secret_is_refused() {
+    for format in FORMATS {
+        for (secret, headers) in [
+            ("s", signed(format, "other", "{}")),
+            ("s", HeaderMap::new()),
+            ("", signed(format, "", "{}")),
+        ] {
+            assert_eq!(
+                read(&spec(format), secret, &headers, b"{}"),
+                Err(Refusal::Signature),
+                "{format}"
+            );
+        }
+    }
+    let altered = read(&spec("GitHub"), "s", &signed("GitHub", "s", "{}"), b"{} ");
+    assert_eq!(altered, Err(Refusal::Signature));
+}
+
+#[test]
+fn payload_gives_values_or_a_reason() {
+    let push = |name: &str| json!({"ref": name, "after": COMMIT});
+    let digest = Digest::of("").to_string();
+    let event = |action: &str, repository: &str, tag: &str| json!({"id": tag, "action": action, "target": {"repository": repository, "tag": tag, "digest": digest}});
+    let events = [
+        event("push", "a/shop", "v1"),
+        event("push", "a/shop", ""),
+        event("pull", "a/shop", "v2"),
+        event("push", "a/b", "v3"),
+    ];
+    let harbor = json!({"resources": [{"tag": "v4", "digest": digest}], "repository": {"repo_full_name": "a/shop"}});
+    #[rustfmt::skip]
+    let cases = [
+        ("GitHub", push("refs/heads/main"), format!("{COMMIT} main  ")),
+        ("Gitea", push("refs/heads/fix/größe"), format!("{COMMIT} fix/größe  ")),
+        ("GitLab", json!({"ref": "refs/tags/v1", "after": "abcdef01", "checkout_sha": COMMIT}), format!("{COMMIT}  v1 ")),
+        ("GitHub", push("refs/heads/v1"), "ignored".into()),
+        ("GitHub", json!({"zen": "Hello"}), "ignored".into()),
+        ("GitHub", json!({"ref": "refs/heads/main", "after": "0".repeat(40)}), "ignored".into()),
+        ("GitHub", push("refs/heads/fix/$(HOME)"), "branch".into()),
+        ("GitHub", push("refs/tags/v1;ls"), "tag".into()),
+        ("Registry", json!({"events": events}), format!("  v1 {digest}")),
+        ("Registry", json!({"events": &events[1..]}), "ignored".into()),
+        ("Registry", json!({"type": "PUSH_ARTIFACT", "event_data": harbor}), format!("  v4 {digest}")),
+        ("Plain", json!({"id": "1", "tag": "v1"}), "  v1 ".into()),
+        ("Plain", json!({"tag": "v1"}), "id".into()),
+        ("Plain", json!({"id": "1", "tag": "v1", "commit": "--help"}), "commit".into()),
+        ("Plain", json!({"id": "1", "tag": "v1", "digest": "latest"}), "digest".into()),
+        ("Plain", json!({"id": "1", "image": "other"}), "the body must be JSON (application/json)".into()),
+    ];
+    for (format, body, expected) in cases {
+        let found = match deliver(format, &body).map(|it| it.values) {
+            Ok(it) => [it.commit, it.branch, it.tag, it.digest].join(" "),
+            Err(Refusal::Malformed(why)) => why.split(':').next().unwrap().to_owned(),
+            Err(Refusal::Ignored(_)) => "ignored".to_owned(),
+            Err(Refusal::Signature) => "signature".to_owned(),
+        };
+        assert_eq!(found, expected, "{body}");
+    }
+}
+
+#[test]
+fn id_is_the_same_only_in_a_repetition() {
+    let id = |format, body| deliver(format, &body).unwrap().id.unwrap();
+    let push = |before| json!({"ref": "refs/heads/main", "before": before, "after": COMMIT});
+    assert_eq!(id("GitHub", push("a")), id("GitHub", push("a")));
+    assert_ne!(id("GitHub", push("a")), id("GitHub", push("b")));
+    let plain = |name, tag| id("Plain", json!({"id": name, "tag": tag}));
+    assert_eq!(plain("1", "v1"), plain("1", "v2"));
+    assert_ne!(plain("1", "v1"), plain("2", "v1"));
+    assert_eq!(read_manual("me", b"").unwrap().id, None);
+}

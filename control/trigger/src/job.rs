@@ -1,0 +1,114 @@
+//! The Jobs of runs.
+
+use fairlead_api::{
+    json::{list, text},
+    trigger::{Run, Step, Trigger},
+};
+use fairlead_objects::Object;
+use fairlead_oci::Digest;
+use k8s_openapi::{
+    Resource,
+    api::{
+        batch::v1::{Job, JobTemplateSpec},
+        core::v1::EnvVar,
+    },
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
+};
+use serde_json::Value;
+
+/// The name of the Job for a run's next action. A new leader derives the same name, and so makes no second Job. The
+/// uid keeps it apart from the Jobs of a deleted Trigger.
+pub(crate) fn name(trigger: &Trigger, run: &Run) -> String {
+    let uid: String = trigger.uid().chars().take(5).collect();
+    format!(
+        "{}-{uid}-{}-{}",
+        trigger.object_name().name,
+        run.number,
+        run.steps.len() + 1
+    )
+}
+
+pub(crate) fn build(trigger: &Trigger, run: &Run, step: &Step, template: &JobTemplateSpec) -> Job {
+    let trigger_name = trigger.object_name().name;
+    let variables = [
+        ("TRIGGER_NAME", trigger_name.clone()),
+        ("TRIGGER_RUN", run.number.to_string()),
+        ("TRIGGER_COMMIT", run.values.commit.clone()),
+        ("TRIGGER_BRANCH", run.values.branch.clone()),
+        ("TRIGGER_TAG", run.values.tag.clone()),
+        ("TRIGGER_DIGEST", run.values.digest.clone()),
+    ];
+    let variables = variables.map(|(name, value)| EnvVar {
+        name: name.to_owned(),
+        value: (!value.is_empty()).then_some(value),
+        value_from: None,
+    });
+    let mut spec = template.spec.clone().unwrap_or_default();
+    spec.active_deadline_seconds = Some(step.timeout_seconds.into());
+    if let Some(pod) = &mut spec.template.spec {
+        for container in pod
+            .init_containers
+            .iter_mut()
+            .flatten()
+            .chain(&mut pod.containers)
+        {
+            // They come first, so that the template's variables can refer to them.
+            let own = container.env.take().unwrap_or_default();
+            let given = variables
+                .iter()
+                .filter(|it| own.iter().all(|own| own.name != it.name));
+            container.env = Some(given.chain(&own).cloned().collect());
+        }
+    }
+    let owner = OwnerReference {
+        api_version: Trigger::API_VERSION.to_owned(),
+        kind: Trigger::KIND.to_owned(),
+        name: trigger_name,
+        uid: trigger.uid().to_owned(),
+        controller: Some(true),
+        block_owner_deletion: None,
+    };
+    let given = template.metadata.clone().unwrap_or_default();
+    Job {
+        metadata: ObjectMeta {
+            name: Some(step.name.clone()),
+            namespace: trigger.metadata.namespace.clone(),
+            labels: given.labels,
+            annotations: given.annotations,
+            owner_references: Some(vec![owner]),
+            ..ObjectMeta::default()
+        },
+        spec: Some(spec),
+        status: None,
+    }
+}
+
+pub(crate) fn is_owned(object: &Value, owner_uid: &str) -> bool {
+    let mut owners = list(object, "/metadata/ownerReferences").iter();
+    owners.any(|owner| owner["uid"] == owner_uid)
+}
+
+/// `None` while it runs.
+pub(crate) fn outcome(job: &Value) -> Option<Result<(), &str>> {
+    let conditions = list(job, "/status/conditions").iter();
+    conditions
+        .filter(|it| it["status"] == "True")
+        .find_map(|it| match text(it, "/type") {
+            "Complete" => Some(Ok(())),
+            "Failed" => Some(Err(text(it, "/message"))),
+            _ => None,
+        })
+}
+
+/// The digest that a container has left as its termination message, in a pod that succeeded.
+pub(crate) fn reported_digest(pods: &[Value]) -> Option<Digest> {
+    let succeeded = pods
+        .iter()
+        .filter(|pod| pod["status"]["phase"] == "Succeeded");
+    let containers = succeeded.flat_map(|pod| {
+        let init = list(pod, "/status/initContainerStatuses");
+        list(pod, "/status/containerStatuses").iter().chain(init)
+    });
+    let mut messages = containers.map(|it| text(it, "/state/terminated/message"));
+    messages.find_map(|message| message.trim().parse().ok())
+}

@@ -1,0 +1,333 @@
+//! The next move of a run. A change of a workload is recorded in the run before it is made, and a Job's name follows
+//! from the run. So a move can be cut off at any point, and planned again by another leader.
+
+#[cfg(test)]
+mod tests;
+
+use fairlead_api::trigger::{
+    Action, Run, RunResult, Step, StepAction, StepState, Trigger, Workload,
+};
+use fairlead_objects::Object;
+use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
+use serde_json::Value;
+
+use crate::{job, queue::time, workload};
+
+const JOB_TIMEOUT_SECONDS: i32 = 1800;
+const ROLLOUT_TIMEOUT_SECONDS: i32 = 600;
+const SPEC_CHANGED: &str = "the Trigger's spec changed during the run";
+
+/// The objects of a run's last step.
+#[derive(Default)]
+pub(crate) struct Observed {
+    /// Its Job or its workload.
+    pub object: Option<Value>,
+    /// The pods of a Job that has ended.
+    pub pods: Vec<Value>,
+}
+
+/// An effect on the cluster, and the run that is stored once the effect has succeeded.
+pub(crate) struct Move {
+    pub effect: Option<Effect>,
+    pub run: Run,
+}
+
+pub(crate) enum Effect {
+    CreateJob(Box<Job>),
+    /// Asks the registry for this tag's digest, which becomes the run's.
+    Resolve(String),
+    /// Changes the step's field, unless it has another value than `from` by then.
+    Replace {
+        step: Step,
+        from: String,
+        to: String,
+    },
+}
+
+pub(crate) fn plan(trigger: &Trigger, run: &Run, observed: &Observed, now: Timestamp) -> Move {
+    let mut run = run.clone();
+    if run.result == RunResult::Queued {
+        run.result = RunResult::Running;
+        run.start_time = Some(time(now));
+        run.generation = trigger.metadata.generation;
+    }
+    let Some(mut step) = run.steps.pop_if(|step| step.state != StepState::Succeeded) else {
+        return Move {
+            effect: None,
+            run: begin_next(trigger, run, now),
+        };
+    };
+    let progress = match step.action {
+        StepAction::Job => advance_job(trigger, &mut run, &mut step, observed),
+        StepAction::SetImage | StepAction::Restart => {
+            advance_rollout(trigger, &run, &mut step, observed, now)
+        }
+    };
+    let start = step.start_time.as_ref().map_or(now, |it| it.0);
+    let is_late = now.as_second() - start.as_second() > i64::from(step.timeout_seconds);
+    let (state, timeout) = (step.state, step.timeout_seconds);
+    run.steps.push(step);
+    let (effect, run) = match progress {
+        // An admission webhook may undo the change each time.
+        Progress::Made(Some(Effect::Replace { .. })) if is_late => (
+            None,
+            fail(run, &format!("was not changed within {timeout} s"), now),
+        ),
+        Progress::Made(effect) => (effect, run),
+        Progress::Waiting(what) if is_late => (
+            None,
+            give_up(run, &format!("is not done after {timeout} s: {what}"), now),
+        ),
+        Progress::Waiting(_) if state == StepState::RollingBack => (None, run),
+        Progress::Waiting(what) => (None, waiting(run, &what)),
+        Progress::Stalled => (None, give_up(run, "exceeded its progress deadline", now)),
+        Progress::Failed(why) => (None, fail(run, &why, now)),
+        Progress::Undone => {
+            run.message.push_str("; it was rolled back");
+            (None, end(run, RunResult::RolledBack, now))
+        }
+    };
+    Move { effect, run }
+}
+
+/// The run after an effect has failed. A passing fault is tried again until the step's timeout.
+pub(crate) fn after_fault(run: &Run, why: &str, is_passing: bool, now: Timestamp) -> Run {
+    let step = run.steps.last().cloned().unwrap_or_default();
+    let age = step
+        .start_time
+        .map_or(0, |start| now.as_second() - start.0.as_second());
+    if !is_passing || age > i64::from(step.timeout_seconds) {
+        fail(run.clone(), why, now)
+    } else if step.state == StepState::RollingBack {
+        run.clone()
+    } else {
+        waiting(run.clone(), why)
+    }
+}
+
+/// A step's progress. Each text follows the kind and the name of its object.
+enum Progress {
+    Made(Option<Effect>),
+    Waiting(String),
+    Stalled,
+    Failed(String),
+    Undone,
+}
+
+fn begin_next(trigger: &Trigger, mut run: Run, now: Timestamp) -> Run {
+    let Some(action) = trigger.spec.actions.get(run.steps.len()) else {
+        run.message.clear();
+        return end(run, RunResult::Succeeded, now);
+    };
+    if run.generation != trigger.metadata.generation {
+        SPEC_CHANGED.clone_into(&mut run.message);
+        return end(run, RunResult::Failed, now);
+    }
+    let of_workload = |action, target: &Workload| Step {
+        action,
+        kind: if target.kind.is_empty() {
+            "Deployment".to_owned()
+        } else {
+            target.kind.clone()
+        },
+        name: target.name.clone(),
+        container: target.container.clone(),
+        roll_back: target.roll_back,
+        timeout_seconds: ROLLOUT_TIMEOUT_SECONDS,
+        ..Step::default()
+    };
+    let mut step = match action {
+        Action {
+            set_image: Some(target),
+            ..
+        } => of_workload(StepAction::SetImage, target),
+        Action {
+            restart: Some(target),
+            ..
+        } => of_workload(StepAction::Restart, target),
+        Action { .. } => Step {
+            kind: "Job".to_owned(),
+            name: job::name(trigger, &run),
+            timeout_seconds: JOB_TIMEOUT_SECONDS,
+            ..Step::default()
+        },
+    };
+    step.timeout_seconds = action.timeout_seconds.unwrap_or(step.timeout_seconds);
+    step.start_time = Some(time(now));
+    run.steps.push(step);
+    waiting(run, "is next")
+}
+
+/// `run` lacks `step`, here and below.
+fn advance_job(trigger: &Trigger, run: &mut Run, step: &mut Step, observed: &Observed) -> Progress {
+    let Some(found) = &observed.object else {
+        if step.state != StepState::Pending {
+            return Progress::Failed("was deleted".to_owned());
+        }
+        let action = trigger.spec.actions.get(run.steps.len());
+        let template = action.filter(|_| run.generation == trigger.metadata.generation);
+        let Some(template) = template.and_then(|it| it.job.as_ref()) else {
+            return Progress::Failed(format!("was not created: {SPEC_CHANGED}"));
+        };
+        step.state = StepState::Applied;
+        return Progress::Made(Some(Effect::CreateJob(Box::new(job::build(
+            trigger, run, step, template,
+        )))));
+    };
+    if !job::is_owned(found, trigger.uid()) {
+        return Progress::Failed("does not belong to this Trigger".to_owned());
+    }
+    step.state = StepState::Applied;
+    match job::outcome(found) {
+        None => Progress::Waiting("is running".to_owned()),
+        Some(Err(why)) => Progress::Failed(format!("failed: {why}")),
+        Some(Ok(())) => {
+            if let Some(digest) = job::reported_digest(&observed.pods) {
+                run.values.digest = digest.to_string();
+            }
+            step.state = StepState::Succeeded;
+            Progress::Made(None)
+        }
+    }
+}
+
+fn advance_rollout(
+    trigger: &Trigger,
+    run: &Run,
+    step: &mut Step,
+    observed: &Observed,
+    now: Timestamp,
+) -> Progress {
+    let Some(found) = &observed.object else {
+        return Progress::Failed("does not exist".to_owned());
+    };
+    if step.state == StepState::Pending {
+        return prepare(trigger, run, step, found, now)
+            .map_or_else(Progress::Failed, Progress::Made);
+    }
+    let is_undoing = step.state == StepState::RollingBack;
+    let (mut from, mut to) = (step.previous.clone(), step.wanted.clone());
+    if is_undoing {
+        std::mem::swap(&mut from, &mut to);
+    }
+    let current = workload::field(found, step);
+    if current != to {
+        if current != from || step.state == StepState::Applied {
+            return Progress::Failed(
+                "was changed by somebody else, and is left as it is".to_owned(),
+            );
+        }
+        return Progress::Made(Some(Effect::Replace {
+            step: step.clone(),
+            from,
+            to,
+        }));
+    }
+    if !is_undoing {
+        step.state = StepState::Applied;
+    }
+    let start = step.start_time.as_ref().map_or(now, |it| it.0);
+    match workload::waits_for(&step.kind, found) {
+        Some(_) if !is_undoing && workload::has_stalled(found, start) => Progress::Stalled,
+        Some(what) => Progress::Waiting(format!("is rolling out ({what})")),
+        None if is_undoing => {
+            step.state = StepState::RolledBack;
+            Progress::Undone
+        }
+        None => {
+            step.state = StepState::Succeeded;
+            Progress::Made(None)
+        }
+    }
+}
+
+/// Records the change in `step`, or asks for the digest first.
+fn prepare(
+    trigger: &Trigger,
+    run: &Run,
+    step: &mut Step,
+    found: &Value,
+    now: Timestamp,
+) -> Result<Option<Effect>, String> {
+    if let Some(obstacle) = workload::obstacle(found) {
+        return Err(obstacle.to_owned());
+    }
+    if step.action == StepAction::Restart {
+        step.wanted = now.to_string();
+    } else {
+        let image = trigger
+            .spec
+            .image
+            .as_ref()
+            .filter(|_| run.generation == trigger.metadata.generation);
+        let image = image.ok_or_else(|| format!("was not changed: {SPEC_CHANGED}"))?;
+        step.container = workload::container(found, &step.container)?;
+        if run.values.digest.is_empty() {
+            let polled = trigger
+                .spec
+                .poll
+                .as_ref()
+                .map(|_| &trigger.status.polled_tag);
+            let given = [&run.values.tag, &run.values.commit].into_iter();
+            let tag = given
+                .chain(polled)
+                .chain([&image.tag])
+                .find(|tag| !tag.is_empty());
+            return Ok(Some(Effect::Resolve(
+                tag.map_or("latest", String::as_str).to_owned(),
+            )));
+        }
+        step.wanted = format!("{}@{}", image.repository, run.values.digest);
+    }
+    step.previous = workload::field(found, step).to_owned();
+    step.state = StepState::Prepared;
+    Ok(None)
+}
+
+fn waiting(mut run: Run, what: &str) -> Run {
+    if let Some(step) = run.steps.last() {
+        run.message = format!("{} {} {what}", step.kind, step.name);
+    }
+    run
+}
+
+/// Begins the rollback if there is one to make, and otherwise fails.
+fn give_up(mut run: Run, why: &str, now: Timestamp) -> Run {
+    match run.steps.last_mut() {
+        Some(step)
+            if step.roll_back
+                && step.state == StepState::Applied
+                && step.previous != step.wanted =>
+        {
+            step.state = StepState::RollingBack;
+            step.start_time = Some(time(now));
+            waiting(run, why)
+        }
+        _ => fail(run, why, now),
+    }
+}
+
+fn fail(mut run: Run, why: &str, now: Timestamp) -> Run {
+    let state = run
+        .steps
+        .last_mut()
+        .map(|step| std::mem::replace(&mut step.state, StepState::Failed));
+    if state == Some(StepState::RollingBack) {
+        run.message
+            .push_str(&format!("; the rollback failed: it {why}"));
+    } else {
+        run = waiting(run, why);
+    }
+    end(run, RunResult::Failed, now)
+}
+
+fn end(mut run: Run, result: RunResult, now: Timestamp) -> Run {
+    run.result = result;
+    run.duration_seconds = run
+        .start_time
+        .as_ref()
+        .map(|start| (now.as_second() - start.0.as_second()).max(0));
+    run.end_time = Some(time(now));
+    run
+}

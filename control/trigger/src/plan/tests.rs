@@ -1,0 +1,200 @@
+use fairlead_oci::Digest;
+use serde_json::{from_value, json};
+
+use super::*;
+
+/// A Deployment `web` and a Job, whose controllers are the test.
+struct Cluster {
+    trigger: Trigger,
+    run: Run,
+    web: Value,
+    job: Option<Value>,
+    /// The type of the condition that a Job gets.
+    job_end: &'static str,
+    /// Whether only the first template's pods start.
+    is_broken: bool,
+    effects: Vec<String>,
+}
+
+fn template() -> Value {
+    json!({"metadata": {}, "spec": {"containers": [{"name": "app", "image": "old"}]}})
+}
+
+fn build() -> Value {
+    json!({"job": {"spec": {"template": template()}}})
+}
+
+fn image(content: &str) -> String {
+    format!("r.example/a@{}", Digest::of(content))
+}
+
+impl Cluster {
+    fn new(actions: Value) -> Self {
+        let metadata = json!({"name": "shop", "uid": "abcdefgh", "generation": 1});
+        let spec = json!({"image": {"repository": "r.example/a"}, "actions": actions});
+        Self {
+            trigger: from_value(json!({"metadata": metadata, "spec": spec})).unwrap(),
+            run: from_value(json!({"number": 7, "values": {"commit": "abcdef0"}})).unwrap(),
+            web: json!({"spec": {"replicas": 1, "template": template()}}),
+            job: None,
+            job_end: "Complete",
+            is_broken: false,
+            effects: Vec::new(),
+        }
+    }
+
+    fn next(&mut self, second: i64) -> Run {
+        let starts = !self.is_broken || self.web["spec"]["template"] == template();
+        self.web["status"] =
+            json!({"replicas": 1, "updatedReplicas": 1, "availableReplicas": u8::from(starts)});
+        let is_job = self
+            .run
+            .steps
+            .last()
+            .is_some_and(|it| it.action == StepAction::Job);
+        let container =
+            json!({"state": {"terminated": {"message": format!("{}\n", Digest::of("built"))}}});
+        let observed = Observed {
+            object: if is_job {
+                self.job.clone()
+            } else {
+                Some(self.web.clone())
+            },
+            pods: vec![json!({"status": {"phase": "Succeeded", "containerStatuses": [container]}})],
+        };
+        let now = Timestamp::from_second(second).unwrap();
+        let Move { effect, mut run } = plan(&self.trigger, &self.run, &observed, now);
+        match effect {
+            None => {}
+            Some(Effect::CreateJob(job)) => {
+                self.effects.push(job.object_name().name);
+                let job = self.job.insert(json!(job));
+                job["status"] = json!({"conditions": [{"type": self.job_end, "status": "True", "message": "no luck"}]});
+            }
+            Some(Effect::Resolve(tag)) => run.values.digest = Digest::of(tag).to_string(),
+            Some(Effect::Replace { step, to, .. }) => {
+                workload::set_field(&mut self.web, &step, &to);
+                self.effects.push(if step.action == StepAction::Restart {
+                    "restart".to_owned()
+                } else {
+                    to
+                });
+            }
+        }
+        run
+    }
+
+    /// With `forgets`, a leader dies before it stores a move, and the next one plans it again.
+    fn finish(&mut self, forgets: bool) -> RunResult {
+        for second in (0..10_000).step_by(10) {
+            if forgets {
+                self.next(second);
+            }
+            self.run = self.next(second);
+            if self.run.result.is_final() {
+                return self.run.result;
+            }
+        }
+        panic!("{:?} does not end", self.run)
+    }
+
+    fn reach(&mut self, state: StepState) {
+        while self.run.steps.last().is_none_or(|step| step.state != state) {
+            assert!(!self.run.result.is_final(), "{:?}", self.run);
+            self.run = self.next(0);
+        }
+    }
+}
+
+#[test]
+fn each_effect_happens_once_under_any_leader() {
+    use RunResult::{Failed, RolledBack, Succeeded};
+    let (web, guarded) = (
+        json!({"name": "web"}),
+        json!({"name": "web", "rollBack": true}),
+    );
+    let (job, built) = ("shop-abcde-7-1", image("built"));
+    #[rustfmt::skip]
+    let cases = [
+        (json!([build(), {"setImage": web}, {"restart": web}]), false, Succeeded, format!("{job} {built} restart")),
+        (json!([{"setImage": web}]), false, Succeeded, image("abcdef0")),
+        (json!([build(), {"setImage": guarded}, {"restart": web}]), true, RolledBack, format!("{job} {built} old")),
+        (json!([build(), {"setImage": web}]), true, Failed, format!("{job} {built}")),
+        (json!([{"restart": guarded}]), true, RolledBack, "restart restart".to_owned()),
+        (json!([{"setImage": {"name": "web", "container": "db"}}]), false, Failed, String::new()),
+    ];
+    for (actions, is_broken, result, effects) in cases {
+        for forgets in [false, true] {
+            let mut cluster = Cluster {
+                is_broken,
+                ..Cluster::new(actions.clone())
+            };
+            assert_eq!(
+                cluster.finish(forgets),
+                result,
+                "{actions}: {:?}",
+                cluster.run
+            );
+            assert_eq!(cluster.effects.join(" "), effects, "{actions}");
+            assert!(cluster.run.duration_seconds > Some(0));
+        }
+    }
+}
+
+#[test]
+fn failed_job_ends_the_run() {
+    let actions = json!([build(), {"restart": {"name": "web"}}]);
+    let mut cluster = Cluster {
+        job_end: "Failed",
+        ..Cluster::new(actions)
+    };
+    assert_eq!(cluster.finish(false), RunResult::Failed);
+    assert_eq!(cluster.run.message, "Job shop-abcde-7-1 failed: no luck");
+    let variables = &cluster.job.unwrap()["spec"]["template"]["spec"]["containers"][0]["env"];
+    assert_eq!(
+        variables[2],
+        json!({"name": "TRIGGER_COMMIT", "value": "abcdef0"})
+    );
+}
+
+#[test]
+fn somebody_elses_image_is_not_rolled_back() {
+    let actions = json!([{"setImage": {"name": "web", "rollBack": true}}]);
+    let mut cluster = Cluster {
+        is_broken: true,
+        ..Cluster::new(actions)
+    };
+    cluster.reach(StepState::Applied);
+    cluster.web["spec"]["template"]["spec"]["containers"][0]["image"] = "mended".into();
+    assert_eq!(cluster.finish(false), RunResult::Failed);
+    assert_eq!(cluster.effects, [image("abcdef0")]);
+}
+
+#[test]
+fn changed_spec_starts_no_further_action() {
+    let mut cluster = Cluster::new(json!([build(), {"restart": {"name": "web"}}]));
+    cluster.reach(StepState::Applied);
+    cluster.trigger.metadata.generation = Some(2);
+    assert_eq!(cluster.finish(false), RunResult::Failed);
+    assert_eq!(
+        (cluster.run.message.as_str(), cluster.effects.len()),
+        (SPEC_CHANGED, 1)
+    );
+}
+
+#[test]
+fn passing_fault_is_tried_again_until_the_timeout() {
+    let mut cluster = Cluster::new(json!([{"setImage": {"name": "web"}, "timeoutSeconds": 30}]));
+    cluster.reach(StepState::Pending);
+    for (second, is_passing, expected) in [
+        (30, true, RunResult::Running),
+        (31, true, RunResult::Failed),
+        (1, false, RunResult::Failed),
+    ] {
+        let now = Timestamp::from_second(second).unwrap();
+        assert_eq!(
+            after_fault(&cluster.run, "no", is_passing, now).result,
+            expected
+        );
+    }
+}

@@ -1,0 +1,179 @@
+//! The leader's way to the registry of a Trigger's image.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use fairlead_api::trigger::{Image, Poll};
+use fairlead_images::{Dial, Error, Keyring, Remote, Stream};
+use fairlead_objects::secret_text;
+use fairlead_oci::Digest;
+use fairlead_outbound::{Destination, Outbound};
+use fairlead_store::Snapshot;
+use http::Uri;
+use tokio::{
+    net::{TcpStream, lookup_host},
+    time::timeout,
+};
+
+use crate::poll;
+
+/// For all requests of one question. A registry could otherwise trickle its answers.
+const ANSWER_WAIT: Duration = Duration::from_secs(60);
+
+pub(crate) struct Registry(Remote);
+
+/// The namespace and the name of the Service that serves an image's registry, if one does.
+pub fn service_of(image: &Image) -> Option<(String, String)> {
+    let server = if image.server.is_empty() {
+        image.repository.split('/').next()?
+    } else {
+        &image.server
+    };
+    match Destination::of_host(server.parse::<Uri>().ok()?.host()?, 0) {
+        Destination::Service {
+            namespace, name, ..
+        } => Some((namespace, name)),
+        Destination::Endpoint(_) => None,
+    }
+}
+
+impl Registry {
+    pub(crate) fn new(
+        image: &Image,
+        namespace: &str,
+        snapshot: &Snapshot,
+        outbound: &Outbound,
+    ) -> Result<Self, Error> {
+        let secret = |name: &str, key: &str| {
+            secret_text(snapshot, namespace, name, key).map_err(Error::Other)
+        };
+        let keyring = match image.pull_secret.as_str() {
+            "" => Keyring::default(),
+            name => Keyring::parse(secret(name, ".dockerconfigjson")?.as_bytes())
+                .map_err(|error| Error::Other(format!("spec.image.pullSecret: {error}")))?,
+        };
+        let authorities = image
+            .ca
+            .as_ref()
+            .map(|ca| secret(&ca.name, &ca.key))
+            .transpose()?;
+        let (outbound, service) = (outbound.clone(), service_of(image));
+        let dial: Dial = Arc::new(move |host, port| {
+            Box::pin(connect(outbound.clone(), service.clone(), host, port))
+        });
+        let server = Some(image.server.as_str()).filter(|it| !it.is_empty());
+        Remote::new(
+            &image.repository,
+            server,
+            &keyring,
+            authorities.as_deref(),
+            dial,
+        )
+        .map(Self)
+    }
+
+    pub(crate) async fn digest(&self, tag: &str) -> Result<Digest, Error> {
+        in_time(self.0.digest(tag)).await
+    }
+
+    /// The tag that a poll chooses, and its digest.
+    pub(crate) async fn newest(
+        &self,
+        poll: &Poll,
+        image: &Image,
+    ) -> Result<(String, Digest), Error> {
+        let tag = if !poll.semver.is_empty() || !poll.pattern.is_empty() {
+            let tags = in_time(self.0.tags()).await?;
+            let none =
+                || Error::Other(format!("none of the {} tags matches spec.poll", tags.len()));
+            poll::choose(poll, &tags).ok_or_else(none)?.to_owned()
+        } else if image.tag.is_empty() {
+            "latest".to_owned()
+        } else {
+            image.tag.clone()
+        };
+        let digest = self.digest(&tag).await?;
+        Ok((tag, digest))
+    }
+}
+
+async fn in_time<T>(question: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let late = |_| {
+        Error::Connection(format!(
+            "the registry did not answer within {ANSWER_WAIT:?}"
+        ))
+    };
+    timeout(ANSWER_WAIT, question).await.map_err(late)?
+}
+
+/// A registry names further hosts in redirects and challenges. The Trigger's writer was authorised only for `service`.
+async fn connect(
+    outbound: Outbound,
+    service: Option<(String, String)>,
+    host: String,
+    port: u16,
+) -> io::Result<Box<dyn Stream>> {
+    let destination = Destination::of_host(&host, port);
+    if let Destination::Service {
+        namespace, name, ..
+    } = &destination
+    {
+        if service != Some((namespace.clone(), name.clone())) {
+            return Err(io::Error::other(
+                "only the Service of spec.image.server may be asked",
+            ));
+        }
+        let socket = outbound.dial(&destination).await;
+        return Ok(Box::new(
+            socket.map_err(|cause| io::Error::other(cause.to_string()))?,
+        ));
+    }
+    let found = lookup_host((host.as_str(), port)).await?;
+    let addresses: Vec<SocketAddr> = found.filter(|it| !is_link_local(it.ip())).collect();
+    if addresses.is_empty() {
+        return Err(io::Error::other(
+            "a registry may not have a link-local address",
+        ));
+    }
+    Ok(Box::new(TcpStream::connect(addresses.as_slice()).await?))
+}
+
+/// Clouds serve a machine's credentials at such addresses.
+fn is_link_local(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn service_is_that_of_the_server_or_else_the_repository() {
+        for (repository, server, expected) in [
+            ("images.ci.svc:5000/shop", "", Some(("ci", "images"))),
+            (
+                "r.example/shop",
+                "http://Images.ci.svc.cluster.local:5000",
+                Some(("ci", "images")),
+            ),
+            ("images.ci.svc/shop", "https://r.example", None),
+            ("nginx", "", None),
+        ] {
+            let image = Image {
+                repository: repository.to_owned(),
+                server: server.to_owned(),
+                ..Image::default()
+            };
+            let expected =
+                expected.map(|(namespace, name)| (namespace.to_owned(), name.to_owned()));
+            assert_eq!(service_of(&image), expected, "{repository} {server}");
+        }
+    }
+}
