@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{console, doctor, flows, images, logs, lvs, observe, trace, upgrade},
+    commands::{console, doctor, flows, images, logs, lvs, observe, trace, triggers, upgrade},
     output::Output,
 };
 
@@ -60,6 +60,9 @@ pub(crate) enum Command {
     /// Lists of sources that Services and Nodes block, allow or exempt.
     #[command(subcommand)]
     Prefixes(crate::commands::prefixes::Command),
+    /// Triggers: start a run, or list the last ones.
+    #[command(subcommand)]
+    Trigger(triggers::Command),
     /// Print a shell completion script: `source <(netctl completion bash)`.
     Completion {
         /// The shell.

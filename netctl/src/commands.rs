@@ -18,4 +18,5 @@ pub(crate) mod policies;
 pub(crate) mod prefixes;
 pub(crate) mod services;
 pub(crate) mod trace;
+pub(crate) mod triggers;
 pub(crate) mod upgrade;

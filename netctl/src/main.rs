@@ -28,7 +28,7 @@ use crate::{
     },
     commands::{
         backends, bgp, console, dns, doctor, drops, flows, http, images, logs, lvs, networks,
-        nodes, observe, policies, services, trace, upgrade,
+        nodes, observe, policies, services, trace, triggers, upgrade,
     },
     source::Source,
 };
@@ -51,6 +51,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
         Command::Image(command) => images::run(global, command).await,
         Command::Console(options) => console::run(&global, &options).await,
         Command::Prefixes(command) => commands::prefixes::run(&global, command).await,
+        Command::Trigger(command) => triggers::run(&global, command).await,
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),
     }

@@ -38,5 +38,6 @@ mod shop;
 mod streams;
 mod survival;
 mod three_controls;
+mod triggers;
 mod upgrade;
 mod vpc;
