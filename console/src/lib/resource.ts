@@ -1,0 +1,38 @@
+// A resource is written `v1/pods` or `apps/v1/deployments`, and may end with a subresource: `v1/pods/exec`.
+
+export interface Resource {
+  group: string;
+  version: string;
+  plural: string;
+  subresource?: string;
+}
+
+export function parseResource(resource: string): Resource {
+  const parts = resource.split('/');
+  const [group = '', version = '', plural = '', subresource] = parts[0] === 'v1' ? ['', ...parts] : parts;
+  return { group, version, plural, subresource };
+}
+
+/** The API's path of a collection, or of an object. */
+export function apiPath(resource: string, namespace?: string, name?: string): string {
+  const { group, version, plural, subresource } = parseResource(resource);
+  const root = group ? ['apis', group, version] : ['api', version];
+  const parts = [...root, ...(namespace ? ['namespaces', namespace] : []), plural, name, subresource];
+  return parts.map((part) => (part ? `/${encodeURIComponent(part)}` : '')).join('');
+}
+
+/** kubectl's unambiguous name: `pods`, `deployments.apps`. */
+export function qualifiedName(resource: string): string {
+  const { group, plural } = parseResource(resource);
+  return group ? `${plural}.${group}` : plural;
+}
+
+/** A command line that is safe to paste into a shell. */
+export function commandLine(...words: string[]): string {
+  const quoted = (word: string) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`);
+  return words.map(quoted).join(' ');
+}
+
+export function kubectl(namespace: string | undefined, ...words: string[]): string {
+  return commandLine('kubectl', ...(namespace ? ['-n', namespace] : []), ...words);
+}

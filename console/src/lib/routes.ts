@@ -1,0 +1,77 @@
+// The console's addresses, below /console.
+
+import { WORKLOAD_KINDS } from './live/sources';
+import { parseResource } from './resource';
+
+export const TRIGGERS = 'net.fairlead.io/v1alpha1/triggers';
+
+/** The component of each address, below `src/pages/`. It gets the `:parameters` as properties. */
+export const ROUTES: Record<string, string> = {
+  '/': 'overview/OverviewPage',
+  '/workloads': 'workloads/WorkloadsPage',
+  '/workloads/:plural/:namespace/:name': 'workloads/WorkloadPage',
+  '/deploy': 'workloads/DeployPage',
+  '/pods': 'pods/PodsPage',
+  '/pods/:namespace/:name': 'pods/PodPage',
+  '/traffic': 'traffic/TrafficPage',
+  '/networks': 'networks/NetworksPage',
+  '/nodes': 'nodes/NodesPage',
+  '/nodes/:name': 'nodes/NodePage',
+  '/triggers': 'triggers/TriggersPage',
+  '/triggers/:namespace/:name': 'triggers/TriggerPage',
+  '/resources': 'resources/KindsPage',
+  '/resources/:group/:version/:plural': 'resources/ListPage',
+  '/resources/:group/:version/:plural/:name': 'resources/ObjectPage',
+  '/resources/:group/:version/:plural/:namespace/:name': 'resources/ObjectPage',
+  '/apply': 'resources/ApplyPage',
+};
+
+export interface Match {
+  page: string;
+  parameters: Record<string, string>;
+}
+
+export function match(path: string): Match | undefined {
+  let parts: string[];
+  try {
+    parts = path.split('/').filter(Boolean).map(decodeURIComponent);
+  } catch {
+    return undefined;
+  }
+  // Pages put the parameters into the API's paths, which a link must not be able to redirect.
+  if (parts.some((part) => /[/\\?#%]|^\.\.?$/.test(part))) return undefined;
+  for (const [pattern, page] of Object.entries(ROUTES)) {
+    const wanted = pattern.split('/').filter(Boolean);
+    if (wanted.length !== parts.length) continue;
+    if (!wanted.every((part, index) => part.startsWith(':') || part === parts[index])) continue;
+    const named = wanted.flatMap((part, index) => (part.startsWith(':') ? [[part.slice(1), parts[index]]] : []));
+    return { page, parameters: Object.fromEntries(named) as Record<string, string> };
+  }
+  return undefined;
+}
+
+export interface Target {
+  resource: string;
+  namespace?: string;
+  name: string;
+}
+
+/** The list of any kind, by its printer columns. */
+export function listPath(resource: string): string {
+  const { group, version, plural } = parseResource(resource);
+  return `/resources/${group || 'core'}/${version}/${plural}`;
+}
+
+/** The inverse of `listPath`. */
+export function resourceAt(group: string, version: string, plural: string): string {
+  return group === 'core' ? `${version}/${plural}` : `${group}/${version}/${plural}`;
+}
+
+/** An object's page: that of its kind, or else the general one. */
+export function objectPath({ resource, namespace, name }: Target): string {
+  const tail = [namespace, name].map((part) => (part ? `/${encodeURIComponent(part)}` : '')).join('');
+  const { plural } = parseResource(resource);
+  if (WORKLOAD_KINDS.some((kind) => kind === resource)) return `/workloads/${plural}${tail}`;
+  if (['v1/pods', 'v1/nodes', TRIGGERS].includes(resource)) return `/${plural}${tail}`;
+  return listPath(resource) + tail;
+}

@@ -1,0 +1,74 @@
+<!-- @component Values over time. uPlot loads with the first chart. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import type uPlot from 'uplot';
+  import { load } from '../lib/load.svelte';
+  import { theme } from '../lib/theme.svelte';
+  import Empty from './Empty.svelte';
+
+  interface Props {
+    title: string;
+    /** Seconds since 1970, ascending. */
+    times: number[];
+    /** The first is filled. The others, such as limits, are dashed. */
+    series: { label: string; values: (number | null)[] }[];
+    format: (value: number) => string;
+    height?: number;
+  }
+  const { title, times, series, format, height = 150 }: Props = $props();
+  const library = load(async () => (await Promise.all([import('uplot'), import('uplot/dist/uPlot.min.css')]))[0].default);
+  let width = $state(0);
+  let pointed = $state<number>();
+  const lines = $derived(series.length);
+  const data = $derived<uPlot.AlignedData>([times, ...series.map((one) => one.values)]);
+  const place = $derived(pointed ?? times.length - 1);
+  const clock = (seconds: number) => new Date(seconds * 1000).toTimeString().slice(0, 5);
+
+  function draw(element: HTMLElement) {
+    const Plot = library.value;
+    if (!Plot) return;
+    const axis = { stroke: theme.token('--muted'), font: `11px ${theme.token('--font')}`, ticks: { show: false } };
+    const first = { stroke: theme.token('--accent'), fill: `${theme.token('--accent')}18`, width: 1.5 };
+    const further = { stroke: axis.stroke, dash: [4, 4] };
+    const options: uPlot.Options = {
+      width: untrack(() => width),
+      height,
+      legend: { show: false },
+      cursor: { y: false, drag: { x: false } },
+      scales: { y: { range: (_, __, max) => [0, max > 0 ? max * 1.1 : 1] } },
+      axes: [
+        { ...axis, size: 26, space: 70, grid: { show: false }, values: (_, ticks) => ticks.map(clock) },
+        { ...axis, size: 64, grid: { stroke: theme.token('--border'), width: 1 }, values: (_, ticks) => ticks.map((tick) => format(tick)) },
+      ],
+      series: [{}, ...Array.from({ length: lines }, (_, index) => ({ ...(index ? further : first), points: { show: false } }))],
+      hooks: { setCursor: [({ cursor }) => (pointed = cursor.idx ?? undefined)] },
+    };
+    const plot = untrack(() => new Plot(options, data, element));
+    $effect(() => plot.setData(data));
+    $effect(() => plot.setSize({ width, height }));
+    return () => plot.destroy();
+  }
+</script>
+
+<figure class="panel padded">
+  <figcaption class="row">
+    <span class="spacer">{title}</span>
+    {#if pointed !== undefined}<span class="muted">{clock(times[pointed] ?? 0)}</span>{/if}
+    {#each series as { label, values }, index (index)}
+      {@const value = values[place]}
+      {#if typeof value === 'number'}<span><span class="muted">{label}</span> {format(value)}</span>{/if}
+    {/each}
+  </figcaption>
+  <div style:height="{height}px" bind:clientWidth={width}>
+    {#if times.length < 2}
+      <Empty title="No samples yet">The chart fills as they arrive.</Empty>
+    {:else}
+      <div role="img" aria-label="{title} over time" {@attach draw}></div>
+    {/if}
+  </div>
+</figure>
+
+<style>
+  figure { overflow: hidden; }
+  figcaption { font-weight: 500; }
+</style>

@@ -1,0 +1,15 @@
+<script lang="ts">
+  const { failure }: { failure: { code: number; message: string } } = $props();
+
+  function advice(code: number): string {
+    if (code === 403) return 'Choose a namespace in which you have this right, or ask an administrator for a role.';
+    if (code === 404) return 'Check the name and the namespace.';
+    if (code === 0 || code === 429 || code >= 500) return 'If this lasts, run netctl doctor.';
+    return '';
+  }
+</script>
+
+<div class="notice {failure.code === 403 ? 'warning' : 'failing'}" role="alert">
+  <p>{failure.message}</p>
+  <p class="muted">{advice(failure.code)}</p>
+</div>

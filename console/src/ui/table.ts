@@ -1,0 +1,40 @@
+// The columns and the window of a live table.
+
+import type { Snippet } from 'svelte';
+import type { Column, Row } from '../lib/live';
+
+export const ROW_PX = 34;
+/** The window moves in steps of this many rows, and has at least as many beyond each edge of the screen. */
+const STEP = 10;
+
+export interface TableColumn<T = unknown> {
+  title: string;
+  /** A track of a CSS grid; `minmax(80px, 1fr)` by default. */
+  width?: string;
+  /** A value of `View.sort`. */
+  sort?: string;
+  /** The content, unless there is a `cell`. Beside one, it is the tooltip. */
+  text?: (row: Row<T>) => string | number | undefined;
+  cell?: Snippet<[Row<T>]>;
+  /** Left out on a narrow screen. */
+  optional?: boolean;
+  number?: boolean;
+}
+
+/** `namespace` shows only if the list has several. `printed` stands for the kind's printer columns. */
+export type ColumnSpec<T = unknown> = TableColumn<T> | 'name' | 'namespace' | 'kind' | 'state' | 'error' | 'age' | 'printed';
+
+export function printed<T>(columns: Column[]): TableColumn<T>[] {
+  const all = columns.map((column, index) => ({
+    title: column.name,
+    sort: column.name,
+    text: (row: Row<T>) => String(row.cells[index] ?? '').replace(/^<none>$/, ''),
+    optional: index > 0,
+  }));
+  return all.filter((_, index) => !columns[index]?.wide);
+}
+
+export function windowAt(scrollPx: number, heightPx: number): { offset: number; limit: number } {
+  const offset = Math.max(0, (Math.floor(scrollPx / ROW_PX / STEP) - 1) * STEP);
+  return { offset, limit: Math.min(100, Math.ceil(heightPx / ROW_PX) + 3 * STEP) };
+}
