@@ -3,12 +3,13 @@
 mod bfd_link;
 mod connection;
 mod gateway;
+mod saving;
 mod unnumbered;
 
 use std::{
     io,
     net::{SocketAddr, TcpStream},
-    os::fd::{AsFd, BorrowedFd},
+    os::fd::AsFd,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -22,7 +23,7 @@ use self::{bfd_link::BfdLink, unnumbered::Discovery};
 use crate::{
     Config, bfd,
     config::Router,
-    protocol::{SavedBfd, SavedPeer},
+    protocol::SavedBfd,
     session::{Cease, Session},
     sys,
 };
@@ -91,58 +92,6 @@ impl Peer {
             established_at: None,
             pause: PAUSE_MIN,
         }
-    }
-
-    /// Continues where an earlier speaker has stopped. `stream` belongs to the saved session.
-    pub(crate) fn resume(&mut self, saved: SavedPeer, stream: Option<TcpStream>, now: Instant) {
-        self.history = saved.history;
-        self.is_restart = true;
-        let (Ok(local), Ok(remote)) = (saved.local.parse(), saved.remote.parse()) else {
-            return;
-        };
-        let ends = Ends { local, remote };
-        self.ends = Some(ends);
-        self.discovered = Some(remote).filter(|remote| crate::config::is_link_local(remote.ip()));
-        self.open_bfd(saved.bfd, now);
-        let session = saved
-            .session
-            .and_then(|saved| Session::resume(&self.config, ends.local.ip(), &saved, now));
-        if let Some((stream, session)) = stream.zip(session) {
-            self.link = Link::Open {
-                stream,
-                session: Box::new(session),
-            };
-            self.established_at = Some(now);
-            self.is_restart = false;
-        }
-    }
-
-    /// The state that survives a crash.
-    pub(crate) fn save(&self) -> SavedPeer {
-        SavedPeer {
-            history: self.history.clone(),
-            local: self
-                .ends
-                .map(|ends| ends.local.to_string())
-                .unwrap_or_default(),
-            remote: self
-                .ends
-                .map(|ends| ends.remote.to_string())
-                .unwrap_or_default(),
-            bfd: self.bfd.as_ref().and_then(BfdLink::save),
-            session: None,
-        }
-    }
-
-    /// The state for a successor, and the socket of an established session.
-    pub(crate) fn hand_over(&mut self) -> (SavedPeer, Option<BorrowedFd<'_>>) {
-        let mut saved = self.save();
-        let Link::Open { stream, session } = &mut self.link else {
-            return (saved, None);
-        };
-        saved.session = session.save();
-        let socket = saved.session.is_some().then_some(TcpStream::as_fd(stream));
-        (saved, socket)
     }
 
     pub(crate) fn configure(&mut self, config: Config, now: Instant) {
