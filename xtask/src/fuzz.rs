@@ -10,8 +10,10 @@ use testbed::{Progress, Workspace};
 use crate::cargo;
 
 /// Each target, and the length of its longest input in bytes. Short inputs keep the runs fast.
-const TARGETS: [(&str, usize); 9] = [
+const TARGETS: [(&str, usize); 11] = [
     ("apply", 160),
+    ("bfd", 96),
+    ("bgp", 256),
     ("cel", 80),
     ("continue_token", 128),
     ("frames", 256),

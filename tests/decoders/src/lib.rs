@@ -1,7 +1,7 @@
 //! The properties of every decoder and merge, as functions of arbitrary bytes. `tests/fuzz/` calls them under libFuzzer,
 //! and this crate's test calls them with damaged copies of the fuzzer's seeds.
 //!
-//! A check calls the functions that the API server calls. It panics if a property fails, and returns a [`Refusal`]
+//! A check calls the functions that the product calls. It panics if a property fails, and returns a [`Refusal`]
 //! if the product refuses the input.
 //!
 //! Refuses to know: where the bytes come from.
@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod bgp;
 mod body;
 mod cel;
 mod fixture;
@@ -21,6 +22,7 @@ mod tests;
 use fairlead_api::status::Status;
 
 pub use self::apply::apply;
+pub use self::bgp::{bfd, bgp};
 pub use self::body::{json, protobuf, yaml};
 pub use self::cel::cel;
 pub use self::frames::frames;

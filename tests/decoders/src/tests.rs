@@ -76,3 +76,9 @@ fn frames_keep_their_properties() {
     let runtime = builder.enable_time().start_paused(true).build().unwrap();
     replay("frames", |input| runtime.block_on(crate::frames(input)));
 }
+
+#[test]
+fn routing_protocols_keep_their_properties() {
+    replay("bgp", crate::bgp);
+    replay("bfd", crate::bfd);
+}
