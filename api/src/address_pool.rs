@@ -1,6 +1,6 @@
 //! `net.fairlead.io/v1alpha1` AddressPool, typed.
 
-use std::{net::IpAddr, ops::RangeInclusive};
+use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use ipnetwork::IpNetwork;
 use k8s_openapi::{
@@ -10,6 +10,9 @@ use k8s_openapi::{
 use serde::{Deserialize, Serialize};
 
 use crate::network::{GROUP, VERSION, is_default, kind};
+use crate::selector;
+
+type Labels = BTreeMap<String, String>;
 
 kind! {
     /// Addresses for Services of type LoadBalancer.
@@ -60,6 +63,33 @@ impl AddressPoolSpec {
     pub fn ranges(&self) -> impl Iterator<Item = RangeInclusive<IpAddr>> {
         self.addresses.iter().filter_map(|it| parse_range(it).ok())
     }
+
+    /// Whether it names or selects its users.
+    pub fn is_limited(&self) -> bool {
+        !self.namespaces.is_empty()
+            || self.namespace_selector.is_some()
+            || self.service_selector.is_some()
+    }
+
+    /// Whether Services of the namespace with this name and these labels may use it.
+    pub fn admits_namespace(&self, name: &str, labels: Option<&Labels>) -> bool {
+        self.namespaces.iter().any(|it| it == name)
+            || match &self.namespace_selector {
+                Some(selector) => selects(selector, labels),
+                None => self.namespaces.is_empty(),
+            }
+    }
+
+    /// Whether a Service with these labels may use it, if its namespace may.
+    pub fn admits_service(&self, labels: Option<&Labels>) -> bool {
+        let selector = self.service_selector.as_ref();
+        selector.is_none_or(|it| selects(it, labels))
+    }
+}
+
+fn selects(given: &LabelSelector, labels: Option<&Labels>) -> bool {
+    let selector = selector::LabelSelector::from_object(given);
+    selector.is_ok_and(|it| it.matches(labels.unwrap_or(&Labels::new())))
 }
 
 /// Reads `203.0.113.0/28`, `203.0.113.10-203.0.113.19` or `203.0.113.7`.

@@ -4,6 +4,7 @@
 mod guard;
 mod health_check;
 mod text;
+mod wish;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -14,6 +15,9 @@ pub use guard::{
     ALLOW_LISTS, BLOCK_LISTS, EXEMPT_LISTS, RATE_LIMIT, SYN_COOKIE_THRESHOLD, SYN_COOKIES, guard,
 };
 pub use health_check::{BrokenRule, HealthCheck};
+pub use wish::{
+    ADDRESS_POOL, LOAD_BALANCER_IPS, named_addresses, named_pool, sharing_key, wish_errors,
+};
 
 use crate::status::FieldError;
 
@@ -52,11 +56,6 @@ pub const IN_LOAD_BALANCER: &str = "net.fairlead.io/in-load-balancer";
 
 /// The key by which Services agree to share an address of the pools: those that name the same one do.
 pub const SHARED_ADDRESS: &str = "net.fairlead.io/shared-address";
-/// What MetalLB calls that, now and before.
-const SHARED_ADDRESS_OF_OTHERS: [&str; 2] = [
-    "metallb.io/allow-shared-ip",
-    "metallb.universe.tf/allow-shared-ip",
-];
 
 /// The load balancer class of Services that are ours to serve; so are those that name none.
 pub const LOAD_BALANCER_CLASS: &str = "net.fairlead.io/xdp";
@@ -150,13 +149,6 @@ pub fn weight_of_pod(annotations: Option<&Annotations>) -> (u32, Vec<FieldError>
     };
     let weight = reader.parsed(WEIGHT, weight).unwrap_or(1);
     (weight, reader.errors)
-}
-
-/// The key by which a Service agrees to share its address, if it does.
-pub fn sharing_key(annotations: Option<&Annotations>) -> Option<&str> {
-    let keys = [SHARED_ADDRESS].into_iter().chain(SHARED_ADDRESS_OF_OTHERS);
-    let given = keys.filter_map(|key| annotations?.get(key));
-    given.map(|text| text.trim()).find(|text| !text.is_empty())
 }
 
 /// The annotation that gives these weights; `None` if all weigh 1.

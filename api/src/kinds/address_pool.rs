@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::columns::{AGE, NAME, column, count, number, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
+use super::network::world::{self, World};
 use super::network::{READY_COLUMN, special_ranges, texts, through};
 use super::validation::metadata;
 use crate::address_pool::{AddressPool, overlap, parse_range, range_of};
@@ -21,6 +22,7 @@ pub static ADDRESS_POOL: Builtin = Builtin::new(|| {
         columns: COLUMNS.to_vec(),
         normalize: Box::new(through::<AddressPool>),
         validate: Box::new(validate),
+        admit: Box::new(|write, new| world::admit_spec(write, new, World::check_pool)),
         ..builtin::<AddressPool>()
     })
 });

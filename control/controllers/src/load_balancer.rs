@@ -1,15 +1,21 @@
 //! Addresses for load balancer Services, from the cluster's pools.
 
+mod choice;
 mod demand;
 mod finalizer;
 mod plan;
+mod pool_status;
+mod pools;
 mod sharing;
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use fairlead_api::{Index, network};
 use fairlead_objects::{
-    About, Cache, Change, Changed, EventType, Object, ObjectName, WriteError, api_address,
+    About, Cache, Change, Changed, EventType, Object, ObjectName, Recorder, WriteError, api_address,
 };
 use fairlead_store::{CommitError, Expect, Key, Op, Transaction};
 use jiff::Timestamp;
@@ -20,8 +26,9 @@ use k8s_openapi::{
 use tracing::{info, warn};
 
 use self::{
-    demand::{CONDITION, Shortfall, is_concerned},
-    plan::{Action, plan},
+    demand::{CONDITION, Shortfall, external_ips, is_concerned},
+    plan::{Action, Allocation, plan},
+    pools::Pools,
 };
 use crate::controller::{Context, Controller, Outcome, everything};
 
@@ -35,7 +42,7 @@ impl Controller for LoadBalancerController {
     const NAME: &'static str = "load-balancer";
     const WORKERS: usize = 1;
 
-    fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
+    fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         let matters = |service: &Service| is_concerned(service) || finalizer::is_left_over(service);
         match &change.changed {
             Changed::Service(delta) if delta.sides().any(|service| matters(service)) => {
@@ -43,25 +50,24 @@ impl Controller for LoadBalancerController {
             }
             // One of their addresses may be free now.
             Changed::NatGateway(_) | Changed::FloatingIp(_) => everything(),
+            Changed::AddressPool(_) => everything(),
+            Changed::Namespace(_) if selects_namespaces(cache) => everything(),
             _ => Vec::new(),
         }
     }
 
     async fn reconcile(&self, context: &Context, _: &ObjectName) -> Result<Outcome, WriteError> {
         let cache = context.cache();
-        let snapshot = context.writer.store().snapshot();
-        let held = snapshot
-            .range(PREFIX, None)
-            .filter_map(|entry| {
-                let address = entry.key.name().parse().ok()?;
-                let allocation = serde_json::from_slice(&entry.value).ok()?;
-                Some((address, allocation))
-            })
-            .collect();
         let mut services: Vec<&Service> = cache.services.iter().map(|service| &**service).collect();
         let mut outcome = Outcome::default();
         let reserved = reserved(&cache);
-        let actions = plan(&services, &held, &context.config.vip_pools, &reserved);
+        let pools = Pools::new(
+            cache.address_pools.iter().map(|pool| &**pool).collect(),
+            &context.config.vip_pools,
+            cache.namespaces.iter().map(|it| &it.metadata),
+            node_addresses(&cache),
+        );
+        let actions = plan(&services, &held(context), &pools, &reserved);
         let (assignments, others): (Vec<_>, Vec<_>) = actions
             .into_iter()
             .partition(|action| matches!(action, Action::Assign { .. }));
@@ -77,8 +83,46 @@ impl Controller for LoadBalancerController {
         for action in assignments {
             apply(context, &cache, action, &mut outcome).await?;
         }
+        if cache.address_pools.count() > 0 {
+            let mut blocked = reserved;
+            blocked.extend(cache.services.iter().flat_map(|it| external_ips(it)));
+            pool_status::write(context, &pools, &held(context), &blocked, &mut outcome).await?;
+        }
         Ok(outcome)
     }
+}
+
+fn selects_namespaces(cache: &Cache) -> bool {
+    let mut pools = cache.address_pools.iter();
+    pools.any(|pool| pool.spec.namespace_selector.is_some())
+}
+
+/// The allocations in the store.
+fn held(context: &Context) -> BTreeMap<IpAddr, Allocation> {
+    let snapshot = context.writer.store().snapshot();
+    snapshot
+        .range(PREFIX, None)
+        .filter_map(|entry| {
+            let address = entry.key.name().parse().ok()?;
+            let allocation = serde_json::from_slice(&entry.value).ok()?;
+            Some((address, allocation))
+        })
+        .collect()
+}
+
+fn node_addresses(cache: &Cache) -> BTreeSet<IpAddr> {
+    let nodes = cache.nodes.iter();
+    let listed = nodes.filter_map(|node| node.status.as_ref()?.addresses.as_ref());
+    listed
+        .flatten()
+        .filter_map(|it| it.address.parse().ok())
+        .collect()
+}
+
+fn recorder(context: &Context) -> Recorder {
+    context
+        .recorder
+        .speaking_as("load-balancer-controller", None)
 }
 
 /// The external addresses of NAT gateways, floating IPs and the API.
@@ -99,9 +143,7 @@ async fn apply(
     outcome: &mut Outcome,
 ) -> Result<(), WriteError> {
     let writer = &context.writer;
-    let recorder = context
-        .recorder
-        .speaking_as("load-balancer-controller", None);
+    let recorder = recorder(context);
     match action {
         Action::Assign {
             service: name,
@@ -143,16 +185,19 @@ async fn apply(
                 .await?;
             info!(service = %name, ?addresses, ?shortfall, "load balancer addresses assigned");
             outcome.wrote(written);
-            let texts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            let message = format!("Assigned {}", texts.join(", "));
-            recorder
-                .record(
-                    &About::object(&**service),
-                    EventType::Normal,
-                    "AddressAssigned",
-                    message,
-                )
-                .await;
+            let about = About::object(&**service);
+            if demand::ingress(service) != addresses || !taken.is_empty() {
+                let texts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+                let message = format!("Assigned {}", texts.join(", "));
+                recorder
+                    .record(&about, EventType::Normal, "AddressAssigned", message)
+                    .await;
+            }
+            if let Some(Shortfall { message, .. }) = shortfall {
+                recorder
+                    .record(&about, EventType::Warning, "AllocationFailed", message)
+                    .await;
+            }
         }
         Action::Refuse {
             service: name,

@@ -1,5 +1,7 @@
 //! All networks at once, and what must not be among them.
 
+mod pools;
+
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
@@ -9,6 +11,7 @@ use k8s_openapi::{Metadata, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::address_pool::{AddressPool, range_of};
 use crate::kinds::service_cidr::added_ranges;
 use crate::network::{
     DEFAULT_VPC, FloatingIp, Ledger, Member, NatGateway, Needs, SUBNET_LABEL, Subnet, VPC_LABEL,
@@ -29,6 +32,7 @@ pub(in crate::kinds) struct World {
     peerings: Vec<VpcPeering>,
     gateways: Vec<NatGateway>,
     floating_ips: Vec<FloatingIp>,
+    pools: Vec<AddressPool>,
     members: Vec<Member>,
     /// Where ClusterIPs come from.
     service_ranges: Vec<IpNetwork>,
@@ -110,6 +114,7 @@ impl World {
             peerings: list(state),
             gateways: list(state),
             floating_ips: list(state),
+            pools: list(state),
             members: Member::list(state),
             service_ranges,
             nodes,
@@ -391,10 +396,10 @@ impl World {
                 Some((other, what)) => {
                     format!("overlaps {other}, the range for the pods of {what}")
                 }
-                None => {
+                None => self.pool_in(&range_of(range), |_| true).or_else(|| {
                     let (address, what) = machines.find(|(one, _)| range.contains(*one))?;
-                    format!("contains {address}, the address of {what}")
-                }
+                    Some(format!("contains {address}, the address of {what}"))
+                })?,
             };
             let (field, rule) = (
                 format!("spec.cidrs[{position}]"),

@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::{balancing::LOAD_BALANCER_CLASS, network};
+use fairlead_api::{
+    balancing::{LOAD_BALANCER_CLASS, named_addresses, named_pool},
+    network,
+};
 use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::Condition};
 
 /// The condition that says whether a Service has its address.
@@ -13,6 +16,56 @@ pub(super) const CONDITION: &str = "net.fairlead.io/AddressAllocated";
 pub(super) struct Shortfall {
     pub(super) reason: &'static str,
     pub(super) message: String,
+}
+
+impl Shortfall {
+    pub(super) fn new(reason: &'static str, message: String) -> Self {
+        Self { reason, message }
+    }
+}
+
+/// The pool and the addresses that a Service names.
+pub(super) struct Wish<'a> {
+    pub(super) pool: Option<&'a str>,
+    /// At most one per family, from its annotation and from `spec.loadBalancerIP`.
+    pub(super) addresses: Vec<IpAddr>,
+}
+
+impl<'a> Wish<'a> {
+    pub(super) fn of(service: &'a Service) -> Result<Self, Shortfall> {
+        let invalid = |message: String| Shortfall::new("InvalidAddress", message);
+        let annotations = service.metadata.annotations.as_ref();
+        let mut addresses = named_addresses(annotations).map_err(invalid)?;
+        if let Some(text) = requested(service) {
+            let asked = text.parse::<IpAddr>();
+            let asked = asked.map_err(|_| invalid(format!("{text:?} is not an address")))?;
+            match addresses
+                .iter()
+                .copied()
+                .find(|it| it.is_ipv4() == asked.is_ipv4())
+            {
+                None => addresses.push(asked),
+                Some(named) if named == asked => {}
+                Some(named) => {
+                    return Err(invalid(format!(
+                        "spec.loadBalancerIP is {asked}, but an annotation names {named}: remove one"
+                    )));
+                }
+            }
+        }
+        let is_foreign = |it: &&IpAddr| !families(service).iter().any(|family| family.has(**it));
+        if let Some(address) = addresses.iter().find(is_foreign) {
+            return Err(invalid(format!(
+                "{address} is of none of the service's families"
+            )));
+        }
+        let pool = named_pool(annotations);
+        Ok(Self { pool, addresses })
+    }
+
+    pub(super) fn address(&self, family: Family) -> Option<IpAddr> {
+        self.addresses.iter().copied().find(|it| family.has(*it))
+    }
 }
 
 /// Which family an address is to be of.
@@ -102,7 +155,7 @@ pub(super) fn ingress(service: &Service) -> Vec<IpAddr> {
         .collect()
 }
 
-/// The address it asks for.
+/// The address in `spec.loadBalancerIP`.
 pub(super) fn requested(service: &Service) -> Option<&str> {
     let spec = service.spec.as_ref()?;
     spec.load_balancer_ip

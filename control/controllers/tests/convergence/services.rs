@@ -1,8 +1,9 @@
-//! Services: their finalizer, their hints, and further ranges of ClusterIPs.
+//! Services: their finalizer, their pools, their hints, and further ranges of ClusterIPs.
 
 use fairlead_api::{
+    address_pool::AddressPool,
     k8s_openapi::api::{
-        core::v1::{Node, Pod, Service},
+        core::v1::{Namespace, Node, Pod, Service},
         discovery::v1::EndpointSlice,
         networking::v1::ServiceCIDR,
     },
@@ -40,6 +41,63 @@ async fn load_balancer_has_its_finalizer_as_long_as_its_address() {
         .unwrap();
     cluster
         .until("it is gone", || stored().is_none().then_some(()))
+        .await;
+}
+
+#[tokio::test]
+async fn pool_serves_a_waiting_service_and_outlasts_it() {
+    let cluster = Cluster::start().await;
+    let annotations = json!({"metallb.io/address-pool": "public"});
+    let metadata = json!({"name": "web", "namespace": "default", "annotations": annotations});
+    let spec = json!({"type": "LoadBalancer", "ports": [{"port": 80}]});
+    cluster
+        .create::<Service>(json!({"metadata": metadata, "spec": spec}))
+        .await;
+    let service = || json!(cluster.writer.get::<Service>(&web()).unwrap());
+    let has = |pointer: &str, text: &str| (*service().pointer(pointer)? == *text).then_some(());
+    let (reason, vip) = (
+        "/status/conditions/0/reason",
+        "/status/loadBalancer/ingress/0/ip",
+    );
+    cluster
+        .until("no pool", || has(reason, "PoolMissing"))
+        .await;
+
+    let labels = json!({"edge": "true"});
+    let spec = json!({"addresses": ["203.0.113.7"], "namespaceSelector": {"matchLabels": labels}});
+    cluster
+        .create::<AddressPool>(json!({"metadata": {"name": "public"}, "spec": spec}))
+        .await;
+    cluster
+        .until("a closed pool", || has(reason, "PoolNotAllowed"))
+        .await;
+    let patch = json!({"metadata": {"labels": labels}});
+    cluster
+        .patch::<Namespace>(&ObjectName::cluster("default"), patch)
+        .await;
+    cluster
+        .until("its address", || has(vip, "203.0.113.7"))
+        .await;
+
+    let name = ObjectName::cluster("public");
+    let pool = || cluster.writer.get::<AddressPool>(&name).unwrap();
+    let is = |reason: &str| (pool()?.status.conditions.first()?.reason == reason).then_some(());
+    cluster.until("a full pool", || is("Exhausted")).await;
+    let deleted = cluster
+        .writer
+        .delete(&kinds::ADDRESS_POOL, &name, None, Grace::Pod);
+    deleted.await.unwrap();
+    cluster.until("a kept pool", || is("Terminating")).await;
+    assert_eq!(has(vip, "203.0.113.7"), Some(()));
+
+    let mut patch = json!({"metadata": {"annotations": {"metallb.io/address-pool": null}}});
+    patch["spec"] = json!({"loadBalancerIP": "198.18.100.1"});
+    cluster.patch::<Service>(&web(), patch).await;
+    cluster
+        .until("another address", || has(vip, "198.18.100.1"))
+        .await;
+    cluster
+        .until("the pool is gone", || pool().is_none().then_some(()))
         .await;
 }
 

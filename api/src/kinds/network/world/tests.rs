@@ -42,6 +42,7 @@ fn world() -> World {
             "front",
             json!({"address": "203.0.113.7", "pod": {"namespace": "shop", "name": "web"}}),
         )],
+        pools: vec![object("public", json!({"addresses": ["198.51.100.0/28"]}))],
         members: vec![
             member("shop", "shop", "", true),
             member("shop-web", "shop", "web", false),
@@ -323,4 +324,33 @@ fn what_is_being_deleted_gets_no_new_users() {
         let told = errors.iter().map(ToString::to_string).collect::<String>();
         assert!(told.ends_with(expected), "{told}");
     }
+}
+
+#[test]
+fn pool_overlaps_no_other_pool_and_nothing_of_the_cluster() {
+    for (range, rule) in [
+        ("198.51.100.15-198.51.100.20", "overlaps AddressPool public"),
+        (
+            "10.96.3.0/24",
+            "overlaps 10.96.0.0/16, the range of ClusterIPs",
+        ),
+        ("10.244.0.7", "overlaps 10.244.0.0/16, the range of pods"),
+        ("10.50.0.0/29", "contains 10.50.0.1, the address of Node n1"),
+    ] {
+        let spec = json!({"addresses": ["198.51.100.64/28", range]});
+        let error =
+            format!("spec.addresses[1]: Invalid value: {range:?}: {rule}: give other addresses");
+        check(World::check_pool, &[(spec, error.as_str())]);
+    }
+    let error = r#"spec.cidrs[0]: Invalid value: "198.51.100.0/24": overlaps AddressPool public: give another range"#;
+    let spec = json!({"cidrs": ["198.51.100.0/24"]});
+    check(World::check_service_cidr, &[(spec, error)]);
+}
+
+#[test]
+fn pool_may_grow_and_may_replace_a_deleted_one() {
+    let (mut world, spec) = (world(), json!({"addresses": ["198.51.100.0/24"]}));
+    assert_eq!(world.check_pool(&object("public", spec.clone())), []);
+    world.pools[0].metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
+    assert_eq!(world.check_pool(&object("heir", spec)), []);
 }

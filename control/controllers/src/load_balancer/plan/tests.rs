@@ -1,3 +1,5 @@
+mod pools;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -47,7 +49,7 @@ fn check(services: &[Service], held: &[(IpAddr, Allocation)], pool: &str) -> Vec
     plan(
         &services,
         &held.iter().cloned().collect(),
-        &pools,
+        &Pools::new(Vec::new(), &pools, [], BTreeSet::new()),
         &["198.18.100.77".parse().unwrap()].into(),
     )
 }

@@ -1,0 +1,133 @@
+//! Chooses one address for one Service.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use fairlead_objects::{Object, ObjectName};
+use k8s_openapi::api::core::v1::Service;
+
+use super::{
+    demand::{Family, Shortfall, Wish, external_ips},
+    pools::{Pool, Pools},
+    sharing::Terms,
+};
+
+/// The addresses that somebody has.
+pub(super) struct Taken<'a> {
+    /// Addresses of other owners, which cannot be shared.
+    reserved: &'a BTreeSet<IpAddr>,
+    holders: BTreeMap<IpAddr, Vec<&'a Service>>,
+    /// The Services that name an address in `externalIPs`.
+    external: BTreeMap<IpAddr, Vec<&'a Service>>,
+}
+
+impl<'a> Taken<'a> {
+    /// The state before any Service holds a VIP.
+    pub(super) fn new(services: &[&'a Service], reserved: &'a BTreeSet<IpAddr>) -> Self {
+        let mut external: BTreeMap<IpAddr, Vec<&'a Service>> = BTreeMap::new();
+        for &service in services {
+            for address in external_ips(service) {
+                external.entry(address).or_default().push(service);
+            }
+        }
+        Self {
+            reserved,
+            holders: BTreeMap::new(),
+            external,
+        }
+    }
+
+    /// Why a Service cannot have an address; `None` if it can.
+    pub(super) fn obstacle(&self, address: IpAddr, service: &Service) -> Option<String> {
+        if self.reserved.contains(&address) {
+            return Some(format!("{address} is held by somebody else"));
+        }
+        let terms = Terms::of(service);
+        let mut holders = self.holders.get(&address).into_iter().flatten();
+        holders.find_map(|holder| {
+            let why = terms.obstacle(&Terms::of(holder))?;
+            let name = holder.object_name();
+            Some(format!("{address} is held by service {name}: {why}"))
+        })
+    }
+
+    /// A Service of another namespace that named the address in `externalIPs` while no Service held it.
+    fn earlier_owner(&self, address: IpAddr, service: &Service) -> Option<ObjectName> {
+        let mut owners = self.external.get(&address)?.iter();
+        let owner = owners.find(|owner| owner.metadata.namespace != service.metadata.namespace)?;
+        (!self.holders.contains_key(&address)).then(|| owner.object_name())
+    }
+
+    fn is_free(&self, address: IpAddr) -> bool {
+        !self.reserved.contains(&address)
+            && !self.holders.contains_key(&address)
+            && !self.external.contains_key(&address)
+    }
+
+    /// An allocated address that the Service may share.
+    fn shared(&self, service: &Service, is_wanted: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
+        if !Terms::of(service).may_share() {
+            return None;
+        }
+        let mut held = self.holders.keys().copied();
+        held.find(|address| is_wanted(*address) && self.obstacle(*address, service).is_none())
+    }
+
+    /// Gives an address to one more Service, and returns all its holders.
+    pub(super) fn give(&mut self, address: IpAddr, service: &'a Service) -> &[&'a Service] {
+        let holders = self.holders.entry(address).or_default();
+        holders.push(service);
+        holders
+    }
+
+    /// An address of `family` that fulfils the Service's wish.
+    pub(super) fn choose(
+        &self,
+        service: &Service,
+        wish: &Wish<'_>,
+        family: Family,
+        pools: &Pools<'_>,
+    ) -> Result<IpAddr, Shortfall> {
+        if let Some(address) = wish.address(family) {
+            pools.permit(service, wish.pool, address)?;
+            let obstacle = self.obstacle(address, service).or_else(|| {
+                let owner = self.earlier_owner(address, service)?;
+                Some(format!("{address} is an external IP of service {owner}"))
+            });
+            return obstacle.map_or(Ok(address), |why| Err(Shortfall::new("AddressInUse", why)));
+        }
+        let open = pools.open_to(service, wish.pool)?;
+        let is_offered = |address: IpAddr| {
+            family.has(address) && open.iter().any(|pool| pools.offers(pool, address))
+        };
+        let free = || {
+            open.iter().find_map(|pool| {
+                let mut addresses = pool.addresses(family);
+                addresses.find(|it| self.is_free(*it) && pools.offers(pool, *it))
+            })
+        };
+        let found = self.shared(service, is_offered).or_else(free);
+        found.ok_or_else(|| exhausted(wish, family, &open, pools))
+    }
+}
+
+fn exhausted(wish: &Wish<'_>, family: Family, open: &[&Pool<'_>], pools: &Pools<'_>) -> Shortfall {
+    let kind = match family {
+        Family::V4 => "IPv4 ",
+        Family::V6 => "IPv6 ",
+        Family::Any => "",
+    };
+    let has_family = |pool: &Pool<'_>| pool.addresses(family).next().is_some();
+    let message = match (wish.pool, open.iter().any(|pool| has_family(pool))) {
+        (Some(name), true) => format!("no {kind}address is free in AddressPool {name}"),
+        (Some(name), false) => format!("AddressPool {name} has no {kind}address"),
+        (None, true) => format!("no {kind}address is free in the pools"),
+        (None, false) if pools.all.iter().any(has_family) => {
+            format!("no {kind}address pool is open to this service: name one that it may use")
+        }
+        (None, false) => format!("no {kind}address pool is configured"),
+    };
+    Shortfall::new("PoolExhausted", message)
+}
