@@ -11,6 +11,7 @@ use std::{
 
 use fairlead_access::{Action, Objects, User};
 use fairlead_api::{
+    address_pool::AddressPool,
     balancing::Balancing,
     k8s_openapi::api::{
         core::v1::{Namespace, Node, Service},
@@ -33,7 +34,7 @@ use crate::api::Api;
 const RESOURCE: &str = "externalips";
 /// The verb that a tenant's Service needs for any address.
 const USE: &str = "use";
-/// The verb for an address that a node or another namespace has.
+/// The verb for an address that a node, another namespace or its pool has.
 const SHARE: &str = "share";
 
 /// Checks the outcome of a write to a Service.
@@ -157,13 +158,18 @@ struct Owners {
     /// The nodes' names.
     nodes: BTreeMap<IpAddr, String>,
     services: Vec<Claim>,
+    /// The pools that are for other namespaces.
+    closed_pools: Vec<AddressPool>,
 }
 
 impl Owners {
     fn read(state: &dyn State, mut service_ranges: Vec<IpNetwork>, namespace: &str) -> Self {
         let stored = state.object("", "namespaces", None, namespace);
         let home = stored.and_then(|stored| serde_json::from_slice::<Namespace>(stored.value).ok());
-        let vpc = home.and_then(|home| home.metadata.labels?.remove(VPC_LABEL));
+        let labels = home.and_then(|home| home.metadata.labels);
+        let mut closed_pools = list::<AddressPool>(state);
+        closed_pools.retain(|pool| !pool.spec.admits_namespace(namespace, labels.as_ref()));
+        let vpc = labels.and_then(|mut labels| labels.remove(VPC_LABEL));
         let vpc = vpc.unwrap_or_else(|| DEFAULT_VPC.to_owned());
 
         service_ranges.extend(list::<ServiceCIDR>(state).iter().flat_map(added_ranges));
@@ -202,6 +208,7 @@ impl Owners {
             ranges,
             nodes: nodes.collect(),
             services: list::<Service>(state).iter().map(Claim::of).collect(),
+            closed_pools,
         }
     }
 
@@ -295,6 +302,11 @@ impl Owners {
     fn owner(&self, address: IpAddr, holders: &[(&Claim, bool)]) -> Option<String> {
         if let Some(node) = self.nodes.get(&address) {
             return Some(format!("Node {node}"));
+        }
+        if holders.is_empty() {
+            let mut pools = self.closed_pools.iter();
+            let pool = pools.find(|pool| pool.spec.ranges().any(|it| it.contains(&address)))?;
+            return Some(format!("AddressPool {}", pool.metadata.name.as_deref()?));
         }
         let is_own = |holder: &Claim| holder.namespace == self.namespace;
         let holders = holders.iter();

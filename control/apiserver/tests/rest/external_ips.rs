@@ -45,8 +45,17 @@ async fn address_of_another_namespace_or_a_node_needs_a_grant() {
     let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
     let path = "/api/v1/nodes/n1/status";
     admin.patch(path, "merge", &status).await.expect(200);
+    let pools = format!("{NETWORKS}/addresspools");
+    for (name, range) in [("bank", "203.0.113.16/28"), ("default", "203.0.113.32/28")] {
+        let spec = json!({"addresses": [range], "namespaces": [name]});
+        create(&admin, &pools, named(name), spec).await;
+    }
+    expose(&jane, "default", "203.0.113.33", 80)
+        .await
+        .expect(201);
 
     for (address, port, code, says) in [
+        ("203.0.113.17", 80, 403, "AddressPool bank has the address"),
         ("203.0.113.2", 80, 422, "bank/web has its port 80/TCP"),
         ("203.0.113.2", 81, 403, "Service bank/web has the address"),
         ("192.0.2.1", 22, 403, "spec.externalIPs[0]: Node n1 has"),
