@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    commands::{console, doctor, flows, images, logs, lvs, observe, trace, triggers, upgrade},
+    commands::{
+        console, doctor, flows, images, import, logs, lvs, observe, trace, triggers, upgrade,
+    },
     output::Output,
 };
 
@@ -63,6 +65,8 @@ pub(crate) enum Command {
     /// Triggers: start a run, or list the last ones.
     #[command(subcommand)]
     Trigger(triggers::Command),
+    /// Read MetalLB's pools, peers and advertisements, and print Fairlead's. Warns of each setting that is lost.
+    Import(import::Options),
     /// Print a shell completion script: `source <(netctl completion bash)`.
     Completion {
         /// The shell.

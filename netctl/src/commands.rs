@@ -9,6 +9,7 @@ pub(crate) mod drops;
 pub(crate) mod flows;
 pub(crate) mod http;
 pub(crate) mod images;
+pub(crate) mod import;
 pub(crate) mod logs;
 pub(crate) mod lvs;
 pub(crate) mod networks;

@@ -27,8 +27,8 @@ use crate::{
         NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
-        backends, bgp, console, dns, doctor, drops, flows, http, images, logs, lvs, networks,
-        nodes, observe, policies, services, trace, triggers, upgrade,
+        backends, bgp, console, dns, doctor, drops, flows, http, images, import, logs, lvs,
+        networks, nodes, observe, policies, services, trace, triggers, upgrade,
     },
     source::Source,
 };
@@ -52,6 +52,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
         Command::Console(options) => console::run(&global, &options).await,
         Command::Prefixes(command) => commands::prefixes::run(&global, command).await,
         Command::Trigger(command) => triggers::run(&global, command).await,
+        Command::Import(options) => import::run(&options, global.output),
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),
     }

@@ -5,6 +5,7 @@
 mod counting;
 mod floods;
 mod outside;
+mod pools;
 mod ports;
 mod silent;
 
@@ -56,6 +57,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "two_services_share_an_address_that_stays_when_one_is_deleted",
         check: ports::address_is_shared,
+    },
+    Step {
+        name: "pool_imported_from_metallb_serves_only_its_namespace",
+        check: pools::imported_pool_serves,
     },
     Step {
         name: "new_connections_avoid_the_pod_that_is_busy_with_those_of_another_node",

@@ -1,0 +1,67 @@
+//! `netctl import`: turns MetalLB's objects into Fairlead's. It contacts no cluster.
+
+mod fields;
+mod metallb;
+mod peer;
+#[cfg(test)]
+mod tests;
+
+use std::{fs, io, path::PathBuf};
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::output::{self, Output};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Files of YAML or JSON: manifests, or the output of `kubectl get -o yaml`. `-` is stdin.
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+}
+
+pub(crate) fn run(options: &Options, output: Output) -> anyhow::Result<()> {
+    let mut objects = Vec::new();
+    for path in &options.files {
+        let text = match path.to_str() {
+            Some("-") => io::read_to_string(io::stdin()),
+            _ => fs::read_to_string(path),
+        };
+        let read = text.map_err(anyhow::Error::from).and_then(|it| parse(&it));
+        objects.extend(read.with_context(|| format!("cannot read {}", path.display()))?);
+    }
+    ensure!(
+        objects.iter().any(metallb::is_metallbs),
+        "the input has no object of metallb.io; if MetalLB reads a ConfigMap, convert that with its configmaptocrs first"
+    );
+    let imported = metallb::import(&objects);
+    if output == Output::Json {
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": imported.objects});
+        output::document(output, &list)?;
+    } else {
+        for object in &imported.objects {
+            output::write("---\n")?;
+            output::document(Output::Yaml, object)?;
+        }
+    }
+    for warning in &imported.warnings {
+        eprintln!("warning: {warning}");
+    }
+    let left_out = imported.left_out.join("\n  ");
+    ensure!(
+        left_out.is_empty(),
+        "these objects are left out:\n  {left_out}"
+    );
+    Ok(())
+}
+
+/// The objects of all documents, with each list replaced by its items.
+fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
+    let documents: Vec<Value> = serde_saphyr::from_multiple(text)?;
+    let items = |document: Value| match document["items"].as_array() {
+        Some(items) => items.clone(),
+        None => vec![document],
+    };
+    Ok(documents.into_iter().flat_map(items).collect())
+}

@@ -1,0 +1,167 @@
+//! Converts a BGPPeer of MetalLB, with its BFDProfile and its password.
+
+use anyhow::{Context, bail};
+use fairlead_api::{
+    bgp::{BGPPeerSpec, Bfd, SecretKey},
+    duration::parse_go_nanos,
+};
+use serde_json::{Value, json};
+
+use super::{
+    fields::Fields,
+    metallb::{check, find, numbered, ours, text},
+};
+
+/// MetalLB's own namespace does not outlast MetalLB.
+const SECRETS_NAMESPACE: &str = "kube-system";
+const PASSWORD_KEY: &str = "password";
+/// The default of MetalLB's intervals, and of ours.
+const BFD_INTERVAL_MILLISECONDS: i32 = 300;
+
+/// One peer for each selector of nodes, after the Secret of their password.
+pub(super) fn convert(
+    object: &Value,
+    spec: &mut Fields,
+    all: &[Value],
+) -> anyhow::Result<Vec<Value>> {
+    if !spec.take::<String>("vrf")?.is_empty() {
+        bail!("spec.vrf: Fairlead has no sessions in a VRF");
+    }
+    let router_asn: Option<i64> = spec.number("myASN")?;
+    let local_asn = spec.number("localASN")?.or(router_asn);
+    let is_internal = spec.take::<String>("dynamicASN")? == "internal";
+    // Ours is always on, so that an upgrade loses no route.
+    spec.take::<bool>("enableGracefulRestart")?;
+    let mut objects = Vec::new();
+    let common = BGPPeerSpec {
+        address: spec.take("peerAddress")?,
+        interface: spec.take("interface")?,
+        port: spec.number::<i32>("peerPort")?.filter(|it| *it != 179),
+        local_asn,
+        peer_asn: spec
+            .number("peerASN")?
+            .or(local_asn.filter(|_| is_internal)),
+        source_address: spec.take("sourceAddress")?,
+        router_id: spec.take("routerID")?,
+        password: password(object, spec, all, &mut objects)?,
+        hold_time_seconds: hold_time(spec)?,
+        multihop: spec.take("ebgpMultiHop")?,
+        bfd: bfd(spec, all)?,
+        ..BGPPeerSpec::default()
+    };
+    check(&common.broken_rules())?;
+    let selectors = spec.selectors("nodeSelectors")?;
+    if selectors.len() > 1 {
+        let text = "each has become a BGPPeer: make sure that no node matches two of them";
+        spec.warn("nodeSelectors", text);
+    }
+    let specs = selectors.into_iter().map(|node_selector| BGPPeerSpec {
+        node_selector,
+        ..common.clone()
+    });
+    objects.extend(ours("BGPPeer", object, &Vec::from_iter(specs)));
+    Ok(objects)
+}
+
+/// The names of the peers that [`convert`] makes of one.
+pub(super) fn names(name: &str, all: &[Value]) -> Vec<String> {
+    let selectors = |peer: &Value| {
+        Fields::new("spec", &peer["spec"])
+            .selectors("nodeSelectors")
+            .ok()
+    };
+    let selectors = find(all, "BGPPeer", name).and_then(selectors);
+    numbered(name, selectors.map_or(1, |it| it.len()))
+}
+
+/// Adds the password's Secret to `objects`, if the input has the password.
+fn password(
+    object: &Value,
+    spec: &mut Fields,
+    all: &[Value],
+    objects: &mut Vec<Value>,
+) -> anyhow::Result<Option<SecretKey>> {
+    let plain: String = spec.take("password")?;
+    let reference: Value = spec.take("passwordSecret")?;
+    let (name, content) = match (plain.as_str(), text(&reference["name"])) {
+        ("", "") => return Ok(None),
+        ("", name) => {
+            let content = find(all, "Secret", name).and_then(|secret| {
+                let value =
+                    |field: &'static str| Some((field, secret[field][PASSWORD_KEY].as_str()?));
+                value("stringData").or(value("data"))
+            });
+            (name.to_owned(), content)
+        }
+        (plain, _) => {
+            let name = format!("bgp-{}", text(&object["metadata"]["name"]));
+            (name, Some(("stringData", plain)))
+        }
+    };
+    if let Some((field, value)) = content {
+        let metadata = json!({"namespace": SECRETS_NAMESPACE, "name": name});
+        let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
+        secret[field] = json!({PASSWORD_KEY: value});
+        objects.push(secret);
+    } else {
+        let remedy =
+            format!("add the Secret {name} to the input, or copy it to {SECRETS_NAMESPACE}");
+        spec.warn("passwordSecret", &remedy);
+    }
+    Ok(Some(SecretKey {
+        namespace: SECRETS_NAMESPACE.to_owned(),
+        name,
+        key: PASSWORD_KEY.to_owned(),
+    }))
+}
+
+fn hold_time(spec: &mut Fields) -> anyhow::Result<Option<i32>> {
+    let (hold, keepalive) = (seconds(spec, "holdTime")?, seconds(spec, "keepaliveTime")?);
+    if hold
+        .zip(keepalive)
+        .is_some_and(|(hold, keepalive)| hold / 3 != keepalive)
+    {
+        spec.warn(
+            "keepaliveTime",
+            "is not carried over: it is a third of the hold time",
+        );
+    }
+    Ok(hold.or(keepalive.map(|it| it.saturating_mul(3))))
+}
+
+fn seconds(spec: &mut Fields, key: &str) -> anyhow::Result<Option<i32>> {
+    let Some(text) = spec.take::<Option<String>>(key)? else {
+        return Ok(None);
+    };
+    let seconds = parse_go_nanos(&text).and_then(|it| i32::try_from(it / 1_000_000_000).ok());
+    let seconds =
+        seconds.with_context(|| format!("spec.{key}: {text:?} is no duration such as 90s"))?;
+    Ok(Some(seconds).filter(|it| *it != 0))
+}
+
+fn bfd(spec: &mut Fields, all: &[Value]) -> anyhow::Result<Option<Bfd>> {
+    let name: String = spec.take("bfdProfile")?;
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let profile = find(all, "BFDProfile", &name)
+        .with_context(|| format!("spec.bfdProfile: add the BFDProfile {name} to the input"))?;
+    let mut profile = Fields::new(format!("BFDProfile {name}: spec"), &profile["spec"]);
+    let receive = profile
+        .number("receiveInterval")?
+        .unwrap_or(BFD_INTERVAL_MILLISECONDS);
+    let transmit = profile
+        .number("transmitInterval")?
+        .unwrap_or(BFD_INTERVAL_MILLISECONDS);
+    let interval = receive.max(transmit);
+    if receive != transmit {
+        let text = format!("differs from transmitInterval: both become {interval} ms");
+        profile.warn("receiveInterval", &text);
+    }
+    let multiplier = profile.number("detectMultiplier")?;
+    spec.adopt(profile);
+    Ok(Some(Bfd {
+        interval_milliseconds: Some(interval),
+        multiplier,
+    }))
+}
