@@ -1,6 +1,8 @@
 // Requests to the API, with the session's key.
 
-const KEY_ITEM = 'fairlead.key';
+export const KEY_ITEM = 'fairlead.key';
+/** This annotation repeats the whole object, also a Secret's values. */
+export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration';
 
 export interface Metadata {
   name: string;

@@ -63,3 +63,8 @@ export function kinds({ fresh = false } = {}): Promise<Kind[]> {
 export function findKind(all: Kind[], { apiVersion, kind }: { apiVersion?: string; kind?: string }): Kind | undefined {
   return all.find((one) => one.kind === kind && (!apiVersion || one.apiVersion === apiVersion));
 }
+
+/** `NetworkPolicies` for the kind `NetworkPolicy`. */
+export function pluralTitle({ kind, plural }: Pick<Kind, 'kind' | 'plural'>): string {
+  return plural.replace(/./g, (letter, at: number) => (kind.charAt(at).toLowerCase() === letter ? kind.charAt(at) : letter));
+}

@@ -1,6 +1,6 @@
 // The signed-in user, and the tab's live lists.
 
-import { answers, api, asFailure, keepSessionKey, sessionKey, type ApiError } from './api';
+import { answers, api, asFailure, keepSessionKey, sessionKey } from './api';
 import { Live, browser } from './live';
 
 const PATH = '/console/api/session';
@@ -17,18 +17,16 @@ export const live = new Live(browser(sessionKey));
 class Session {
   /** Undefined until the server has answered; null if nobody is signed in. */
   user = $state.raw<User | null>();
-  failure = $state.raw<ApiError>();
   /** Whether a session ended while the page was open. */
   hasExpired = $state(false);
 
   async resume(): Promise<void> {
-    this.failure = undefined;
     try {
       this.user = (await api.get<{ user: User }>(PATH)).user;
     } catch (error) {
       const failure = asFailure(error);
       if (failure.code === 401 || failure.code === 403) this.user = null;
-      else this.failure = failure;
+      else throw failure;
     }
   }
 

@@ -1,0 +1,40 @@
+<script lang="ts">
+  import { kinds } from '../../lib/kinds';
+  import { kubectl } from '../../lib/resource';
+  import { href, hrefOf, router, scope } from '../../lib/router.svelte';
+  import { applications, type Change } from '../../lib/yaml/change';
+  import { objectsIn, toYaml } from '../../lib/yaml/text';
+  import Page from '../../ui/Page.svelte';
+  import Review from '../../ui/yaml/Review.svelte';
+  import YamlEditor from '../../ui/YamlEditor.svelte';
+
+  const { apiVersion, kind } = router.query;
+  let text = $state(apiVersion && kind ? toYaml({ apiVersion, kind, metadata: { name: '' } }) : '');
+  let force = $state(false);
+  let chooser = $state<HTMLInputElement>();
+  const namespace = $derived(scope.namespace || 'default');
+
+  async function open() {
+    const texts = await Promise.all([...(chooser?.files ?? [])].map((file) => file.text()));
+    if (texts.length > 0) text = texts.join('\n---\n');
+  }
+
+  function show(changes: Change[]) {
+    const first = changes.find(({ target }) => target.kind !== 'Namespace') ?? changes[0];
+    if (first) router.go(hrefOf(first.target));
+  }
+</script>
+
+<Page title="Apply YAML" trail={[{ label: 'All kinds', href: href('/resources') }]}>
+  <div class="row">
+    <Review changes={async () => applications(objectsIn(text), await kinds({ fresh: true }), namespace, force)}
+      command={kubectl(scope.namespace, 'apply', '--server-side', ...(force ? ['--force-conflicts'] : []), '-f', 'manifest.yaml')}
+      disabled={!text.trim()} ondone={show} />
+    <button onclick={() => chooser?.click()}>Open files</button>
+    <input type="file" hidden multiple accept=".yaml,.yml,.json" bind:this={chooser} onchange={open} />
+    <label class="row"><input type="checkbox" bind:checked={force} /> Take over fields that others manage</label>
+    <span class="spacer"></span>
+    <span class="muted">Objects without a namespace go to {namespace}.</span>
+  </div>
+  <YamlEditor bind:value={text} label="Manifest" />
+</Page>
