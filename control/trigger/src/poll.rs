@@ -12,7 +12,7 @@ pub(crate) fn choose<'a>(poll: &Poll, tags: &'a [String]) -> Option<&'a str> {
     let tags = tags.iter().map(String::as_str);
     if poll.semver.is_empty() {
         return tags
-            .filter(|tag| glob(&poll.pattern, tag))
+            .filter(|tag| values::names_image(tag) && glob(&poll.pattern, tag))
             .max_by_key(|&tag| (natural(tag), tag));
     }
     let range = VersionReq::parse(&poll.semver).ok()?;
@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn highest_allowed_tag_is_chosen() {
-        let tags = "latest 1.9.0 v1.10.0 1.11.0-rc.1 2.0.0 main-9 main-10 main-008".split(' ');
+        let tags = "latest 1.9.0 v1.10.0 1.11.0-rc.1 2.0.0 main-9 main-10 main-008 sha256-0a.sig"
+            .split(' ');
         let tags = Vec::from_iter(tags.map(str::to_owned));
         for (semver, pattern, expected) in [
             ("^1.2", "", Some("v1.10.0")),
@@ -80,6 +81,7 @@ mod tests {
             ("^3", "", None),
             ("", "main-*", Some("main-10")),
             ("", "dev-*", None),
+            ("", "s*", None),
         ] {
             let poll = Poll {
                 semver: semver.to_owned(),

@@ -34,3 +34,10 @@ pub(crate) fn check(values: &Values) -> Result<(), String> {
     }
     Ok(())
 }
+
+/// Whether a registry's tag can be that of an image to run. Harbor reports the digest as the tag of an untagged push.
+/// Signatures and other referrers have tags that begin with their subject's digest (OCI distribution-spec, "Referrers
+/// Tag Schema").
+pub(crate) fn names_image(tag: &str) -> bool {
+    !tag.is_empty() && !tag.starts_with("sha256:") && !tag.starts_with("sha256-")
+}

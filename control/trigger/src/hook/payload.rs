@@ -9,6 +9,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{Refusal, passes};
+use crate::values;
 
 /// A delivery's id, if it has one, and its values.
 type Content = (Option<String>, Values);
@@ -73,7 +74,7 @@ pub(super) fn git_push(body: &[u8]) -> Result<Values, Refusal> {
     })
 }
 
-/// The last push of a tag that passes the filter, in Distribution's envelope or in Harbor's.
+/// The last push of a tag that passes the filter, in Distribution's envelope or in one of Harbor's two.
 pub(super) fn image_push(
     spec: &TriggerSpec,
     webhook: &Webhook,
@@ -89,14 +90,14 @@ pub(super) fn image_push(
     let pushes =
         events.filter(|it| it["action"] == "push" && is_ours(text(it, "/target/repository")));
     let mut pushes = Vec::from_iter(pushes.map(|it| (it["id"].as_str(), &it["target"])));
-    if notice["type"] == "PUSH_ARTIFACT"
-        && is_ours(text(&notice, "/event_data/repository/repo_full_name"))
-    {
-        pushes.extend(
-            list(&notice, "/event_data/resources")
-                .iter()
-                .map(|it| (None, it)),
-        );
+    let harbor = match text(&notice, "/type") {
+        "PUSH_ARTIFACT" => &notice["event_data"],
+        "harbor.artifact.pushed" => &notice["data"],
+        _ => &Value::Null,
+    };
+    if is_ours(text(harbor, "/repository/repo_full_name")) {
+        let resources = list(harbor, "/resources").iter();
+        pushes.extend(resources.map(|it| (notice["id"].as_str(), it)));
     }
     let mut contents = pushes.into_iter().map(|(id, pushed)| {
         let values = Values {
@@ -106,7 +107,8 @@ pub(super) fn image_push(
         };
         (id.map(str::to_owned), values)
     });
-    let last = contents.rfind(|(_, values)| !values.tag.is_empty() && passes(webhook, values));
+    let last =
+        contents.rfind(|(_, values)| values::names_image(&values.tag) && passes(webhook, values));
     last.ok_or_else(|| {
         Refusal::Ignored("it is no push of a matching tag to spec.image.repository".to_owned())
     })

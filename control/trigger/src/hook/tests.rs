@@ -85,6 +85,8 @@ fn payload_gives_values_or_a_reason() {
         ("Registry", json!({"events": events}), format!("  v1 {digest}")),
         ("Registry", json!({"events": &events[1..]}), "ignored".into()),
         ("Registry", json!({"type": "PUSH_ARTIFACT", "event_data": harbor}), format!("  v4 {digest}")),
+        ("Registry", json!({"type": "harbor.artifact.pushed", "id": "1", "data": harbor}), format!("  v4 {digest}")),
+        ("Registry", json!({"type": "harbor.artifact.pulled", "id": "1", "data": harbor}), "ignored".into()),
         ("Plain", json!({"id": "1", "tag": "v1"}), "  v1 ".into()),
         ("Plain", json!({"tag": "v1"}), "id".into()),
         ("Plain", json!({"id": "1", "tag": "v1", "commit": "--help"}), "commit".into()),
@@ -112,4 +114,19 @@ fn id_is_the_same_only_in_a_repetition() {
     assert_eq!(plain("1", "v1"), plain("1", "v2"));
     assert_ne!(plain("1", "v1"), plain("2", "v1"));
     assert_eq!(read_manual("me", b"").unwrap().id, None);
+}
+
+#[test]
+fn untagged_push_or_signature_starts_no_run() {
+    let mut spec = spec("Registry");
+    spec.webhook.as_mut().unwrap().branches.clear();
+    spec.webhook.as_mut().unwrap().tags.clear();
+    let digest = Digest::of("");
+    for tag in [digest.to_string(), format!("sha256-{}.sig", digest.hex())] {
+        let pushed = json!({"tag": tag, "digest": digest.to_string()});
+        let data = json!({"resources": [pushed], "repository": {"repo_full_name": "a/shop"}});
+        let body = json!({"type": "PUSH_ARTIFACT", "event_data": data}).to_string();
+        let found = read(&spec, "s", &signed("Registry", "s", &body), body.as_bytes());
+        assert!(matches!(found, Err(Refusal::Ignored(_))), "{found:?}");
+    }
 }
