@@ -3,6 +3,7 @@
 //! Setup looks for each tool first, so a second run changes nothing. If a tool cannot be installed, setup tries the
 //! others, and then says what to do. `target/tools` is a link into the [cache](crate::cache).
 
+mod buildah;
 mod client_go;
 mod clients;
 mod conda;
@@ -221,6 +222,14 @@ const NEED_OF_LOGS: Need = Need {
     purpose: "receives logs, in target/tools/opensearch",
     find: receivers::find_opensearch,
     install: receivers::install_opensearch,
+};
+
+/// The tool that only the example pipeline needs.
+const NEED_OF_PIPELINE: Need = Need {
+    name: "buildah",
+    purpose: "builds images in a pod, in target/tools/buildah",
+    find: buildah::find,
+    install: buildah::install,
 };
 
 /// The routers of the tests of BGP, and of `up --bgp`.
@@ -451,6 +460,15 @@ pub(crate) fn ensure_proxies(
 /// It could not be installed; the error says what to do.
 pub(crate) fn ensure_s3(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide([&NEED_OF_BACKUPS], workspace, progress, false)
+}
+
+/// Finds or installs the tools of the example pipeline, and reports only what changed.
+///
+/// # Errors
+/// One could not be installed; the error says what to do.
+pub(crate) fn ensure_pipeline(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let needs = NEEDS_OF_TESTS.iter().chain([&NEED_OF_PIPELINE]);
+    provide(needs, workspace, progress, false)
 }
 
 /// Finds or installs the receivers of log pipelines, and reports only what changed.

@@ -12,6 +12,7 @@ use testbed::{Deadline, Registry};
 
 const FIRST: Host = Host::Node(1);
 const SECOND: Host = Host::Node(2);
+const LOOPBACK: &str = "127.0.0.1:*";
 
 pub(crate) fn from_a_registry(cluster: &mut Cluster) -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -43,7 +44,7 @@ pub(crate) fn from_a_registry(cluster: &mut Cluster) -> Result<()> {
     pack(cluster, dir, &format!("{push} --authority {ca}"))?;
 
     let settings = format!("registries.\"{host}\".authority = \"{ca}\"");
-    configure(cluster, FIRST, &settings)?;
+    configure(cluster, FIRST, LOOPBACK, &settings)?;
     let kubectl = cluster.kubectl()?;
     kubectl.ok(&format!(
         "create secret docker-registry login --from-file=.dockerconfigjson={login}"
@@ -81,7 +82,12 @@ pub(crate) fn from_a_peer(cluster: &mut Cluster) -> Result<()> {
     let is_serving = || fs::read_to_string(&log).is_ok_and(|log| log.contains("serving images"));
     Deadline::seconds(60).until("the node's registry", is_serving)?;
     let peer = address(FIRST).context("a node has an address")?;
-    configure(cluster, SECOND, &format!("peers = [\"{peer}:6446\"]"))?;
+    configure(
+        cluster,
+        SECOND,
+        LOOPBACK,
+        &format!("peers = [\"{peer}:6446\"]"),
+    )?;
     run_pod(cluster, SECOND, image)?;
     let listed = netctl(cluster, "image ls --node node-2")?;
     check_contains(&listed, &["docker.io/team/shared:1", "pulled"])?;
@@ -108,7 +114,12 @@ fn on_node(cluster: &Cluster, arguments: &str) -> Result<String> {
 }
 
 /// Replaces the node's `[images]`, and restarts its agent.
-fn configure(cluster: &mut Cluster, node: Host, settings: &str) -> Result<()> {
+pub(crate) fn configure(
+    cluster: &mut Cluster,
+    node: Host,
+    allowed: &str,
+    settings: &str,
+) -> Result<()> {
     let path = cluster.layout().data(node).join("agent.toml");
     let text = fs::read_to_string(&path)?;
     let (before, _) = text
@@ -116,7 +127,7 @@ fn configure(cluster: &mut Cluster, node: Host, settings: &str) -> Result<()> {
         .context("agent.toml has no [images]")?;
     fs::write(
         path,
-        format!("{before}[images]\nallow = [\"127.0.0.1:*\"]\n{settings}\n"),
+        format!("{before}[images]\nallow = [\"{allowed}\"]\n{settings}\n"),
     )?;
     cluster.kill(node)?;
     cluster.restart(node)

@@ -31,6 +31,7 @@ mod network_policy;
 mod node;
 mod notifier;
 mod packages;
+mod pipeline;
 mod rollouts;
 mod services;
 mod serving;

@@ -36,6 +36,11 @@ impl Registry {
         json!({"auths": {Self::HOST: {"username": Self::USER, "password": password}}}).to_string()
     }
 
+    /// Its user's line in a file of users.
+    pub fn htpasswd() -> String {
+        format!("{}:{PASSWORD_HASH}", Self::USER)
+    }
+
     /// Starts `command`, which runs [`Self::program`] in the namespace, with its files in `folder`. It has TLS and a password.
     ///
     /// # Errors
@@ -91,7 +96,7 @@ impl Registry {
     /// Writes the file of users, and returns the settings that name it.
     fn password_in(folder: &Path) -> Result<Value> {
         let users = folder.join("htpasswd");
-        fs::write(&users, format!("{}:{PASSWORD_HASH}\n", Self::USER))?;
+        fs::write(&users, Self::htpasswd() + "\n")?;
         Ok(json!({"htpasswd": {"realm": "test", "path": users}}))
     }
 

@@ -49,6 +49,8 @@ pub(super) enum Part {
     Backups,
     /// 5 million lines through a log pipeline to OpenSearch, while the follower, the agent and the receiver fail.
     Logs,
+    /// The example pipeline: from a git push through buildah and a registry to a rollout.
+    Pipeline,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
     Kernels,
     /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
@@ -133,6 +135,11 @@ pub(super) fn run(
                     "immediate",
                 ];
                 super::nextest(workspace, times, name, &arguments, &[(LONG_SUITE, "1")])
+            }),
+            Part::Pipeline => setup::ensure_pipeline(workspace, progress).and_then(|()| {
+                let filter = "package(cluster-tests) & test(/^pipeline::/)";
+                let arguments = ["--filterset", filter, "--run-ignored", "all"];
+                super::nextest(workspace, times, name, &arguments, &[])
             }),
             Part::Kernels => times.phase(name, || {
                 kernels::run(&kernels::Options::default(), workspace, progress)
