@@ -20,7 +20,12 @@ export default defineConfig(
       eqeqeq: 'error',
       // Names, labels, events and log lines stay text.
       'svelte/no-at-html-tags': 'error',
-      'no-restricted-properties': ['error', { property: 'innerHTML' }, { property: 'outerHTML' }, { property: 'insertAdjacentHTML' }],
+      'no-restricted-properties': [
+        'error',
+        { property: 'innerHTML' },
+        { property: 'outerHTML' },
+        { property: 'insertAdjacentHTML' },
+      ],
     },
   },
 );

@@ -68,7 +68,10 @@ try {
   await page.addInitScript(notePods);
   await page.goto(new URL('/console/pods', link).href, { waitUntil: 'commit' });
   // Playwright's `waitForFunction` needs eval, which the content security policy forbids.
-  await page.locator('[role=row]', { hasText: /pod-\d/ }).first().waitFor();
+  await page
+    .locator('[role=row]', { hasText: /pod-\d/ })
+    .first()
+    .waitFor();
   const ms = await page.evaluate(async () => {
     await new Promise((resolve) => globalThis.requestAnimationFrame(resolve));
     return Math.min(...Object.values(globalThis.seenMs)) - globalThis.performance.timeOrigin;

@@ -22,7 +22,10 @@ async function review(key: string, spec: object): Promise<void> {
   askedAt[key] = Date.now();
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec };
   try {
-    verdicts.set(key, (await api.post<{ status: { allowed: boolean } }>(REVIEWS, body)).status.allowed);
+    verdicts.set(
+      key,
+      (await api.post<{ status: { allowed: boolean } }>(REVIEWS, body)).status.allowed,
+    );
   } catch (error) {
     const { code } = error as { code?: number };
     if (code === 401 || code === 403) verdicts.set(key, false);
@@ -31,14 +34,26 @@ async function review(key: string, spec: object): Promise<void> {
 }
 
 /** As `can`, but undefined until the answer has come. */
-export function allowed(verb: string, resource: string, namespace?: string, name?: string): boolean | undefined {
+export function allowed(
+  verb: string,
+  resource: string,
+  namespace?: string,
+  name?: string,
+): boolean | undefined {
   if (resource.startsWith('/')) return verdict({ nonResourceAttributes: { verb, path: resource } });
   // An administrator needs only this one review.
   const isAdministrator = verdict(EVERYTHING);
   if (isAdministrator !== false) return isAdministrator;
   const { group, plural, subresource } = parseResource(resource);
   return verdict({
-    resourceAttributes: { verb, group, resource: plural, subresource, namespace: namespace || undefined, name },
+    resourceAttributes: {
+      verb,
+      group,
+      resource: plural,
+      subresource,
+      namespace: namespace || undefined,
+      name,
+    },
   });
 }
 

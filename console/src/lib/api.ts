@@ -43,7 +43,10 @@ export class ApiError extends Error {
   }
 }
 
-export type Query = Record<string, string | number | boolean | readonly string[] | null | undefined>;
+export type Query = Record<
+  string,
+  string | number | boolean | readonly string[] | null | undefined
+>;
 
 export interface Options {
   query?: Query;
@@ -76,7 +79,11 @@ export function withQuery(path: string, query: Query = {}): string {
 }
 
 /** Throws an `ApiError` unless the request succeeds. The caller reads the body, as a stream or a blob. */
-export async function request(method: string, path: string, options: Options = {}): Promise<Response> {
+export async function request(
+  method: string,
+  path: string,
+  options: Options = {},
+): Promise<Response> {
   const key = sessionKey();
   const hasBody = options.body !== undefined;
   const response = await fetch(withQuery(path, options.query), {
@@ -122,17 +129,30 @@ const PATCH_TYPES = {
 
 export const api = {
   get: <T>(path: string, options?: Options) => json<T>('GET', path, options),
-  post: <T>(path: string, body: unknown, options?: Options) => json<T>('POST', path, { ...options, body }),
-  put: <T>(path: string, body: unknown, options?: Options) => json<T>('PUT', path, writing(body, options)),
-  patch: <T>(path: string, body: unknown, type: keyof typeof PATCH_TYPES = 'merge', options?: Options) =>
-    json<T>('PATCH', path, { ...writing(body, options), headers: { 'Content-Type': PATCH_TYPES[type] } }),
+  post: <T>(path: string, body: unknown, options?: Options) =>
+    json<T>('POST', path, { ...options, body }),
+  put: <T>(path: string, body: unknown, options?: Options) =>
+    json<T>('PUT', path, writing(body, options)),
+  patch: <T>(
+    path: string,
+    body: unknown,
+    type: keyof typeof PATCH_TYPES = 'merge',
+    options?: Options,
+  ) =>
+    json<T>('PATCH', path, {
+      ...writing(body, options),
+      headers: { 'Content-Type': PATCH_TYPES[type] },
+    }),
   delete: (path: string, options?: Options) => request('DELETE', path, options),
 };
 
 export function openSocket(path: string, protocols: readonly string[]): WebSocket {
   const key = sessionKey();
   const proof = key === null ? [] : [`key.console.fairlead.io.${key}`];
-  const socket = new WebSocket(location.origin.replace(/^http/, 'ws') + path, [...protocols, ...proof]);
+  const socket = new WebSocket(location.origin.replace(/^http/, 'ws') + path, [
+    ...protocols,
+    ...proof,
+  ]);
   socket.binaryType = 'arraybuffer';
   return socket;
 }

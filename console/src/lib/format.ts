@@ -34,7 +34,18 @@ export function duration(seconds: number): string {
   return `${Math.floor(seconds / 86_400)}d`;
 }
 
-const POWERS: Record<string, number> = { n: -3, u: -2, m: -1, k: 1, K: 1, M: 2, G: 3, T: 4, P: 5, E: 6 };
+const POWERS: Record<string, number> = {
+  n: -3,
+  u: -2,
+  m: -1,
+  k: 1,
+  K: 1,
+  M: 2,
+  G: 3,
+  T: 4,
+  P: 5,
+  E: 6,
+};
 
 /** The value of a Kubernetes quantity, such as `250m` or `1Gi`. An absent one is 0. */
 export function quantity(text: string | undefined): number {

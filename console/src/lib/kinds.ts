@@ -24,7 +24,13 @@ export interface Discovery {
     metadata?: { name?: string };
     versions?: {
       version: string;
-      resources?: { resource: string; responseKind?: { kind: string }; scope: string; verbs?: string[]; shortNames?: string[] }[];
+      resources?: {
+        resource: string;
+        responseKind?: { kind: string };
+        scope: string;
+        verbs?: string[];
+        shortNames?: string[];
+      }[];
     }[];
   }[];
 }
@@ -35,10 +41,22 @@ export function kindsIn(discovery: Discovery): Kind[] {
     const kinds: Kind[] = [];
     for (const { version, resources = [] } of versions) {
       const apiVersion = group ? `${group}/${version}` : version;
-      for (const { resource: plural, responseKind, scope, verbs = [], shortNames = [] } of resources) {
+      for (const {
+        resource: plural,
+        responseKind,
+        scope,
+        verbs = [],
+        shortNames = [],
+      } of resources) {
         if (!responseKind?.kind) continue;
         kinds.push({
-          resource: `${apiVersion}/${plural}`, apiVersion, group, kind: responseKind.kind, plural, shortNames, verbs,
+          resource: `${apiVersion}/${plural}`,
+          apiVersion,
+          group,
+          kind: responseKind.kind,
+          plural,
+          shortNames,
+          verbs,
           namespaced: scope === 'Namespaced',
           preferred: !kinds.some((kind) => kind.plural === plural),
         });
@@ -52,7 +70,9 @@ let known: { at: number; kinds: Promise<Kind[]> } | undefined;
 
 export function kinds({ fresh = false } = {}): Promise<Kind[]> {
   if (!known || fresh || Date.now() - known.at > FRESH_MS) {
-    const documents = ['/api', '/apis'].map((path) => api.get<Discovery>(path, { headers: { Accept: ACCEPT } }));
+    const documents = ['/api', '/apis'].map((path) =>
+      api.get<Discovery>(path, { headers: { Accept: ACCEPT } }),
+    );
     known = { at: Date.now(), kinds: Promise.all(documents).then((all) => all.flatMap(kindsIn)) };
     known.kinds.catch(() => (known = undefined));
   }
@@ -60,11 +80,16 @@ export function kinds({ fresh = false } = {}): Promise<Kind[]> {
 }
 
 /** Without `apiVersion`, the first group that has the kind counts. */
-export function findKind(all: Kind[], { apiVersion, kind }: { apiVersion?: string; kind?: string }): Kind | undefined {
+export function findKind(
+  all: Kind[],
+  { apiVersion, kind }: { apiVersion?: string; kind?: string },
+): Kind | undefined {
   return all.find((one) => one.kind === kind && (!apiVersion || one.apiVersion === apiVersion));
 }
 
 /** `NetworkPolicies` for the kind `NetworkPolicy`. */
 export function pluralTitle({ kind, plural }: Pick<Kind, 'kind' | 'plural'>): string {
-  return plural.replace(/./g, (letter, at: number) => (kind.charAt(at).toLowerCase() === letter ? kind.charAt(at) : letter));
+  return plural.replace(/./g, (letter, at: number) =>
+    kind.charAt(at).toLowerCase() === letter ? kind.charAt(at) : letter,
+  );
 }

@@ -20,7 +20,10 @@ export interface Loaded<T> {
  * Runs `read`, again when state that it reads before its first `await` changes, and every `everyMs` while the tab
  * is visible. `read` returns undefined to ask nothing. A passing failure is retried.
  */
-export function load<T>(read: (signal: AbortSignal) => Promise<T> | undefined, everyMs?: number): Loaded<T> {
+export function load<T>(
+  read: (signal: AbortSignal) => Promise<T> | undefined,
+  everyMs?: number,
+): Loaded<T> {
   let value = $state.raw<T>();
   let failure = $state.raw<ApiError>();
   let reload = () => {};
@@ -58,14 +61,21 @@ export function load<T>(read: (signal: AbortSignal) => Promise<T> | undefined, e
   });
 
   return {
-    get value() { return value; },
-    get failure() { return failure; },
+    get value() {
+      return value;
+    },
+    get failure() {
+      return failure;
+    },
     reload: () => untrack(reload),
   };
 }
 
 /** Follows a live list. It subscribes anew only if the source's content changes; without a source it stays loading. */
-export function watch<T = unknown>(source: () => Source | undefined, view: () => View = () => ({})): { readonly list: List<T> } {
+export function watch<T = unknown>(
+  source: () => Source | undefined,
+  view: () => View = () => ({}),
+): { readonly list: List<T> } {
   let list = $state.raw<List<T>>(LOADING);
   const sourceText = $derived(JSON.stringify(source() ?? null));
   const viewText = $derived(JSON.stringify(view()));
@@ -82,14 +92,26 @@ export function watch<T = unknown>(source: () => Source | undefined, view: () =>
     return untrack(() => followed.subscribe((next) => (list = next)));
   });
 
-  return { get list() { return list; } };
+  return {
+    get list() {
+      return list;
+    },
+  };
 }
 
 /** Follows one object. `row.object` is the whole of it. */
-export function watchOne<T>(
-  target: () => { resource: string; namespace?: string; name: string },
-): { readonly list: List<T>; readonly row: Row<T> | undefined } {
+export function watchOne<T>(target: () => { resource: string; namespace?: string; name: string }): {
+  readonly list: List<T>;
+  readonly row: Row<T> | undefined;
+} {
   const watched = watch<T>(() => one(target().resource, target().namespace, target().name));
   const row = $derived(watched.list.rows[0]);
-  return { get list() { return watched.list; }, get row() { return row; } };
+  return {
+    get list() {
+      return watched.list;
+    },
+    get row() {
+      return row;
+    },
+  };
 }

@@ -9,7 +9,8 @@ export interface Resource {
 
 export function parseResource(resource: string): Resource {
   const parts = resource.split('/');
-  const [group = '', version = '', plural = '', subresource] = parts[0] === 'v1' ? ['', ...parts] : parts;
+  const [group = '', version = '', plural = '', subresource] =
+    parts[0] === 'v1' ? ['', ...parts] : parts;
   return { group, version, plural, subresource };
 }
 
@@ -17,7 +18,13 @@ export function parseResource(resource: string): Resource {
 export function apiPath(resource: string, namespace?: string, name?: string): string {
   const { group, version, plural, subresource } = parseResource(resource);
   const root = group ? ['apis', group, version] : ['api', version];
-  const parts = [...root, ...(namespace ? ['namespaces', namespace] : []), plural, name, subresource];
+  const parts = [
+    ...root,
+    ...(namespace ? ['namespaces', namespace] : []),
+    plural,
+    name,
+    subresource,
+  ];
   return parts.map((part) => (part ? `/${encodeURIComponent(part)}` : '')).join('');
 }
 
@@ -29,7 +36,8 @@ export function qualifiedName(resource: string): string {
 
 /** A command line that is safe to paste into a shell. */
 export function commandLine(...words: string[]): string {
-  const quoted = (word: string) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`);
+  const quoted = (word: string) =>
+    /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
   return words.map(quoted).join(' ');
 }
 

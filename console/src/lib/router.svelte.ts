@@ -10,7 +10,9 @@ class Router {
   #search = $state(location.search);
   readonly path = $derived(this.#pathname.slice(BASE.length) || '/');
   /** The query's parameters. Every reader runs again when any of them changes, so read one through `$derived`. */
-  readonly query: Partial<Record<string, string>> = $derived(Object.fromEntries(new URLSearchParams(this.#search)));
+  readonly query: Partial<Record<string, string>> = $derived(
+    Object.fromEntries(new URLSearchParams(this.#search)),
+  );
 
   /** Goes to the result of `href`. */
   go(address: string, { replace = false } = {}): void {
@@ -38,7 +40,8 @@ class Router {
   follow(event: MouseEvent): void {
     if (event.defaultPrevented || event.button !== 0) return;
     if (event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
-    const link = event.target instanceof Element ? event.target.closest('a:not([target], [download])') : null;
+    const link =
+      event.target instanceof Element ? event.target.closest('a:not([target], [download])') : null;
     const address = link?.getAttribute('href');
     if (!address?.startsWith(`${BASE}/`)) return;
     event.preventDefault();

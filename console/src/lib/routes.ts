@@ -44,7 +44,9 @@ export function match(path: string): Match | undefined {
     const wanted = pattern.split('/').filter(Boolean);
     if (wanted.length !== parts.length) continue;
     if (!wanted.every((part, index) => part.startsWith(':') || part === parts[index])) continue;
-    const named = wanted.flatMap((part, index) => (part.startsWith(':') ? [[part.slice(1), parts[index]]] : []));
+    const named = wanted.flatMap((part, index) =>
+      part.startsWith(':') ? [[part.slice(1), parts[index]]] : [],
+    );
     return { page, parameters: Object.fromEntries(named) as Record<string, string> };
   }
   return undefined;
@@ -69,7 +71,9 @@ export function resourceAt(group: string, version: string, plural: string): stri
 
 /** An object's page: that of its kind, or else the general one. */
 export function objectPath({ resource, namespace, name }: Target): string {
-  const tail = [namespace, name].map((part) => (part ? `/${encodeURIComponent(part)}` : '')).join('');
+  const tail = [namespace, name]
+    .map((part) => (part ? `/${encodeURIComponent(part)}` : ''))
+    .join('');
   const { plural } = parseResource(resource);
   if (WORKLOAD_KINDS.some((kind) => kind === resource)) return `/workloads/${plural}${tail}`;
   if (['v1/pods', 'v1/nodes', TRIGGERS].includes(resource)) return `/${plural}${tail}`;

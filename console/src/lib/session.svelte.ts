@@ -10,7 +10,8 @@ export interface User {
   groups?: string[];
 }
 
-export type Proof = { link: string } | { token: string } | { oidc: { code: string; verifier: string } };
+export type Proof =
+  { link: string } | { token: string } | { oidc: { code: string; verifier: string } };
 
 export const live = new Live(browser(sessionKey));
 

@@ -12,7 +12,9 @@
   import Layout from './Layout.svelte';
   import SignIn from './SignIn.svelte';
 
-  const PAGES = import.meta.glob<{ default: Component<Record<string, string>> }>('../pages/*/*Page.svelte');
+  const PAGES = import.meta.glob<{ default: Component<Record<string, string>> }>(
+    '../pages/*/*Page.svelte',
+  );
 
   const isSigningIn = $derived(router.path === '/sign-in');
   // The session and the page's code load at the same time.
@@ -30,8 +32,14 @@
 
 {#snippet broken(error: unknown)}
   <Page title="This page failed">
-    <p class="notice failing" role="alert">{error instanceof Error ? error.message : String(error)}</p>
-    <p>The cluster may have been upgraded, or be unreachable. <button onclick={() => location.reload()}>Reload</button></p>
+    <p class="notice failing" role="alert">
+      {error instanceof Error ? error.message : String(error)}
+    </p>
+    <p>
+      The cluster may have been upgraded, or be unreachable. <button
+        onclick={() => location.reload()}>Reload</button
+      >
+    </p>
   </Page>
 {/snippet}
 
@@ -49,7 +57,9 @@
       {/key}
     {:else if page.value === null}
       <Page title="Not found">
-        <Empty title="No page has this address"><a class="link" href={href('/')}>Go to the overview</a></Empty>
+        <Empty title="No page has this address"
+          ><a class="link" href={href('/')}>Go to the overview</a></Empty
+        >
       </Page>
     {:else}
       <Loading />

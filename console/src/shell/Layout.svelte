@@ -31,7 +31,10 @@
     if (event.key === 'k' && (event.metaKey || (event.ctrlKey && !target.closest('.xterm')))) {
       event.preventDefault();
       hasPalette = !hasPalette;
-    } else if (event.key === '/' && !target.closest('input, textarea, select, dialog, [contenteditable]')) {
+    } else if (
+      event.key === '/' &&
+      !target.closest('input, textarea, select, dialog, [contenteditable]')
+    ) {
       const filter = document.querySelector<HTMLElement>('main :is([data-filter], [type=search])');
       if (filter) event.preventDefault();
       filter?.focus();
@@ -39,7 +42,9 @@
   }
 
   function signOut() {
-    session.signOut().catch((error: unknown) => toast(`You are still signed in. ${asFailure(error).message}`));
+    session
+      .signOut()
+      .catch((error: unknown) => toast(`You are still signed in. ${asFailure(error).message}`));
   }
 </script>
 
@@ -47,24 +52,44 @@
 
 <div class="layout">
   <header>
-    <a class="skip button" href="#content" onclick={(event) => { event.preventDefault(); main?.focus(); }}>Skip to the content</a>
+    <a
+      class="skip button"
+      href="#content"
+      onclick={(event) => {
+        event.preventDefault();
+        main?.focus();
+      }}>Skip to the content</a
+    >
     <div class="row">
-      <a class="brand" href={href('/')}><img src="/console/icon.svg" alt="" width="20" height="20" />Fairlead</a>
-      <button class="menu" aria-expanded={hasMenu} onclick={() => (hasMenu = !hasMenu)}>Menu</button>
+      <a class="brand" href={href('/')}
+        ><img src="/console/icon.svg" alt="" width="20" height="20" />Fairlead</a
+      >
+      <button class="menu" aria-expanded={hasMenu} onclick={() => (hasMenu = !hasMenu)}>Menu</button
+      >
     </div>
     <div class="tools">
       <NamespaceChoice {user} />
-      <button class="quiet" aria-keyshortcuts="Control+K" onclick={() => (hasPalette = true)}>Search <kbd>Ctrl K</kbd></button>
+      <button class="quiet" aria-keyshortcuts="Control+K" onclick={() => (hasPalette = true)}
+        >Search <kbd>Ctrl K</kbd></button
+      >
     </div>
-    <div class="folded" class:hasMenu>
+    <div class={['folded', { hasMenu }]}>
       <nav aria-label="Main">
         {#each ENTRIES.filter((entry) => entry.isOffered(scope.namespace)) as entry (entry.path)}
-          <a href={href(entry.path)} class:first={entry.first} aria-current={entry === current ? 'page' : undefined}>{entry.label}</a>
+          <a
+            href={href(entry.path)}
+            class={{ first: entry.first }}
+            aria-current={entry === current ? 'page' : undefined}>{entry.label}</a
+          >
         {/each}
       </nav>
       <div class="account">
-        <p class="truncate" title={user.username}>{user.username.replace(/^system:serviceaccount:/, '')}</p>
-        <button class="quiet" onclick={() => theme.toggle()}>{theme.isDark ? 'Light' : 'Dark'} theme</button>
+        <p class="truncate" title={user.username}>
+          {user.username.replace(/^system:serviceaccount:/, '')}
+        </p>
+        <button class="quiet" onclick={() => theme.toggle()}
+          >{theme.isDark ? 'Light' : 'Dark'} theme</button
+        >
         <button class="quiet" onclick={signOut}>Sign out</button>
       </div>
     </div>
@@ -72,7 +97,9 @@
   <main id="content" tabindex="-1" bind:this={main}>
     {@render children()}
     <div class="toasts" role="status">
-      {#if $connection === 'reconnecting'}<p class="text-warning">Reconnecting. The page may be out of date.</p>{/if}
+      {#if $connection === 'reconnecting'}<p class="text-warning">
+          Reconnecting. The page may be out of date.
+        </p>{/if}
       {#if toasted.text}<p>{toasted.text}</p>{/if}
     </div>
   </main>
@@ -80,30 +107,133 @@
 {#if hasPalette}<Palette {signOut} onclose={() => (hasPalette = false)} />{/if}
 
 <style>
-  .layout { display: grid; grid-template-columns: 208px minmax(0, 1fr); min-height: 100dvh; align-content: start; }
-  header { position: sticky; top: 0; display: flex; flex-direction: column; gap: 12px; height: 100dvh; padding: 20px 10px 10px; border-right: 1px solid var(--border); background: var(--bg-subtle); overflow-y: auto; }
-  .skip:not(:focus) { position: absolute; top: -100px; }
-  .brand { display: flex; flex: 1; align-items: center; gap: 8px; padding: 4px 10px; font-size: 14px; font-weight: 600; text-decoration: none; }
-  .tools { display: grid; grid-template-columns: minmax(0, 1fr); gap: 4px; }
-  .tools :global(> button) { justify-content: space-between; }
-  .folded { display: flex; flex: 1; flex-direction: column; justify-content: space-between; gap: 12px; }
-  nav a { display: block; padding: 5px 11px; border-radius: var(--radius); color: var(--muted); font-weight: 500; text-decoration: none; }
-  nav a:hover, nav a[aria-current] { background: var(--bg-hover); color: var(--text); }
-  .first { margin-top: 12px; }
-  .account { padding-top: 8px; border-top: 1px solid var(--border); }
-  .account p { padding: 2px 11px; }
-  .account button { padding-right: 4px; font-size: 12px; font-weight: 400; }
-  main { padding: 20px 24px; outline: 0; }
-  .toasts { position: fixed; right: 16px; bottom: 16px; z-index: 10; display: grid; gap: 8px; max-width: calc(100vw - 32px); pointer-events: none; }
-  .toasts p { padding: 8px 14px; border: 1px solid var(--border); border-radius: var(--radius); background: var(--bg); box-shadow: var(--shadow); overflow-wrap: anywhere; }
-  .menu { display: none; }
+  .layout {
+    display: grid;
+    grid-template-columns: 208px minmax(0, 1fr);
+    min-height: 100dvh;
+    align-content: start;
+  }
+  header {
+    position: sticky;
+    top: 0;
+    display: flex;
+    flex-direction: column;
+    gap: 12px;
+    height: 100dvh;
+    padding: 20px 10px 10px;
+    border-right: 1px solid var(--border);
+    background: var(--bg-subtle);
+    overflow-y: auto;
+  }
+  .skip:not(:focus) {
+    position: absolute;
+    top: -100px;
+  }
+  .brand {
+    display: flex;
+    flex: 1;
+    align-items: center;
+    gap: 8px;
+    padding: 4px 10px;
+    font-size: 14px;
+    font-weight: 600;
+    text-decoration: none;
+  }
+  .tools {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: 4px;
+  }
+  .tools :global(> button) {
+    justify-content: space-between;
+  }
+  .folded {
+    display: flex;
+    flex: 1;
+    flex-direction: column;
+    justify-content: space-between;
+    gap: 12px;
+  }
+  nav a {
+    display: block;
+    padding: 5px 11px;
+    border-radius: var(--radius);
+    color: var(--muted);
+    font-weight: 500;
+    text-decoration: none;
+  }
+  nav a:hover,
+  nav a[aria-current] {
+    background: var(--bg-hover);
+    color: var(--text);
+  }
+  .first {
+    margin-top: 12px;
+  }
+  .account {
+    padding-top: 8px;
+    border-top: 1px solid var(--border);
+  }
+  .account p {
+    padding: 2px 11px;
+  }
+  .account button {
+    padding-right: 4px;
+    font-size: 12px;
+    font-weight: 400;
+  }
+  main {
+    padding: 20px 24px;
+    outline: 0;
+  }
+  .toasts {
+    position: fixed;
+    right: 16px;
+    bottom: 16px;
+    z-index: 10;
+    display: grid;
+    gap: 8px;
+    max-width: calc(100vw - 32px);
+    pointer-events: none;
+  }
+  .toasts p {
+    padding: 8px 14px;
+    border: 1px solid var(--border);
+    border-radius: var(--radius);
+    background: var(--bg);
+    box-shadow: var(--shadow);
+    overflow-wrap: anywhere;
+  }
+  .menu {
+    display: none;
+  }
   @media (width < 760px) {
-    .layout { grid-template-columns: minmax(0, 1fr); }
-    header { position: static; gap: 8px; height: auto; padding: 10px 12px; border-right: 0; border-bottom: 1px solid var(--border); }
-    .brand { padding-left: 0; }
-    .menu { display: inline-flex; }
-    .tools { grid-template-columns: minmax(0, 1fr) auto; }
-    kbd, .folded:not(.hasMenu) { display: none; }
-    main { padding: 16px 12px; }
+    .layout {
+      grid-template-columns: minmax(0, 1fr);
+    }
+    header {
+      position: static;
+      gap: 8px;
+      height: auto;
+      padding: 10px 12px;
+      border-right: 0;
+      border-bottom: 1px solid var(--border);
+    }
+    .brand {
+      padding-left: 0;
+    }
+    .menu {
+      display: inline-flex;
+    }
+    .tools {
+      grid-template-columns: minmax(0, 1fr) auto;
+    }
+    kbd,
+    .folded:not(.hasMenu) {
+      display: none;
+    }
+    main {
+      padding: 16px 12px;
+    }
   }
 </style>

@@ -14,18 +14,40 @@
   const { signOut, onclose }: { signOut: () => void; onclose: () => void } = $props();
   let text = $state('');
   const served = load(() => kinds());
-  const found = watch(() => sources.search(scope.namespaces), () => ({ text, sort: 'name', limit: text.trim() ? 20 : 0 }));
+  const found = watch(
+    () => sources.search(scope.namespaces),
+    () => ({ text, sort: 'name', limit: text.trim() ? 20 : 0 }),
+  );
 
-  const link = (label: string, hint: string, address: string): Choice => ({ id: address, label, hint, pick: () => router.go(address) });
-  const command = (label: string, pick: () => void): Choice => ({ id: label, label, hint: 'Command', pick });
+  const link = (label: string, hint: string, address: string): Choice => ({
+    id: address,
+    label,
+    hint,
+    pick: () => router.go(address),
+  });
+  const command = (label: string, pick: () => void): Choice => ({
+    id: label,
+    label,
+    hint: 'Command',
+    pick,
+  });
   const actions = [...document.querySelectorAll<HTMLElement>('main .title [data-action]')].map(
-    (button, index): Choice => ({ id: `action ${index}`, label: button.textContent.trim(), hint: 'This page', pick: () => button.click() }),
+    (button, index): Choice => ({
+      id: `action ${index}`,
+      label: button.textContent.trim(),
+      hint: 'This page',
+      pick: () => button.click(),
+    }),
   );
 
   const fixed = $derived([
-    ...ENTRIES.filter((entry) => entry.isOffered(scope.namespace)).map(({ label, path }) => link(label, 'Page', href(path))),
+    ...ENTRIES.filter((entry) => entry.isOffered(scope.namespace)).map(({ label, path }) =>
+      link(label, 'Page', href(path)),
+    ),
     ...actions,
-    ...(can('create', 'apps/v1/deployments', scope.namespace) ? [link('Deploy an image', 'Command', href('/deploy'))] : []),
+    ...(can('create', 'apps/v1/deployments', scope.namespace)
+      ? [link('Deploy an image', 'Command', href('/deploy'))]
+      : []),
     link('Apply YAML', 'Command', href('/apply')),
     command('Choose a namespace', () => document.getElementById('namespace')?.click()),
     command('Switch the theme', () => theme.toggle()),
@@ -41,10 +63,21 @@
       })),
   );
   const objects = $derived(
-    found.list.rows.map((row) => ({ ...link(row.name, row.namespace ? `${row.kind} in ${row.namespace}` : row.kind, hrefOf(row)), id: row.uid })),
+    found.list.rows.map((row) => ({
+      ...link(row.name, row.namespace ? `${row.kind} in ${row.namespace}` : row.kind, hrefOf(row)),
+      id: row.uid,
+    })),
   );
-  const choices = $derived(text.trim() ? [...matching([...fixed, ...lists], text).slice(0, 8), ...objects] : fixed);
+  const choices = $derived(
+    text.trim() ? [...matching([...fixed, ...lists], text).slice(0, 8), ...objects] : fixed,
+  );
 </script>
 
-<Picker title="Search" placeholder="Search objects, kinds and commands" bind:text {choices} {onclose}
-  empty="Nothing matches{scope.namespace && ` in the namespace ${scope.namespace}`}." />
+<Picker
+  title="Search"
+  placeholder="Search objects, kinds and commands"
+  bind:text
+  {choices}
+  {onclose}
+  empty="Nothing matches{scope.namespace && ` in the namespace ${scope.namespace}`}."
+/>

@@ -16,7 +16,12 @@
   const id = $props.id();
   // Live results move, so the mark follows its choice.
   let marked = $state<string>();
-  const place = $derived(Math.max(0, choices.findIndex((choice) => choice.id === marked)));
+  const place = $derived(
+    Math.max(
+      0,
+      choices.findIndex((choice) => choice.id === marked),
+    ),
+  );
 
   async function pick(choice: Choice | undefined) {
     if (!choice) return;
@@ -40,15 +45,35 @@
 </script>
 
 <Dialog {title} {onclose} bare>
-  <input role="combobox" aria-label={title} aria-controls={id} aria-expanded={choices.length > 0} aria-autocomplete="list"
-    aria-activedescendant={choices.length > 0 ? `${id}-${place}` : undefined} autocomplete="off" autocapitalize="off" spellcheck="false" maxlength="200"
-    {placeholder} bind:value={text} oninput={() => (marked = undefined)} onkeydown={press} />
+  <input
+    role="combobox"
+    aria-label={title}
+    aria-controls={id}
+    aria-expanded={choices.length > 0}
+    aria-autocomplete="list"
+    aria-activedescendant={choices.length > 0 ? `${id}-${place}` : undefined}
+    autocomplete="off"
+    autocapitalize="off"
+    spellcheck="false"
+    maxlength="200"
+    {placeholder}
+    bind:value={text}
+    oninput={() => (marked = undefined)}
+    onkeydown={press}
+  />
   <div {id} role="listbox" aria-label="Results" hidden={choices.length === 0}>
     {#each choices as choice, index (choice.id)}
       <!-- svelte-ignore a11y_click_events_have_key_events (the input handles the keys) -->
-      <div id="{id}-{index}" role="option" tabindex="-1" aria-selected={index === place}
-        onclick={() => pick(choice)} onpointermove={() => (marked = choice.id)}>
-        <span class="truncate">{choice.label}</span><span class="muted truncate">{choice.hint}</span>
+      <div
+        id="{id}-{index}"
+        role="option"
+        tabindex="-1"
+        aria-selected={index === place}
+        onclick={() => pick(choice)}
+        onpointermove={() => (marked = choice.id)}
+      >
+        <span class="truncate">{choice.label}</span><span class="muted truncate">{choice.hint}</span
+        >
       </div>
     {/each}
   </div>
@@ -56,8 +81,29 @@
 </Dialog>
 
 <style>
-  input { width: 100%; padding: 12px 16px; border-width: 0 0 1px; border-color: var(--border); border-radius: 0; outline: 0; font-size: 15px; }
-  [role='listbox'] { max-height: min(400px, 60dvh); padding: 6px; overflow-y: auto; }
-  [role='option'] { display: flex; justify-content: space-between; gap: 16px; padding: 6px 10px; border-radius: var(--radius); cursor: pointer; }
-  [aria-selected='true'] { background: var(--accent-bg); }
+  input {
+    width: 100%;
+    padding: 12px 16px;
+    border-width: 0 0 1px;
+    border-color: var(--border);
+    border-radius: 0;
+    outline: 0;
+    font-size: 15px;
+  }
+  [role='listbox'] {
+    max-height: min(400px, 60dvh);
+    padding: 6px;
+    overflow-y: auto;
+  }
+  [role='option'] {
+    display: flex;
+    justify-content: space-between;
+    gap: 16px;
+    padding: 6px 10px;
+    border-radius: var(--radius);
+    cursor: pointer;
+  }
+  [aria-selected='true'] {
+    background: var(--accent-bg);
+  }
 </style>

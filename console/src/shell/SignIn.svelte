@@ -40,8 +40,15 @@
   }
 
   async function depart() {
-    const { url, state, verifier } = await api.post<{ url: string; state: string; verifier: string }>('/console/api/oidc', {});
-    sessionStorage.setItem(DEPARTURE, JSON.stringify({ state, verifier, next: here() } satisfies Departure));
+    const { url, state, verifier } = await api.post<{
+      url: string;
+      state: string;
+      verifier: string;
+    }>('/console/api/oidc', {});
+    sessionStorage.setItem(
+      DEPARTURE,
+      JSON.stringify({ state, verifier, next: here() } satisfies Departure),
+    );
     location.assign(url);
   }
 
@@ -67,23 +74,42 @@
   {#if failure}
     <p class="notice failing" role="alert">{failure}</p>
   {:else if session.hasExpired}
-    <p class="notice" role="status">Your session has ended. Sign in again to return to this page.</p>
+    <p class="notice" role="status">
+      Your session has ended. Sign in again to return to this page.
+    </p>
   {/if}
   {#if settings.value?.oidc}
-    <button class="primary" disabled={isBusy} onclick={() => attempt(depart)}>Continue with single sign-on</button>
+    <button class="primary" disabled={isBusy} onclick={() => attempt(depart)}
+      >Continue with single sign-on</button
+    >
   {/if}
   <div class="field">
     <p>Run this command, and open its link</p>
     <Command command="netctl console" />
   </div>
   <form class="stack" onsubmit={submit}>
-    <label class="field">Or paste a token <input type="password" autocomplete="off" required bind:value={token} /></label>
-    <button class:primary={!settings.value?.oidc} disabled={isBusy}>Sign in</button>
+    <label class="field"
+      >Or paste a token <input
+        type="password"
+        autocomplete="off"
+        required
+        bind:value={token}
+      /></label
+    >
+    <button class={{ primary: !settings.value?.oidc }} disabled={isBusy}>Sign in</button>
   </form>
   {#if settings.value}<p class="muted">Version {settings.value.version}</p>{/if}
 </main>
 
 <style>
-  main { gap: 20px; max-width: 380px; margin: 14dvh auto 0; padding: 20px; }
-  input, button { min-height: 34px; }
+  main {
+    gap: 20px;
+    max-width: 380px;
+    margin: 14dvh auto 0;
+    padding: 20px;
+  }
+  input,
+  button {
+    min-height: 34px;
+  }
 </style>

@@ -17,7 +17,8 @@ export function proofIn(address: URL, departure: Departure | null): Proof | unde
   const query = address.searchParams;
   const [code, error] = [query.get('code'), query.get('error')];
   if (!code && !error) return undefined;
-  if (!departure || query.get('state') !== departure.state) throw new Error('This sign-in did not begin in this tab. Try again.');
+  if (!departure || query.get('state') !== departure.state)
+    throw new Error('This sign-in did not begin in this tab. Try again.');
   if (!code) throw new Error(`The provider refused: ${query.get('error_description') ?? error}`);
   return { oidc: { code, verifier: departure.verifier } };
 }

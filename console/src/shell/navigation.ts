@@ -25,7 +25,11 @@ export const ENTRIES: Entry[] = [
   { label: 'Triggers', path: '/triggers', isOffered: watches(TRIGGERS) },
   { label: 'Traffic', path: '/traffic', isOffered: watches('v1/services'), first: true },
   list('Services', 'v1/services'),
-  { label: 'Networks', path: '/networks', isOffered: watches('networking.k8s.io/v1/networkpolicies') },
+  {
+    label: 'Networks',
+    path: '/networks',
+    isOffered: watches('networking.k8s.io/v1/networkpolicies'),
+  },
   { label: 'Nodes', path: '/nodes', isOffered: () => can('watch', 'v1/nodes') },
   { ...list('ConfigMaps', 'v1/configmaps'), first: true },
   list('Secrets', 'v1/secrets'),

@@ -21,7 +21,8 @@
     onopen?: () => void;
     children?: Snippet;
   }
-  const { label, title, command, allowed, run, done, danger, primary, onopen, children }: Props = $props();
+  const { label, title, command, allowed, run, done, danger, primary, onopen, children }: Props =
+    $props();
   let isOpen = $state(false);
   let running = $state.raw<AbortController>();
   let failure = $state.raw<ApiError>();
@@ -59,7 +60,7 @@
 </script>
 
 {#if allowed}
-  <button type="button" class:primary data-action onclick={open}>{label}</button>
+  <button type="button" class={{ primary }} data-action onclick={open}>{label}</button>
 {/if}
 {#if isOpen}
   <Dialog {title} onclose={close}>
@@ -70,7 +71,9 @@
       <div class="row">
         <span class="spacer"></span>
         <button type="button" data-focus={danger || undefined} onclick={close}>Cancel</button>
-        <button class={danger ? 'danger' : 'primary'} data-focus disabled={!!running}>{label}</button>
+        <button class={danger ? 'danger' : 'primary'} data-focus disabled={!!running}
+          >{label}</button
+        >
       </div>
     </form>
   </Dialog>

@@ -8,5 +8,7 @@
 </script>
 
 {#if date && !Number.isNaN(date.getTime())}
-  <time datetime={date.toISOString()} title={date.toString()}>{duration(now() - date.getTime() / 1000)}</time>
+  <time datetime={date.toISOString()} title={date.toString()}
+    >{duration(now() - date.getTime() / 1000)}</time
+  >
 {/if}

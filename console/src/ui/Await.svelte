@@ -9,4 +9,5 @@
 </script>
 
 {#if loaded.failure}<Failure failure={loaded.failure} />{/if}
-{#if loaded.value !== undefined}{@render children(loaded.value)}{:else if !loaded.failure}<Loading />{/if}
+{#if loaded.value !== undefined}{@render children(loaded.value)}{:else if !loaded.failure}<Loading
+  />{/if}

@@ -16,7 +16,10 @@
     height?: number;
   }
   const { title, times, series, format, height = 150 }: Props = $props();
-  const library = load(async () => (await Promise.all([import('uplot'), import('uplot/dist/uPlot.min.css')]))[0].default);
+  const library = load(
+    async () =>
+      (await Promise.all([import('uplot'), import('uplot/dist/uPlot.min.css')]))[0].default,
+  );
   let width = $state(0);
   let pointed = $state<number>();
   const lines = $derived(series.length);
@@ -27,8 +30,16 @@
   function draw(element: HTMLElement) {
     const Plot = library.value;
     if (!Plot) return;
-    const axis = { stroke: theme.token('--muted'), font: `11px ${theme.token('--font')}`, ticks: { show: false } };
-    const first = { stroke: theme.token('--accent'), fill: `${theme.token('--accent')}18`, width: 1.5 };
+    const axis = {
+      stroke: theme.token('--muted'),
+      font: `11px ${theme.token('--font')}`,
+      ticks: { show: false },
+    };
+    const first = {
+      stroke: theme.token('--accent'),
+      fill: `${theme.token('--accent')}18`,
+      width: 1.5,
+    };
     const further = { stroke: axis.stroke, dash: [4, 4] };
     const options: uPlot.Options = {
       width: untrack(() => width),
@@ -37,10 +48,27 @@
       cursor: { y: false, drag: { x: false } },
       scales: { y: { range: (_, __, max) => [0, max > 0 ? max * 1.1 : 1] } },
       axes: [
-        { ...axis, size: 26, space: 70, grid: { show: false }, values: (_, ticks) => ticks.map(clock) },
-        { ...axis, size: 64, grid: { stroke: theme.token('--border'), width: 1 }, values: (_, ticks) => ticks.map((tick) => format(tick)) },
+        {
+          ...axis,
+          size: 26,
+          space: 70,
+          grid: { show: false },
+          values: (_, ticks) => ticks.map(clock),
+        },
+        {
+          ...axis,
+          size: 64,
+          grid: { stroke: theme.token('--border'), width: 1 },
+          values: (_, ticks) => ticks.map((tick) => format(tick)),
+        },
       ],
-      series: [{}, ...Array.from({ length: lines }, (_, index) => ({ ...(index ? further : first), points: { show: false } }))],
+      series: [
+        {},
+        ...Array.from({ length: lines }, (_, index) => ({
+          ...(index ? further : first),
+          points: { show: false },
+        })),
+      ],
       hooks: { setCursor: [({ cursor }) => (pointed = cursor.idx ?? undefined)] },
     };
     const plot = untrack(() => new Plot(options, data, element));
@@ -56,7 +84,8 @@
     {#if pointed !== undefined}<span class="muted">{clock(times[pointed] ?? 0)}</span>{/if}
     {#each series as { label, values }, index (index)}
       {@const value = values[place]}
-      {#if typeof value === 'number'}<span><span class="muted">{label}</span> {format(value)}</span>{/if}
+      {#if typeof value === 'number'}<span><span class="muted">{label}</span> {format(value)}</span
+        >{/if}
     {/each}
   </figcaption>
   <div style:height="{height}px" bind:clientWidth={width}>
@@ -69,6 +98,10 @@
 </figure>
 
 <style>
-  figure { overflow: hidden; }
-  figcaption { font-weight: 500; }
+  figure {
+    overflow: hidden;
+  }
+  figcaption {
+    font-weight: 500;
+  }
 </style>

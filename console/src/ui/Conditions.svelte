@@ -7,7 +7,9 @@
 
 <div class="panel">
   <table>
-    <thead><tr><th>Condition</th><th>Status</th><th>Reason</th><th class="number">Since</th></tr></thead>
+    <thead
+      ><tr><th>Condition</th><th>Status</th><th>Reason</th><th class="number">Since</th></tr></thead
+    >
     <tbody>
       {#each conditions as condition, index (index)}
         <tr>
@@ -22,5 +24,7 @@
 </div>
 
 <style>
-  .reason { overflow-wrap: anywhere; }
+  .reason {
+    overflow-wrap: anywhere;
+  }
 </style>

@@ -3,7 +3,10 @@
   let outcome = $state('');
 
   async function copy() {
-    outcome = await navigator.clipboard.writeText(text).then(() => 'Copied', () => 'Not allowed');
+    outcome = await navigator.clipboard.writeText(text).then(
+      () => 'Copied',
+      () => 'Not allowed',
+    );
     setTimeout(() => (outcome = ''), 2000);
   }
 </script>

@@ -12,12 +12,25 @@
 
   async function run() {
     const next = then;
-    await api.delete(apiPath(resource, namespace, name), { body: { propagationPolicy: 'Background' } });
+    await api.delete(apiPath(resource, namespace, name), {
+      body: { propagationPolicy: 'Background' },
+    });
     if (next) router.go(next);
   }
 </script>
 
-<Action label="Delete" title="Delete {kind} {name}" command={kubectl(namespace, 'delete', qualifiedName(resource), name)}
-  allowed={can('delete', resource, namespace, name)} done="Deleted {name}" danger {run}>
-  <p>This also deletes {resource === 'v1/namespaces' ? 'everything in it' : 'the objects that it owns'}, and cannot be undone.</p>
+<Action
+  label="Delete"
+  title="Delete {kind} {name}"
+  command={kubectl(namespace, 'delete', qualifiedName(resource), name)}
+  allowed={can('delete', resource, namespace, name)}
+  done="Deleted {name}"
+  danger
+  {run}
+>
+  <p>
+    This also deletes {resource === 'v1/namespaces'
+      ? 'everything in it'
+      : 'the objects that it owns'}, and cannot be undone.
+  </p>
 </Action>

@@ -22,21 +22,46 @@
   }
 </script>
 
-<dialog {@attach show} class:wide aria-label={title} closedby="any" {onclose}>
+<dialog {@attach show} class={{ wide }} aria-label={title} closedby="any" {onclose}>
   {#if bare}
     {@render children()}
   {:else}
     <div class="stack body">
-      <div class="row"><h2 class="spacer">{title}</h2><button type="button" class="quiet" onclick={onclose}>Close</button></div>
+      <div class="row">
+        <h2 class="spacer">{title}</h2>
+        <button type="button" class="quiet" onclick={onclose}>Close</button>
+      </div>
       {@render children()}
     </div>
   {/if}
 </dialog>
 
 <style>
-  dialog { width: 560px; max-width: calc(100vw - 24px); max-height: 80dvh; margin-top: 10dvh; padding: 0; border: 1px solid var(--border); border-radius: 10px; background: var(--bg); color: var(--text); box-shadow: var(--shadow); white-space: normal; text-align: left; }
-  dialog::backdrop { background: rgb(0 0 0 / 35%); }
-  .wide { width: 920px; }
-  .body { padding: 16px 20px 20px; }
-  h2 { font-size: 15px; overflow-wrap: anywhere; }
+  dialog {
+    width: 560px;
+    max-width: calc(100vw - 24px);
+    max-height: 80dvh;
+    margin-top: 10dvh;
+    padding: 0;
+    border: 1px solid var(--border);
+    border-radius: 10px;
+    background: var(--bg);
+    color: var(--text);
+    box-shadow: var(--shadow);
+    white-space: normal;
+    text-align: left;
+  }
+  dialog::backdrop {
+    background: rgb(0 0 0 / 35%);
+  }
+  .wide {
+    width: 920px;
+  }
+  .body {
+    padding: 16px 20px 20px;
+  }
+  h2 {
+    font-size: 15px;
+    overflow-wrap: anywhere;
+  }
 </style>

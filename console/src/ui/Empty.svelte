@@ -11,6 +11,15 @@
 </div>
 
 <style>
-  .empty { display: grid; justify-items: center; gap: 4px; padding: 28px 16px; text-align: center; overflow-wrap: anywhere; }
-  strong { font-weight: 500; }
+  .empty {
+    display: grid;
+    justify-items: center;
+    gap: 4px;
+    padding: 28px 16px;
+    text-align: center;
+    overflow-wrap: anywhere;
+  }
+  strong {
+    font-weight: 500;
+  }
 </style>

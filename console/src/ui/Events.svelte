@@ -15,7 +15,10 @@
     empty?: string;
   }
   const { of, source, limit = 50, empty = 'No recent events' }: Props = $props();
-  const watched = watch(() => (of ? sources.eventsOf(of) : source), () => ({ sort: 'recent', limit }));
+  const watched = watch(
+    () => (of ? sources.eventsOf(of) : source),
+    () => ({ sort: 'recent', limit }),
+  );
   const list = $derived(watched.list);
 </script>
 
@@ -32,23 +35,39 @@
         {#each list.rows as { uid, state, reason, recent, facts } (uid)}
           <li>
             <div class="row">
-              <strong class:text-warning={state === 'warning'}>{reason}</strong>
+              <strong class={{ 'text-warning': state === 'warning' }}>{reason}</strong>
               {#if !of && facts.about}<ObjectLink to={facts.about} />{/if}
               <span class="spacer"></span>
-              <span class="muted">{#if (facts.count ?? 1) > 1}{facts.count} times, last{/if} <Age time={recent} /> ago</span>
+              <span class="muted"
+                >{#if (facts.count ?? 1) > 1}{facts.count} times, last{/if}
+                <Age time={recent} /> ago</span
+              >
             </div>
             <p class="muted">{facts.message}</p>
           </li>
         {/each}
-        {#if list.total > limit}<li class="muted">{list.total - limit} older ones are not shown.</li>{/if}
+        {#if list.total > limit}<li class="muted">
+            {list.total - limit} older ones are not shown.
+          </li>{/if}
       </ul>
     {/if}
   </div>
 {/if}
 
 <style>
-  ul { margin: 0; padding: 0; list-style: none; }
-  li { padding: 8px 12px; overflow-wrap: anywhere; }
-  li + li { border-top: 1px solid var(--border); }
-  strong { font-weight: 500; }
+  ul {
+    margin: 0;
+    padding: 0;
+    list-style: none;
+  }
+  li {
+    padding: 8px 12px;
+    overflow-wrap: anywhere;
+  }
+  li + li {
+    border-top: 1px solid var(--border);
+  }
+  strong {
+    font-weight: 500;
+  }
 </style>

@@ -2,7 +2,8 @@
   const { failure }: { failure: { code: number; message: string } } = $props();
 
   function advice(code: number): string {
-    if (code === 403) return 'Choose a namespace in which you have this right, or ask an administrator for a role.';
+    if (code === 403)
+      return 'Choose a namespace in which you have this right, or ask an administrator for a role.';
     if (code === 404) return 'Check the name and the namespace.';
     if (code === 0 || code === 429 || code >= 500) return 'If this lasts, run netctl doctor.';
     return '';

@@ -17,5 +17,7 @@
 {:else if list.status === 'loading'}
   <Loading />
 {:else}
-  <div class="panel"><Empty title="This object does not exist">It was deleted, or the address is wrong.</Empty></div>
+  <div class="panel">
+    <Empty title="This object does not exist">It was deleted, or the address is wrong.</Empty>
+  </div>
 {/if}

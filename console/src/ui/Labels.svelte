@@ -9,5 +9,7 @@
 </div>
 
 <style>
-  div { gap: 4px; }
+  div {
+    gap: 4px;
+  }
 </style>

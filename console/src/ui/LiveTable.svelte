@@ -29,7 +29,17 @@
     /** Gets the rows near the screen, whenever they change. */
     onrows?: (rows: Row<T>[]) => void;
   }
-  const { label, source, columns, main = false, sort = 'state', descending = false, height = 10, empty, onrows }: Props = $props();
+  const {
+    label,
+    source,
+    columns,
+    main = false,
+    sort = 'state',
+    descending = false,
+    height = 10,
+    empty,
+    onrows,
+  }: Props = $props();
 
   let local = $state<Partial<Record<string, string>>>({});
   let scroller = $state<HTMLElement>();
@@ -38,15 +48,25 @@
   const chosen = $derived(main ? router.query : local);
   const order = $derived(chosen.sort ?? (descending ? `-${sort}` : sort));
   const states = $derived(STATES.filter((one) => one === chosen.state));
-  const heightPx = $derived(main ? Math.max(300, (innerHeight.current ?? 0) - 180) : (height + 1) * ROW_PX + 2);
+  const heightPx = $derived(
+    main ? Math.max(300, (innerHeight.current ?? 0) - 180) : (height + 1) * ROW_PX + 2,
+  );
   const watched = watch<T>(
     () => source,
-    () => ({ text: chosen.q, states, sort: order.replace(/^-/, ''), descending: order.startsWith('-'), ...windowAt(scrollPx, heightPx) }),
+    () => ({
+      text: chosen.q,
+      states,
+      sort: order.replace(/^-/, ''),
+      descending: order.startsWith('-'),
+      ...windowAt(scrollPx, heightPx),
+    }),
   );
   const list = $derived(watched.list);
   const isNarrow = $derived((innerWidth.current ?? 0) < 760);
   const printerColumns = $derived(list.columns);
-  const shown = $derived(columns.flatMap(expand).filter((column) => !(isNarrow && column.optional)));
+  const shown = $derived(
+    columns.flatMap(expand).filter((column) => !(isNarrow && column.optional)),
+  );
   const tracks = $derived(shown.map((column) => column.width ?? 'minmax(80px, 1fr)').join(' '));
 
   $effect(() => onrows?.(list.rows));
@@ -54,16 +74,42 @@
   function expand(column: ColumnSpec<T>): TableColumn<T>[] {
     switch (column) {
       case 'name':
-        return [{ title: 'Name', sort: column, width: 'minmax(130px, 2fr)', cell: nameCell, text: (row) => row.name }];
+        return [
+          {
+            title: 'Name',
+            sort: column,
+            width: 'minmax(130px, 2fr)',
+            cell: nameCell,
+            text: (row) => row.name,
+          },
+        ];
       case 'namespace':
         if (source?.namespaces?.length === 1) return [];
         return [{ title: 'Namespace', sort: column, optional: true, text: (row) => row.namespace }];
       case 'kind':
-        return [{ title: 'Kind', sort: column, width: '110px', optional: true, text: (row) => row.kind }];
+        return [
+          { title: 'Kind', sort: column, width: '110px', optional: true, text: (row) => row.kind },
+        ];
       case 'state':
-        return [{ title: 'State', sort: column, width: 'minmax(110px, 170px)', cell: stateCell, text: (row) => row.reason }];
+        return [
+          {
+            title: 'State',
+            sort: column,
+            width: 'minmax(110px, 170px)',
+            cell: stateCell,
+            text: (row) => row.reason,
+          },
+        ];
       case 'error':
-        return [{ title: 'Last error', width: 'minmax(120px, 2fr)', optional: true, cell: errorCell, text: (row) => row.error ?? row.waiting }];
+        return [
+          {
+            title: 'Last error',
+            width: 'minmax(120px, 2fr)',
+            optional: true,
+            cell: errorCell,
+            text: (row) => row.error ?? row.waiting,
+          },
+        ];
       case 'age':
         return [{ title: 'Age', sort: column, width: '68px', number: true, cell: ageCell }];
       case 'printed':
@@ -104,19 +150,34 @@
 {#snippet nameCell(row: Row<T>)}<a class="name" href={hrefOf(row)}>{row.name}</a>{/snippet}
 {#snippet stateCell(row: Row<T>)}<Status state={row.state} label={row.reason} />{/snippet}
 {#snippet errorCell(row: Row<T>)}
-  <span class={row.error && row.state === 'failing' ? 'text-failing' : 'muted'}>{row.error ?? row.waiting}</span>
+  <span class={row.error && row.state === 'failing' ? 'text-failing' : 'muted'}
+    >{row.error ?? row.waiting}</span
+  >
 {/snippet}
 {#snippet ageCell(row: Row<T>)}<span class="muted"><Age time={row.created} /></span>{/snippet}
 
 <div class="stack">
   {#if main}
     <div class="row">
-      <input type="search" data-filter placeholder="Filter" aria-label="Filter {label}" aria-keyshortcuts="/" maxlength="200"
-        value={chosen.q ?? ''} oninput={(event) => choose({ q: event.currentTarget.value })} onkeydown={leaveFilter} />
+      <input
+        type="search"
+        data-filter
+        placeholder="Filter"
+        aria-label="Filter {label}"
+        aria-keyshortcuts="/"
+        maxlength="200"
+        value={chosen.q ?? ''}
+        oninput={(event) => choose({ q: event.currentTarget.value })}
+        onkeydown={leaveFilter}
+      />
       {#each STATES as one (one)}
         {@const isChosen = one === chosen.state}
         {#if isChosen || (list.counts[one] && list.counts[one] !== (states.length ? 0 : list.total))}
-          <button class="quiet" aria-pressed={isChosen} onclick={() => choose({ state: isChosen ? '' : one })}>
+          <button
+            class="quiet"
+            aria-pressed={isChosen}
+            onclick={() => choose({ state: isChosen ? '' : one })}
+          >
             <Status state={one} label="{count(list.counts[one] ?? 0)} {one}" />
           </button>
         {/if}
@@ -128,32 +189,61 @@
   {#if list.failure}<Failure failure={list.failure} />{/if}
   {#if list.status !== 'failed'}
     <!-- svelte-ignore a11y_no_noninteractive_tabindex, a11y_no_noninteractive_element_interactions (the keyboard scrolls it) -->
-    <div class="panel" role="group" aria-label={label} tabindex="0" style:max-height="{heightPx}px" bind:this={scroller}
-      onscroll={(event) => (scrollPx = event.currentTarget.scrollTop)} onkeydown={step}>
+    <div
+      class="panel"
+      role="group"
+      aria-label={label}
+      tabindex="0"
+      style:max-height="{heightPx}px"
+      bind:this={scroller}
+      onscroll={(event) => (scrollPx = event.currentTarget.scrollTop)}
+      onkeydown={step}
+    >
       {#if list.status === 'loading'}
         <Loading />
       {:else if list.total === 0 && (chosen.q || chosen.state)}
-        <Empty title="Nothing matches"><button onclick={() => choose({ q: '', state: '' })}>Clear the filter</button></Empty>
+        <Empty title="Nothing matches"
+          ><button onclick={() => choose({ q: '', state: '' })}>Clear the filter</button></Empty
+        >
       {:else if list.total === 0}
-        <Empty title="No {label.replace(/^[A-Z](?=[a-z ]*$)/, (first) => first.toLowerCase())}" children={empty} />
+        <Empty
+          title="No {label.replace(/^[A-Z](?=[a-z ]*$)/, (first) => first.toLowerCase())}"
+          children={empty}
+        />
       {:else}
-        <div role="table" aria-label={label} aria-rowcount={list.total + 1} style:--tracks={tracks} style:--row="{ROW_PX}px">
+        <div
+          role="table"
+          aria-label={label}
+          aria-rowcount={list.total + 1}
+          style:--tracks={tracks}
+          style:--row="{ROW_PX}px"
+        >
           <div class="head" role="row" aria-rowindex="1">
             {#each shown as column, index (index)}
               {@const { sort } = column}
-              <div role="columnheader" class:number={column.number} aria-sort={direction(column)}>
+              <div
+                role="columnheader"
+                class={{ number: column.number }}
+                aria-sort={direction(column)}
+              >
                 {#if sort}
-                  <button onclick={() => choose({ sort: order === sort ? `-${sort}` : sort })}>{column.title}</button>
+                  <button onclick={() => choose({ sort: order === sort ? `-${sort}` : sort })}
+                    >{column.title}</button
+                  >
                 {:else}{column.title}{/if}
               </div>
             {/each}
           </div>
-          <div role="rowgroup" style:height="{list.total * ROW_PX}px" style:padding-top="{Math.min(list.offset, list.total) * ROW_PX}px">
+          <div
+            role="rowgroup"
+            style:height="{list.total * ROW_PX}px"
+            style:padding-top="{Math.min(list.offset, list.total) * ROW_PX}px"
+          >
             {#each list.rows as row, place (row.uid)}
               <div role="row" aria-rowindex={list.offset + place + 2}>
                 {#each shown as column, index (index)}
                   {@const text = column.text?.(row)}
-                  <div role="cell" class:number={column.number} title={text?.toString()}>
+                  <div role="cell" class={{ number: column.number }} title={text?.toString()}>
                     {#if column.cell}{@render column.cell(row)}{:else}{text}{/if}
                   </div>
                 {/each}
@@ -165,20 +255,71 @@
     </div>
   {/if}
   {#if main && list.skipped.length > 0}
-    <p class="muted">Not shown, for lack of rights: {list.skipped.map((one) => one.resource.split('/').at(-1)).join(', ')}.</p>
+    <p class="muted">
+      Not shown, for lack of rights: {list.skipped
+        .map((one) => one.resource.split('/').at(-1))
+        .join(', ')}.
+    </p>
   {/if}
 </div>
 
 <style>
-  input { width: 240px; }
-  .panel { overflow-anchor: none; scroll-padding-top: 36px; }
-  [role='row'] { display: grid; grid-template-columns: var(--tracks); align-items: center; height: var(--row); box-shadow: inset 0 1px var(--border); }
-  [role='rowgroup'] > :is(:hover, :focus-within) { background: var(--bg-subtle); }
-  [role='row'] > div { padding: 0 12px; overflow: hidden; line-height: 28px; text-overflow: ellipsis; white-space: nowrap; }
-  .head { position: sticky; top: 0; z-index: 1; background: var(--bg-subtle); box-shadow: 0 1px var(--border); color: var(--muted); font-size: 12px; font-weight: 500; }
-  .head button { min-width: 24px; padding: 0; border: 0; background: none; color: inherit; gap: 4px; }
-  [aria-sort] { color: var(--text); }
-  [aria-sort] button::after { content: ''; width: 7px; height: 4px; background: currentcolor; clip-path: polygon(50% 0, 100% 100%, 0 100%); }
-  [aria-sort='descending'] button::after { rotate: 180deg; }
-  .name { font-weight: 500; }
+  input {
+    width: 240px;
+  }
+  .panel {
+    overflow-anchor: none;
+    scroll-padding-top: 36px;
+  }
+  [role='row'] {
+    display: grid;
+    grid-template-columns: var(--tracks);
+    align-items: center;
+    height: var(--row);
+    box-shadow: inset 0 1px var(--border);
+  }
+  [role='rowgroup'] > :is(:hover, :focus-within) {
+    background: var(--bg-subtle);
+  }
+  [role='row'] > div {
+    padding: 0 12px;
+    overflow: hidden;
+    line-height: 28px;
+    text-overflow: ellipsis;
+    white-space: nowrap;
+  }
+  .head {
+    position: sticky;
+    top: 0;
+    z-index: 1;
+    background: var(--bg-subtle);
+    box-shadow: 0 1px var(--border);
+    color: var(--muted);
+    font-size: 12px;
+    font-weight: 500;
+  }
+  .head button {
+    min-width: 24px;
+    padding: 0;
+    border: 0;
+    background: none;
+    color: inherit;
+    gap: 4px;
+  }
+  [aria-sort] {
+    color: var(--text);
+  }
+  [aria-sort] button::after {
+    content: '';
+    width: 7px;
+    height: 4px;
+    background: currentcolor;
+    clip-path: polygon(50% 0, 100% 100%, 0 100%);
+  }
+  [aria-sort='descending'] button::after {
+    rotate: 180deg;
+  }
+  .name {
+    font-weight: 500;
+  }
 </style>

@@ -11,5 +11,11 @@
 </script>
 
 {#if kind && to.name}
-  <a href={hrefOf({ resource: kind.resource, namespace: kind.namespaced ? to.namespace : undefined, name: to.name })}>{to.kind} {to.name}</a>
+  <a
+    href={hrefOf({
+      resource: kind.resource,
+      namespace: kind.namespaced ? to.namespace : undefined,
+      name: to.name,
+    })}>{to.kind} {to.name}</a
+  >
 {:else}{to.kind} {to.name}{/if}

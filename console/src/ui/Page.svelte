@@ -36,6 +36,11 @@
 </div>
 
 <style>
-  .page { gap: 16px; }
-  .title { min-height: 30px; column-gap: 12px; }
+  .page {
+    gap: 16px;
+  }
+  .title {
+    min-height: 30px;
+    column-gap: 12px;
+  }
 </style>

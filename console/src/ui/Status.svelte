@@ -8,13 +8,43 @@
 <span class="status {state}">{label || state}</span>
 
 <style>
-  .status { white-space: nowrap; --mark: var(--muted); }
-  .status::before { content: ''; display: inline-block; width: 8px; height: 8px; margin-right: 7px; border: 1.5px solid var(--mark); border-radius: 50%; background: var(--mark); }
-  .ok { --mark: var(--ok); }
-  .progressing { --mark: var(--accent); }
-  .warning { --mark: var(--warning); color: var(--warning); }
-  .failing { --mark: var(--failing); color: var(--failing); }
-  .progressing::before, .paused::before { background: none; }
-  .failing::before { border-radius: 1px; }
-  .warning::before { border-radius: 0; clip-path: polygon(50% 0, 100% 100%, 0 100%); }
+  .status {
+    white-space: nowrap;
+    --mark: var(--muted);
+  }
+  .status::before {
+    content: '';
+    display: inline-block;
+    width: 8px;
+    height: 8px;
+    margin-right: 7px;
+    border: 1.5px solid var(--mark);
+    border-radius: 50%;
+    background: var(--mark);
+  }
+  .ok {
+    --mark: var(--ok);
+  }
+  .progressing {
+    --mark: var(--accent);
+  }
+  .warning {
+    --mark: var(--warning);
+    color: var(--warning);
+  }
+  .failing {
+    --mark: var(--failing);
+    color: var(--failing);
+  }
+  .progressing::before,
+  .paused::before {
+    background: none;
+  }
+  .failing::before {
+    border-radius: 1px;
+  }
+  .warning::before {
+    border-radius: 0;
+    clip-path: polygon(50% 0, 100% 100%, 0 100%);
+  }
 </style>

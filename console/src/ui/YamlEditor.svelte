@@ -4,7 +4,11 @@
   import { load } from '../lib/load.svelte';
   import Await from './Await.svelte';
 
-  let { value = $bindable(), label, readonly = false }: { value: string; label: string; readonly?: boolean } = $props();
+  let {
+    value = $bindable(),
+    label,
+    readonly = false,
+  }: { value: string; label: string; readonly?: boolean } = $props();
   const library = load(() => import('../lib/yaml/editor'));
   let help = $state.raw<{ path: string; type: string; description: string }>();
 
@@ -36,6 +40,15 @@
 </div>
 
 <style>
-  p { height: 68px; padding: 6px 12px; border-top: 1px solid var(--border); background: var(--bg-subtle); font-size: 12px; overflow: hidden; }
-  code { color: var(--text); }
+  p {
+    height: 68px;
+    padding: 6px 12px;
+    border-top: 1px solid var(--border);
+    background: var(--bg-subtle);
+    font-size: 12px;
+    overflow: hidden;
+  }
+  code {
+    color: var(--text);
+  }
 </style>

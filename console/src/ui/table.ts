@@ -22,7 +22,8 @@ export interface TableColumn<T = unknown> {
 }
 
 /** `namespace` shows only if the list has several. `printed` stands for the kind's printer columns. */
-export type ColumnSpec<T = unknown> = TableColumn<T> | 'name' | 'namespace' | 'kind' | 'state' | 'error' | 'age' | 'printed';
+export type ColumnSpec<T = unknown> =
+  TableColumn<T> | 'name' | 'namespace' | 'kind' | 'state' | 'error' | 'age' | 'printed';
 
 export function printed<T>(columns: Column[]): TableColumn<T>[] {
   const all = columns.map((column, index) => ({

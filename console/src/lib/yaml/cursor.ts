@@ -15,9 +15,14 @@ function read(line: string): { depth: number; key?: string } {
 }
 
 export function placeAt(text: string, offset: number): Place {
-  const above = text.slice(0, offset).split(/^---.*$/m).at(-1) ?? '';
+  const above =
+    text
+      .slice(0, offset)
+      .split(/^---.*$/m)
+      .at(-1) ?? '';
   const below = text.slice(offset).split(/\n---/)[0] ?? '';
-  const field = (name: string) => new RegExp(`^${name}: *["']?([\\w./-]+)`, 'm').exec(above + below)?.[1];
+  const field = (name: string) =>
+    new RegExp(`^${name}: *["']?([\\w./-]+)`, 'm').exec(above + below)?.[1];
   const lines = above.split('\n');
   const own = read((lines.pop() ?? '') + below.split('\n', 1).join(''));
   const parents: string[] = [];

@@ -26,8 +26,12 @@ export function diff(before: string, after: string): Line[] {
     ...aligned(a.slice(head, a.length - tail), b.slice(head, b.length - tail)),
     ...marked(' ', a.slice(a.length - tail)),
   ];
-  const isShown = lines.map((_, at) => lines.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some(({ mark }) => mark !== ' '));
-  return lines.flatMap((line, at) => (isShown[at] ? [line] : at === 0 || isShown[at - 1] ? marked('…', ['']) : []));
+  const isShown = lines.map((_, at) =>
+    lines.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some(({ mark }) => mark !== ' '),
+  );
+  return lines.flatMap((line, at) =>
+    isShown[at] ? [line] : at === 0 || isShown[at - 1] ? marked('…', ['']) : [],
+  );
 }
 
 /** Aligns by the longest common subsequence. */
@@ -37,13 +41,19 @@ function aligned(a: string[], b: string[]): Line[] {
   const common = (i: number, j: number) => table[i * (b.length + 1) + j] ?? 0;
   for (let i = a.length - 1; i >= 0; i--) {
     for (let j = b.length - 1; j >= 0; j--) {
-      table[i * (b.length + 1) + j] = a[i] === b[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));
+      table[i * (b.length + 1) + j] =
+        a[i] === b[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));
     }
   }
   const lines: Line[] = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     const [old, next] = [a[i], b[j]];
-    const mark = old === next ? ' ' : next === undefined || (old !== undefined && common(i + 1, j) >= common(i, j + 1)) ? '-' : '+';
+    const mark =
+      old === next
+        ? ' '
+        : next === undefined || (old !== undefined && common(i + 1, j) >= common(i, j + 1))
+          ? '-'
+          : '+';
     lines.push({ mark, text: (mark === '+' ? next : old) ?? '' });
     if (mark !== '+') i++;
     if (mark !== '-') j++;
@@ -57,7 +67,8 @@ function isMap(value: unknown): value is Record<string, unknown> {
 
 /** The JSON merge patch (RFC 7386) from one value to another, or undefined if they are equal. */
 export function mergePatch(before: unknown, after: unknown): unknown {
-  if (!isMap(before) || !isMap(after)) return JSON.stringify(before) === JSON.stringify(after) ? undefined : (after ?? null);
+  if (!isMap(before) || !isMap(after))
+    return JSON.stringify(before) === JSON.stringify(after) ? undefined : (after ?? null);
   const [old, next] = [new Map(Object.entries(before)), new Map(Object.entries(after))];
   const changes = [...new Set([...old.keys(), ...next.keys()])]
     .map((key) => [key, mergePatch(old.get(key), next.get(key))])

@@ -1,6 +1,11 @@
 // CodeMirror, set up for manifests.
 
-import { acceptCompletion, autocompletion, type CompletionContext, type CompletionResult } from '@codemirror/autocomplete';
+import {
+  acceptCompletion,
+  autocompletion,
+  type CompletionContext,
+  type CompletionResult,
+} from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap, indentWithTab } from '@codemirror/commands';
 import { yaml } from '@codemirror/lang-yaml';
 import { HighlightStyle, syntaxHighlighting } from '@codemirror/language';
@@ -21,7 +26,11 @@ interface Options {
   onhelp(help: { path: string; type: string; description: string } | undefined): void;
 }
 
-const SURFACE = { background: 'var(--bg-subtle)', color: 'var(--text)', borderColor: 'var(--border)' };
+const SURFACE = {
+  background: 'var(--bg-subtle)',
+  color: 'var(--text)',
+  borderColor: 'var(--border)',
+};
 const LOOK = EditorView.theme({
   '&': { height: 'max(280px, 100dvh - 350px)' },
   '&.cm-focused': { outline: 'none' },
@@ -29,7 +38,10 @@ const LOOK = EditorView.theme({
   '.cm-content': { caretColor: 'var(--text)', outline: 'none' },
   '.cm-gutters': { ...SURFACE, color: 'var(--muted)' },
   '.cm-tooltip, .cm-panels, .cm-button, .cm-textfield': SURFACE,
-  '.cm-tooltip-autocomplete ul li[aria-selected]': { background: 'var(--accent)', color: 'var(--on-accent)' },
+  '.cm-tooltip-autocomplete ul li[aria-selected]': {
+    background: 'var(--accent)',
+    color: 'var(--on-accent)',
+  },
 });
 const COLOURS = HighlightStyle.define([
   { tag: tags.propertyName, color: 'var(--accent)' },
@@ -47,10 +59,15 @@ async function complete(context: CompletionContext): Promise<CompletionResult | 
   if (!word || (!word.text && !context.explicit)) return null;
   const { key, fields, field } = await surroundings(context.state, context.pos);
   const isValue = context.matchBefore(/: +\w*/) !== null;
-  if (isValue) return { from: word.from, options: (field?.values ?? []).map((label) => ({ label })) };
+  if (isValue)
+    return { from: word.from, options: (field?.values ?? []).map((label) => ({ label })) };
   if (key !== undefined) return null;
   const options = fields.map(({ name, type, description, required }) => ({
-    label: name, apply: `${name}: `, detail: required ? `${type}, required` : type, info: description || undefined, boost: Number(required),
+    label: name,
+    apply: `${name}: `,
+    detail: required ? `${type}, required` : type,
+    info: description || undefined,
+    boost: Number(required),
   }));
   return { from: word.from, options, validFor: /^\w*$/ };
 }
@@ -66,13 +83,25 @@ export function createEditor(parent: HTMLElement, options: Options) {
     parent,
     doc: options.text,
     extensions: [
-      LOOK, lineNumbers(), highlightSpecialChars(), history(), yaml(), syntaxHighlighting(COLOURS),
+      LOOK,
+      lineNumbers(),
+      highlightSpecialChars(),
+      history(),
+      yaml(),
+      syntaxHighlighting(COLOURS),
       EditorView.lineWrapping,
       EditorView.contentAttributes.of({ 'aria-label': options.label, tabindex: '0' }),
       EditorState.readOnly.of(options.readonly),
-      options.readonly ? [] : [autocompletion({ override: [complete], icons: false }), keymap.of([{ key: 'Tab', run: acceptCompletion }, indentWithTab])],
+      options.readonly
+        ? []
+        : [
+            autocompletion({ override: [complete], icons: false }),
+            keymap.of([{ key: 'Tab', run: acceptCompletion }, indentWithTab]),
+          ],
       keymap.of([...defaultKeymap, ...historyKeymap, ...searchKeymap]),
-      linter(({ state }) => syntaxErrors(state.doc.toString()).map((error) => ({ ...error, severity: 'error' }))),
+      linter(({ state }) =>
+        syntaxErrors(state.doc.toString()).map((error) => ({ ...error, severity: 'error' })),
+      ),
       EditorView.updateListener.of(({ docChanged, selectionSet, state }) => {
         if (docChanged) options.onchange(state.doc.toString());
         if (docChanged || selectionSet) void explain(state);
@@ -83,7 +112,8 @@ export function createEditor(parent: HTMLElement, options: Options) {
   return {
     setText(text: string) {
       const { doc } = view.state;
-      if (text !== doc.toString()) view.dispatch({ changes: { from: 0, to: doc.length, insert: text } });
+      if (text !== doc.toString())
+        view.dispatch({ changes: { from: 0, to: doc.length, insert: text } });
     },
     destroy: () => view.destroy(),
   };

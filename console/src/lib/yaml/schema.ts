@@ -45,22 +45,40 @@ export function schemasOf(apiVersion: string): Promise<Schemas> {
 }
 
 /** The fields of the object that the keys `parents` lead to. */
-export function fieldsAt(schemas: Schemas, apiVersion: string, kind: string, parents: string[]): Field[] {
+export function fieldsAt(
+  schemas: Schemas,
+  apiVersion: string,
+  kind: string,
+  parents: string[],
+): Field[] {
   const resolved = (schema: Schema): Schema => {
     const name = (schema.$ref ?? schema.allOf?.[0]?.$ref)?.split('/').at(-1);
     return name ? { ...schemas[name], ...schema } : schema;
   };
   let schema = Object.values(schemas).find((one) =>
-    one['x-kubernetes-group-version-kind']?.some((it) => it.kind === kind && [it.group, it.version].filter(Boolean).join('/') === apiVersion),
+    one['x-kubernetes-group-version-kind']?.some(
+      (it) => it.kind === kind && [it.group, it.version].filter(Boolean).join('/') === apiVersion,
+    ),
   );
   for (const key of parents) {
-    const child: Schema | boolean | undefined = schema?.properties?.[key] ?? schema?.additionalProperties;
+    const child: Schema | boolean | undefined =
+      schema?.properties?.[key] ?? schema?.additionalProperties;
     if (typeof child !== 'object') return [];
     const field = resolved(child);
     schema = field.items ? resolved(field.items) : field;
   }
   return Object.entries(schema?.properties ?? {}).map(([name, property]) => {
-    const { type = 'any', description = '', enum: values = type === 'boolean' ? [true, false] : [] } = resolved(property);
-    return { name, type, description, required: schema?.required?.includes(name) ?? false, values: values.map(String) };
+    const {
+      type = 'any',
+      description = '',
+      enum: values = type === 'boolean' ? [true, false] : [],
+    } = resolved(property);
+    return {
+      name,
+      type,
+      description,
+      required: schema?.required?.includes(name) ?? false,
+      values: values.map(String),
+    };
   });
 }

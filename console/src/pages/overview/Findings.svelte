@@ -21,12 +21,17 @@
   const STATE_OF = { critical: 'failing', warning: 'warning', info: 'paused' } as const;
   const FOLDED = 5;
   const below = $derived(scope.namespace && `/namespaces/${encodeURIComponent(scope.namespace)}`);
-  const findings = load((signal) => api.get<Finding[]>(`/fairlead/v1${below}/findings`, { signal }), 5000);
+  const findings = load(
+    (signal) => api.get<Finding[]>(`/fairlead/v1${below}/findings`, { signal }),
+    5000,
+  );
   let showsAll = $state(false);
 </script>
 
 <Section title="Health">
-  {#snippet actions()}<code class="muted">{commandLine('netctl', 'doctor', ...scope.namespaces.flatMap((name) => ['-n', name]))}</code>{/snippet}
+  {#snippet actions()}<code class="muted"
+      >{commandLine('netctl', 'doctor', ...scope.namespaces.flatMap((name) => ['-n', name]))}</code
+    >{/snippet}
   <Await loaded={findings}>
     {#snippet children(all)}
       <ul class="panel">
@@ -45,7 +50,11 @@
           </li>
         {/each}
         {#if all.length > FOLDED}
-          <li><button class="quiet" onclick={() => (showsAll = !showsAll)}>{showsAll ? 'Show fewer' : `Show all ${all.length}`}</button></li>
+          <li>
+            <button class="quiet" onclick={() => (showsAll = !showsAll)}
+              >{showsAll ? 'Show fewer' : `Show all ${all.length}`}</button
+            >
+          </li>
         {/if}
       </ul>
     {/snippet}
@@ -53,9 +62,22 @@
 </Section>
 
 <style>
-  ul { margin: 0; padding: 0; list-style: none; }
-  li { padding: 10px 12px; overflow-wrap: anywhere; }
-  li + li { border-top: 1px solid var(--border); }
-  p { padding-left: 15px; }
-  strong { font-weight: 500; }
+  ul {
+    margin: 0;
+    padding: 0;
+    list-style: none;
+  }
+  li {
+    padding: 10px 12px;
+    overflow-wrap: anywhere;
+  }
+  li + li {
+    border-top: 1px solid var(--border);
+  }
+  p {
+    padding-left: 15px;
+  }
+  strong {
+    font-weight: 500;
+  }
 </style>

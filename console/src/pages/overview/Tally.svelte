@@ -7,7 +7,10 @@
   import Tile from './Tile.svelte';
 
   const { title, path, source }: { title: string; path: string; source: Source } = $props();
-  const watched = watch(() => source, () => ({ limit: 0 }));
+  const watched = watch(
+    () => source,
+    () => ({ limit: 0 }),
+  );
   const { status, total, counts } = $derived(watched.list);
 </script>
 
@@ -15,12 +18,16 @@
   <Tile {title} href={href(path)} value={status === 'loading' ? undefined : count(total)}>
     <div class="row">
       {#each STATES.filter((state) => counts[state]) as state (state)}
-        <a href={href(path, { state })}><Status {state} label="{count(counts[state] ?? 0)} {state}" /></a>
+        <a href={href(path, { state })}
+          ><Status {state} label="{count(counts[state] ?? 0)} {state}" /></a
+        >
       {/each}
     </div>
   </Tile>
 {/if}
 
 <style>
-  div { gap: 4px 12px; }
+  div {
+    gap: 4px 12px;
+  }
 </style>

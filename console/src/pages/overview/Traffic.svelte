@@ -14,13 +14,26 @@
   const { nodes }: { nodes: List } = $props();
   // As text, so that a change of a node's row does not ask again.
   const asked = $derived(
-    nodes.status === 'loading' ? undefined : nodes.rows.filter((row) => row.state !== 'failing').slice(0, NODES_MAX).map((row) => row.name).join(' '),
+    nodes.status === 'loading'
+      ? undefined
+      : nodes.rows
+          .filter((row) => row.state !== 'failing')
+          .slice(0, NODES_MAX)
+          .map((row) => row.name)
+          .join(' '),
   );
   const loaded = load(async (signal) => {
     if (asked === undefined) return undefined;
-    const paths = asked.split(' ').filter(Boolean).map((node) => `/fairlead/v1/nodes/${node}/services`);
-    const answers = await Promise.allSettled(paths.map((path) => api.get<PortRates[]>(path, { signal })));
-    const replies = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
+    const paths = asked
+      .split(' ')
+      .filter(Boolean)
+      .map((node) => `/fairlead/v1/nodes/${node}/services`);
+    const answers = await Promise.allSettled(
+      paths.map((path) => api.get<PortRates[]>(path, { signal })),
+    );
+    const replies = answers.flatMap((answer) =>
+      answer.status === 'fulfilled' ? [answer.value] : [],
+    );
     if (replies.length === 0 && answers[0]?.status === 'rejected') throw answers[0].reason;
     return replies;
   }, 10_000);
@@ -36,11 +49,20 @@
           <Empty title="No traffic">The busiest Services appear here when clients connect.</Empty>
         {:else}
           <table>
-            <thead><tr><th>Service</th><th class="number">Connections/s</th><th class="number">Received/s</th></tr></thead>
+            <thead
+              ><tr
+                ><th>Service</th><th class="number">Connections/s</th><th class="number"
+                  >Received/s</th
+                ></tr
+              ></thead
+            >
             <tbody>
               {#each services as { namespace, name, connections, received } (`${namespace}/${name}`)}
                 <tr>
-                  <td><a href={hrefOf({ resource: 'v1/services', namespace, name })}>{name}</a> <span class="muted">{namespace}</span></td>
+                  <td
+                    ><a href={hrefOf({ resource: 'v1/services', namespace, name })}>{name}</a>
+                    <span class="muted">{namespace}</span></td
+                  >
                   <td class="number">{compact(connections)}</td>
                   <td class="number">{bytes(received)}</td>
                 </tr>
@@ -49,7 +71,9 @@
           </table>
         {/if}
       </div>
-      {#if replies.length < nodes.total}<p class="muted">Counted on {replies.length} of {nodes.total} nodes.</p>{/if}
+      {#if replies.length < nodes.total}<p class="muted">
+          Counted on {replies.length} of {nodes.total} nodes.
+        </p>{/if}
     {/snippet}
   </Await>
 </Section>

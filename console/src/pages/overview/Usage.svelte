@@ -22,12 +22,23 @@
   const { nodes }: { nodes: List } = $props();
   const resource = $derived(`metrics.k8s.io/v1beta1/${scope.namespace ? 'pods' : 'nodes'}`);
   const isOffered = $derived(can('list', resource, scope.namespace));
-  const metrics = load((signal) => (isOffered ? api.get<Metrics>(apiPath(resource, scope.namespace), { signal }) : undefined), 15_000);
+  const metrics = load(
+    (signal) =>
+      isOffered ? api.get<Metrics>(apiPath(resource, scope.namespace), { signal }) : undefined,
+    15_000,
+  );
 
   const capacities = $derived(new Map(nodes.rows.map((row) => [row.name, row.facts.allocatable])));
-  const items = $derived((metrics.value?.items ?? []).filter((item) => scope.namespace || capacities.has(item.metadata.name)));
-  const usages = $derived(items.flatMap((item) => item.containers?.map((one) => one.usage) ?? [item.usage]));
-  const sum = (all: (Amounts | undefined)[], key: string) => all.reduce((total, one) => total + quantity(one?.[key]), 0);
+  const items = $derived(
+    (metrics.value?.items ?? []).filter(
+      (item) => scope.namespace || capacities.has(item.metadata.name),
+    ),
+  );
+  const usages = $derived(
+    items.flatMap((item) => item.containers?.map((one) => one.usage) ?? [item.usage]),
+  );
+  const sum = (all: (Amounts | undefined)[], key: string) =>
+    all.reduce((total, one) => total + quantity(one?.[key]), 0);
 </script>
 
 {#each isOffered ? MEASURES : [] as { title, key, format, unit } (key)}
@@ -38,8 +49,15 @@
     {:else if scope.namespace}
       <p class="muted">used by {count(items.length)} {items.length === 1 ? 'pod' : 'pods'}</p>
     {:else}
-      {@const total = sum(items.map((item) => capacities.get(item.metadata.name)), key)}
-      <p class="muted">of {format(total)}{unit}{items.length < nodes.total ? ` on ${count(items.length)} of the nodes` : ''}</p>
+      {@const total = sum(
+        items.map((item) => capacities.get(item.metadata.name)),
+        key,
+      )}
+      <p class="muted">
+        of {format(total)}{unit}{items.length < nodes.total
+          ? ` on ${count(items.length)} of the nodes`
+          : ''}
+      </p>
       <Meter label="{title} in use" {used} {total} />
     {/if}
   </Tile>

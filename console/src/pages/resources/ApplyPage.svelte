@@ -27,12 +27,32 @@
 
 <Page title="Apply YAML" trail={[{ label: 'All kinds', href: href('/resources') }]}>
   <div class="row">
-    <Review changes={async () => applications(objectsIn(text), await kinds({ fresh: true }), namespace, force)}
-      command={kubectl(scope.namespace, 'apply', '--server-side', ...(force ? ['--force-conflicts'] : []), '-f', 'manifest.yaml')}
-      disabled={!text.trim()} ondone={show} />
+    <Review
+      changes={async () =>
+        applications(objectsIn(text), await kinds({ fresh: true }), namespace, force)}
+      command={kubectl(
+        scope.namespace,
+        'apply',
+        '--server-side',
+        ...(force ? ['--force-conflicts'] : []),
+        '-f',
+        'manifest.yaml',
+      )}
+      disabled={!text.trim()}
+      ondone={show}
+    />
     <button onclick={() => chooser?.click()}>Open files</button>
-    <input type="file" hidden multiple accept=".yaml,.yml,.json" bind:this={chooser} onchange={open} />
-    <label class="row"><input type="checkbox" bind:checked={force} /> Take over fields that others manage</label>
+    <input
+      type="file"
+      hidden
+      multiple
+      accept=".yaml,.yml,.json"
+      bind:this={chooser}
+      onchange={open}
+    />
+    <label class="row"
+      ><input type="checkbox" bind:checked={force} /> Take over fields that others manage</label
+    >
     <span class="spacer"></span>
     <span class="muted">Objects without a namespace go to {namespace}.</span>
   </div>

@@ -35,21 +35,52 @@
       <div class="row head">
         <code class="spacer">{key}</code>
         {#if value?.text !== undefined}<Copy text={value.text} label="the value" />{/if}
-        {#if value}<button class="quiet" onclick={() => download(key, new Blob([value.bytes]))}>Download</button>{/if}
+        {#if value}<button class="quiet" onclick={() => download(key, new Blob([value.bytes]))}
+            >Download</button
+          >{/if}
         {#if kind === 'Secret' && can('get', resource, namespace, name)}
-          <button onclick={() => revealed.delete(key) || revealed.add(key)}>{revealed.has(key) ? 'Hide' : 'Reveal'}</button>
+          <button onclick={() => revealed.delete(key) || revealed.add(key)}
+            >{revealed.has(key) ? 'Hide' : 'Reveal'}</button
+          >
         {/if}
-        {#if value?.text !== undefined}<SetKey {row} allowed={mayEdit} existing={{ key, text: value.text }} />{/if}
-        <Action label="Remove" title="Remove {key} from {name}" danger allowed={mayEdit} done="Removed {key}" run={() => api.patch(path, removal)}
-          command={kubectl(namespace, 'patch', kind.toLowerCase(), name, '--type=merge', '-p', JSON.stringify(removal))} />
+        {#if value?.text !== undefined}<SetKey
+            {row}
+            allowed={mayEdit}
+            existing={{ key, text: value.text }}
+          />{/if}
+        <Action
+          label="Remove"
+          title="Remove {key} from {name}"
+          danger
+          allowed={mayEdit}
+          done="Removed {key}"
+          run={() => api.patch(path, removal)}
+          command={kubectl(
+            namespace,
+            'patch',
+            kind.toLowerCase(),
+            name,
+            '--type=merge',
+            '-p',
+            JSON.stringify(removal),
+          )}
+        />
       </div>
-      {#if value}<pre class="padded" class:muted={!value.text}>{value.text || (value.bytes.length > 0 ? `Binary, ${bytes(value.bytes.length)}` : 'Empty')}</pre>{/if}
+      {#if value}<pre class={['padded', { muted: !value.text }]}>{value.text ||
+            (value.bytes.length > 0 ? `Binary, ${bytes(value.bytes.length)}` : 'Empty')}</pre>{/if}
     </div>
   {:else}
-    <div class="panel"><Empty title="No keys">{mayEdit ? 'Choose Add key to store a value.' : ''}</Empty></div>
+    <div class="panel">
+      <Empty title="No keys">{mayEdit ? 'Choose Add key to store a value.' : ''}</Empty>
+    </div>
   {/each}
 </Section>
 
 <style>
-  .head { min-height: 38px; padding: 4px 6px 4px 12px; background: var(--bg-subtle); overflow-wrap: anywhere; }
+  .head {
+    min-height: 38px;
+    padding: 4px 6px 4px 12px;
+    background: var(--bg-subtle);
+    overflow-wrap: anywhere;
+  }
 </style>

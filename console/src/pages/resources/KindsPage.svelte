@@ -10,18 +10,34 @@
 
   const loaded = load(() => kinds({ fresh: true }));
   const text = $derived(router.query.q ?? '');
-  const shown = $derived((loaded.value ?? []).filter(isShown).sort((a, b) => a.kind.localeCompare(b.kind)));
+  const shown = $derived(
+    (loaded.value ?? []).filter(isShown).sort((a, b) => a.kind.localeCompare(b.kind)),
+  );
   const groups = $derived([...new Set(shown.map((kind) => kind.group))].sort());
 
   function isShown({ resource, kind, shortNames, preferred, verbs, namespaced }: Kind) {
-    const isFound = [resource, kind, ...shortNames].join(' ').toLowerCase().includes(text.trim().toLowerCase());
-    return isFound && preferred && verbs.includes('watch') && can('watch', resource, namespaced ? scope.namespace : '');
+    const isFound = [resource, kind, ...shortNames]
+      .join(' ')
+      .toLowerCase()
+      .includes(text.trim().toLowerCase());
+    return (
+      isFound &&
+      preferred &&
+      verbs.includes('watch') &&
+      can('watch', resource, namespaced ? scope.namespace : '')
+    );
   }
 </script>
 
 <Page title="All kinds">
   {#snippet actions()}<a class="button" href={href('/apply')}>Apply YAML</a>{/snippet}
-  <input type="search" placeholder="Filter" aria-label="Filter kinds" value={text} oninput={(event) => router.set({ q: event.currentTarget.value })} />
+  <input
+    type="search"
+    placeholder="Filter"
+    aria-label="Filter kinds"
+    value={text}
+    oninput={(event) => router.set({ q: event.currentTarget.value })}
+  />
   <Await {loaded}>
     <div class="panel">
       {#each groups as group (group)}
@@ -34,18 +50,43 @@
           </div>
         </section>
       {:else}
-        <Empty title="No kind to show">Clear the filter, or choose a namespace in which you have rights.</Empty>
+        <Empty title="No kind to show"
+          >Clear the filter, or choose a namespace in which you have rights.</Empty
+        >
       {/each}
     </div>
   </Await>
 </Page>
 
 <style>
-  input { width: 240px; }
-  section { display: flex; flex-wrap: wrap; column-gap: 16px; padding: 6px 12px; }
-  section + section { border-top: 1px solid var(--border); }
-  h2 { width: 220px; font-weight: 400; overflow-wrap: anywhere; }
-  h2, a { padding: 3px 0; }
-  section div { display: grid; flex: 1 1 240px; grid-template-columns: repeat(auto-fill, minmax(230px, 1fr)); column-gap: 16px; }
-  a { font-weight: 500; }
+  input {
+    width: 240px;
+  }
+  section {
+    display: flex;
+    flex-wrap: wrap;
+    column-gap: 16px;
+    padding: 6px 12px;
+  }
+  section + section {
+    border-top: 1px solid var(--border);
+  }
+  h2 {
+    width: 220px;
+    font-weight: 400;
+    overflow-wrap: anywhere;
+  }
+  h2,
+  a {
+    padding: 3px 0;
+  }
+  section div {
+    display: grid;
+    flex: 1 1 240px;
+    grid-template-columns: repeat(auto-fill, minmax(230px, 1fr));
+    column-gap: 16px;
+  }
+  a {
+    font-weight: 500;
+  }
 </style>

@@ -19,24 +19,45 @@
   const mayCreate = $derived(kind?.verbs.includes('create') && can('create', resource, namespace));
   // Many kinds have no status. Theirs would be a column of "ok".
   let hasState = $state(false);
-  const columns = $derived<ColumnSpec[]>(['name', ...(kind?.namespaced ? ['namespace' as const] : []), ...(hasState ? ['state' as const] : []), 'printed', 'age']);
+  const columns = $derived<ColumnSpec[]>([
+    'name',
+    ...(kind?.namespaced ? ['namespace' as const] : []),
+    ...(hasState ? ['state' as const] : []),
+    'printed',
+    'age',
+  ]);
 </script>
 
 <Page {title}>
   {#snippet status()}<span class="muted">{kind?.apiVersion}</span>{/snippet}
   {#snippet actions()}
-    {#if kind && mayCreate}<a class="button primary" href={href('/apply', { apiVersion: kind.apiVersion, kind: kind.kind })}>Create</a>{/if}
+    {#if kind && mayCreate}<a
+        class="button primary"
+        href={href('/apply', { apiVersion: kind.apiVersion, kind: kind.kind })}>Create</a
+      >{/if}
   {/snippet}
   <Await {loaded}>
     {#if kind}
-      <LiveTable main label={title} source={{ kinds: [resource], namespaces: namespace ? [namespace] : [] }} {columns}
-        sort={kind.kind === 'Event' ? 'recent' : 'state'} onrows={(rows) => { if (rows.some((row) => row.reason)) hasState = true; }}>
+      <LiveTable
+        main
+        label={title}
+        source={{ kinds: [resource], namespaces: namespace ? [namespace] : [] }}
+        {columns}
+        sort={kind.kind === 'Event' ? 'recent' : 'state'}
+        onrows={(rows) => {
+          if (rows.some((row) => row.reason)) hasState = true;
+        }}
+      >
         {#snippet empty()}
-          {namespace ? `The namespace ${namespace}` : 'The cluster'} has none.{mayCreate ? ' Choose Create to add one.' : ''}
+          {namespace ? `The namespace ${namespace}` : 'The cluster'} has none.{mayCreate
+            ? ' Choose Create to add one.'
+            : ''}
         {/snippet}
       </LiveTable>
     {:else}
-      <Empty title="The cluster has no such kind"><a class="link" href={href('/resources')}>See all kinds</a></Empty>
+      <Empty title="The cluster has no such kind"
+        ><a class="link" href={href('/resources')}>See all kinds</a></Empty
+      >
     {/if}
   </Await>
 </Page>

@@ -26,7 +26,10 @@
   const target = $derived({ resource, namespace, name });
   const watched = watchOne<ApiObject>(() => target);
   const list = $derived(href(listPath(resource)));
-  const trail = $derived([{ label: pluralTitle({ kind: watched.row?.kind ?? '', plural }), href: list }, ...(namespace ? [{ label: namespace }] : [])]);
+  const trail = $derived([
+    { label: pluralTitle({ kind: watched.row?.kind ?? '', plural }), href: list },
+    ...(namespace ? [{ label: namespace }] : []),
+  ]);
   const tabs = $derived([
     { id: 'summary', label: 'Summary' },
     can('watch', 'v1/events', namespace ?? 'default') && { id: 'events', label: 'Events' },
@@ -35,8 +38,14 @@
 </script>
 
 <Page title={name} {trail}>
-  {#snippet status()}{#if watched.row?.reason}<Status state={watched.row.state} label={watched.row.reason} />{/if}{/snippet}
-  {#snippet actions()}<DeleteAction target={{ ...target, kind: watched.row?.kind ?? '' }} then={list} />{/snippet}
+  {#snippet status()}{#if watched.row?.reason}<Status
+        state={watched.row.state}
+        label={watched.row.reason}
+      />{/if}{/snippet}
+  {#snippet actions()}<DeleteAction
+      target={{ ...target, kind: watched.row?.kind ?? '' }}
+      then={list}
+    />{/snippet}
   <Found list={watched.list}>
     {#snippet children(object, row)}
       <Tabs {tabs}>

@@ -13,33 +13,57 @@
   import Data from './Data.svelte';
 
   const { object, row, columns }: { object: ApiObject; row: Row; columns: Column[] } = $props();
-  const annotations = $derived(Object.entries(object.metadata.annotations ?? {}).filter(([key]) => key !== LAST_APPLIED));
+  const annotations = $derived(
+    Object.entries(object.metadata.annotations ?? {}).filter(([key]) => key !== LAST_APPLIED),
+  );
   // A custom kind may give this field any shape.
-  const conditions = $derived(Array.isArray(object.status?.conditions) ? object.status.conditions.filter(Boolean) : []);
-  const quota = $derived(row.resource === 'v1/resourcequotas' ? (object.status as Partial<Record<'hard' | 'used', Record<string, string>>> | undefined) : undefined);
+  const conditions = $derived(
+    Array.isArray(object.status?.conditions) ? object.status.conditions.filter(Boolean) : [],
+  );
+  const quota = $derived(
+    row.resource === 'v1/resourcequotas'
+      ? (object.status as Partial<Record<'hard' | 'used', Record<string, string>>> | undefined)
+      : undefined,
+  );
 </script>
 
-{#if row.error}<p class="notice {row.state === 'failing' ? 'failing' : 'warning'}">{row.error}</p>{/if}
+{#if row.error}<p class="notice {row.state === 'failing' ? 'failing' : 'warning'}">
+    {row.error}
+  </p>{/if}
 <dl class="facts">
   {#each columns as { name, description }, index (index)}
     {@const cell = String(row.cells[index] ?? '')}
-    {#if cell && cell !== '<none>'}<dt title={description}>{name}</dt><dd>{cell}</dd>{/if}
+    {#if cell && cell !== '<none>'}<dt title={description}>{name}</dt>
+      <dd>{cell}</dd>{/if}
   {/each}
-  {#if row.facts.owner}<dt>Owner</dt><dd><ObjectLink to={{ ...row.facts.owner, namespace: row.namespace }} /></dd>{/if}
-  <dt>Created</dt><dd><Age time={row.created} /> ago</dd>
-  <dt>Labels</dt><dd><Labels labels={object.metadata.labels} /></dd>
-  {#if annotations.length > 0}<dt>Annotations</dt><dd><Labels labels={Object.fromEntries(annotations)} /></dd>{/if}
+  {#if row.facts.owner}<dt>Owner</dt>
+    <dd><ObjectLink to={{ ...row.facts.owner, namespace: row.namespace }} /></dd>{/if}
+  <dt>Created</dt>
+  <dd><Age time={row.created} /> ago</dd>
+  <dt>Labels</dt>
+  <dd><Labels labels={object.metadata.labels} /></dd>
+  {#if annotations.length > 0}<dt>Annotations</dt>
+    <dd><Labels labels={Object.fromEntries(annotations)} /></dd>{/if}
 </dl>
 {#if row.resource === 'v1/configmaps' || row.resource === 'v1/secrets'}<Data {object} {row} />{/if}
 {#if quota?.hard}
   <Section title="Usage">
     <div class="panel">
       <table>
-        <thead><tr><th>Resource</th><th class="number">Used</th><th class="number">Limit</th><th>Share</th></tr></thead>
+        <thead
+          ><tr
+            ><th>Resource</th><th class="number">Used</th><th class="number">Limit</th><th>Share</th
+            ></tr
+          ></thead
+        >
         <tbody>
           {#each Object.entries(quota.hard) as [name, hard] (name)}
             {@const used = quota.used?.[name] ?? '0'}
-            <tr><td>{name}</td><td class="number">{used}</td><td class="number">{hard}</td><td><Meter label={name} used={quantity(used)} total={quantity(hard)} /></td></tr>
+            <tr
+              ><td>{name}</td><td class="number">{used}</td><td class="number">{hard}</td><td
+                ><Meter label={name} used={quantity(used)} total={quantity(hard)} /></td
+              ></tr
+            >
           {/each}
         </tbody>
       </table>
@@ -49,7 +73,11 @@
 {#if conditions.length > 0}<Section title="Conditions"><Conditions {conditions} /></Section>{/if}
 {#if row.namespace && row.facts.selector && can('watch', 'v1/pods', row.namespace)}
   <Section title="Pods">
-    <LiveTable label="Pods" source={sources.podsOf(row.namespace, row.facts.selector)} columns={['name', 'state', 'error', 'age']}>
+    <LiveTable
+      label="Pods"
+      source={sources.podsOf(row.namespace, row.facts.selector)}
+      columns={['name', 'state', 'error', 'age']}
+    >
       {#snippet empty()}No pod has the labels {row.facts.selector}.{/snippet}
     </LiveTable>
   </Section>

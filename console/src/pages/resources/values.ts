@@ -16,12 +16,16 @@ export interface Value {
 
 export function valueOf(holder: Holder, key: string): Value {
   const plain = new Map(Object.entries(holder.data ?? {})).get(key);
-  if (holder.kind === 'ConfigMap' && plain !== undefined) return { bytes: new TextEncoder().encode(plain), text: plain };
+  if (holder.kind === 'ConfigMap' && plain !== undefined)
+    return { bytes: new TextEncoder().encode(plain), text: plain };
   const encoded = plain ?? new Map(Object.entries(holder.binaryData ?? {})).get(key) ?? '';
   const bytes = Uint8Array.from(atob(encoded), (letter) => letter.charCodeAt(0));
   if (holder.kind === 'ConfigMap' || bytes.includes(0)) return { bytes };
   try {
-    return { bytes, text: new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes) };
+    return {
+      bytes,
+      text: new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes),
+    };
   } catch {
     return { bytes };
   }

@@ -32,19 +32,31 @@
 <svelte:window onbeforeunload={(event) => text !== original && event.preventDefault()} />
 
 {#if isHidden}
-  <div class="panel"><Empty title="The YAML contains the Secret's values"><button onclick={() => (isRevealed = true)}>Show it</button></Empty></div>
+  <div class="panel">
+    <Empty title="The YAML contains the Secret's values"
+      ><button onclick={() => (isRevealed = true)}>Show it</button></Empty
+    >
+  </div>
 {:else}
   <Await {loaded}>
     {#snippet children(object)}
       <div class="stack">
         <div class="row">
           {#if mayEdit}
-            <Review changes={() => [edit({ resource, namespace, name }, object, objectsIn(text))]}
-              command={kubectl(namespace, 'edit', qualifiedName(resource), name)} disabled={text === original} ondone={reload} />
+            <Review
+              changes={() => [edit({ resource, namespace, name }, object, objectsIn(text))]}
+              command={kubectl(namespace, 'edit', qualifiedName(resource), name)}
+              disabled={text === original}
+              ondone={reload}
+            />
           {/if}
           <button onclick={reload}>{text === original ? 'Reload' : 'Discard changes'}</button>
           <span class="spacer"></span>
-          {#if object.status}<button class="quiet" aria-pressed={showsStatus} onclick={() => (showsStatus = !showsStatus)}>Status</button>{/if}
+          {#if object.status}<button
+              class="quiet"
+              aria-pressed={showsStatus}
+              onclick={() => (showsStatus = !showsStatus)}>Status</button
+            >{/if}
           <Copy {text} label="the YAML" />
         </div>
         {#if showsStatus}<pre class="panel padded">{toYaml({ status: object.status })}</pre>{/if}

@@ -35,29 +35,42 @@
     try {
       for (const [index, one] of all.entries()) {
         await commit(one).catch((error: unknown) => {
-          throw new Error(`${index > 0 ? `Applied ${index} of ${all.length}. ` : ''}${asFailure(error).message}`);
+          throw new Error(
+            `${index > 0 ? `Applied ${index} of ${all.length}. ` : ''}${asFailure(error).message}`,
+          );
         });
       }
     } finally {
       previews = undefined;
     }
-    toast(all.length === 1 ? `Applied ${all[0]?.change.target.name}` : `Applied ${all.length} objects`);
+    toast(
+      all.length === 1 ? `Applied ${all[0]?.change.target.name}` : `Applied ${all.length} objects`,
+    );
     ondone(all.map(({ change }) => change));
   }
 </script>
 
-<button class="primary" {disabled} aria-busy={isBusy} onclick={() => attempt(review)}>Review changes</button>
+<button class="primary" {disabled} aria-busy={isBusy} onclick={() => attempt(review)}
+  >Review changes</button
+>
 {#if failure}<pre class="notice failing" role="alert">{failure}</pre>{/if}
 {#if previews}
   <Dialog title="Result of the dry run" wide onclose={() => (previews = undefined)}>
     {#each previews as { change, before, lines }, index (index)}
       <div class="panel">
         <h3>
-          {change.target.kind} {change.target.name}
-          <span class="muted">{change.target.namespace && `in ${change.target.namespace} `}{!before ? 'is new' : lines.length > 0 ? 'changes' : 'stays as it is'}</span>
+          {change.target.kind}
+          {change.target.name}
+          <span class="muted"
+            >{change.target.namespace && `in ${change.target.namespace} `}{!before
+              ? 'is new'
+              : lines.length > 0
+                ? 'changes'
+                : 'stays as it is'}</span
+          >
         </h3>
         {#each lines as { mark, text }, place (place)}
-          <pre class:added={mark === '+'} class:removed={mark === '-'}>{mark} {text}</pre>
+          <pre class={{ added: mark === '+', removed: mark === '-' }}>{mark} {text}</pre>
         {/each}
       </div>
     {/each}
@@ -65,16 +78,36 @@
     <div class="row">
       <span class="spacer"></span>
       <button onclick={() => (previews = undefined)}>Keep editing</button>
-      <button class="primary" disabled={isBusy || changed.length === 0} onclick={() => attempt(apply)}>Apply</button>
+      <button
+        class="primary"
+        disabled={isBusy || changed.length === 0}
+        onclick={() => attempt(apply)}>Apply</button
+      >
     </div>
   </Dialog>
 {/if}
 
 <style>
-  .notice { flex-basis: 100%; order: 1; }
-  h3 { padding: 6px 12px; background: var(--bg-subtle); }
-  h3 span { font-weight: 400; }
-  .panel pre { padding: 0 12px; }
-  .added { background: var(--ok-bg); color: var(--ok); }
-  .removed { background: var(--failing-bg); color: var(--failing); }
+  .notice {
+    flex-basis: 100%;
+    order: 1;
+  }
+  h3 {
+    padding: 6px 12px;
+    background: var(--bg-subtle);
+  }
+  h3 span {
+    font-weight: 400;
+  }
+  .panel pre {
+    padding: 0 12px;
+  }
+  .added {
+    background: var(--ok-bg);
+    color: var(--ok);
+  }
+  .removed {
+    background: var(--failing-bg);
+    color: var(--failing);
+  }
 </style>
