@@ -10,17 +10,19 @@ use testbed::{Progress, Workspace};
 use crate::cargo;
 
 /// Each target, and the length of its longest input in bytes. Short inputs keep the runs fast.
-const TARGETS: [(&str, usize); 11] = [
+const TARGETS: [(&str, usize); 13] = [
     ("apply", 160),
     ("bfd", 96),
     ("bgp", 256),
     ("cel", 80),
     ("continue_token", 128),
+    ("flow_sync", 256),
     ("frames", 256),
     ("json", 384),
     ("patch", 256),
     ("protobuf", 256),
     ("selector", 128),
+    ("vrrp", 128),
     ("yaml", 128),
 ];
 /// The code is safe Rust, so overflow checks replace a sanitizer.

@@ -18,44 +18,56 @@ const ADVERTISEMENT: u8 = 1;
 
 /// A message, with the fields of its IP header that VRRP checks.
 #[derive(Clone, Debug)]
-pub(crate) struct Packet {
-    pub(crate) source: IpAddr,
-    pub(crate) destination: IpAddr,
-    pub(crate) hop_limit: u8,
-    pub(crate) message: Vec<u8>,
+pub struct Packet {
+    /// The sender.
+    pub source: IpAddr,
+    /// VRRP's group, or this machine.
+    pub destination: IpAddr,
+    /// The TTL, in IPv4.
+    pub hop_limit: u8,
+    /// The bytes after the IP header.
+    pub message: Vec<u8>,
 }
 
 /// An accepted advertisement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Advertisement {
+pub struct Advertisement {
     /// 0 if the master resigns.
-    pub(crate) priority: u8,
-    pub(crate) interval: Duration,
+    pub priority: u8,
+    /// The master's time between advertisements.
+    pub interval: Duration,
     /// Whether it lists the same addresses as this machine. A difference is no reason for two masters.
-    pub(crate) has_same_vips: bool,
+    pub has_same_vips: bool,
 }
 
 /// Why an advertisement for this virtual router is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refusal {
+pub enum Refusal {
+    /// Its type, length or interval is impossible.
     #[error("it is malformed")]
     Malformed,
+    /// It was damaged.
     #[error("its checksum is wrong")]
     Checksum,
+    /// Its hop limit is below 255.
     #[error("a router has forwarded it; name the sender in `peers`")]
     Forwarded,
+    /// Unicast is used, and the sender is no peer.
     #[error("its sender is not in `peers`; add it, or choose another `id`")]
     Stranger,
+    /// It has this other version.
     #[error("it is of version {0}; give all machines the same `version`")]
     Version(u8),
+    /// The type of authentication or the password differs.
     #[error("its authentication differs; give all machines the same `password`")]
     Password,
+    /// It has this other interval, in seconds.
     #[error("its interval is {0} s; in version 2 all machines need the same `interval`")]
     Interval(u8),
 }
 
 /// Builds the message for a packet from `source` to `destination`.
-pub(crate) fn encode(
+pub fn encode(
     settings: &RouterSettings,
     priority: u8,
     source: IpAddr,
@@ -69,20 +81,26 @@ pub(crate) fn encode(
     });
     message.extend([0, 0]);
     message.extend(settings.vips.iter().flat_map(|vip| octets(*vip)));
-    let sum = match settings.version {
-        Version::Two { password } => {
-            message.extend(password.unwrap_or_default());
-            checksum::sum(&message)
-        }
-        // RFC 9568 drops IPv4's pseudo-header, but keepalived 2.2 insists on it.
-        Version::Three => sum_with_pseudo_header(source, destination, &message),
-    };
-    message[6..8].copy_from_slice(&(!sum).to_ne_bytes());
+    if let Version::Two { password } = settings.version {
+        message.extend(password.unwrap_or_default());
+    }
+    set_checksum(settings.version, source, destination, &mut message);
     message
 }
 
+/// Writes the checksum into `message`, which must have at least its header of 8 bytes.
+pub fn set_checksum(version: Version, source: IpAddr, destination: IpAddr, message: &mut [u8]) {
+    message[6..8].fill(0);
+    let sum = match version {
+        Version::Two { .. } => checksum::sum(message),
+        // RFC 9568 drops IPv4's pseudo-header, but keepalived 2.2 insists on it.
+        Version::Three => sum_with_pseudo_header(source, destination, message),
+    };
+    message[6..8].copy_from_slice(&(!sum).to_ne_bytes());
+}
+
 /// Checks a packet as §7.1 of both RFCs says. Returns `None` if it is for another virtual router.
-pub(crate) fn decode(
+pub fn decode(
     settings: &RouterSettings,
     packet: &Packet,
 ) -> Result<Option<Advertisement>, Refusal> {

@@ -7,12 +7,14 @@
 //! | `router`, `socket` | one virtual router's task and its I/O |
 //! | `machine`, `advertisement` | its states and its message, both pure |
 //! | `sync` | copies of flow entries, between balancers |
+//! | `codec` | the decoders of both protocols, for fuzzing |
 //!
 //! This crate knows nothing of the standalone file or of services.
 
 #![forbid(unsafe_code)]
 
 mod advertisement;
+pub mod codec;
 mod failover;
 mod machine;
 mod metrics;

@@ -4,11 +4,11 @@
 //! reading the maps in rounds, so the packet path does no extra work. A frame without records ends
 //! a round. Nothing is sent about removals: each balancer's sweep expires its own entries.
 
-mod channel;
+pub(crate) mod channel;
 mod ledger;
 mod receiver;
 mod sender;
-mod wire;
+pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -82,3 +82,9 @@ fn routing_protocols_keep_their_properties() {
     replay("bgp", crate::bgp);
     replay("bfd", crate::bfd);
 }
+
+#[test]
+fn failover_messages_keep_their_properties() {
+    replay("vrrp", crate::vrrp);
+    replay("flow_sync", crate::flow_sync);
+}

@@ -17,12 +17,15 @@ const FRAME_BYTES_MAX: u32 = 1 << 20;
 
 /// Which end of a connection this is.
 #[derive(Clone, Copy)]
-pub(super) enum End {
+pub enum End {
+    /// It dials, and sends its flows.
     Sender,
+    /// It listens.
     Receiver,
 }
 
-pub(super) struct Channel<S> {
+/// One end of a connection.
+pub struct Channel<S> {
     stream: S,
     key: LessSafeKey,
     frames: u64,
@@ -30,7 +33,7 @@ pub(super) struct Channel<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     /// Exchanges the greetings. A wrong secret shows only in [`Self::receive`].
-    pub(super) async fn open(mut stream: S, secret: &[u8], end: End) -> io::Result<Self> {
+    pub async fn open(mut stream: S, secret: &[u8], end: End) -> io::Result<Self> {
         let own = [&GREETING[..], &rand::random::<[u8; 32]>()].concat();
         stream.write_all(&own).await?;
         let mut other = vec![0; own.len()];
@@ -62,7 +65,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     }
 
     /// Returns the next frame's content. The error is `InvalidData` if the frame is not authentic.
-    pub(super) async fn receive(&mut self) -> io::Result<Vec<u8>> {
+    pub async fn receive(&mut self) -> io::Result<Vec<u8>> {
         let length = self.stream.read_u32().await?;
         if length > FRAME_BYTES_MAX {
             return Err(invalid("a frame is too long"));

@@ -17,7 +17,7 @@ const FLOW: u8 = 2;
 const TRANSLATED_FLOW: u8 = 3;
 
 /// Appends `record` to `frame`.
-pub(super) fn encode(record: &Record, frame: &mut Vec<u8>) {
+pub fn encode(record: &Record, frame: &mut Vec<u8>) {
     let (kind, client) = match record.subject {
         Subject::Affinity { client } => (AFFINITY, client),
         Subject::Flow(flow) if flow.translation.is_none() => (FLOW, flow.key.source),
@@ -43,7 +43,7 @@ pub(super) fn encode(record: &Record, frame: &mut Vec<u8>) {
 }
 
 /// The records of a frame, or `None` if it is malformed.
-pub(super) fn decode(mut frame: &[u8]) -> Option<Vec<Record>> {
+pub fn decode(mut frame: &[u8]) -> Option<Vec<Record>> {
     let mut records = Vec::new();
     while !frame.is_empty() {
         records.push(record(&mut frame)?);
