@@ -70,7 +70,13 @@ struct Cli {
 impl Cli {
     /// What to do; nothing was asked for if `None`.
     fn command(self) -> Option<Command> {
-        let balance = |file| Command::Standalone(Standalone { file, check: false });
+        let balance = |file| {
+            Command::Standalone(Standalone {
+                file: Some(file),
+                check: false,
+                verb: None,
+            })
+        };
         self.command.or(self.standalone.map(balance))
     }
 }
@@ -95,12 +101,27 @@ enum Command {
 }
 
 #[derive(Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    disable_help_subcommand = true
+)]
 struct Standalone {
     /// Services and their real servers, as YAML.
-    file: PathBuf,
+    #[arg(required = true)]
+    file: Option<PathBuf>,
     /// Only check the file, and exit.
     #[arg(long)]
     check: bool,
+    #[command(subcommand)]
+    verb: Option<StandaloneVerb>,
+}
+
+#[derive(Subcommand)]
+enum StandaloneVerb {
+    /// Print a standalone file for a configuration of keepalived or ipvsadm, and name each line that
+    /// is not carried over.
+    Import(standalone::import::Import),
 }
 
 #[derive(Args)]
@@ -260,8 +281,12 @@ async fn serve(command: Command) -> anyhow::Result<()> {
         Command::Registry(Registry { data_dir, listen }) => {
             images::serve_registry(&data_dir.data_dir, listen).await
         }
-        Command::Standalone(Standalone { file, check: true }) => standalone::try_out(&file),
-        Command::Standalone(Standalone { file, check: false }) => standalone::run(&file).await,
+        Command::Standalone(Standalone { file, check, verb }) => match (verb, file) {
+            (Some(StandaloneVerb::Import(import)), _) => standalone::import::run(&import),
+            (None, Some(file)) if check => standalone::try_out(&file),
+            (None, Some(file)) => standalone::run(&file).await,
+            (None, None) => unreachable!("clap requires a file or a verb"),
+        },
         Command::Cleanup(Cleanup {
             standalone: Some(file),
             ..

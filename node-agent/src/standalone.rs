@@ -9,6 +9,7 @@ mod field;
 mod file;
 mod floods;
 mod ids;
+pub(crate) mod import;
 mod metrics_port;
 mod problem;
 mod watch;
@@ -123,14 +124,20 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
 /// Says whether the file at `path` would be taken.
 pub(crate) fn try_out(path: &Path) -> anyhow::Result<()> {
     let (_, file) = read(path)?;
-    bgp::wanted(path, &file)?;
+    try_plan(path, &file)?;
+    println!("{}: fine, {} services", path.display(), file.services.len());
+    Ok(())
+}
+
+/// Applies the rules of the plan, which come after those of the file.
+fn try_plan(path: &Path, file: &File) -> anyhow::Result<()> {
+    bgp::wanted(path, file)?;
     let seed = Seed([0; 16]);
-    let changes = Changes::whole(compile(&file, seed));
+    let changes = Changes::whole(compile(file, seed));
     let own = NodeName::new(&file.node.value.name);
     fairlead_plan::desired::Desired::default()
         .advance(&changes, &own)
         .with_context(|| format!("{}", path.display()))?;
-    println!("{}: fine, {} services", path.display(), file.services.len());
     Ok(())
 }
 

@@ -6,6 +6,7 @@ mod bgp;
 mod client;
 mod failover;
 mod floods;
+mod import;
 mod lvs;
 mod metrics;
 mod modes;

@@ -26,7 +26,7 @@ pub fn check_flags(program: Command) {
 
 /// Appends `command`, which a user calls as `call`, and its subcommands.
 fn describe(command: &Command, call: &str, text: &mut String) {
-    let usage = match command.has_subcommands() {
+    let usage = match command.has_subcommands() && command.get_positionals().next().is_none() {
         true => String::new(),
         false => {
             let operands = command.get_positionals();

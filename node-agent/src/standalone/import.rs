@@ -1,0 +1,214 @@
+//! `fairlead-agent standalone import`: turns a `keepalived.conf`, or the output of `ipvsadm-save`,
+//! into a standalone file.
+//!
+//! | modules | job |
+//! |---|---|
+//! | `text`, `preprocessor`, `syntax`, `ipvsadm` | read either format into keepalived's statements |
+//! | `statement`, `reasons` | remember which statements were used, and report all others |
+//! | `frontends`, `services`, `checks`, `routers` | translate statements into a draft |
+//! | `draft` | remove from the draft whatever the agent would refuse, and print it |
+
+mod checks;
+mod draft;
+mod frontends;
+mod ipvsadm;
+mod preprocessor;
+mod reasons;
+mod routers;
+mod services;
+mod statement;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    io::{self, Write},
+    net::IpAddr,
+    path::PathBuf,
+};
+
+use anyhow::{Context, ensure};
+use clap::Args;
+
+use self::{
+    draft::Item,
+    frontends::Mark,
+    statement::{Note, Statement},
+};
+use super::{field::Seed, file::host_name};
+
+#[derive(Args)]
+pub(crate) struct Import {
+    /// A keepalived.conf, or the output of `ipvsadm-save -n`; `-` is standard input.
+    file: PathBuf,
+    /// This machine's own address. For dual stack, add an address of the other family.
+    #[arg(
+        long = "address",
+        value_name = "IP[,IP]",
+        value_delimiter = ',',
+        required = true
+    )]
+    addresses: Vec<IpAddr>,
+    /// An interface for VIPs or servers; may be given several times [default: those of the VRRP
+    /// instances].
+    #[arg(long = "uplink", value_name = "INTERFACE")]
+    uplinks: Vec<String>,
+    /// The packets that the firewall gives a mark, such as `1=192.0.2.1:21,30000-31000`; may be
+    /// given several times. Append `/udp` for UDP.
+    #[arg(long = "fwmark", value_name = "MARK=VIP:PORTS")]
+    marks: Vec<Mark>,
+    /// Selects keepalived's lines that begin with `@ID` [default: the host name].
+    #[arg(long, value_name = "ID")]
+    config_id: Option<String>,
+}
+
+/// A translation.
+struct Imported {
+    /// The standalone file, which has passed the agent's check. `None` if no service is left.
+    yaml: Option<String>,
+    /// The lines that were left out or changed, in the order of reading.
+    notes: BTreeSet<Note>,
+    /// Steps that remain for the user.
+    hints: Vec<String>,
+}
+
+/// Prints the standalone file on stdout, and the notes on stderr.
+pub(crate) fn run(options: &Import) -> anyhow::Result<()> {
+    let imported = import(options, Seed(rand::random()))?;
+    for note in &imported.notes {
+        eprintln!("{note}");
+    }
+    let yaml = imported.yaml.with_context(|| {
+        let file = options.file.display();
+        format!("{file} has no virtual server that can be carried over")
+    })?;
+    for hint in &imported.hints {
+        eprintln!("next: {hint}");
+    }
+    io::stdout()
+        .write_all(yaml.as_bytes())
+        .context("cannot write the file")
+}
+
+fn import(options: &Import, seed: Seed) -> anyhow::Result<Imported> {
+    ensure!(
+        options.addresses.len() <= 2,
+        "--address takes one address of each family"
+    );
+    let mut notes = BTreeSet::new();
+    let mut hints = Vec::new();
+    let text = text::read(&options.file)?;
+    ensure!(
+        !text.contains("IP Virtual Server version"),
+        "this is a listing of `ipvsadm -L`; import the output of `ipvsadm-save -n`"
+    );
+    let root = if ipvsadm::is_its_format(&text) {
+        hints.push("IPVS checks no server; add `health` to each service".to_owned());
+        ipvsadm::parse(&options.file, &text)
+    } else {
+        let host = host_name();
+        let short = host.split('.').next().unwrap_or_default();
+        let id = options.config_id.as_deref().unwrap_or(short);
+        let lines = preprocessor::expand(&options.file, &text, id, &mut notes)?;
+        syntax::parse(lines)?
+    };
+    let yaml = translate(&root, options, seed, &mut hints)?;
+    root.report(&mut notes);
+    Ok(Imported { yaml, notes, hints })
+}
+
+fn translate(
+    root: &Statement,
+    options: &Import,
+    seed: Seed,
+    hints: &mut Vec<String>,
+) -> anyhow::Result<Option<String>> {
+    let drafts = services::translate(root, &options.marks);
+    let mut node = node(root, options);
+    if drafts.is_empty() {
+        routers::translate(root, &HashSet::new(), &options.addresses);
+        return Ok(None);
+    }
+    ensure!(
+        node.get("uplinks").is_some(),
+        "name the interface that receives the VIPs' packets with --uplink"
+    );
+    // Each repair reads its file again, so most of them happen in files of one service.
+    let mut services = Vec::new();
+    for service in drafts {
+        let mut alone = file(root, node.clone(), None, vec![service]);
+        alone.repair()?;
+        services.extend_from_slice(alone.entries("services"));
+    }
+    let served = services.iter().flat_map(|one| one.addresses("vips"));
+    let routers = routers::translate(root, &served.collect(), &options.addresses);
+    let failover = (!routers.is_empty()).then(|| {
+        node.set("hash_seed", Item::text(root, &seed.to_text()));
+        Item::map(root).with("routers", Item::list(root, routers).essential())
+    });
+    let mut whole = file(root, node, failover, services);
+    whole.repair()?;
+    hints.extend(hints_for(&whole));
+    Ok((!whole.entries("services").is_empty()).then(|| whole.yaml()))
+}
+
+fn node<'a>(root: &'a Statement, options: &Import) -> Item<'a> {
+    let mut node = Item::map(root);
+    if let Some((line, name)) = root
+        .global("router_id")
+        .and_then(Statement::value::<String>)
+    {
+        node.set("name", Item::text(line, &name));
+    }
+    for (key, address) in ["address", "other_address"].iter().zip(&options.addresses) {
+        node.set(key, Item::address(root, *address));
+    }
+    let mut uplinks = options.uplinks.clone();
+    if uplinks.is_empty() {
+        uplinks = routers::interfaces(root);
+    }
+    if !uplinks.is_empty() {
+        let names = uplinks.iter().map(|name| Item::text(root, name));
+        node.set("uplinks", Item::list(root, names));
+    }
+    node
+}
+
+fn file<'a>(
+    root: &'a Statement,
+    node: Item<'a>,
+    failover: Option<Item<'a>>,
+    services: Vec<Item<'a>>,
+) -> Item<'a> {
+    let mut file = Item::map(root).with("node", node);
+    if let Some(failover) = failover {
+        file.set("failover", failover);
+    }
+    file.with("services", Item::list(root, services))
+}
+
+fn hints_for(file: &Item<'_>) -> Vec<String> {
+    let mut hints = Vec::new();
+    let services = file.entries("services").iter();
+    let mut unmoved: BTreeSet<_> = services.flat_map(|one| one.addresses("vips")).collect();
+    if let Some(failover) = file.get("failover") {
+        hints.push("node.hash_seed is new; give all balancers the same one".to_owned());
+        for router in failover.entries("routers") {
+            for address in [router.addresses("vips"), router.addresses("unlisted")].concat() {
+                unmoved.remove(&address);
+            }
+        }
+    }
+    if let Some(first) = unmoved.first() {
+        let vips = match unmoved.len() - 1 {
+            0 => first.to_string(),
+            more => format!("{first} and {more} more"),
+        };
+        hints.push(format!(
+            "no virtual router announces {vips}; route such VIPs here, or set `announce: true`"
+        ));
+    }
+    hints
+}
