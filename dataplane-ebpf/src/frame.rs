@@ -1,5 +1,6 @@
 //! Bounds-checked access to a packet's bytes. No other module creates packet pointers.
 
+use aya_ebpf::EbpfContext;
 use aya_ebpf::bindings::xdp_action::{XDP_DROP, XDP_PASS, XDP_TX};
 use aya_ebpf::bindings::{__sk_buff, TC_ACT_OK, TC_ACT_STOLEN, xdp_md};
 use aya_ebpf::helpers::{
@@ -37,7 +38,7 @@ macro_rules! read {
 pub(crate) use read;
 
 /// A packet that begins with its Ethernet header: an XDP buffer or an skb.
-pub trait Frame {
+pub trait Frame: EbpfContext {
     /// Whether the program is XDP, so that the packets it passes reach the TC program.
     const IS_XDP: bool;
     /// The action that passes a packet.

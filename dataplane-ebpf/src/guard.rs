@@ -59,6 +59,40 @@ pub fn check_node<F: Frame>(config: &Config, packet: &Packet) -> Result<(), Drop
     check_source::<F>(NODE_SLOT, &packet.flow.source, traits)
 }
 
+/// Counts a SYN for the service in `slot`, which may use cookies. Returns whether it uses them now.
+#[inline(always)]
+pub fn uses_cookies(config: &Config, slot: u32) -> bool {
+    exceeds_threshold(config, slot).unwrap_or(false)
+}
+
+#[inline(always)]
+fn exceeds_threshold(config: &Config, slot: u32) -> Option<bool> {
+    let root = Root(word(ROOT)?);
+    if slot >= root.slots() {
+        return None;
+    }
+    let cost = word(root.at() + guard::offset_of(slot) + 2)? as u32;
+    if cost == 0 {
+        return Some(true);
+    }
+    // No source's limit has the top bit.
+    let key = Key::new(&config.seed, 0, !slot);
+    let first = RATES.get_ptr_mut(key.index())?;
+    let second = RATES.get_ptr_mut(key.index() + 1)?;
+    let now = rate::ticks(kernel::jiffies(), recent::periods_in_a_jiffy());
+    // SAFETY: as in `Source::charge`.
+    unsafe {
+        let (exceeds, change) =
+            key.meter([first.read_volatile(), second.read_volatile()], now, cost);
+        match change {
+            Some((false, cell)) => first.write_volatile(cell),
+            Some((true, cell)) => second.write_volatile(cell),
+            None => {}
+        }
+        Some(exceeds)
+    }
+}
+
 #[inline(always)]
 fn check_source<F: Frame>(slot: u32, source: &Address, traits: u32) -> Result<(), DropReason> {
     let half =

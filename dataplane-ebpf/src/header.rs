@@ -307,6 +307,17 @@ impl Tcp {
     pub const fn header_length(&self) -> u32 {
         (self.data_offset >> 4) as u32 * 4
     }
+
+    /// The sum of the words of a generated header, whose checksum and urgent pointer are zero.
+    #[inline(always)]
+    pub fn sum(&self) -> u64 {
+        u64::from(self.source_be)
+            + u64::from(self.destination_be)
+            + u64::from(self.sequence)
+            + u64::from(self.acknowledgement)
+            + u64::from(u16::from_ne_bytes([self.data_offset, self.flags]))
+            + u64::from(self.window)
+    }
 }
 
 /// UDP (RFC 768).

@@ -15,7 +15,9 @@ use crate::pick::{self, Choice};
 use crate::stage::{FORWARDED, XdpStage, xdp_action};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::vlan::{self, Tags};
-use crate::{decap, echo, forward, fragment, guard, lookup, nat, probe, reset, stats, track};
+use crate::{
+    cookie, decap, echo, forward, fragment, guard, lookup, nat, probe, reset, stats, track,
+};
 
 /// Sends a packet for a VIP to its backend's node. Passes the packet if it is not for a VIP, the
 /// backend is local, or the neighbour is unresolved.
@@ -117,7 +119,12 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         found
     } else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
-        if nat::may_use_fast_path(table.service, frontend, packet) {
+        if table.has_cookies() {
+            match cookie::answer(ctx)? {
+                cookie::NOT_ANSWERED => {}
+                action => return Ok(action),
+            }
+        } else if nat::may_use_fast_path(table.service, frontend, packet) {
             match nat::fast_request_xdp(ctx)? {
                 nat::NEEDS_SLOW_PATH => {}
                 action => return Ok(action),

@@ -6,7 +6,7 @@
 //! | control flow | `stage` names the next step; `tail` continues in another program; `verdict` is the one exit and counts drops |
 //! | packet bytes | `wire`, `header`, `frame`, `parse` |
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
-//! | floods | `guard` |
+//! | floods | `guard`, `cookie` |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
 //! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `host`, `rewrite` |
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
@@ -32,6 +32,7 @@ mod announce;
 mod atomic;
 mod border;
 mod congestion;
+mod cookie;
 mod decap;
 mod echo;
 mod encap;

@@ -17,9 +17,10 @@ const OPTIONS_MAX: u32 = 16;
 /// The maximum length of a TCP header with options, in bytes.
 const HEADER_LENGTH_MAX: u32 = 60;
 
-const END: u8 = 0;
-const PADDING: u8 = 1;
-const SEGMENT_SIZE: u8 = 2;
+/// The kinds of TCP options.
+pub const END: u8 = 0;
+pub const PADDING: u8 = 1;
+pub const SEGMENT_SIZE: u8 = 2;
 const SEGMENT_SIZE_LENGTH: u8 = 4;
 
 /// An option's kind, its length and the first two bytes of its value.

@@ -7,9 +7,9 @@ use core::hint;
 use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EXTERNAL,
     FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK, NODE_LOCAL,
-    SERVICE_ALL_TRACKED, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL,
-    SERVICE_GUARDED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS,
-    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, ServiceEntry, hash,
+    SERVICE_ALL_TRACKED, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SLOW,
+    SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, ServiceEntry, hash,
 };
 
 use crate::frame::{Frame, is_dr_frame};
@@ -89,8 +89,8 @@ impl TableRead {
         flow: &FlowKey,
     ) -> Result<Option<Found>, Refusal> {
         let flags = tracking_flags(frontend) | SERVICE_DATAGRAMS;
-        let obstacles =
-            self.service.flags & (flags | SERVICE_GUARDED) | self.element & LUT_STATE_MASK;
+        let obstacles = self.service.flags & (flags | SERVICE_GUARDED | SERVICE_COOKIES)
+            | self.element & LUT_STATE_MASK;
         if obstacles == 0 {
             return Ok(Some(Found::plain(self.element, packet.opens)));
         }
@@ -99,7 +99,21 @@ impl TableRead {
         if obstacles & SERVICE_GUARDED != 0 {
             guard::check_service::<F>(frontend.service(), packet, &flow.source)?;
         }
-        Ok(self.decide_despite(obstacles & !SERVICE_GUARDED, frame, packet, flow))
+        // Only a SYN in XDP can get a cookie.
+        let is_answerable = F::IS_XDP && packet.opens;
+        let cleared = if is_answerable {
+            SERVICE_GUARDED
+        } else {
+            SERVICE_GUARDED | SERVICE_COOKIES
+        };
+        let obstacles = obstacles & !cleared;
+        Ok(self.decide_despite(obstacles, frame, packet, flow))
+    }
+
+    /// Whether the service may use [cookies](crate::cookie).
+    #[inline(always)]
+    pub fn has_cookies(&self) -> bool {
+        self.service.flags & SERVICE_COOKIES != 0
     }
 
     /// [`Self::decide`] for a packet that the guards have admitted.

@@ -322,7 +322,7 @@ pub unsafe fn record_packet(entry: *mut FlowEntry, bytes: u32) {
 
 /// The flow in which `backend` replies to `flow`.
 #[inline(always)]
-fn reply_key(flow: &FlowKey, backend: &BackendEntry) -> FlowKey {
+pub fn reply_key(flow: &FlowKey, backend: &BackendEntry) -> FlowKey {
     FlowKey {
         source: backend.address,
         destination: flow.source,

@@ -150,36 +150,31 @@ fn reset_header<F: Frame>(frame: &F, packet: &Packet) -> Result<(Tcp, u64), Drop
         checksum: 0,
         urgent: 0,
     };
-    let pseudo = pseudo_header(flow);
-    let sum = pseudo
-        + u64::from(reset.source_be)
-        + u64::from(reset.destination_be)
-        + u64::from(reset.sequence)
-        + u64::from(reset.acknowledgement)
-        + u64::from(u16::from_ne_bytes([reset.data_offset, reset.flags]));
-    reset.checksum = !checksum::fold(sum);
+    let pseudo = pseudo_header(flow, SEGMENT);
+    reset.checksum = !checksum::fold(pseudo + reset.sum());
     Ok((reset, pseudo))
 }
 
-/// The sum of the reset's pseudo header (RFC 9293 §3.1, RFC 8200 §8.1). The families differ only in
+/// The sum of the pseudo header for a segment of `length` bytes (RFC 9293 §3.1, RFC 8200 §8.1). The families differ only in
 /// field widths, which do not affect the sum.
 #[inline(always)]
-fn pseudo_header(flow: &FlowKey) -> u64 {
+pub fn pseudo_header(flow: &FlowKey, length: usize) -> u64 {
     flow.source.sum()
         + flow.destination.sum()
-        + u64::from((SEGMENT as u16).to_be())
+        + u64::from((length as u16).to_be())
         + u64::from(u16::from(protocol::TCP).to_be())
 }
 
-/// Writes all headers of the reset, addressed to the packet's sender.
+/// Writes the fixed headers of a segment without data, addressed to the packet's sender.
 #[inline(always)]
-fn write<F: Frame>(frame: &F, packet: &Packet, tcp: Tcp) -> Result<(), DropReason> {
+pub fn write<F: Frame>(frame: &F, packet: &Packet, tcp: Tcp) -> Result<(), DropReason> {
     let flow = &packet.flow;
+    let segment = tcp.header_length() as usize;
     frame.swap_macs()?;
     match packet.family {
         Family::V4 => {
             let ip: *mut Ipv4 = frame.header(NETWORK)?;
-            let length = mem::size_of::<Ipv4>() + SEGMENT;
+            let length = mem::size_of::<Ipv4>() + segment;
             // SAFETY: as above.
             unsafe {
                 *ip = Ipv4::plain(
@@ -196,7 +191,7 @@ fn write<F: Frame>(frame: &F, packet: &Packet, tcp: Tcp) -> Result<(), DropReaso
             unsafe {
                 *ip = Ipv6 {
                     version_class_label_be: (6_u32 << 28).to_be(),
-                    payload_length_be: (SEGMENT as u16).to_be(),
+                    payload_length_be: (segment as u16).to_be(),
                     next_header: protocol::TCP,
                     hop_limit: Ipv4::TTL,
                     source: flow.destination.words,
@@ -205,8 +200,8 @@ fn write<F: Frame>(frame: &F, packet: &Packet, tcp: Tcp) -> Result<(), DropReaso
             }
         }
     }
-    let segment: *mut Tcp = frame.header(packet.family.transport())?;
+    let header: *mut Tcp = frame.header(packet.family.transport())?;
     // SAFETY: `header` checked the bounds.
-    unsafe { *segment = tcp };
+    unsafe { *header = tcp };
     Ok(())
 }

@@ -8,7 +8,7 @@ use aya_ebpf::macros::map;
 use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::FlowEvent;
 
-use crate::{nat, prefix, snat, tail, track};
+use crate::{cookie, nat, prefix, snat, tail, track};
 
 /// Each field belongs to the module of its type, which alone makes references to it.
 #[repr(C)]
@@ -22,6 +22,7 @@ pub(crate) struct Scratch {
     pub event: FlowEvent,
     /// The jiffy, the service and the reason of the last drop, for [`verdict`](crate::verdict).
     pub last_drop: u64,
+    pub cookie: cookie::Cache,
 }
 
 #[map(name = "scratch")]

@@ -36,13 +36,18 @@ use crate::parse::{self, Packet, Shape};
 use crate::reply::{self, Delivery};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{lookup, reset, search, stats, track};
+use crate::{cookie, lookup, reset, search, stats, track};
 
 /// Runs [`Stage::UnknownConnection`]: sends the packet to another backend that may own its
 /// connection, or else completes the pending delivery.
 #[inline(always)]
 pub fn find_owner(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
+    if cookie::is_returned(ctx) {
+        // The connection is new, so no other backend owns it.
+        forget_earlier_connection();
+        return reply::deliver(skb, false).unpack_skb();
+    }
     let next = match next_candidate() {
         NO_CANDIDATE => search::advance(skb),
         candidate => send_to_candidate(skb, candidate),
@@ -51,6 +56,17 @@ pub fn find_owner(ctx: &TcContext) -> Result<Next, DropReason> {
         next if next.is(Stage::DeliverFinal) => reply::deliver(skb, false).unpack_skb(),
         next => Ok(next),
     }
+}
+
+/// Removes the entries that an ended connection with the ports of the pending delivery has left. Returns 1 if
+/// no delivery is pending.
+#[inline(never)]
+#[unsafe(export_name = "second_chance_forget_earlier_connection")]
+extern "C" fn forget_earlier_connection() -> u32 {
+    reply::delivery().map_or(1, |(Delivery { flow, .. }, backend)| {
+        reply::forget(&reply::reply_key(flow, backend));
+        0
+    })
 }
 
 /// Saves a packet whose backend is not on this node. Only a segment from the middle of a connection
@@ -84,6 +100,10 @@ pub fn prepare_redirect(
 /// Sends the packet that [`prepare_redirect`] saved to a candidate, or resets the connection.
 #[inline(always)]
 pub fn redirect(ctx: &TcContext) -> Result<Next, DropReason> {
+    if cookie::is_returned(ctx) {
+        // As with a SYN, this node may be about to learn of the backend.
+        return Err(DropReason::UnknownBackend);
+    }
     let skb = ctx.skb.skb;
     match next_candidate() {
         NO_CANDIDATE => {}

@@ -11,21 +11,22 @@ mod socket;
 mod table;
 
 use fairlead_dataplane_common::{
-    BACKEND_EMPTY, Counter, DropReason, LUT_EMPTY, LUT_MOVING, LUT_STABLE, SERVICE_AFFINITY,
-    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_SOURCE_RANGES,
-    ServiceEntry, protocol,
+    BACKEND_EMPTY, Counter, DropReason, FLOW_CLOSING, LUT_EMPTY, LUT_MOVING, LUT_STABLE,
+    SERVICE_AFFINITY, SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED,
+    SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
 };
 
 use self::entry::{EntryLookup, follow, insert, is_left_to_tc};
 pub use self::entry::{follow_established, record_packet, sure_backend};
 pub use self::query::{
-    Found, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_REMOTE, QUERY_VIP, QUERY_XDP,
-    Query, current_flow, current_query, save_flow,
+    Found, QUERY_COOKIE, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_REMOTE, QUERY_VIP,
+    QUERY_XDP, Query, current_flow, current_query, save_flow,
 };
 use self::query::{QUERY_HANDED_ON, QUERY_RECENT, no_backend};
 pub use self::socket::{SocketQuery, resolve_socket};
 use self::table::{TableSlot, is_here};
 pub use self::table::{former, presumed, table_hash, table_slot};
+use crate::header::Tcp;
 use crate::maps::{BACKENDS, LOADS, SERVICES};
 use crate::{affinity, flow_limits, flow_table, lookup, recent, schedule, stats};
 
@@ -50,6 +51,10 @@ fn find() -> Found {
         && !lookup::is_source_allowed(service.id, &query.flow.source)
     {
         return Found::refused(DropReason::SourceNotAllowed);
+    }
+    if query.has(QUERY_COOKIE) && has_open_entry() == 0 {
+        // The connection's SYN was answered before any pick, so this segment stands for it.
+        query.tcp_flags = Tcp::SYN.into();
     }
     if service.flags & SERVICE_LEAVING != 0 && query.opens() && query.may_be_remote(service) {
         query.traits |= QUERY_HANDED_ON;
@@ -105,6 +110,17 @@ fn find() -> Found {
     // The backend's node may have a newer table, and could not repeat the pick for a tracked flow.
     found.0 |= Found::IS_PRIVATE;
     found
+}
+
+/// Returns 1 if the query's flow has an entry, and that is not left from an ended connection.
+#[inline(never)]
+#[unsafe(export_name = "track_has_open_entry")]
+extern "C" fn has_open_entry() -> u32 {
+    let entry = current_query()
+        .ok()
+        .and_then(|query| flow_table::get(&query.key));
+    // SAFETY: a removed entry stays readable.
+    u32::from(entry.is_some_and(|entry| unsafe { (*entry).state } != FLOW_CLOSING))
 }
 
 /// Sets [`Query::client`]. It is not inlined, because [`find`] has no stack to spare.

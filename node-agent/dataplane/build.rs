@@ -1,4 +1,4 @@
-//! Compiles the eBPF object for `object.rs` to embed.
+//! Compiles the eBPF objects for `object.rs` to embed.
 //!
 //! If compilation fails, this script passes the error to `object.rs`, which fails the build during
 //! code generation. `cargo check`, `cargo clippy` and editors generate no code, so they work
@@ -9,7 +9,10 @@ use std::{env, fs};
 
 use anyhow::{Context, Result};
 
-/// The object's sources, relative to the repository's root.
+/// The objects to embed.
+const OBJECTS: [&str; 2] = [fairlead_ebpf_build::NODE, fairlead_ebpf_build::ACCEPTOR];
+
+/// The objects' sources, relative to the repository's root.
 const SOURCES: [&str; 5] = [
     "dataplane-ebpf/src",
     "dataplane-ebpf/Cargo.toml",
@@ -24,12 +27,12 @@ fn main() -> Result<()> {
     for source in SOURCES {
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }
-    let object = if env::var_os("CARGO_FEATURE_WITHOUT_EBPF").is_some() {
-        Ok(Vec::new())
+    let objects = if env::var_os("CARGO_FEATURE_WITHOUT_EBPF").is_some() {
+        Ok(Default::default())
     } else {
         compile(&root, &out)
     };
-    let problem = object.as_ref().err().map(|error| format!("{error:#}"));
+    let problem = objects.as_ref().err().map(|error| format!("{error:#}"));
     if problem.is_some() {
         look_again_after_an_installation();
     }
@@ -38,19 +41,25 @@ fn main() -> Result<()> {
         problem.unwrap_or_default().replace('\n', " ")
     );
     // Replace the file by renaming: copies of the build directory may have hard links to it.
-    let (new, embedded) = (out.join("fairlead.new"), out.join("fairlead.o"));
-    fs::write(&new, object.unwrap_or_default())
-        .and_then(|()| fs::rename(&new, &embedded))
-        .context("write the object")
+    for (name, object) in OBJECTS.iter().zip(objects.unwrap_or_default()) {
+        let new = out.join(format!("{name}.new"));
+        fs::write(&new, object)
+            .and_then(|()| fs::rename(&new, new.with_extension("o")))
+            .with_context(|| format!("write the object {name}"))?;
+    }
+    Ok(())
 }
 
-fn compile(root: &Path, out: &Path) -> Result<Vec<u8>> {
+fn compile(root: &Path, out: &Path) -> Result<[Vec<u8>; 2]> {
     // `out` is target/debug/build/fairlead-dataplane-…/out. Share the target directory with `cargo
     // xtask build-ebpf`.
     let target = out.ancestors().nth(4).unwrap_or(out);
-    let built = fairlead_ebpf_build::build(root, target, &[fairlead_ebpf_build::NODE])?;
-    let object = built.folder.join(fairlead_ebpf_build::NODE);
-    fs::read(&object).with_context(|| format!("read {}", object.display()))
+    let built = fairlead_ebpf_build::build(root, target, &OBJECTS)?;
+    let [node, acceptor] = OBJECTS.map(|name| {
+        let object = built.folder.join(name);
+        fs::read(&object).with_context(|| format!("read {}", object.display()))
+    });
+    Ok([node?, acceptor?])
 }
 
 /// Makes cargo rerun this script when a compiler or linker may have been installed.

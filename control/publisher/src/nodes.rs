@@ -18,6 +18,9 @@ use crate::{
     silence,
 };
 
+/// The first Linux in which a pod can open a connection from a SYN cookie.
+const COOKIES_KERNEL: (u32, u32) = (6, 9);
+
 /// Describes the nodes to each other, by name. A node is set aside if its address is unusable or another node's.
 pub(crate) fn addresses(
     cache: &Cache,
@@ -74,12 +77,29 @@ fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
     Some(NodeAddress {
         id: identities.node(&name)?,
         guard: crate::balancing::guard(&node.metadata),
+        refuses_cookies: has_kernel_before(node, COOKIES_KERNEL),
         address: octets(address),
         other_address: other.map(octets).unwrap_or_default(),
         silent: silence::is_silent(node),
         zone: zone(node),
         name,
     })
+}
+
+/// Whether a node reports a kernel with a lower major and minor number than `version`.
+fn has_kernel_before(node: &Node, version: (u32, u32)) -> bool {
+    let info = node
+        .status
+        .as_ref()
+        .and_then(|status| status.node_info.as_ref());
+    let release = info.map_or("", |info| info.kernel_version.as_str());
+    let mut numbers = release
+        .split(['.', '-', '+'])
+        .map_while(|text| text.parse::<u32>().ok());
+    numbers
+        .next()
+        .zip(numbers.next())
+        .is_some_and(|own| own < version)
 }
 
 /// Where a node is reached: the address it gave first, and that of the other family, if any.

@@ -35,6 +35,8 @@ pub const QUERY_REMOTE: u32 = 1 << 9;
 /// The packet begins a connection that goes to another node, because of
 /// [`SERVICE_LEAVING`](fairlead_dataplane_common::SERVICE_LEAVING).
 pub(super) const QUERY_HANDED_ON: u32 = 1 << 10;
+/// The segment returns a valid [`cookie`](crate::cookie).
+pub const QUERY_COOKIE: u32 = 1 << 11;
 
 /// The current packet's flow and, later, its backend. It is too large for the stack.
 #[repr(C)]

@@ -7,7 +7,7 @@ use crate::parse::{self, Packet};
 use crate::pick::{self, Choice};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal};
-use crate::{forward, guard, lookup, reset, track};
+use crate::{cookie, forward, guard, lookup, reset, track};
 
 /// Picks a backend for the saved flow of an unencapsulated packet, and saves the pick. If the table
 /// does not decide, leaves a query for [`Stage::Resolve`].
@@ -32,6 +32,9 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
     let table = pick::read_table(config, frontend, &flow)?;
     let Some(found) = table.decide(ctx, frontend, packet, &flow)? else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
+        if table.has_cookies() {
+            cookie::mark_query(ctx);
+        }
         return Ok(Stage::Resolve.into());
     };
     match pick::choose(frontend, &table, found) {

@@ -18,6 +18,9 @@ counted! {
     12 ProbeReplyReceived as ProbeNoted "replies to this node's own probes",
     13 EventLost "flow events that nobody read in time",
     14 OutOfReach "frames handled by TC because the driver keeps their headers out of XDP's reach",
+    15 CookieSent "SYNs that were answered with a cookie",
+    16 CookieAccepted "connections that a pod on this node opened from a cookie",
+    17 CookieRefused "valid cookies that a pod's listener could not take: it uses MPTCP, or SACK or window scaling is off",
 }
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ counted! {
     33 SourceNotListed "the source is in none of the allow lists of the service or of the node",
     34 ConnectionRateExceeded "the source opens more connections per second than its rate limit allows",
     35 PacketRateExceeded "the source sends more packets per second than its rate limit allows",
+    36 InvalidSyn "a SYN that would get a cookie has FIN or RST too, a wrong header length, or a multicast source",
     40 ServersFull "every server of the service has reached its limit of connections",
 }
 

@@ -7,7 +7,7 @@
 //! | an image's words | hold |
 //! |---|---|
 //! | 1 | its length |
-//! | 2 for each service slot; slot 0 stands for the node | [`Costs`] and [`Lists`] |
+//! | 3 for each service slot; slot 0 stands for the node | [`Costs`], [`Lists`], and the [cost](rate::cost) of a SYN under the threshold for cookies; 0 for cookies at any rate |
 //! | 1 for each list of each guard | the offsets of its IPv4 table (high half) and its IPv6 table; 0 for none |
 //! | the rest | the [tables](table), each once |
 
@@ -44,10 +44,10 @@ impl Root {
     }
 }
 
-/// The offset of a slot's [`Costs`]. Its [`Lists`] follow.
+/// The offset of a slot's [`Costs`]. Its other words follow.
 #[inline(always)]
 pub const fn offset_of(slot: u32) -> u32 {
-    1 + 2 * slot
+    1 + 3 * slot
 }
 
 /// The [cost](rate::cost) of a SYN, and of any other packet. 0 means no limit.

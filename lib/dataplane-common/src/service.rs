@@ -67,8 +67,10 @@ pub const SERVICE_DATAGRAMS: u32 = 1 << 14;
 pub const SERVICE_LEAVING: u32 = 1 << 15;
 /// The service or the node has a [guard](crate::guard): lists of sources, or rate limits.
 pub const SERVICE_GUARDED: u32 = 1 << 23;
+/// This node may answer the service's SYNs with [cookies](crate::cookie). Its [guard](crate::guard) says when.
+pub const SERVICE_COOKIES: u32 = 1 << 22;
 // The programs test the flags and a slot's state in one word.
-const _: () = assert!((SERVICE_GUARDED | SERVICE_SLOW) & LUT_STATE_MASK == 0);
+const _: () = assert!((SERVICE_GUARDED | SERVICE_COOKIES | SERVICE_SLOW) & LUT_STATE_MASK == 0);
 /// Some real servers have a [limit](crate::LoadEntry::is_full) on connections. The agent also sets
 /// [`SERVICE_TRACK`].
 pub const SERVICE_LIMITED: u32 = 1 << 26;

@@ -26,10 +26,12 @@ const TARGET: &str = "bpfel-unknown-none";
 
 /// The node's programs, which the agent embeds.
 pub const NODE: &str = "fairlead";
+/// The program for SYN cookies inside pods, which the agent embeds too.
+pub const ACCEPTOR: &str = "accept";
 /// The benchmarks' generator of packets.
 pub const TRAFFIC: &str = "traffic";
 /// The node's programs first, then those of the benchmarks.
-pub const ALL: [&str; 3] = [NODE, "measured", TRAFFIC];
+pub const ALL: [&str; 4] = [NODE, ACCEPTOR, "measured", TRAFFIC];
 
 /// The version of bpf-linker that is known to work; it must match the compiler's LLVM.
 pub const LINKER_VERSION: &str = "0.10.3";

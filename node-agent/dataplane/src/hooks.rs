@@ -1,5 +1,5 @@
 //! Attaches programs to XDP, TC and cgroup hooks.
 
-mod filters;
+pub(crate) mod filters;
 pub mod links;
 pub mod xdp;

@@ -5,6 +5,7 @@
 //! pinned links. Every packet is therefore handled by either the old or the new program.
 //! [`succession`] covers maps of another schema version, and [`growth`] those that become too small.
 
+pub(crate) mod acceptor;
 mod constants;
 mod error;
 mod footprint;
@@ -98,6 +99,11 @@ pub struct Loaded {
 }
 
 impl Loaded {
+    /// The directory of the pinned maps.
+    pub(crate) fn map_pins(&self) -> PathBuf {
+        self.place.folder().maps()
+    }
+
     /// Loads the programs, adopts the pins at `place`, and attaches each program to its hooks. If
     /// another version's programs are attached, they stay until [`Self::take_over`].
     pub fn open(place: &Place) -> Result<Self, Error> {

@@ -1,7 +1,10 @@
-//! The eBPF object that this binary carries.
+//! The eBPF objects that this binary carries.
 
 /// The object, aligned as an ELF file has to be. Empty in a build with the feature `without-ebpf`.
 static EMBEDDED: &[u8] = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/fairlead.o"));
+
+/// The same for the program inside pods.
+static ACCEPTOR: &[u8] = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/accept.o"));
 
 /// The error from `build.rs`. Empty if the object was built or deliberately left out.
 const PROBLEM: &str = env!("FAIRLEAD_EBPF_PROBLEM");
@@ -21,6 +24,11 @@ pub fn embedded() -> Result<&'static [u8], Missing> {
     } else {
         Ok(EMBEDDED)
     }
+}
+
+/// The program that opens connections from SYN cookies inside a pod.
+pub(crate) fn acceptor() -> Result<&'static [u8], Missing> {
+    embedded().map(|_| ACCEPTOR)
 }
 
 /// Fails the build with [`PROBLEM`]. The const block depends on a generic parameter, so only code

@@ -37,7 +37,7 @@ const GATEWAY_V4: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 const GATEWAY_V6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 /// The pod's interface.
-const POD_LINK: &str = "eth0";
+pub(crate) const POD_LINK: &str = "eth0";
 
 /// The name prefix of host-side veths. 11 hexadecimal digits of the uid's hash follow.
 const HOST_LINK_PREFIX: &str = "fl";

@@ -1,6 +1,7 @@
 //! The agent's state and its copy of the maps' contents, under one lock. Code that changes a map
 //! records the change here.
 
+mod cookies;
 pub(crate) mod history;
 mod host_ports;
 mod local;
@@ -33,6 +34,7 @@ use fairlead_plan::tables::moving::Seconds;
 use fairlead_types::{Generation, NodeName, ServiceId};
 use tokio::sync::{Notify, watch};
 
+use self::cookies::Acceptors;
 use self::history::Departed;
 use self::traits::PodTraits;
 use crate::Error;
@@ -74,6 +76,8 @@ pub(crate) struct State {
     pod_traits: HashMap<String, PodTraits>,
     /// The pods that have gone since the last drain of flow history, and those of the period before.
     departed: [Departed; 2],
+    /// The program for SYN cookies in pods.
+    acceptors: Acceptors,
     /// The pods' host ports.
     host_ports: HostPorts,
     /// The pods that can reach only this node, each with the reason.
@@ -124,6 +128,7 @@ impl State {
             pod_names: HashMap::new(),
             pod_traits: HashMap::new(),
             departed: Default::default(),
+            acceptors: Acceptors::default(),
             host_ports: HostPorts::default(),
             cut_off: watch::Sender::default(),
             uplinks,
@@ -185,6 +190,7 @@ impl State {
             actions += self.enter_policies(&desired, &extent)?;
             has_other_rules = extent == Extent::Everything && actions > 0;
         }
+        self.follow_cookies(&desired, &scope);
         let plan = self.plan(self.now(), &desired, scope, generation, None);
         // Until the plan has run, the policy maps may be ahead of the current state.
         self.is_unsure = true;
@@ -240,6 +246,7 @@ impl State {
             .iter()
             .filter(|_| !self.observed.guards.is_empty());
         let unusable = unusable.chain(guarded.flat_map(Desired::missing_lists));
+        let unusable = unusable.chain(self.desired.iter().flat_map(Desired::refused_cookies));
         unusable.chain(self.policies_left_out.messages()).collect()
     }
 
@@ -259,6 +266,7 @@ impl State {
         self.settle()?;
         let before = std::mem::replace(&mut self.observed, self.loaded.tables.observe()?);
         self.observed.remember(&before);
+        self.follow_cookies(&desired, &Scope::Everything);
         let actions = self.enter_policies(&desired, &Extent::Everything)?;
         let generation = self.observed.generation;
         Ok(actions + self.enter_at(now, &desired, Scope::Everything, generation, None)?)

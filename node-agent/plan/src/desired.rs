@@ -5,6 +5,7 @@
 mod advance;
 mod changes;
 mod claims;
+mod cookies;
 mod field;
 mod guard;
 mod health_check;
@@ -25,7 +26,7 @@ use bytes::Bytes;
 use fairlead_dataplane_common::maps;
 use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, ServiceId, VpcId};
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use ipnetwork::IpNetwork;
 
 pub use changes::Changes;
@@ -54,6 +55,12 @@ pub struct Desired {
     pub node_id: u32,
     /// This node's protection against floods. It applies in addition to each service's.
     pub guard: Guard,
+    /// The services whose own guards use SYN cookies.
+    cookie_services: OrdSet<ServiceId>,
+    /// The nodes whose guards use SYN cookies.
+    cookie_nodes: OrdSet<NodeName>,
+    /// The nodes whose pods cannot take SYN cookies.
+    nodes_without_cookies: OrdSet<NodeName>,
     /// The lists of sources, by name.
     pub lists: OrdMap<String, Sources>,
     /// Their parts by name, each with its list and its packed prefixes.

@@ -2,6 +2,7 @@
 
 mod affinity;
 mod announce;
+mod cookies;
 mod datagrams;
 mod decap;
 mod dr;

@@ -52,20 +52,43 @@ impl Key {
     /// means that the packet exceeds the limit.
     #[inline(always)]
     pub const fn charge(self, cells: [u64; 2], now: u64, cost: u32) -> Option<(bool, u64)> {
+        let (is_second, debt) = self.find(cells, now);
+        let debt = debt + cost as u64;
+        if debt > SECOND {
+            return None;
+        }
+        Some((is_second, self.cell(now, debt)))
+    }
+
+    /// Like [`Self::charge`] for a threshold, and also returns whether it is exceeded. Excess packets add up to half a
+    /// second of further debt. So all packets of a flood exceed it, and CPUs seldom write the cell.
+    #[inline(always)]
+    pub const fn meter(self, cells: [u64; 2], now: u64, cost: u32) -> (bool, Option<(bool, u64)>) {
+        let (is_second, before) = self.find(cells, now);
+        let debt = before + cost as u64;
+        if before > SECOND + SECOND / 2 || debt > 2 * SECOND {
+            return (true, None);
+        }
+        (debt > SECOND, Some((is_second, self.cell(now, debt))))
+    }
+
+    /// Whether this key has or gets the second cell, and its debt.
+    #[inline(always)]
+    const fn find(self, cells: [u64; 2], now: u64) -> (bool, u64) {
         let tag = self.0 & TAG_MASK;
         let [first, second] = [debt(cells[0], now), debt(cells[1], now)];
-        let (is_second, debt) = if cells[0] & TAG_MASK == tag {
+        if cells[0] & TAG_MASK == tag {
             (false, first)
         } else if cells[1] & TAG_MASK == tag {
             (true, second)
         } else {
             (second < first, 0)
-        };
-        let debt = debt + cost as u64;
-        if debt > SECOND {
-            return None;
         }
-        Some((is_second, now.wrapping_add(debt) << TAG_BITS | tag))
+    }
+
+    #[inline(always)]
+    const fn cell(self, now: u64, debt: u64) -> u64 {
+        now.wrapping_add(debt) << TAG_BITS | self.0 & TAG_MASK
     }
 }
 
@@ -112,6 +135,28 @@ mod tests {
                 "a pause saves up one second at most"
             );
         }
+    }
+
+    #[test]
+    fn threshold_is_exceeded_by_all_packets_of_a_flood_and_by_none_after_it() {
+        let (key, mut cells) = (Key::new(&[1, 2], 0, 0), [0; 2]);
+        let mut excess = |jiffies: core::ops::Range<u64>, per_jiffy: usize| {
+            let times = jiffies.flat_map(|jiffy| core::iter::repeat_n(jiffy, per_jiffy));
+            let exceeding = times.filter(|jiffy| {
+                let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
+                let (exceeds, change) = key.meter(cells, now, cost(1_000));
+                if let Some((is_second, cell)) = change {
+                    cells[usize::from(is_second)] = cell;
+                }
+                exceeds
+            });
+            exceeding.count()
+        };
+        assert_eq!(excess(0..1_000, 3), 0);
+        assert!(excess(1_000..1_050, 100) > 0);
+        assert_eq!(excess(1_050..2_000, 100), 95_000);
+        assert!(excess(2_000..2_250, 1) > 0);
+        assert_eq!(excess(2_250..3_000, 1), 0);
     }
 
     #[test]

@@ -1206,9 +1206,12 @@ pub struct NodeAddress {
     /// Its label topology.kubernetes.io/zone; empty without one.
     #[prost(string, tag = "6")]
     pub zone: ::prost::alloc::string::String,
-    /// Only the node itself reads it.
+    /// Other nodes read only whether it uses SYN cookies.
     #[prost(message, optional, tag = "60")]
     pub guard: ::core::option::Option<Guard>,
+    /// Its kernel is too old for pods to take SYN cookies, so no node sends any for a service with a backend there.
+    #[prost(bool, tag = "61")]
+    pub refuses_cookies: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

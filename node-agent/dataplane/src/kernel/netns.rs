@@ -128,6 +128,15 @@ where
     .await?
 }
 
+/// Runs `work` inside the namespace pinned at `path`, and blocks until it ends.
+pub(crate) fn run<T: Send>(path: &Path, work: impl FnOnce() -> T + Send) -> Result<T, Error> {
+    let namespace = open(path)?;
+    let inside = || setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET).map(|()| work());
+    std::thread::scope(|scope| scope.spawn(inside).join())
+        .map_err(|_| Error::of("work in", path)(io::Error::other("the thread panicked")))?
+        .map_err(Error::of("enter", path))
+}
+
 async fn on_thread<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> T + Send + 'static,

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use fairlead_plan::desired::Scope;
 use fairlead_plan::entries::PodEntries;
 
 use super::State;
@@ -17,6 +18,9 @@ pub(crate) async fn recover_pods(pods: &PodNetwork, state: &mut State) -> Result
     let entries: Vec<PodEntries> = found.iter().map(PodEntries::from).collect();
     let tables = &mut state.loaded.tables;
     tables.change(|tables| tables.retain_pods(&entries))?;
+    for (uid, namespace) in pods.namespaces() {
+        state.acceptors.add_pod(&uid, &namespace);
+    }
     for pod in &found {
         state.loaded.attach_pod_veth(pod.host.index)?;
         state.connect_pod(pod)?;
@@ -40,6 +44,11 @@ pub(crate) async fn connect(
         let redirected = state.forget_former_links(&pod)?;
         state.loaded.attach_pod_veth(pod.host.index)?;
         state.connect_pod(&pod)?;
+        state.acceptors.add_pod(uid, netns);
+        // A pod whose network is made again may be a backend already.
+        if let Some(desired) = state.desired.clone() {
+            state.follow_cookies(&desired, &Scope::Everything);
+        }
         if redirected {
             state.follow_redirects(|one| one.uid == uid)?;
         }

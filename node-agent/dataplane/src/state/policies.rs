@@ -76,6 +76,7 @@ impl State {
         let tables = &mut self.loaded.tables;
         tables.change(|tables| tables.remove_pod(&PodEntries::from(pod)))?;
         self.note_departure(pod.host.index);
+        self.acceptors.remove_pod(&pod.uid);
         self.observed.policies.pods.remove(&pod.host.index);
         self.follow_redirects(|_| false)?;
         self.follow_policies()?;

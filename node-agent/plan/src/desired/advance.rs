@@ -47,6 +47,7 @@ impl Desired {
         next.change_policies(changes)?;
         next.change_lists(&changes.prefix_lists)?;
         let mut touched = next.change_services(&changes.services)?;
+        next.change_cookie_services(&touched.services);
         touched.addresses = next.change_announcements(&changes.announcements)?;
         let is_local = !changes.is_whole
             && changes.parameters.is_none()
@@ -115,6 +116,7 @@ impl Desired {
         for (name, sent) in changes {
             let at = format!("nodes[{name}]");
             let checked = sent.as_ref().map(|sent| check_node(&at, sent));
+            self.change_cookies(NodeName::new(name), sent.as_ref());
             if name == own.as_str() {
                 let sent = sent.as_ref().and_then(|sent| sent.guard.as_ref());
                 let guard = Some(super::guard::check(&at, sent));

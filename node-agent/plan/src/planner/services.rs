@@ -5,13 +5,13 @@ use std::mem;
 
 use fairlead_dataplane_common::{
     FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_BELOW_QUORUM,
-    SERVICE_CLOSE, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL,
-    SERVICE_GUARDED, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD,
-    SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH,
-    SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol,
-    recent,
+    SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL,
+    SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS,
+    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash,
+    maps, protocol, recent,
 };
-use fairlead_types::balancing::{Forwarding, Tunnel};
+use fairlead_types::balancing::{Forwarding, SynCookies, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
 
 use super::Planner;
@@ -142,6 +142,9 @@ impl Planner<'_> {
             }
             if service.is_external() && (service.guard.drops() || self.desired.guard.drops()) {
                 flags |= SERVICE_GUARDED;
+            }
+            if self.desired.syn_cookies(service).0 != SynCookies::Off {
+                flags |= SERVICE_COOKIES;
             }
             if self.is_leaving(service) {
                 flags |= SERVICE_LEAVING;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fairlead_dataplane_common::guard::{self, Costs, IMAGES, Lists, NODE_SLOT, Root};
+use fairlead_dataplane_common::guard::{self, Costs, IMAGES, Lists, NODE_SLOT, Root, rate};
+use fairlead_types::balancing::SynCookies;
 use fairlead_types::floods::{Guard, LISTS_MAX};
 
 use super::sources::Sources;
@@ -63,6 +64,9 @@ impl Image {
             let record = guard::offset_of(slot) as usize;
             head[record] = Costs::new(guard.connections_per_second, guard.packets_per_second).0;
             head[record + 1] = Lists::new(head.len() as u32, counts.map(|count| count as u8)).0;
+            if guard.syn_cookies == Some(SynCookies::Auto) {
+                head[record + 2] = rate::cost(guard.syn_cookie_threshold).into();
+            }
             head.extend(
                 guard
                     .lists()

@@ -1,6 +1,6 @@
 //! Lists of sources and rate limits.
 
-use fairlead_dataplane_common::SERVICE_GUARDED;
+use fairlead_dataplane_common::{SERVICE_COOKIES, SERVICE_GUARDED};
 use fairlead_types::floods;
 
 use super::*;
@@ -76,4 +76,76 @@ fn list_is_reported_as_missing_once_its_last_part_has_gone() {
         messages[0].starts_with("demo/hello:http: the list spam does not exist"),
         "{messages:?}"
     );
+}
+
+#[test]
+fn cookies_are_used_only_if_every_backend_can_take_them() {
+    fn cookies(when: &str) -> Option<proto::Guard> {
+        Some(proto::Guard {
+            syn_cookies: when.to_owned(),
+            ..proto::Guard::default()
+        })
+    }
+    type Change = fn(&mut DataplaneState);
+    // Each case: whether this node sends cookies, and whether its pods must be ready for them.
+    let cases: [(&str, Change, bool, bool); 7] = [
+        ("the service asks", |_| {}, true, true),
+        (
+            "nobody asks",
+            |state| state.services[0].guard = None,
+            false,
+            false,
+        ),
+        (
+            "this node asks",
+            |state| state.nodes[0].guard = state.services[0].guard.take(),
+            true,
+            true,
+        ),
+        (
+            "another node asks",
+            |state| state.nodes[1].guard = state.services[0].guard.take(),
+            false,
+            true,
+        ),
+        (
+            "the service declines",
+            |state| {
+                state.nodes[0].guard = cookies("always");
+                state.services[0].guard = cookies("off");
+            },
+            false,
+            false,
+        ),
+        (
+            "nat",
+            |state| state.services[0].forwarding = "nat".to_owned(),
+            false,
+            false,
+        ),
+        (
+            "an old kernel",
+            |state| state.nodes[1].refuses_cookies = true,
+            false,
+            false,
+        ),
+    ];
+    for (case, change, sends, is_ready) in cases {
+        let mut state = state();
+        state.services[0].guard = cookies("auto");
+        change(&mut state);
+        let mut maps = Maps::default();
+        apply(&mut maps, &state, 1);
+        let flags = maps.hello().flags & (SERVICE_COOKIES | SERVICE_GUARDED);
+        assert_eq!(flags, if sends { SERVICE_COOKIES } else { 0 }, "{case}");
+        assert_eq!(maps.observed.guards.is_empty(), !sends, "{case}");
+        let backends = desired(&state).cookie_backends(&Scope::Everything);
+        assert_eq!(backends.is_empty(), !is_ready, "{case}");
+        let is_reported = desired(&state).refused_cookies().count() == 1;
+        assert_eq!(
+            is_reported,
+            ["nat", "an old kernel"].contains(&case),
+            "{case}"
+        );
+    }
 }
