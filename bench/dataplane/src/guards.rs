@@ -1,14 +1,15 @@
-//! The cost of a list of 100,000 prefixes and of a rate limit, for packets of 65,536 sources in turn.
+//! The cost of a list of 100,000 prefixes and of a rate limit, for packets of 65,536 sources in turn, and of a SYN cookie.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Context, Result, anyhow};
-use fairlead_dataplane_common::{SERVICE_GUARDED, hash, protocol};
+use fairlead_dataplane_common::{SERVICE_COOKIES, SERVICE_GUARDED, hash, protocol};
 use fairlead_plan::tables::guards::Image;
 use fairlead_plan::tables::sources::Sources;
+use fairlead_types::balancing::SynCookies;
 use fairlead_types::floods::{Guard, Prefix, RATE_MAX};
-use packet_tests::frame::ACK;
+use packet_tests::frame::{ACK, SYN};
 use packet_tests::{Service, VIP, VIP_V6, World, dual};
 
 use crate::cases::{Action, Case, DATA, FLOWS, Program, V4, V6};
@@ -20,6 +21,11 @@ const FIRST_PORT: u16 = 7_500;
 /// The byte after the 16 bits that vary, in sources that are in the list and in those that are not.
 const LISTED: u8 = 7;
 const UNLISTED: u8 = 9;
+
+/// The port of the service with cookies.
+const COOKIE_PORT: u16 = FIRST_PORT - 1;
+/// The options of a SYN from Windows. Its SYN-ACK has the same length and end, so the frame can be put back.
+const OPTIONS: [u8; 12] = [2, 4, 5, 180, 1, 3, 3, 7, 1, 1, 4, 2];
 
 /// The cases, for whose sake services are added to `world`. It has the [`BACKENDS`] already.
 pub(crate) fn all(world: &mut World) -> Result<Vec<Case>> {
@@ -66,6 +72,30 @@ pub(crate) fn all(world: &mut World) -> Result<Vec<Case>> {
                 ..Case::new(name, family, frame, action)
             });
         }
+    }
+    // The run that warms the caches exceeds this threshold.
+    let flooded = Guard {
+        syn_cookies: Some(SynCookies::Auto),
+        syn_cookie_threshold: 1,
+        ..Guard::default()
+    };
+    let slot = world.add(&Service {
+        protocol: protocol::TCP,
+        port: COOKIE_PORT,
+        table: &BACKENDS,
+        flags: SERVICE_COOKIES,
+        ..Service::default()
+    });
+    guards.insert(slot, &flooded);
+    for (family, vip) in [(V4, IpAddr::from(VIP)), (V6, VIP_V6.into())] {
+        let client = SocketAddr::new(network(vip.is_ipv4(), 0xc612, UNLISTED), 40_000);
+        let frame =
+            dual::tcp_with_options(client, SocketAddr::new(vip, COOKIE_PORT), SYN, &OPTIONS);
+        cases.push(Case {
+            program: Program::PutBack,
+            over: Some("floor_put_back"),
+            ..Case::new("cookie", family, frame, Action::Tx)
+        });
     }
     let list = list()?;
     let image = Image::new(

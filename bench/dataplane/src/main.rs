@@ -10,6 +10,7 @@
 mod cases;
 mod features;
 mod flatness;
+mod flood;
 mod guards;
 mod maglev_quality;
 mod measure;
@@ -52,7 +53,7 @@ struct Arguments {
     /// Print tables as bench/results.md has them.
     #[arg(long)]
     markdown: bool,
-    /// Also write packets.json (the rows of packets and rates) and tables.json to this folder.
+    /// Also write packets.json (the rows of packets and rates), tables.json and flood.json to this folder.
     #[arg(long, value_name = "FOLDER")]
     output: Option<PathBuf>,
     /// The CPU to run on.
@@ -83,6 +84,8 @@ enum Part {
     Rates,
     /// How long tables take to build and to program.
     Tables,
+    /// A client's connections during a flood of SYNs.
+    Flood,
 }
 
 fn positive(text: &str) -> Result<usize, String> {
@@ -115,6 +118,11 @@ fn main() -> Result<()> {
         let measured = tables::measure(arguments.trials, &progress)?;
         tables::tables(&measured).iter().for_each(print);
         arguments.write("tables.json", &measured)?;
+    }
+    if is_wanted(Part::Flood) {
+        let floods = flood::measure(&progress)?;
+        print(&flood::table(&floods));
+        arguments.write("flood.json", &floods)?;
     }
     let mut rates = Vec::new();
     if is_wanted(Part::Rates) {

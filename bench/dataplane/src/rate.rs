@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use testbed::Progress;
 
+pub(crate) use lane::join;
 use lane::{Lane, Path};
 use testbed::table::{Table, grouped};
 

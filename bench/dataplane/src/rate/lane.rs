@@ -131,7 +131,7 @@ impl Lane {
 }
 
 /// Joins two namespaces by a link that takes frames from XDP at both ends.
-fn join(left: &NetNs, near: &str, right: &NetNs, far: &str) -> Result<()> {
+pub(crate) fn join(left: &NetNs, near: &str, right: &NetNs, far: &str) -> Result<()> {
     let peer = right.name();
     left.ip(&format!(
         "link add {near} type veth peer name {far} netns {peer}"
