@@ -14,6 +14,6 @@ test.each([
 
 test('values take their largest unit', () => {
   expect([0, 1536, 300 * 2 ** 20].map(bytes)).toEqual(['0 B', '1.5 KiB', '300 MiB']);
-  expect([0, 0.0001, 0.25, 1.5].map(cores)).toEqual(['0', '1m', '250m', '1.5']);
+  expect([0, 0.0001, 700 * 0.001, 1.5].map(cores)).toEqual(['0', '1m', '700m', '1.5']);
   expect([-3, 119, 120, 7200, 172_800].map(duration)).toEqual(['0s', '119s', '2m', '2h', '2d']);
 });

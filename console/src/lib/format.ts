@@ -23,7 +23,9 @@ export function compact(value: number): string {
 
 /** `250m`, `1.5`. */
 export function cores(value: number): string {
-  return value > 0 && value < 1 ? `${Math.ceil(value * 1000)}m` : String(Number(value.toFixed(2)));
+  return value > 0 && value < 1
+    ? `${Math.max(1, Math.round(value * 1000))}m`
+    : String(Number(value.toFixed(2)));
 }
 
 /** `45s`, `12m`, `5h`, `3d`. */

@@ -25,7 +25,7 @@
     const own = /^system:serviceaccount:([^:]+):/.exec(user.username)?.[1];
     const all = [
       localStorage.getItem(item),
-      router.path && match(router.path)?.parameters.namespace,
+      match(router.path)?.parameters.namespace,
       own,
       'default',
     ];

@@ -1,7 +1,7 @@
 <!-- @component Finds the page's actions, pages, kinds and objects. -->
 <script lang="ts">
   import { can } from '../lib/access.svelte';
-  import { kinds } from '../lib/kinds';
+  import { kinds, pluralTitle } from '../lib/kinds';
   import { sources } from '../lib/live';
   import { load, watch } from '../lib/load.svelte';
   import { href, hrefOf, router, scope } from '../lib/router.svelte';
@@ -56,10 +56,10 @@
   const lists = $derived(
     (served.value ?? [])
       .filter((kind) => kind.preferred && kind.verbs.includes('watch'))
+      .filter((kind) => can('watch', kind.resource, kind.namespaced ? scope.namespace : ''))
       .map((kind) => ({
-        ...link(kind.kind, `Kind in ${kind.apiVersion}`, href(listPath(kind.resource))),
-        id: kind.resource,
-        aliases: [kind.plural, ...kind.shortNames],
+        ...link(pluralTitle(kind), `Kind in ${kind.apiVersion}`, href(listPath(kind.resource))),
+        aliases: [kind.kind, ...kind.shortNames],
       })),
   );
   const objects = $derived(
@@ -68,9 +68,13 @@
       id: row.uid,
     })),
   );
-  const choices = $derived(
-    text.trim() ? [...matching([...fixed, ...lists], text).slice(0, 8), ...objects] : fixed,
+  // A kind that the navigation has too appears once.
+  const named = $derived(
+    matching([...fixed, ...lists], text).filter(
+      (one, at, all) => all.findIndex(({ id }) => id === one.id) === at,
+    ),
   );
+  const choices = $derived(text.trim() ? [...named.slice(0, 8), ...objects] : fixed);
 </script>
 
 <Picker
