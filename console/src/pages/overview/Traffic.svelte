@@ -1,14 +1,14 @@
 <!-- @component The busiest Services. Each node answers for itself, so a large cluster is sampled. -->
 <script lang="ts">
-  import { api } from '../../lib/api';
   import { bytes, compact } from '../../lib/format';
   import type { List } from '../../lib/live';
   import { load } from '../../lib/load.svelte';
   import { href, hrefOf, scope } from '../../lib/router.svelte';
+  import { askAll } from '../../lib/views';
   import Await from '../../ui/Await.svelte';
   import Empty from '../../ui/Empty.svelte';
   import Section from '../../ui/Section.svelte';
-  import { busiest, type PortRates } from './busiest';
+  import { busiest } from './busiest';
 
   const NODES_MAX = 12;
   const { nodes }: { nodes: List } = $props();
@@ -24,18 +24,14 @@
   );
   const loaded = load(async (signal) => {
     if (asked === undefined) return undefined;
-    const paths = asked
-      .split(' ')
-      .filter(Boolean)
-      .map((node) => `/fairlead/v1/nodes/${node}/services`);
-    const answers = await Promise.allSettled(
-      paths.map((path) => api.get<PortRates[]>(path, { signal })),
+    const names = asked.split(' ').filter(Boolean);
+    const { replies } = await askAll(
+      'services',
+      {},
+      signal,
+      names.map((node) => ({ node, connected: true })),
     );
-    const replies = answers.flatMap((answer) =>
-      answer.status === 'fulfilled' ? [answer.value] : [],
-    );
-    if (replies.length === 0 && answers[0]?.status === 'rejected') throw answers[0].reason;
-    return replies;
+    return replies.map((reply) => reply.body);
   }, 10_000);
 </script>
 

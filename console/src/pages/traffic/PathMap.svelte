@@ -1,0 +1,111 @@
+<!-- @component The map from VIPs and routes through nodes to pods. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { load } from '../../lib/load.svelte';
+  import { href, router, scope } from '../../lib/router.svelte';
+  import Await from '../../ui/Await.svelte';
+  import Empty from '../../ui/Empty.svelte';
+  import { declaredEntries, readObjects } from './declared';
+  import GraphView from './GraphView.svelte';
+  import { NODES_MAX, entriesOf, meters, takeSample } from './measured';
+  import { chosen, pathGraph } from './paths';
+  import Silent from './Silent.svelte';
+  import TraceDialog from './TraceDialog.svelte';
+
+  const { hasViews }: { hasViews: boolean } = $props();
+  /** The agents update their rates at this interval. */
+  const POLL_MS = 2000;
+  const text = $derived(router.query.q ?? '');
+  const node = $derived(router.query.node ?? '');
+  const meterAt = meters();
+
+  const loaded = load(async (signal) => {
+    const { namespace } = scope;
+    if (!hasViews)
+      return {
+        entries: declaredEntries(await readObjects(namespace, signal)),
+        silent: [],
+        nodes: [],
+      };
+    const { sample, silent, nodes } = await takeSample(
+      { namespace, node, text: untrack(() => text) },
+      signal,
+    );
+    return { entries: entriesOf(sample, namespace, meterAt(sample.timeMs)), silent, nodes };
+  }, POLL_MS);
+  const nodes = $derived(loaded.value?.nodes ?? (node ? [node] : []));
+  const graph = $derived(pathGraph(chosen(loaded.value?.entries ?? [], text)));
+  const traceId = $derived(router.query.trace);
+
+  // An edge leaves the map when its traffic ends, and its dialog must outlast that.
+  let traced = $state.raw<{ edge: (typeof graph.edges)[number]; title: string }>();
+  $effect(() => {
+    if (traced?.edge.id === traceId) return;
+    const edge = graph.edges.find((one) => one.id === traceId);
+    const name = (id: string) =>
+      graph.columns.flatMap((column) => column.boxes).find((box) => box.id === id)?.title;
+    traced = edge && { edge, title: `From ${name(edge.from)} to ${name(edge.to)}` };
+  });
+</script>
+
+<div class="row">
+  <input
+    type="search"
+    data-filter
+    placeholder="Filter"
+    aria-label="Filter the map"
+    aria-keyshortcuts="/"
+    value={text}
+    oninput={(event) => router.set({ q: event.currentTarget.value })}
+  />
+  {#if nodes.length > 1 || node}
+    <select
+      aria-label="Node"
+      value={node}
+      onchange={(event) => router.set({ node: event.currentTarget.value })}
+    >
+      <option value=""
+        >{nodes.length > NODES_MAX
+          ? `The first ${NODES_MAX} of ${nodes.length} nodes`
+          : 'All nodes'}</option
+      >
+      {#each nodes as name (name)}<option>{name}</option>{/each}
+    </select>
+  {/if}
+  <span class="spacer"></span>
+  {#if hasViews}<span class="muted"
+      >Choose an edge to trace a packet. The arrow keys follow the paths.</span
+    >{/if}
+</div>
+<Await {loaded}>
+  {#snippet children({ silent })}
+    <Silent nodes={silent} />
+    {#if graph.columns[0]?.boxes.length}
+      <GraphView {graph} label="Map of the traffic" />
+      {#if graph.omitted > 0}<p class="muted">
+          {graph.omitted} more Services, routes and pods do not fit. Filter, or choose a namespace.
+        </p>{/if}
+    {:else if text}
+      <div class="panel">
+        <Empty title="Nothing matches"
+          ><button onclick={() => router.set({ q: '' })}>Clear the filter</button></Empty
+        >
+      </div>
+    {:else}
+      <div class="panel">
+        <Empty title="No Services or routes"
+          ><p>
+            <a href={href('/deploy')}>Deploy a workload</a> with a port, and its traffic appears here.
+          </p></Empty
+        >
+      </div>
+    {/if}
+    {#if !hasViews}
+      <p class="muted">
+        This map shows where your pods run. Rates, flows and traces cover all tenants, so they need
+        the right to get <code>/fairlead/v1/*</code>.
+      </p>
+    {/if}
+  {/snippet}
+</Await>
+{#if traced}{#key traced}<TraceDialog {...traced} />{/key}{/if}
