@@ -3,7 +3,7 @@
 import { untrack } from 'svelte';
 import { asFailure, type ApiError } from './api';
 import type { List, Row, Source, View } from './live';
-import { LOADING } from './live/list';
+import { LOADING, isPassing } from './live/list';
 import { one } from './live/sources';
 import { live } from './session.svelte';
 
@@ -50,7 +50,7 @@ export function load<T>(
         if (signal.aborted) return;
         const failed = asFailure(error);
         failure = failed;
-        if (failed.code === 0 || failed.code === 429 || failed.code >= 500) later(RETRY_MS);
+        if (isPassing(failed)) later(RETRY_MS);
         else if (everyMs) later(everyMs);
       }
     };

@@ -27,9 +27,9 @@ export const LOADING: List<never> = {
   counts: {},
 };
 
-/** Whether the same subscription may succeed later. */
-export function isPassing(failure: Failure): boolean {
-  return failure.code === 429 || failure.code >= 500;
+/** Whether the same subscription or request may succeed later. The code 0 means that nothing has answered. */
+export function isPassing({ code }: { code: number }): boolean {
+  return code === 0 || code === 429 || code >= 500;
 }
 
 export function interrupted(list: List): List {
