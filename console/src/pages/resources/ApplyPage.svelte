@@ -3,13 +3,15 @@
   import { kubectl } from '../../lib/resource';
   import { href, hrefOf, router, scope } from '../../lib/router.svelte';
   import { applications, type Change } from '../../lib/yaml/change';
+  import { takeDraft } from '../../lib/yaml/draft';
   import { objectsIn, toYaml } from '../../lib/yaml/text';
   import Page from '../../ui/Page.svelte';
   import Review from '../../ui/yaml/Review.svelte';
   import YamlEditor from '../../ui/YamlEditor.svelte';
 
   const { apiVersion, kind } = router.query;
-  let text = $state(apiVersion && kind ? toYaml({ apiVersion, kind, metadata: { name: '' } }) : '');
+  const outline = apiVersion && kind ? toYaml({ apiVersion, kind, metadata: { name: '' } }) : '';
+  let text = $state(takeDraft() ?? outline);
   let force = $state(false);
   let chooser = $state<HTMLInputElement>();
   const namespace = $derived(scope.namespace || 'default');

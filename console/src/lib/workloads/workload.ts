@@ -1,0 +1,127 @@
+// The parts of a workload that the pages read, and the changes that they make.
+
+import { LAST_APPLIED, type ApiObject, type Metadata } from '../api';
+import type { PodSpec } from '../pods/pod';
+
+export interface Template {
+  metadata?: Partial<Metadata>;
+  spec: PodSpec;
+}
+
+export interface WorkloadSpec {
+  replicas?: number;
+  template?: Template;
+  jobTemplate?: { metadata?: Partial<Metadata>; spec: { template: Template } };
+  strategy?: { type?: string };
+  updateStrategy?: { type?: string };
+}
+
+export type Workload = ApiObject<WorkloadSpec>;
+
+/** A ReplicaSet or a ControllerRevision. */
+export interface Revision extends Workload {
+  data?: { spec?: { template?: Template } };
+}
+
+export interface Traits {
+  /** The resource that holds its revisions. */
+  revisions?: string;
+  scales?: boolean;
+  /** The field of its spec that stops it. */
+  pause?: 'paused' | 'suspend';
+}
+
+const SETS = 'apps/v1/controllerrevisions';
+
+export const TRAITS: Partial<Record<string, Traits>> = {
+  deployments: { revisions: 'apps/v1/replicasets', scales: true, pause: 'paused' },
+  statefulsets: { revisions: SETS, scales: true },
+  daemonsets: { revisions: SETS },
+  cronjobs: { pause: 'suspend' },
+  jobs: { pause: 'suspend' },
+};
+
+/** A rollback keeps the Deployment's own values of these. All other annotations belong to a revision. */
+const OWN_ANNOTATIONS = [
+  LAST_APPLIED,
+  'deployment.kubernetes.io/revision',
+  'deployment.kubernetes.io/revision-history',
+  'deployment.kubernetes.io/desired-replicas',
+  'deployment.kubernetes.io/max-replicas',
+];
+
+export function templateOf({ spec, data }: Revision): Template | undefined {
+  return spec?.template ?? spec?.jobTemplate?.spec.template ?? data?.spec?.template;
+}
+
+export function restartPatch(now: Date): object {
+  const annotations = { 'kubectl.kubernetes.io/restartedAt': now.toISOString() };
+  return { spec: { template: { metadata: { annotations } } } };
+}
+
+/** A strategic merge patch. */
+export function imagesPatch(
+  workload: Workload,
+  containers: { name: string; image: string }[],
+): object {
+  const spec = { template: { spec: { containers } } };
+  return { spec: workload.spec?.jobTemplate ? { jobTemplate: { spec } } : spec };
+}
+
+/** The patch of `kubectl rollout undo`. It replaces the template, since a merge would keep newer fields. */
+export function rollbackPatch(
+  workload: Workload,
+  revision: Revision,
+): { type: 'json' | 'strategic'; body: unknown } {
+  if (revision.data) return { type: 'strategic', body: revision.data };
+  const template = templateOf(revision);
+  const labels = { ...template?.metadata?.labels };
+  delete labels['pod-template-hash'];
+  const annotations = ({ metadata }: Workload, isOwn: boolean) =>
+    Object.entries(metadata.annotations ?? {}).filter(
+      ([key]) => OWN_ANNOTATIONS.includes(key) === isOwn,
+    );
+  const restored = [...annotations(workload, true), ...annotations(revision, false)];
+  return {
+    type: 'json',
+    body: [
+      {
+        op: 'replace',
+        path: '/spec/template',
+        value: { ...template, metadata: { ...template?.metadata, labels } },
+      },
+      { op: 'add', path: '/metadata/annotations', value: Object.fromEntries(restored) },
+    ],
+  };
+}
+
+/** The Job of `kubectl create job --from`. */
+export function jobOf({ metadata: { name, uid = '' }, spec }: Workload, now: Date): ApiObject {
+  const { metadata, spec: jobSpec } = spec?.jobTemplate ?? {};
+  return {
+    apiVersion: 'batch/v1',
+    kind: 'Job',
+    metadata: {
+      // A CronJob's name has at most 52 characters, and a Job's 63.
+      name: `${name}-${now.getTime().toString(36)}`,
+      labels: metadata?.labels,
+      annotations: { ...metadata?.annotations, 'cronjob.kubernetes.io/instantiate': 'manual' },
+      ownerReferences: [{ apiVersion: 'batch/v1', kind: 'CronJob', name, uid, controller: true }],
+    },
+    spec: jobSpec,
+  };
+}
+
+/** Whether a Service's selector, as `Facts.selector` writes it, matches the labels. */
+export function selects(
+  selector: string | undefined,
+  labels: Record<string, string> = {},
+): boolean {
+  const pairs = Object.entries(labels).map((pair) => pair.join('='));
+  return selector?.split(',').every((term) => pairs.includes(term)) ?? false;
+}
+
+export function imagesOf(revision: Revision | undefined): string {
+  const containers = (revision && templateOf(revision)?.spec.containers) ?? [];
+  return containers.map(({ image }) => image).join(', ');
+}

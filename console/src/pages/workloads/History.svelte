@@ -1,0 +1,68 @@
+<script lang="ts">
+  import type { List, Row } from '../../lib/live';
+  import { imagesOf, type Revision, type Workload } from '../../lib/workloads/workload';
+  import Age from '../../ui/Age.svelte';
+  import Empty from '../../ui/Empty.svelte';
+  import Failure from '../../ui/Failure.svelte';
+  import Loading from '../../ui/Loading.svelte';
+  import RollbackAction from './RollbackAction.svelte';
+
+  /** `revisions` are the rows of `list`, the current one first. */
+  const {
+    row,
+    workload,
+    list,
+    revisions,
+  }: { row: Row; workload: Workload; list: List; revisions: Row<Revision>[] } = $props();
+</script>
+
+{#if list.failure}<Failure failure={list.failure} />{/if}
+{#if revisions.length > 0}
+  {#if row.facts.paused}<p class="notice">Resume the Deployment before you roll it back.</p>{/if}
+  <div class="panel">
+    <table>
+      <thead
+        ><tr
+          ><th>Revision</th><th>Change</th><th class="number">Age</th><th
+            ><span class="visually-hidden">Action</span></th
+          ></tr
+        ></thead
+      >
+      <tbody>
+        {#each revisions as revision, index (revision.uid)}
+          <tr>
+            <td>{revision.facts.revision}</td>
+            <td class="change">
+              <div class="mono">{imagesOf(revision.object)}</div>
+              <div class="muted">{revision.facts.changeCause}</div>
+              {#if revision.error}<div class="text-failing">{revision.error}</div>{/if}
+            </td>
+            <td class="number muted"><Age time={revision.created} /></td>
+            <td class="number">
+              {#if index === 0}<span class="tag">current</span>{/if}
+              <RollbackAction {row} {workload} choices={index === 0 ? [] : [revision]} />
+            </td>
+          </tr>
+        {/each}
+      </tbody>
+    </table>
+  </div>
+  {#if list.total > revisions.length}<p class="muted">
+      {list.total - revisions.length} more are not shown.
+    </p>{/if}
+{:else if list.status === 'loading'}
+  <Loading />
+{:else if !list.failure}
+  <div class="panel">
+    <Empty title="No revisions">Each change of the pods' template adds one.</Empty>
+  </div>
+{/if}
+
+<style>
+  .panel {
+    position: relative;
+  }
+  .change {
+    overflow-wrap: anywhere;
+  }
+</style>
