@@ -3,6 +3,7 @@
   import { sources } from '../../lib/live';
   import { watch } from '../../lib/load.svelte';
   import { href, scope } from '../../lib/router.svelte';
+  import { VIEWS } from '../../lib/views';
   import Empty from '../../ui/Empty.svelte';
   import Events from '../../ui/Events.svelte';
   import Page from '../../ui/Page.svelte';
@@ -65,7 +66,7 @@
     {/if}
     {#if can('get', '/fairlead/v1/members')}
       <div class="stack side">
-        {#if seesNodes && can('get', '/fairlead/v1/status')}<Traffic nodes={nodes.list} />{/if}
+        {#if can('get', VIEWS)}<Traffic />{/if}
         <Members />
       </div>
     {/if}

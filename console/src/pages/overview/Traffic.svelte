@@ -1,44 +1,27 @@
 <!-- @component The busiest Services. Each node answers for itself, so a large cluster is sampled. -->
 <script lang="ts">
   import { bytes, compact } from '../../lib/format';
-  import type { List } from '../../lib/live';
   import { load } from '../../lib/load.svelte';
   import { href, hrefOf, scope } from '../../lib/router.svelte';
-  import { askAll } from '../../lib/views';
+  import { agents, askAll } from '../../lib/views';
   import Await from '../../ui/Await.svelte';
   import Empty from '../../ui/Empty.svelte';
   import Section from '../../ui/Section.svelte';
   import { busiest } from './busiest';
 
   const NODES_MAX = 12;
-  const { nodes }: { nodes: List } = $props();
-  // As text, so that a change of a node's row does not ask again.
-  const asked = $derived(
-    nodes.status === 'loading'
-      ? undefined
-      : nodes.rows
-          .filter((row) => row.state !== 'failing')
-          .slice(0, NODES_MAX)
-          .map((row) => row.name)
-          .join(' '),
-  );
   const loaded = load(async (signal) => {
-    if (asked === undefined) return undefined;
-    const names = asked.split(' ').filter(Boolean);
-    const { replies } = await askAll(
-      'services',
-      {},
-      signal,
-      names.map((node) => ({ node, connected: true })),
-    );
-    return replies.map((reply) => reply.body);
+    const all = await agents(signal);
+    const asked = all.filter(({ connected }) => connected).slice(0, NODES_MAX);
+    const { replies } = await askAll('services', {}, signal, asked);
+    return { replies: replies.map(({ body }) => body), total: all.length };
   }, 10_000);
 </script>
 
 <Section title="Traffic">
   {#snippet actions()}<a class="link" href={href('/traffic')}>Open the map</a>{/snippet}
   <Await {loaded}>
-    {#snippet children(replies = [])}
+    {#snippet children({ replies, total })}
       {@const services = busiest(replies.flat(), scope.namespace).slice(0, 5)}
       <div class="panel">
         {#if services.length === 0}
@@ -67,8 +50,8 @@
           </table>
         {/if}
       </div>
-      {#if replies.length < nodes.total}<p class="muted">
-          Counted on {replies.length} of {nodes.total} nodes.
+      {#if replies.length < total}<p class="muted">
+          Counted on {replies.length} of {total} nodes.
         </p>{/if}
     {/snippet}
   </Await>

@@ -1,10 +1,6 @@
-/** A part of the view `services`: one port on one node. */
-export interface PortRates {
-  /** `namespace/name` or `namespace/name:port`. */
-  name: string | null;
-  connectionsPerSecond: number;
-  bytesPerSecond: number;
-}
+import type { Service } from '../../lib/views';
+
+type PortRates = Pick<Service, 'name' | 'connectionsPerSecond' | 'bytesPerSecond'>;
 
 interface Load {
   namespace: string;
