@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use fairlead_dataplane_common::{
     AffinityEntry, AffinityKey, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_OPENING, FlowKey,
-    SERVICE_AFFINITY, SERVICE_DESTINATION_HASH, SERVICE_SOURCE_HASH, TrackEntry, hash,
+    SERVICE_AFFINITY, SERVICE_DESTINATION_HASH, SERVICE_SOURCE_HASH, ServiceEntry, TrackEntry,
+    hash,
 };
 use fairlead_types::{BackendId, ServiceId};
 
@@ -67,9 +68,17 @@ impl Rules {
     }
 
     /// The hash by which the programs find a flow's slot in the table of a service with `flags`.
-    fn table_hash(&self, flags: u32, flow: &FlowKey) -> u32 {
+    fn table_hash(&self, service: ServiceId, flags: u32, flow: &FlowKey) -> u32 {
         let seed = &self.desired.seed;
-        if flags & (SERVICE_SOURCE_HASH | SERVICE_AFFINITY) != 0 {
+        if flags & SERVICE_AFFINITY != 0 {
+            let service = self.desired.services.get(&service);
+            let (ipv4, ipv6) = service.map_or((32, 128), |service| service.affinity_prefixes);
+            let masks = ServiceEntry {
+                affinity: ServiceEntry::pack_affinity(0, ipv4, ipv6),
+                ..ServiceEntry::default()
+            };
+            hash::source(seed, flow.vpc, &masks.affinity_client(&flow.source))
+        } else if flags & SERVICE_SOURCE_HASH != 0 {
             hash::source(seed, flow.vpc, &flow.source)
         } else if flags & SERVICE_DESTINATION_HASH != 0 {
             hash::destination(seed, flow.vpc, &flow.destination)
@@ -145,7 +154,7 @@ impl Swept {
         if let Some(flags) = rules.waiting.get(&service)
             && let Some(hashes) = self.hashes.get_mut(&service)
         {
-            hashes.push(rules.table_hash(*flags, &entry.flow));
+            hashes.push(rules.table_hash(service, *flags, &entry.flow));
         }
     }
 

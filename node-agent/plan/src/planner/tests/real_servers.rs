@@ -1,8 +1,11 @@
 //! Port ranges, quorums and limits of services with real servers.
 
-use fairlead_dataplane_common::{CONFIG_VIP_PREFIXES, SERVICE_LIMITED, SERVICE_NAT, SERVICE_TRACK};
+use fairlead_dataplane_common::{
+    CONFIG_VIP_PREFIXES, SERVICE_LIMITED, SERVICE_NAT, SERVICE_TRACK, TrackEntry,
+};
 
 use super::*;
+use crate::sweep::{Rules, Swept};
 
 /// The example, with real servers 11 to 13 for the service `hello`. They keep the client's port.
 fn with_servers() -> DataplaneState {
@@ -102,4 +105,31 @@ fn limit_makes_all_servers_of_a_service_count() {
     state.services[0].backends[1] = backend(1, 2);
     let refused = Desired::default().advance(&Changes::whole(state), &own());
     assert_eq!(refused.unwrap_err().field, "services[1].backends");
+}
+
+#[test]
+fn sweep_hashes_clients_under_the_affinity_prefix() {
+    let mut state = with_servers();
+    state.services[0].affinity_seconds = 600;
+    state.services[0].affinity_prefix_ipv4 = 24;
+    let mut maps = Maps::default();
+    enter(&mut maps, &state, &local());
+    let rules = Rules {
+        desired: desired(&state),
+        waiting: [(ServiceId(1), maps.hello().flags)].into(),
+        began: 10,
+        ..Rules::default()
+    };
+    let mut swept = Swept::new(&rules);
+    for client in [[198, 18, 0, 1], [198, 18, 0, 2], [198, 18, 1, 1]] {
+        let mut entry = TrackEntry {
+            service: 1,
+            ..TrackEntry::default()
+        };
+        entry.flow.source = IpAddr::from(client).into();
+        swept.count(&rules, &entry);
+    }
+    let hashes = swept.hashes_since(ServiceId(1), 0).unwrap();
+    assert_eq!(hashes[0], hashes[1]);
+    assert_ne!(hashes[0], hashes[2]);
 }
