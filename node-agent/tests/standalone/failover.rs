@@ -11,6 +11,7 @@ use testbed::by_suite;
 
 use self::partner::Partner;
 use crate::client::Conversation;
+use crate::metrics::wait_for;
 use crate::site::{Family, SERVERS, Site, TIMEOUT, skip};
 use crate::tunnel::Tunnels;
 
@@ -61,6 +62,7 @@ fn write(partner: &Partner, is_later: bool) {
             family.vip()
         );
     }
+    text += "metrics: 127.0.0.1:9646\n";
     partner.write(&format!(", shared_addresses: [{shared}]"), &text);
 }
 
@@ -164,4 +166,37 @@ fn winner_of_a_split_announces_the_vip_again() {
     second.wait_for_log(BACKUP, backups + 1);
     first.wait_until_chosen(&site.client, Family::V4.vip());
     assert_eq!(first.log().matches(MASTER).count(), 1, "it never yielded");
+}
+
+#[test]
+fn metrics_show_roles_faults_and_unfit_partners() {
+    if skip() {
+        return;
+    }
+    let site = crate::site();
+    let _serving = crate::serve(&site);
+    let [first, second] = pair(&site);
+    let wait = |partner: &Partner, name: &str, holds: fn(u64) -> bool| {
+        let labels = r#"{interface="eth0",family="IPv4",router="51"}"#;
+        let name = format!("fairlead_vrrp_{name}");
+        wait_for(&partner.host, &name, labels, holds);
+    };
+    wait(&first, "master", |value| value == 1);
+    wait(&second, "master", |value| value == 0);
+    let peer = format!("peer=\"{}\"", Family::V4.host(FIRST));
+    wait_for(&second.host, "fairlead_flow_sync_current", &peer, |value| {
+        value == 1
+    });
+
+    site.set_port(FIRST, "down");
+    wait(&first, "fault", |value| value == 1);
+    wait(&first, "master", |value| value == 0);
+    wait(&second, "takeovers_total", |count| count > 0);
+
+    site.set_port(FIRST, "up");
+    wait(&first, "fault", |value| value == 0);
+    wait(&second, "ignored_advertisements_total", |count| count == 0);
+    second.edit("id: 51,", "id: 51, version: 2,");
+    wait(&second, "ignored_advertisements_total", |count| count > 0);
+    second.wait_for_log("does not fit", 1);
 }

@@ -194,17 +194,10 @@ impl Router {
     }
 
     fn publish(&mut self) {
-        let (state, router) = (self.machine.state(), self.machine.settings.id);
+        let state = self.machine.state();
         if std::mem::replace(&mut self.logged, state) != state {
-            match state {
-                State::Master => {
-                    self.status.takeovers += 1;
-                    tracing::info!(router, "this machine is the master");
-                }
-                State::Backup => tracing::info!(router, "this machine is a backup"),
-                State::Leaving => tracing::info!(router, "this machine has resigned"),
-                State::Fault | State::Left => {}
-            }
+            self.status.takeovers += u64::from(state == State::Master);
+            log_role(&self.machine.settings, state);
         }
         let new = Status {
             holds: self.machine.holds(),
@@ -221,6 +214,23 @@ impl Router {
             })
         });
     }
+}
+
+/// Routers can share an id, so the line also has the interface and the VIPs.
+fn log_role(settings: &RouterSettings, state: State) {
+    let role = match state {
+        State::Master => "is the master",
+        State::Backup => "is a backup",
+        State::Leaving => "has resigned",
+        State::Fault | State::Left => return,
+    };
+    tracing::info!(
+        router = settings.id,
+        interface = settings.interface.as_str(),
+        priority = settings.priority,
+        vips = ?settings.vips,
+        "this machine {role}"
+    );
 }
 
 async fn receive(socket: Option<&Socket>) -> io::Result<Packet> {

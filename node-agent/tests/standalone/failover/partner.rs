@@ -50,6 +50,16 @@ impl Partner {
             self.path("state").display(),
             "ab".repeat(16),
         );
+        self.replace_file(&text);
+    }
+
+    /// Replaces `old` in the agent's file.
+    pub(super) fn edit(&self, old: &str, new: &str) {
+        let text = fs::read_to_string(self.path("services.yaml")).unwrap();
+        self.replace_file(&text.replace(old, new));
+    }
+
+    fn replace_file(&self, text: &str) {
         fs::write(self.path("new"), text).unwrap();
         fs::rename(self.path("new"), self.path("services.yaml")).unwrap();
     }
