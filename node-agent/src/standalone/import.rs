@@ -195,6 +195,11 @@ fn hints_for(file: &Item<'_>) -> Vec<String> {
     let mut unmoved: BTreeSet<_> = services.flat_map(|one| one.addresses("vips")).collect();
     if let Some(failover) = file.get("failover") {
         hints.push("node.hash_seed is new; give all balancers the same one".to_owned());
+        hints.push(
+            "to keep connections in a takeover, add `failover.sync`, and for nat \
+             `node.shared_addresses`"
+                .to_owned(),
+        );
         for router in failover.entries("routers") {
             for address in [router.addresses("vips"), router.addresses("unlisted")].concat() {
                 unmoved.remove(&address);
