@@ -73,7 +73,8 @@ fn follows_the_nodes(cluster: &mut Cluster, kind: RouterKind) -> Result<()> {
     check_lossless(&report)?;
     ensure!(report.requests >= requests, "too few requests");
 
-    local_policy_follows_the_pods(cluster, &router, &vips)?;
+    local_policy_follows_the_pods(cluster, &router, kind, &vips)?;
+    pod_ranges_lead_to_their_nodes(cluster, &router)?;
     dead_node_loses_its_routes(cluster, &router, vips[0])
 }
 
@@ -144,10 +145,11 @@ fn wait_for_session(cluster: &Cluster, node: Host) -> Result<()> {
     })
 }
 
-/// The drained node and the new one have no pod.
+/// The drained node and the new one have no pod. With a fourth pod, FRR's percentages are whole numbers.
 fn local_policy_follows_the_pods(
     cluster: &Cluster,
     router: &Router,
+    kind: RouterKind,
     vips: &[IpAddr],
 ) -> Result<()> {
     let kubectl = cluster.kubectl()?;
@@ -155,7 +157,8 @@ fn local_policy_follows_the_pods(
         let patch = json!({"spec": {"externalTrafficPolicy": policy}});
         kubectl.ok(&format!("-n hello patch service hello -p {patch}"))
     };
-    cluster.wait_published("hello", "hello", &Progress::quiet())?;
+    kubectl.ok("-n hello scale deployment/hello --replicas 4")?;
+    kubectl.ok("-n hello rollout status deployment/hello --timeout 120s")?;
     set_policy("Local")?;
     let homes = kubectl.ok("-n hello get pods -o jsonpath={.items[*].spec.nodeName}")?;
     let homes: Vec<Host> = homes.split(' ').map(str::parse).collect::<Result<_>>()?;
@@ -172,8 +175,40 @@ fn local_policy_follows_the_pods(
         }
         Ok(Some(()))
     })?;
+    if kind == RouterKind::Frr {
+        let netns = cluster.netns(Host::Router)?;
+        cluster.wait_for(Deadline::seconds(60), "the router's weights", || {
+            let hops = Router::next_hops_in(&netns, &vips[0].to_string())?;
+            let total: u64 = hops.iter().map(|(_, weight)| weight).sum();
+            for (hop, weight) in &hops {
+                let is_hop = |home: &&Host| address(**home).map(IpAddr::from) == Some(*hop);
+                let pods = homes.iter().filter(is_hop).count() as u64;
+                ensure!(weight * 4 == total * pods, "{hops:?} for pods on {homes:?}");
+            }
+            Ok((!hops.is_empty()).then_some(()))
+        })?;
+    }
     set_policy("Cluster")?;
     router.await_nodes(vips, &nodes(cluster))
+}
+
+/// Checks IPv4, because the router has static routes to the IPv6 ranges.
+fn pod_ranges_lead_to_their_nodes(cluster: &Cluster, router: &Router) -> Result<()> {
+    let kubectl = cluster.kubectl()?;
+    let patch = json!({"spec": {"announce": ["VIPs", "PodRanges"]}});
+    kubectl.ok(&format!(
+        "patch bgpadvertisement vips --type merge -p {patch}"
+    ))?;
+    for node in nodes(cluster) {
+        let ranges = kubectl.ok(&format!(
+            "get node {node} -o jsonpath={{.spec.podCIDRs[*]}}"
+        ))?;
+        let range = ranges.split_whitespace().find(|it| it.contains('.'));
+        let range = range.context("an IPv4 range")?;
+        let own = Vec::from_iter(address(node).map(IpAddr::from));
+        router.await_next_hops(range, &own, Deadline::seconds(60))?;
+    }
+    Ok(())
 }
 
 fn dead_node_loses_its_routes(cluster: &Cluster, router: &Router, vip: IpAddr) -> Result<()> {
