@@ -86,11 +86,7 @@ impl Bgp {
             let is_in_use = has_peers(&known);
             if let Some(known) = known {
                 let standing = departure.advance(known.is_drained, is_stopping, begun);
-                if let Some(mut plan) = self.plan(known, standing).await {
-                    plan.settings.addresses = self.addresses.iter().copied().map(octets).collect();
-                    self.withheld.send_replace(plan.withheld);
-                    self.speaker.set(plan.settings);
-                }
+                self.announce(known, standing).await;
             }
             sleep((begun.elapsed() * PAUSE_FACTOR).min(NOTICE)).await;
             let notice_end = departure.notice_end.filter(|end| *end > begun);
@@ -105,6 +101,14 @@ impl Bgp {
         }
     }
 
+    async fn announce(&self, wanted: Arc<Wanted>, standing: Standing) {
+        if let Some(mut plan) = self.plan(wanted, standing).await {
+            plan.settings.addresses = self.addresses.iter().copied().map(octets).collect();
+            self.withheld.send_replace(plan.withheld);
+            self.speaker.set(plan.settings);
+        }
+    }
+
     /// `None` until a restarted agent has applied a state.
     async fn plan(&self, wanted: Arc<Wanted>, standing: Standing) -> Option<Plan> {
         if wanted.peers.is_empty() {
@@ -113,7 +117,8 @@ impl Bgp {
         let dataplane = Arc::clone(&self.dataplane);
         let planning = spawn_blocking(move || {
             let unhealthy = dataplane.unhealthy().borrow().clone();
-            let held = Held::of(&dataplane.applied()?, &unhealthy);
+            let (desired, is_below) = (dataplane.applied()?, |id| dataplane.is_below_quorum(id));
+            let held = Held::of(&desired, &unhealthy, is_below, &wanted.failover_vips);
             Some(plan(&wanted, &held, standing))
         });
         planning.await.ok().flatten()
@@ -127,6 +132,17 @@ impl Bgp {
         }
     }
 
+    /// For the agent's end, after [`Self::keep`]. Withdraws the VIPs that a VRRP partner has taken.
+    pub(crate) async fn follow_hand_over(&self) {
+        let wanted = self.wanted.borrow().clone();
+        let Some(wanted) = wanted.filter(|it| !it.failover_vips.is_empty()) else {
+            return;
+        };
+        let standing = Departure::default().advance(wanted.is_drained, false, Instant::now());
+        self.announce(wanted, standing).await;
+        self.wait_for_speaker().await;
+    }
+
     /// For the agent's end. If the machine is shutting down, this closes the sessions. systemd would kill the speaker,
     /// and routers would then keep its routes for a graceful restart.
     pub(crate) async fn close(&self) {
@@ -134,9 +150,13 @@ impl Bgp {
             return;
         }
         self.speaker.set(Settings::default());
-        match timeout(CLOSING_MAX, self.speaker.settled()).await {
-            Ok(()) => sleep(CONVERGENCE).await,
-            Err(_elapsed) => tracing::warn!("the BGP speaker has not withdrawn the routes in time"),
+        self.wait_for_speaker().await;
+        sleep(CONVERGENCE).await;
+    }
+
+    async fn wait_for_speaker(&self) {
+        if timeout(CLOSING_MAX, self.speaker.settled()).await.is_err() {
+            tracing::warn!("the BGP speaker has not withdrawn the routes in time");
         }
     }
 

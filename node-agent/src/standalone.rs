@@ -116,6 +116,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
         }
     }
     balancer.failover.hand_over().await;
+    bgp.follow_hand_over().await;
     bgp.close().await;
     tracing::info!("stopped; traffic goes on");
     Ok(())

@@ -25,3 +25,4 @@ mod tables;
 pub use config::{Config, Invalid};
 pub use handle::Speaker;
 pub use process::PROCESS_ARGUMENT;
+pub use route::COMMUNITIES_MAX;

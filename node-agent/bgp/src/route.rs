@@ -11,8 +11,8 @@ use netgauze_bgp_pkt::nlri::{Ipv4Unicast, Ipv6Unicast};
 
 use crate::Invalid;
 
-/// Of each kind. With this many, an UPDATE still has space for 128 prefixes.
-pub(crate) const COMMUNITIES_MAX: usize = 100;
+/// A route's most communities of each size. With this many, an UPDATE still has space for 128 prefixes.
+pub const COMMUNITIES_MAX: usize = 100;
 
 pub(crate) type Routes = BTreeMap<IpNet, Attributes>;
 

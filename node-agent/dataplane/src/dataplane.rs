@@ -19,7 +19,7 @@ use fairlead_plan::desired::inquiry::{self, LocalBackends, ServerCheck};
 use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::local::{FlowLimits, Local};
 use fairlead_plan::sweep::Swept;
-use fairlead_types::{BackendId, Generation, NodeName};
+use fairlead_types::{BackendId, Generation, NodeName, ServiceId};
 use futures::future::BoxFuture;
 use ipnetwork::IpNetwork;
 use tokio::sync::{Notify, watch};
@@ -342,6 +342,11 @@ impl Dataplane {
         self.state().desired.clone()
     }
 
+    /// Whether the maps hold a service as lacking its quorum. The call may block.
+    pub fn is_below_quorum(&self, service: ServiceId) -> bool {
+        self.state().is_below_quorum(service)
+    }
+
     /// Subscribes to the real servers that [fail their checks](Self::set_unhealthy).
     pub fn unhealthy(&self) -> watch::Receiver<BTreeSet<BackendId>> {
         self.unhealthy.subscribe()
@@ -417,11 +422,13 @@ impl Dataplane {
     /// Replaces the set of unhealthy real servers. A server in the set is left out of its service's
     /// table and loses its connections.
     pub async fn set_unhealthy(&self, backends: BTreeSet<BackendId>) -> Result<(), Error> {
+        let set = backends.clone();
+        let outcome = self.with_state(move |state| state.set_unhealthy(set)).await;
+        // Subscribers read the quorums, so the maps come first.
         if *self.unhealthy.borrow() != backends {
-            self.unhealthy.send_replace(backends.clone());
+            self.unhealthy.send_replace(backends);
         }
-        self.with_state(move |state| state.set_unhealthy(backends))
-            .await?;
+        outcome?;
         settle_soon(&self.state);
         Ok(())
     }

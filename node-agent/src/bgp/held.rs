@@ -6,7 +6,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use fairlead_api::{BackendId, address_pool::range_of};
+use fairlead_api::{BackendId, ServiceId, address_pool::range_of};
 use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, Place};
 use ipnetwork::IpNetwork;
 
@@ -24,6 +24,10 @@ pub(super) struct Held {
 pub(super) enum Backing {
     /// No port has a healthy backend.
     None,
+    /// The healthy backends are too few, and there is no sorry server.
+    BelowQuorum,
+    /// The VIP is a virtual router's, whose master is another balancer.
+    Backup,
     /// Any node's, or real servers. A draining one counts, because it still has connections.
     Any,
     /// With a local traffic policy: so many pods of this node take new connections.
@@ -31,10 +35,27 @@ pub(super) enum Backing {
 }
 
 impl Held {
-    pub(super) fn of(desired: &Desired, unhealthy: &BTreeSet<BackendId>) -> Self {
+    pub(super) fn of(
+        desired: &Desired,
+        unhealthy: &BTreeSet<BackendId>,
+        is_below_quorum: impl Fn(ServiceId) -> bool,
+        failover_vips: &[IpAddr],
+    ) -> Self {
         let mut vips = BTreeMap::new();
         let mut pods: BTreeMap<IpNetwork, BTreeSet<IpAddr>> = BTreeMap::new();
-        for service in desired.services.values() {
+        for (id, service) in &desired.services {
+            let needs_sorry = service.quorum.is_some() && is_below_quorum(*id);
+            let backends = service.backends.iter();
+            let mut healthy = backends
+                .filter(|(id, _)| !unhealthy.contains(*id))
+                .peekable();
+            let own = if healthy.peek().is_none() {
+                Backing::None
+            } else if needs_sorry && !healthy.any(|(_, it)| it.is_sorry) {
+                Backing::BelowQuorum
+            } else {
+                Backing::Any
+            };
             let frontends = service.frontends.iter();
             let frontends = frontends.filter(|at| at.external && at.vpc == DEFAULT_NETWORK);
             // A range of ports is many frontends at one address.
@@ -47,13 +68,17 @@ impl Held {
                     pods.entry(vip)
                         .or_default()
                         .extend(here.map(|it| it.address));
-                } else if service.backends.keys().any(|id| !unhealthy.contains(id)) {
-                    *backing = Backing::Any;
+                } else if *backing == Backing::None || own == Backing::Any {
+                    *backing = own;
                 }
             }
         }
         let counts = pods.into_iter();
         vips.extend(counts.map(|(vip, pods)| (vip, Backing::Local(pods.len() as u32))));
+        for vip in failover_vips.iter().filter(|vip| !desired.announces(**vip)) {
+            vips.entry(IpNetwork::from(*vip))
+                .and_modify(|backing| *backing = Backing::Backup);
+        }
         let is_floating = |address: &IpAddr| desired.floating_ips.contains_key(address);
         let (floating, gateways) = desired.translated().partition(is_floating);
         Self {
@@ -90,8 +115,10 @@ mod tests {
 
     use super::*;
 
+    const VIP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 200));
+
     /// A Service with two ports. The first backend has the ids 11 and 21.
-    fn backing(is_local: bool, backends: &[(&str, BackendState)], unhealthy: &[u32]) -> Backing {
+    fn desired(is_local: bool, backends: &[(&str, BackendState)]) -> Desired {
         let at = |last: u32| octets([192, 0, 2, last as u8].into());
         let port = |id: u32| node::Service {
             id,
@@ -117,6 +144,7 @@ mod tests {
                 }
             })),
             external_local: is_local,
+            quorum: (!is_local).into(),
             ..node::Service::default()
         };
         let nodes = [(1, "here"), (2, "there")].map(|(id, name)| node::NodeAddress {
@@ -136,9 +164,27 @@ mod tests {
             ..node::DataplaneState::default()
         });
         let own = NodeName::new("here");
-        let (desired, _) = Desired::default().advance(&changes, &own).unwrap();
+        Desired::default().advance(&changes, &own).unwrap().0
+    }
+
+    fn backing(is_local: bool, backends: &[(&str, BackendState)], unhealthy: &[u32]) -> Backing {
         let unhealthy = unhealthy.iter().map(|id| BackendId(*id)).collect();
-        Held::of(&desired, &unhealthy).vips[&"192.0.2.200".parse::<IpNetwork>().unwrap()]
+        let held = Held::of(&desired(is_local, backends), &unhealthy, |_| false, &[]);
+        held.vips[&IpNetwork::from(VIP)]
+    }
+
+    #[test]
+    fn vip_needs_one_port_with_its_quorum_and_the_masters_role() {
+        let desired = desired(false, &[("", BackendState::Active)]);
+        let backing = |below: &[u32], failover_vips: &[IpAddr]| {
+            let is_below = |id: ServiceId| below.contains(&id.0);
+            Held::of(&desired, &BTreeSet::new(), is_below, failover_vips).vips
+                [&IpNetwork::from(VIP)]
+        };
+        assert_eq!(backing(&[1], &[]), Backing::Any);
+        assert_eq!(backing(&[2], &[]), Backing::Any);
+        assert_eq!(backing(&[1, 2], &[]), Backing::BelowQuorum);
+        assert_eq!(backing(&[], &[VIP]), Backing::Backup);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::bgp::{BGPAdvertisementSpec, Community, FLOATING_IPS, NAT_GATEWAYS, POD_RANGES};
+use fairlead_bgp::COMMUNITIES_MAX;
 use fairlead_plan::desired::range_text;
 use fairlead_proto::{bgp, octets};
 use ipnetwork::IpNetwork;
@@ -11,9 +12,6 @@ use super::{
     held::{Backing, Held},
     wanted::{Advertisement, Wanted, number},
 };
-
-/// The speaker's limit for each size of community.
-const COMMUNITIES_MAX: usize = 100;
 
 /// How far the node has come in giving up its VIPs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +81,8 @@ impl Routes {
             let outcome = match (backing, standing) {
                 (_, Standing::Gone) => Err("the machine shuts down"),
                 (Backing::None, _) => Err("no backend is healthy"),
+                (Backing::BelowQuorum, _) => Err("the service lacks its quorum"),
+                (Backing::Backup, _) => Err("this balancer is not the VRRP master"),
                 (Backing::Local(0), _) => Err("the traffic policy is local, and no pod is here"),
                 (Backing::Local(pods), _) => Ok((vip, pods)),
                 (Backing::Any, Standing::Drained) if !advertisement.is_last_resort => {

@@ -18,6 +18,8 @@ pub(crate) struct Wanted {
     pub(crate) is_drained: bool,
     /// The node's ranges for the pods of the default VPC.
     pub(crate) pod_ranges: Vec<IpNetwork>,
+    /// The addresses of a standalone balancer's virtual routers. Only their master announces them.
+    pub(crate) failover_vips: Vec<IpAddr>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -59,6 +61,7 @@ impl Wanted {
             advertisements: advertisements.collect(),
             is_drained: sent.cordoned,
             pod_ranges: fairlead_api::network::ranges(pod_cidrs).collect(),
+            failover_vips: Vec::new(),
         }
     }
 }

@@ -10,6 +10,7 @@ use fairlead_api::{
 use serde_saphyr::Location;
 
 use super::{
+    failover,
     field::Word,
     file::{
         File, Invalid,
@@ -48,8 +49,10 @@ pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
             problem: rule,
         }
     };
+    let routers = failover::routers(file);
     let mut wanted = Wanted {
         is_drained: bgp.drain,
+        failover_vips: routers.iter().flat_map(|it| it.addresses()).collect(),
         ..Wanted::default()
     };
     for (index, given) in bgp.peers.iter().enumerate() {

@@ -13,7 +13,7 @@ const HEALTH: &str = "  health: {check: tcp, interval: 200ms, timeout: 200ms, ri
 fn file(drain: bool) -> String {
     format!(
         "{}bgp:\n  drain: {drain}\n  peers:\n  - {{name: tor, address: {}, local_asn: {}}}\n",
-        web([1, 1], HEALTH),
+        web([1, 1], &format!("{HEALTH}  quorum: 2\n")),
         Family::V4.host(CLIENT),
         RouterSpec::NODE_AS
     )
@@ -37,7 +37,7 @@ fn route_follows_health_and_the_file_and_outlives_the_agent() {
         let arrived = router.await_next_hops(&vip, hops, Deadline::after(TIMEOUT));
         arrived.unwrap();
     };
-    let serving = serve(&site);
+    let [first, _second] = serve(&site);
     site.write(&file(false));
     site.start_and_wait();
     leads_to(&own);
@@ -51,9 +51,12 @@ fn route_follows_health_and_the_file_and_outlives_the_agent() {
     site.reload(&file(false));
     leads_to(&own);
 
-    drop(serving);
+    drop(first);
     leads_to(&[]);
     let peer = &site.view("bgp")[0];
-    assert_eq!(peer["withheld"][0], "198.18.0.200: no backend is healthy");
+    assert_eq!(
+        peer["withheld"][0],
+        "198.18.0.200: the service lacks its quorum"
+    );
     assert_eq!(peer["timesEstablished"], 1);
 }

@@ -127,7 +127,7 @@ impl State {
         service.backends.get(&id)?.limit
     }
 
-    fn is_below_quorum(&self, id: ServiceId) -> bool {
+    pub(crate) fn is_below_quorum(&self, id: ServiceId) -> bool {
         let held = self.observed.service(id);
         held.is_some_and(|(_, entry)| entry.flags & SERVICE_BELOW_QUORUM != 0)
     }

@@ -54,6 +54,7 @@ fn wanted(advertisements: &[Value]) -> Wanted {
         advertisements: advertisements.collect(),
         is_drained: false,
         pod_ranges: vec!["10.244.1.0/24".parse().unwrap()],
+        failover_vips: Vec::new(),
     }
 }
 
