@@ -72,6 +72,14 @@ test('ended session stops the attempts', async () => {
   expect([states.at(-1), servers.length]).toEqual(['signed-out', 1]);
 });
 
+test("sign-out in another tab removes the user's rows", () => {
+  const { servers, shown } = setUp();
+  servers[0]?.open();
+  servers[0]?.message(rows({ 1: 'a' }, [1]));
+  servers[0]?.message({ type: 'error', id: null, code: 401, reason: '', message: '' });
+  expect(shown()).toEqual(['loading']);
+});
+
 test('last reader ends the list, and then the socket', () => {
   const { live, leave, servers, sent } = setUp();
   const states: string[] = [];

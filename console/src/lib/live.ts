@@ -1,9 +1,10 @@
 // Live lists: one WebSocket for all of a tab's subscriptions. It is open only while a list has a reader.
 //
-//   const live = new Live(browser(sessionKey));                     // once for the tab
+//   const live = new Live(browser());                               // once for the tab
 //   const pods = live.list({ kinds: ['v1/pods'] }, { limit: 60 });  // a Svelte store: $pods.rows
 //   pods.show({ text: 'web', offset: 120, limit: 60 });
 
+import { api, asFailure, openSocket } from './api';
 import { LOADING, applied, interrupted, isPassing, type List } from './live/list';
 import type { Command, Message, Source, View } from './live/protocol';
 
@@ -184,12 +185,12 @@ export class Live {
 
   #receive(message: Message): void {
     this.#expectMessage();
-    if (message.type === 'alive' || message.id === null) return;
-    if (message.type === 'rows') this.#retryMs = RETRY_MS_MIN;
     if (message.type === 'error' && message.code === 401) {
       this.#drop('signed-out');
       return;
     }
+    if (message.type === 'alive' || message.id === null) return;
+    if (message.type === 'rows') this.#retryMs = RETRY_MS_MIN;
     const { id } = message;
     const list = this.#subscriptions.get(id)?.list;
     list?.set(applied(list.value, message));
@@ -233,15 +234,11 @@ export class Live {
   }
 }
 
-/** `sessionKey` returns the session's key, or null behind `kubectl proxy`. */
-export function browser(sessionKey: () => string | null): Transport {
+export function browser(): Transport {
   return {
     open(on) {
-      const key = sessionKey();
-      const protocols = key === null ? [PROTOCOL] : [PROTOCOL, `key.console.fairlead.io.${key}`];
-      const socket = new WebSocket(location.origin.replace(/^http/, 'ws') + PATH, protocols);
+      const socket = openSocket(PATH, [PROTOCOL]);
       const decoder = new TextDecoder();
-      socket.binaryType = 'arraybuffer';
       socket.onopen = () => {
         on.open();
       };
@@ -261,11 +258,9 @@ export function browser(sessionKey: () => string | null): Transport {
       };
     },
     isSignedOut() {
-      const key = sessionKey();
-      const headers: Record<string, string> = key === null ? {} : { 'Fairlead-Console': key };
-      return fetch('/console/api/session', { headers }).then(
-        (response) => response.status === 401,
+      return api.get('/console/api/session').then(
         () => false,
+        (error: unknown) => asFailure(error).code === 401,
       );
     },
   };

@@ -1,6 +1,6 @@
 // The signed-in user, and the tab's live lists.
 
-import { answers, api, asFailure, keepSessionKey, sessionKey } from './api';
+import { answers, api, asFailure, keepSessionKey } from './api';
 import { Live, browser } from './live';
 
 const PATH = '/console/api/session';
@@ -13,7 +13,7 @@ export interface User {
 export type Proof =
   { link: string } | { token: string } | { oidc: { code: string; verifier: string } };
 
-export const live = new Live(browser(sessionKey));
+export const live = new Live(browser());
 
 class Session {
   /** Undefined until the server has answered; null if nobody is signed in. */

@@ -22,13 +22,19 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::{caller::Caller, subscription::Subscription};
 use crate::{
-    access, api::Api, handlers::connect, query::Query, request::Target, response::Response,
+    access,
+    api::{Api, one_request},
+    handlers::connect,
+    query::Query,
+    request::Target,
+    response::Response,
 };
 
 pub(crate) const PATH: &str = "/fairlead/v1/live";
 const PROTOCOL: &str = "v1.live.fairlead.io";
 const LISTS_MAX: usize = 32;
-/// How often a connection shows that it is alive, and a list checks its permissions and renders its ages.
+/// How often a connection checks its credentials and shows that it is alive, and a list checks its permissions and
+/// renders its ages.
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// The queue of messages to a page.
@@ -104,7 +110,13 @@ impl Session {
                     Some(message) => self.obey(&message).await,
                     None => break,
                 },
-                _ = periods.tick() => self.outbox.send(&Message::Alive).await,
+                _ = periods.tick() => {
+                    if let Some(status) = one_request(Box::pin(self.caller.ended())).await {
+                        self.outbox.fail(None, status).await;
+                        break;
+                    }
+                    self.outbox.send(&Message::Alive).await;
+                }
                 changed = cut_off.changed() => if changed.is_err() {
                     break;
                 },

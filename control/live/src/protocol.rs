@@ -110,7 +110,7 @@ pub enum Message {
         #[serde(flatten)]
         update: Update,
     },
-    /// A list has ended. Without an id, a command could not be read.
+    /// A list has ended. Without an id, a command could not be read, or the credentials have ended.
     Error {
         id: Option<u32>,
         #[serde(flatten)]

@@ -66,6 +66,17 @@ impl Caller {
         Trail::begin(&self.api, &mut request, &id, self.address)
     }
 
+    /// The 401, if the credentials have ended.
+    pub(super) async fn ended(&self) -> Option<Status> {
+        let (peer, target, query) = (
+            self.peer.clone(),
+            Target::Path(super::PATH),
+            Query::default(),
+        );
+        let checked = access::check_request(&self.api, peer, &self.head, target, &query).await;
+        checked.err().filter(|status| status.code == 401)
+    }
+
     /// The user, or 401 if the credentials have ended, or 403.
     pub(super) async fn check(
         &self,

@@ -15,7 +15,7 @@ use crate::{
     tokens::send,
 };
 
-const SESSION: &str = "/console/api/session";
+pub(crate) const SESSION: &str = "/console/api/session";
 const LINK: &str = "/console/api/link";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
@@ -48,6 +48,16 @@ impl Browser {
         server.stranger().send(method, path, &headers, "").await
     }
 
+    /// The headers that prove the session in a WebSocket's handshake.
+    pub(crate) fn for_socket(&self, server: &Server) -> [(&'static str, String); 3] {
+        let protocol = format!("key.console.fairlead.io.{}", self.key);
+        [
+            ("cookie", self.cookie_for(server)),
+            ("origin", origin(server)),
+            ("sec-websocket-protocol", protocol),
+        ]
+    }
+
     /// The members of a test have different ports, so their cookies have different names.
     fn cookie_for(&self, server: &Server) -> String {
         let port = server.address.port();
@@ -71,7 +81,7 @@ fn proof_of(link: Answer) -> Value {
     json!({"link": path.strip_prefix("/console/sign-in#link=").unwrap()})
 }
 
-async fn link_of(client: &Client) -> Value {
+pub(crate) async fn link_of(client: &Client) -> Value {
     proof_of(client.post(LINK, &json!({})).await)
 }
 

@@ -10,6 +10,7 @@ use tokio::{
 
 use crate::{
     audit::{audited, events},
+    console::{Browser, SESSION, link_of},
     fixture::{Client, Server, TIMEOUT},
     members::leader_and_follower,
     objects::pod,
@@ -30,7 +31,13 @@ struct Page(TokioIo<Upgraded>);
 
 impl Page {
     async fn open(client: &Client) -> Self {
-        let response = client.request("GET", LIVE, &HANDSHAKE, "").await;
+        Self::open_with(client, &[]).await
+    }
+
+    async fn open_with(client: &Client, further: &[(&'static str, String)]) -> Self {
+        let mut headers: Vec<(&str, &str)> = HANDSHAKE.to_vec();
+        headers.extend(further.iter().map(|(name, value)| (*name, value.as_str())));
+        let response = client.request("GET", LIVE, &headers, "").await;
         assert_eq!(response.status(), 101);
         Self(TokioIo::new(upgrade::on(response).await.unwrap()))
     }
@@ -138,6 +145,17 @@ async fn list_has_the_users_rights_and_ends_with_them() {
     let binding = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings/view";
     admin.delete(binding).await.expect(200);
     assert_eq!(page.next().await["code"], 403);
+}
+
+#[tokio::test]
+async fn socket_ends_at_sign_out() {
+    let server = Server::start().await;
+    let browser = Browser::sign_in(&server, &link_of(&server.admin()).await).await;
+    let mut page = Page::open_with(&server.stranger(), &browser.for_socket(&server)).await;
+    browser.send(&server, "DELETE", SESSION).await.expect(200);
+    assert_eq!(page.next().await["code"], 401);
+    let opcode = timeout(TIMEOUT, page.0.read_u8()).await.unwrap().unwrap();
+    assert_eq!(opcode, 0x88, "a close frame follows");
 }
 
 #[tokio::test]
