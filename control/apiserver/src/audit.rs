@@ -86,9 +86,9 @@ impl Trail {
         if let Action::Resource(_, objects) = action {
             let version = match target {
                 Target::Object(path) => path.version,
-                // Findings and searches of logs count as requests for pods.
-                Target::Path(_) if objects.group.is_empty() => "v1",
-                Target::Path(_) => fairlead_api::network::VERSION,
+                Target::Path(_) if objects.resource == "triggers" => fairlead_api::network::VERSION,
+                // Findings, usage and searches of logs count as requests for pods or Services.
+                Target::Path(_) => "v1",
             };
             event.object = Some(ObjectReference {
                 resource: objects.resource.to_owned(),

@@ -16,6 +16,7 @@ pub(crate) mod list;
 pub(crate) mod log;
 pub(crate) mod log_search;
 pub(crate) mod members;
+pub(crate) mod namespace_usage;
 pub(crate) mod nodes;
 pub(crate) mod patch;
 pub(crate) mod proxy;

@@ -25,8 +25,8 @@ use crate::{
     front_proxy::{self, Sender},
     handlers::{
         authorities, bind, connect, create, delete, delete_collection, evict, findings, get,
-        health, join, list, log, log_search, members, nodes, patch, proxy, review, root, scale,
-        token, trigger, update, usage, watch,
+        health, join, list, log, log_search, members, namespace_usage, nodes, patch, proxy, review,
+        root, scale, token, trigger, update, usage, watch,
     },
     live, metrics,
     query::Query,
@@ -239,6 +239,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if let Some(route) = log_search::Route::parse(path) {
         return Box::pin(log_search::search(api, request, route)).await;
+    }
+    if let Some(route) = namespace_usage::Route::parse(path) {
+        return Box::pin(namespace_usage::answer(api, &request.query, route)).await;
     }
     match segments.as_slice() {
         [] => Ok(root::index(api)),

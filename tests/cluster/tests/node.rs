@@ -146,6 +146,8 @@ fn usage(cluster: &mut Cluster) -> Result<()> {
             .ok(&format!("get --raw /api/v1/nodes/{NODE}/proxy/{page}"))?;
         check_contains(&page, &[expected, &format!("web-{NODE}")])?;
     }
+    let history = format!("get --raw /fairlead/v1/namespaces/default/history/{NODE}");
+    shows(cluster, &history, &format!("web-{NODE}"))?;
     fs::remove_dir_all(cluster.layout().data(NODE).join("manifests"))?;
     cluster.wait_gone("pods", Deadline::seconds(90))
 }

@@ -5,7 +5,7 @@
   import { href, router, scope } from '../../lib/router.svelte';
   import Await from '../../ui/Await.svelte';
   import Empty from '../../ui/Empty.svelte';
-  import { declaredEntries, readObjects } from './declared';
+  import { declaredEntries, readObjects, readTraffic } from './declared';
   import GraphView from './GraphView.svelte';
   import { NODES_MAX, entriesOf, meters, takeSample } from './measured';
   import { chosen, pathGraph } from './paths';
@@ -15,24 +15,36 @@
   const { hasViews }: { hasViews: boolean } = $props();
   /** The agents update their rates at this interval. */
   const POLL_MS = 2000;
+  /** A namespace's rates come from all nodes, so they are asked less often. */
+  const NAMESPACE_POLL_MS = 5000;
   const text = $derived(router.query.q ?? '');
   const node = $derived(router.query.node ?? '');
   const meterAt = meters();
 
-  const loaded = load(async (signal) => {
-    const { namespace } = scope;
-    if (!hasViews)
+  const loaded = load(
+    async (signal) => {
+      const { namespace } = scope;
+      if (!hasViews) {
+        const [objects, traffic] = await Promise.all([
+          readObjects(namespace, signal),
+          readTraffic(namespace, signal),
+        ]);
+        const entries = declaredEntries(objects, traffic);
+        return { entries, silent: [], nodes: [], isPartial: !!traffic?.silentNodes };
+      }
+      const { sample, silent, nodes } = await takeSample(
+        { namespace, node, text: untrack(() => text) },
+        signal,
+      );
       return {
-        entries: declaredEntries(await readObjects(namespace, signal)),
-        silent: [],
-        nodes: [],
+        entries: entriesOf(sample, namespace, meterAt(sample.timeMs)),
+        silent,
+        nodes,
+        isPartial: false,
       };
-    const { sample, silent, nodes } = await takeSample(
-      { namespace, node, text: untrack(() => text) },
-      signal,
-    );
-    return { entries: entriesOf(sample, namespace, meterAt(sample.timeMs)), silent, nodes };
-  }, POLL_MS);
+    },
+    untrack(() => hasViews) ? POLL_MS : NAMESPACE_POLL_MS,
+  );
   const nodes = $derived(loaded.value?.nodes ?? (node ? [node] : []));
   const graph = $derived(pathGraph(chosen(loaded.value?.entries ?? [], text)));
   const traceId = $derived(router.query.trace);
@@ -78,8 +90,11 @@
     >{/if}
 </div>
 <Await {loaded}>
-  {#snippet children({ silent })}
+  {#snippet children({ silent, isPartial })}
     <Silent nodes={silent} />
+    {#if isPartial}<p class="notice warning">
+        Some nodes do not answer, so the rates may be too low.
+      </p>{/if}
     {#if graph.columns[0]?.boxes.length}
       <GraphView {graph} label="Map of the traffic" />
       {#if graph.omitted > 0}<p class="muted">
@@ -102,8 +117,8 @@
     {/if}
     {#if !hasViews}
       <p class="muted">
-        This map shows where your pods run. Rates, flows and traces cover all tenants, so they need
-        the right to get <code>/fairlead/v1/*</code>.
+        This map shows where your pods run, and the rates of one namespace's Services. Flows and
+        traces cover all tenants, so they need the right to get <code>/fairlead/v1/*</code>.
       </p>
     {/if}
   {/snippet}

@@ -34,6 +34,26 @@ export interface Objects {
   })[];
 }
 
+export interface Traffic {
+  services: {
+    name: string;
+    packetsPerSecond: number;
+    connectionsPerSecond: number;
+  }[];
+  silentNodes: number;
+}
+
+/** Undefined for all namespaces. */
+export async function readTraffic(
+  namespace: string,
+  signal: AbortSignal,
+): Promise<Traffic | undefined> {
+  if (!namespace) return undefined;
+  const path = `/fairlead/v1/namespaces/${encodeURIComponent(namespace)}/traffic`;
+  // The map is of use without rates too.
+  return api.get<Traffic>(path, { signal }).catch(() => ({ services: [], silentNodes: 1 }));
+}
+
 export async function readObjects(namespace: string, signal: AbortSignal): Promise<Objects> {
   const list = async <K extends keyof Objects>(resource: string) =>
     (await api.get<{ items: Objects[K] }>(apiPath(resource, namespace), { signal })).items;
@@ -45,7 +65,10 @@ export async function readObjects(namespace: string, signal: AbortSignal): Promi
   return { services, slices, ingresses };
 }
 
-export function declaredEntries({ services, slices, ingresses }: Objects): Entry[] {
+export function declaredEntries(
+  { services, slices, ingresses }: Objects,
+  traffic?: Traffic,
+): Entry[] {
   const behind = (namespace: string, service: string | undefined) => {
     const own = slices.filter(
       ({ metadata }) =>
@@ -91,7 +114,9 @@ export function declaredEntries({ services, slices, ingresses }: Objects): Entry
         problem,
         target: { resource: 'v1/services', namespace, name },
       };
-      return { box, isPublic: spec.type !== 'ClusterIP', nodes };
+      const own = traffic?.services.find((one) => one.name === name);
+      const rates = own && { packets: own.packetsPerSecond, connections: own.connectionsPerSecond };
+      return { box, isPublic: spec.type !== 'ClusterIP', rates, nodes };
     });
   const ofIngresses = ingresses.flatMap(({ metadata: { namespace = '', name }, spec }) => {
     const rules = (spec.rules ?? []).flatMap(({ host = '*', http }) =>

@@ -14,6 +14,8 @@ export interface Entry {
   box: Box;
   /** Whether clients outside the cluster reach it. */
   isPublic: boolean;
+  /** The whole entry's rates, if its nodes have none. */
+  rates?: Rates;
   nodes: (Hop & { name: string; pods: (Hop & { box: Box })[] })[];
 }
 
@@ -75,7 +77,8 @@ export function pathGraph(entries: Entry[]): Graph {
     add(to, rates);
   };
   let omitted = entries.length - shown.length;
-  for (const { box, nodes: hops } of shown) {
+  for (const { box, rates, nodes: hops } of shown) {
+    if (rates) add(box.id, rates);
     const all = [...new Set(hops.flatMap((node) => node.pods.map((pod) => pod.box.id)))].sort();
     const kept = new Set(all.slice(0, podsMax));
     omitted += all.length - kept.size;

@@ -5,7 +5,7 @@ use fairlead_api::{catalog::Catalog, selector::FieldSelector};
 use http::Method;
 
 use crate::{
-    handlers::{findings, log_search, trigger},
+    handlers::{findings, log_search, namespace_usage, trigger},
     query::Query,
     request::ObjectPath,
 };
@@ -21,8 +21,8 @@ pub(super) fn selector(
     FieldSelector::parse(path.resource(catalog)?, text).ok()
 }
 
-/// A path that names no resource is a permission of its own, unless it shows a namespace's findings or logs, or
-/// starts a Trigger's run.
+/// A path that names no resource is a permission of its own, unless it shows a namespace's findings, logs or
+/// usage, or starts a Trigger's run.
 pub(crate) fn on_path<'a>(verb: &'a str, path: &'a str) -> Action<'a> {
     if let Some(namespace) = findings::namespace_of(path) {
         let pods = Objects {
@@ -34,6 +34,9 @@ pub(crate) fn on_path<'a>(verb: &'a str, path: &'a str) -> Action<'a> {
     }
     if let Some(route) = trigger::Route::of_run(path) {
         return route.action("run");
+    }
+    if let Some(route) = namespace_usage::Route::parse(path) {
+        return route.action();
     }
     log_search::Route::parse(path).map_or(Action::Path(verb, path), log_search::Route::action)
 }

@@ -26,6 +26,7 @@ mod logs;
 mod long_work;
 mod members;
 mod metrics;
+mod namespace_usage;
 mod networks;
 mod nodes;
 mod objects;
