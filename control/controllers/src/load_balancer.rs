@@ -251,7 +251,7 @@ async fn apply(
                 index: Index::default().into(),
             };
             write(context, op, outcome).await?;
-            info!(%address, ?allocation, "load balancer address shared by others than before");
+            info!(%address, ?allocation, "load balancer allocation updated");
         }
     }
     Ok(())

@@ -82,6 +82,29 @@ impl<'a> Taken<'a> {
         holders
     }
 
+    /// An address for a Service whose annotations of MetalLB cannot be fulfilled and concern no AddressPool.
+    /// Manifests from before there were AddressPools rely on it.
+    pub(super) fn stopgap(
+        &self,
+        service: &Service,
+        family: Family,
+        pools: &Pools<'_>,
+    ) -> Option<IpAddr> {
+        let (own, whole) = (Wish::own(service).ok()?, Wish::of(service).ok());
+        if whole.as_ref().is_some_and(|it| pools.governs(it)) {
+            return None;
+        }
+        let pool = own.pool;
+        whole.into_iter().chain([own]).find_map(|wish| {
+            let wish = Wish {
+                pool,
+                is_stopgap: pool.is_none(),
+                ..wish
+            };
+            self.choose(service, &wish, family, pools).ok()
+        })
+    }
+
     /// An address of `family` that fulfils the Service's wish.
     pub(super) fn choose(
         &self,
@@ -98,7 +121,8 @@ impl<'a> Taken<'a> {
             });
             return obstacle.map_or(Ok(address), |why| Err(Shortfall::new("AddressInUse", why)));
         }
-        let open = pools.open_to(service, wish.pool)?;
+        let mut open = pools.open_to(service, wish.pool)?;
+        open.retain(|pool| !wish.is_stopgap || pool.object.is_none());
         let is_offered = |address: IpAddr| {
             family.has(address) && open.iter().any(|pool| pools.offers(pool, address))
         };

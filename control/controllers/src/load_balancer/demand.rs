@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use fairlead_api::{
-    balancing::{LOAD_BALANCER_CLASS, named_addresses, named_pool},
+    balancing::{
+        ADDRESS_POOL, LOAD_BALANCER_CLASS, LOAD_BALANCER_IPS, named_addresses, named_pool,
+    },
     network,
 };
 use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::Condition};
@@ -29,13 +31,28 @@ pub(super) struct Wish<'a> {
     pub(super) pool: Option<&'a str>,
     /// At most one per family, from its annotation and from `spec.loadBalancerIP`.
     pub(super) addresses: Vec<IpAddr>,
+    /// Whether an address that it leaves open must come from `--vip-pool`.
+    pub(super) is_stopgap: bool,
 }
 
 impl<'a> Wish<'a> {
     pub(super) fn of(service: &'a Service) -> Result<Self, Shortfall> {
+        Self::read(service, true)
+    }
+
+    /// The wish without MetalLB's annotations.
+    pub(super) fn own(service: &'a Service) -> Result<Self, Shortfall> {
+        Self::read(service, false)
+    }
+
+    fn read(service: &'a Service, with_metallb: bool) -> Result<Self, Shortfall> {
         let invalid = |message: String| Shortfall::new("InvalidAddress", message);
         let annotations = service.metadata.annotations.as_ref();
-        let mut addresses = named_addresses(annotations).map_err(invalid)?;
+        let source = |ours: &str| {
+            annotations
+                .filter(|all| with_metallb || all.get(ours).is_some_and(|it| !it.trim().is_empty()))
+        };
+        let mut addresses = named_addresses(source(LOAD_BALANCER_IPS)).map_err(invalid)?;
         if let Some(text) = requested(service) {
             let asked = text.parse::<IpAddr>();
             let asked = asked.map_err(|_| invalid(format!("{text:?} is not an address")))?;
@@ -59,13 +76,28 @@ impl<'a> Wish<'a> {
                 "{address} is of none of the service's families"
             )));
         }
-        let pool = named_pool(annotations);
-        Ok(Self { pool, addresses })
+        let pool = named_pool(source(ADDRESS_POOL));
+        Ok(Self {
+            pool,
+            addresses,
+            is_stopgap: false,
+        })
     }
 
     pub(super) fn address(&self, family: Family) -> Option<IpAddr> {
         self.addresses.iter().copied().find(|it| family.has(*it))
     }
+}
+
+/// The values of MetalLB's annotations for pools and addresses. It is empty if the Service has none.
+pub(super) fn metallb_text(service: &Service) -> String {
+    let is_wish = |key: &str| {
+        key.starts_with("metallb.")
+            && (key.ends_with("/address-pool") || key.ends_with("/loadBalancerIPs"))
+    };
+    let all = service.metadata.annotations.iter().flatten();
+    let values = all.filter_map(|(key, value)| is_wish(key).then_some(value.as_str()));
+    Vec::from_iter(values).join(" ")
 }
 
 /// Which family an address is to be of.

@@ -12,7 +12,7 @@ use super::{
     choice::Taken,
     demand::{
         Family, Shortfall, Wish, families, ingress, is_balanced, is_lacking, is_load_balancer,
-        is_told, prefers, requested,
+        is_told, metallb_text, prefers, requested,
     },
     pools::Pools,
     sharing::Terms,
@@ -28,7 +28,14 @@ pub(super) struct Holder {
     /// changed loses the address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) terms: String,
+    /// MetalLB's annotations that were ignored when it got the address, and do not move it until they change. The
+    /// versions that ignored them all wrote no such field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ignored: Option<String>,
 }
+
+/// [`Holder::ignored`] by address and Service, where it is not empty.
+type Ignored = BTreeMap<(IpAddr, ObjectName), String>;
 
 /// Who holds an address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +55,7 @@ impl Holder {
             name,
             uid: service.uid().to_owned(),
             terms: String::new(),
+            ignored: Some(String::new()),
         }
     }
 
@@ -77,6 +85,13 @@ impl Allocation {
 
     fn holders(&self) -> impl Iterator<Item = &Holder> {
         [&self.first].into_iter().chain(&self.others)
+    }
+
+    fn note(&mut self, address: IpAddr, ignored: &Ignored) {
+        for holder in [&mut self.first].into_iter().chain(&mut self.others) {
+            let text = ignored.get(&(address, holder.service()));
+            holder.ignored = Some(text.cloned().unwrap_or_default());
+        }
     }
 
     pub(super) fn encode(&self) -> RevisionedBytes {
@@ -130,6 +145,7 @@ pub(super) fn plan(
         .collect();
     let mut taken = Taken::new(services, reserved);
     let mut has: BTreeMap<ObjectName, Vec<IpAddr>> = BTreeMap::new();
+    let mut ignored = Ignored::new();
     for (&address, allocation) in held {
         let mut holders: Vec<(&Holder, &Service)> = allocation
             .holders()
@@ -150,7 +166,11 @@ pub(super) fn plan(
         let mut now = None;
         for (holder, service) in holders {
             if now.is_none() || taken.obstacle(address, service).is_none() {
-                now = Some(Allocation::of(taken.give(address, service)));
+                let text = metallb_text(service);
+                if !text.is_empty() && holder.ignored.as_ref().is_none_or(|it| *it == text) {
+                    ignored.insert((address, holder.service()), text);
+                }
+                now = Some(give(&mut taken, address, service, &ignored));
                 has.entry(holder.service()).or_default().push(address);
             }
         }
@@ -178,14 +198,27 @@ pub(super) fn plan(
             .creation_timestamp
             .as_ref()
             .map(|time| time.0);
-        let takes_any = Wish::of(service).is_ok_and(|wish| wish.addresses.is_empty());
+        let wishes = [Wish::own(service), Wish::of(service)];
+        let takes_any = wishes.map(|wish| wish.is_ok_and(|it| it.addresses.is_empty()));
         (takes_any, created, service.object_name())
     });
     for service in turns {
         let kept = has.remove(&service.object_name()).unwrap_or_default();
-        actions.extend(settle(service, &kept, &mut taken, pools));
+        actions.extend(settle(service, &kept, &mut taken, pools, &ignored));
     }
     actions
+}
+
+/// Gives an address to one more Service, and returns the new allocation.
+fn give<'a>(
+    taken: &mut Taken<'a>,
+    address: IpAddr,
+    service: &'a Service,
+    ignored: &Ignored,
+) -> Allocation {
+    let mut allocation = Allocation::of(taken.give(address, service));
+    allocation.note(address, ignored);
+    allocation
 }
 
 /// Whether a Service may keep `address` in addition to `kept`.
@@ -219,27 +252,33 @@ fn settle<'a>(
     kept: &[IpAddr],
     taken: &mut Taken<'a>,
     pools: &Pools<'_>,
+    ignored: &Ignored,
 ) -> Option<Action> {
-    let wish = Wish::of(service);
+    let (name, wish) = (service.object_name(), Wish::of(service));
     let mut addresses = Vec::new();
     let mut new = Vec::new();
     let (mut lacking, mut unfulfilled) = (None, None);
     for family in families(service) {
         let kept = kept.iter().copied().find(|kept| family.has(*kept));
-        let chosen = wish.as_ref().map_err(Shortfall::clone).and_then(|wish| {
-            let fulfils = |kept: &IpAddr| {
-                wish.address(family).is_none_or(|asked| asked == *kept)
-                    && wish.pool.is_none_or(|name| pools.is_listed(name, *kept))
-            };
-            match kept.filter(fulfils) {
-                Some(kept) => Ok(kept),
-                None => taken.choose(service, wish, family, pools),
-            }
+        let fulfils = |wish: &Wish<'_>, kept: IpAddr| {
+            wish.address(family).is_none_or(|asked| asked == kept)
+                && wish.pool.is_none_or(|name| pools.is_listed(name, kept))
+        };
+        let stays = |kept: IpAddr| {
+            ignored.contains_key(&(kept, name.clone()))
+                && Wish::own(service).is_ok_and(|own| fulfils(&own, kept))
+        };
+        let chosen = wish.as_ref().map_err(Shortfall::clone).and_then(|wish| match kept {
+            Some(kept) if fulfils(wish, kept) => Ok(kept),
+            Some(kept) if stays(kept) => Err(Shortfall::new("AddressKept", format!(
+                "{kept} dates from a version that ignored MetalLB's annotations: remove them, or use those of net.fairlead.io to move"
+            ))),
+            _ => taken.choose(service, wish, family, pools),
         });
         match (chosen, kept) {
             (Ok(address), _) => {
                 if kept != Some(address) {
-                    new.push((address, Allocation::of(taken.give(address, service))));
+                    new.push((address, give(taken, address, service, ignored)));
                 }
                 addresses.push(address);
             }
@@ -247,12 +286,18 @@ fn settle<'a>(
                 addresses.push(kept);
                 unfulfilled = unfulfilled.or(Some(why));
             }
-            (Err(why), None) => lacking = lacking.or(Some(why)),
+            (Err(why), None) => match taken.stopgap(service, family, pools) {
+                Some(address) => {
+                    new.push((address, give(taken, address, service, ignored)));
+                    addresses.push(address);
+                    unfulfilled = unfulfilled.or(Some(why));
+                }
+                None => lacking = lacking.or(Some(why)),
+            },
         }
     }
     let is_content = prefers(service) && !addresses.is_empty();
     let shortfall = lacking.filter(|_| !is_content).or(unfulfilled);
-    let name = service.object_name();
     match shortfall {
         None if new.is_empty() && ingress(service) == addresses && !is_lacking(service) => None,
         Some(ref shortfall) if ingress(service) == addresses && is_told(service, shortfall) => None,

@@ -29,6 +29,7 @@ fn holds(address: &str, name: &str) -> (IpAddr, Allocation) {
         name,
         uid,
         terms: String::new(),
+        ignored: Some(String::new()),
     };
     let others = Vec::new();
     (address.parse().unwrap(), Allocation { first, others })
@@ -308,6 +309,8 @@ fn encoded_allocation_reads_back_and_so_does_one_of_before() {
         assert_eq!(read, *allocation);
     }
     let before = r#"{"resourceVersion":"7","namespace":"shop","name":"a","uid":"a"}"#;
+    let mut alone = alone;
+    alone.first.ignored = None;
     assert_eq!(serde_json::from_str::<Allocation>(before).unwrap(), alone);
     let bytes = alone.encode().stamp(fairlead_api::Revision(7));
     assert_eq!(bytes, before.as_bytes());

@@ -106,7 +106,12 @@ fn wish_is_granted_or_refused_with_its_reason() {
         (json!({LOAD_BALANCER_IPS: "192.0.2.17"}), "PoolNotAllowed"),
         (json!({LOAD_BALANCER_IPS: "198.18.100.7", ADDRESS_POOL: "manual"}), "AddressNotInPool"),
         (json!({LOAD_BALANCER_IPS: "192.0.2.1,2001:db8:100::1"}), "InvalidAddress"),
-        (json!({"metallb.io/loadBalancerIPs": "soon"}), "InvalidAddress"),
+        (json!({"metallb.io/loadBalancerIPs": "soon"}), "198.18.100.1 InvalidAddress"),
+        (json!({"metallb.io/address-pool": "absent"}), "198.18.100.1 PoolMissing"),
+        (json!({"metallb.io/address-pool": "absent", "metallb.io/loadBalancerIPs": "198.18.100.9"}), "198.18.100.9 PoolMissing"),
+        (json!({"metallb.io/loadBalancerIPs": "203.0.113.1"}), "198.18.100.1 AddressNotInPool"),
+        (json!({"metallb.io/address-pool": "bank"}), "PoolNotAllowed"),
+        (json!({"metallb.io/loadBalancerIPs": "192.0.2.17"}), "PoolNotAllowed"),
     ];
     for (annotations, expected) in cases {
         let service = service(annotated(annotations.clone()));
@@ -143,7 +148,6 @@ fn address_stays_until_the_wished_one_is_assigned() {
         (json!({ADDRESS_POOL: "manual"}), old, vec![old], new),
         (json!({ADDRESS_POOL: "manual"}), new, vec![old, new], "-198.18.100.7"),
         (json!({}), old, vec![old, new], "-192.0.2.1"),
-        // An earlier version ignored MetalLB's annotations.
         (json!({"metallb.io/address-pool": "absent"}), old, vec![old], "198.18.100.7 PoolMissing"),
         (json!({"metallb.io/loadBalancerIPs": "203.0.113.1"}), old, vec![old], "198.18.100.7 AddressNotInPool"),
         // The pool has been limited, deleted or shrunk since.
@@ -173,4 +177,32 @@ fn sharing_key_opens_no_pool_of_another_namespace() {
     let holder = service(patch);
     let given = outcome(&pools(), &[&holder, &asking], &[("192.0.2.17", &holder)]);
     assert_eq!(given, "198.18.100.1");
+}
+
+#[test]
+fn address_from_an_earlier_version_stays_until_the_annotation_changes() {
+    let (old, configured) = (
+        IpAddr::from([198, 18, 100, 7]),
+        ["198.18.100.0/24".parse().unwrap()],
+    );
+    let pools = Pools::new(Vec::new(), &configured, [], BTreeSet::new());
+    let stored = json!({"resourceVersion": "7", "namespace": "shop", "name": "web", "uid": "web"});
+    let mut held: BTreeMap<IpAddr, Allocation> = [(old, from_value(stored).unwrap())].into();
+    for (named, expected) in [(9, 7), (9, 7), (10, 10)] {
+        let mut patch =
+            annotated(json!({"metallb.io/loadBalancerIPs": format!("198.18.100.{named}")}));
+        patch["status"] = json!({"loadBalancer": {"ingress": [{"ip": old}]}});
+        let mut given = Vec::new();
+        for action in plan(&[&service(patch)], &held, &pools, &BTreeSet::new()) {
+            match action {
+                Action::Hold {
+                    address,
+                    allocation,
+                } => held = [(address, allocation)].into(),
+                Action::Assign { addresses, .. } => given = addresses,
+                other => panic!("{other:?}"),
+            }
+        }
+        assert_eq!(given, [IpAddr::from([198, 18, 100, expected])]);
+    }
 }
