@@ -64,14 +64,15 @@ pub(crate) fn plan(trigger: &Trigger, run: &Run, observed: &Observed, now: Times
             advance_rollout(trigger, &run, &mut step, observed, now)
         }
     };
-    let start = step.start_time.as_ref().map_or(now, |it| it.0);
+    let start = step.start_time.get_or_insert_with(|| time(now)).0;
     let is_late = now.as_second() - start.as_second() > i64::from(step.timeout_seconds);
     let (state, timeout) = (step.state, step.timeout_seconds);
     run.steps.push(step);
     let (effect, run) = match progress {
         // An admission webhook may undo the change each time.
-        Progress::Made(Some(Effect::Replace { .. })) if is_late => (
-            None,
+        Progress::Made(effect @ Some(Effect::Replace { .. })) if is_late => (
+            // A rollback gets a last attempt, because the time may have passed without a leader.
+            effect.filter(|_| state == StepState::RollingBack),
             fail(run, &format!("was not changed within {timeout} s"), now),
         ),
         Progress::Made(effect) => (effect, run),
@@ -100,7 +101,11 @@ pub(crate) fn after_fault(run: &Run, why: &str, is_passing: bool, now: Timestamp
     if !is_passing || age > i64::from(step.timeout_seconds) {
         fail(run.clone(), why, now)
     } else if step.state == StepState::RollingBack {
-        run.clone()
+        let mut run = run.clone();
+        if let Some(step) = run.steps.last_mut() {
+            step.start_time.get_or_insert_with(|| time(now));
+        }
+        run
     } else {
         waiting(run.clone(), why)
     }
@@ -301,7 +306,8 @@ fn give_up(mut run: Run, why: &str, now: Timestamp) -> Run {
                 && step.previous != step.wanted =>
         {
             step.state = StepState::RollingBack;
-            step.start_time = Some(time(now));
+            // Its time begins with the first attempt, which a later leader may have to make.
+            step.start_time = None;
             waiting(run, why)
         }
         _ => fail(run, why, now),

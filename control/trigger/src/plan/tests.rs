@@ -198,3 +198,25 @@ fn passing_fault_is_tried_again_until_the_timeout() {
         );
     }
 }
+
+#[test]
+fn rollback_outlasts_a_time_without_a_leader() {
+    for (has_failed_once, result) in [(false, RunResult::RolledBack), (true, RunResult::Failed)] {
+        let actions = json!([{"setImage": {"name": "web", "rollBack": true}}]);
+        let mut cluster = Cluster {
+            is_broken: true,
+            ..Cluster::new(actions)
+        };
+        cluster.reach(StepState::Applied);
+        cluster.run = cluster.next(601);
+        if has_failed_once {
+            let now = Timestamp::from_second(602).unwrap();
+            cluster.run = after_fault(&cluster.run, "no", true, now);
+        }
+        while !cluster.run.result.is_final() {
+            cluster.run = cluster.next(5000);
+        }
+        assert_eq!(cluster.run.result, result);
+        assert_eq!(cluster.web["spec"]["template"], template());
+    }
+}
