@@ -118,7 +118,7 @@ async fn try_answer(
         return Box::pin(live::open(api, peer, source, parts)).await;
     }
     if let Some(route) = trigger::Route::of_hook(raw_path) {
-        return Box::pin(trigger::hook(api, route, &parts, incoming)).await;
+        return Box::pin(trigger::hook(api, source, route, &parts, incoming)).await;
     }
     let path = percent_decode_str(raw_path).decode_utf8_lossy();
     let query = Query::parse(parts.uri.query());

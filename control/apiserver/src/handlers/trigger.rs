@@ -1,7 +1,9 @@
 //! Requests for a Trigger's run: `/hooks/NAMESPACE/NAME`, whose sender shows a signature instead of credentials, and
 //! `/fairlead/v1/namespaces/NAMESPACE/triggers/NAME/run`.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+mod arrivals;
+
+use std::{net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use fairlead_access::{Action, Objects, User};
 use fairlead_admission::Notes;
@@ -16,6 +18,7 @@ use hyper::body::Incoming;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
+use self::arrivals::Arrivals;
 use crate::{
     api::Api,
     audit::Trail,
@@ -26,6 +29,8 @@ use crate::{
 };
 
 /// Anybody can make a member hold a webhook's body, so their number and their time are limited.
+static ARRIVALS: Arrivals = Arrivals::new(32);
+/// The permits of requests whose body is complete.
 static HOOKS: Semaphore = Semaphore::const_new(32);
 const BODY_WAIT: Duration = Duration::from_secs(10);
 
@@ -70,6 +75,7 @@ impl<'a> Route<'a> {
 /// Answers a webhook's request. It counts as an anonymous user's, in the audit log and for fairness.
 pub(crate) async fn hook(
     api: &Api,
+    source: IpAddr,
     route: Route<'_>,
     head: &Parts,
     incoming: Incoming,
@@ -81,6 +87,12 @@ pub(crate) async fn hook(
     if head.method != Method::POST {
         return Err(Status::method_not_allowed());
     }
+    let displaced = ARRIVALS.enter(source);
+    let body = tokio::select! {
+        biased;
+        body = body::read(incoming, Some(BODY_WAIT)) => body?,
+        _ = displaced => return Err(fairness::too_many_requests()),
+    };
     let _permit = HOOKS
         .try_acquire()
         .map_err(|_| fairness::too_many_requests())?;
@@ -90,7 +102,7 @@ pub(crate) async fn hook(
         method: Method::POST,
         query: Query::parse(None),
         headers: head.headers.clone(),
-        body: body::read(incoming, Some(BODY_WAIT)).await?,
+        body,
         upgrade: None,
         notes: Notes::default(),
     };
