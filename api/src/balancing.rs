@@ -12,7 +12,8 @@ pub use fairlead_types::balancing::{
     CheckKind, Choice, Forwarding, Scheduler, SynCookies, Tracking, Tunnel,
 };
 pub use guard::{
-    ALLOW_LISTS, BLOCK_LISTS, EXEMPT_LISTS, RATE_LIMIT, SYN_COOKIE_THRESHOLD, SYN_COOKIES, guard,
+    ALLOW_LISTS, BLOCK_LISTS, EXEMPT_LISTS, RATE_LIMIT, SYN_COOKIE_THRESHOLD, SYN_COOKIES,
+    SYN_COOKIES_FEATURE, guard,
 };
 pub use health_check::{BrokenRule, HealthCheck};
 pub use wish::{

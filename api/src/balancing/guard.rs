@@ -13,10 +13,12 @@ pub const ALLOW_LISTS: &str = "net.fairlead.io/allow-lists";
 pub const EXEMPT_LISTS: &str = "net.fairlead.io/exempt-lists";
 /// The most that one source may send in a second: `connections=100,packets=10000`.
 pub const RATE_LIMIT: &str = "net.fairlead.io/rate-limit";
-/// When nodes answer SYNs with cookies: `off`, `auto` or `always`.
+/// When nodes answer a Service's SYNs with cookies: `off`, `auto` or `always`. A Node may not have it.
 pub const SYN_COOKIES: &str = "net.fairlead.io/syn-cookies";
 /// The SYNs per second above which `auto` uses cookies.
 pub const SYN_COOKIE_THRESHOLD: &str = "net.fairlead.io/syn-cookie-threshold";
+/// In a Node's `status.declaredFeatures`: its agent prepares pods for SYN cookies.
+pub const SYN_COOKIES_FEATURE: &str = "SynCookies";
 
 /// Reads the guard of a Service or a Node, and says which annotations are wrong. These count as absent.
 pub fn guard(annotations: Option<&Annotations>) -> (Guard, Vec<FieldError>) {

@@ -10,9 +10,9 @@ use super::defaults::set;
 use super::definition::{Builtin, builtin, flag};
 use super::located::Located;
 use super::validation::{TAINT_EFFECTS, is_one_per_family, metadata, strict_cidr};
-use crate::names;
 use crate::resource::{Column, Definition, Proxied, Resource, Subresource};
 use crate::status::FieldError;
+use crate::{balancing, names};
 
 /// The kind Node.
 pub static NODE: Builtin = Builtin::new(|| {
@@ -111,7 +111,14 @@ fn default(node: &mut Value) {
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
     let annotations = super::validation::label_map(new, "/metadata/annotations");
-    errors.extend(crate::balancing::guard(Some(&annotations)).1);
+    let (guard, wrong) = balancing::guard(Some(&annotations));
+    errors.extend(wrong);
+    errors.extend(guard.syn_cookies.map(|_| {
+        FieldError::forbidden(
+            format!("metadata.annotations[{}]", balancing::SYN_COOKIES),
+            "some pods cannot take SYN cookies: annotate each Service whose pods can",
+        )
+    }));
     let node = Located::root(new);
     let mut seen = BTreeSet::new();
     // Upstream's errors put the taints below `metadata`.

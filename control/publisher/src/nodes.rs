@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_api::balancing::ZONE_LABEL;
+use fairlead_api::balancing::{SYN_COOKIES_FEATURE, ZONE_LABEL};
 use fairlead_objects::{Cache, Object};
 use fairlead_proto::{node::NodeAddress, octets};
 use k8s_openapi::api::core::v1::Node;
@@ -77,7 +77,7 @@ fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
     Some(NodeAddress {
         id: identities.node(&name)?,
         guard: crate::balancing::guard(&node.metadata),
-        refuses_cookies: has_kernel_before(node, COOKIES_KERNEL),
+        refuses_cookies: !takes_cookies(node),
         address: octets(address),
         other_address: other.map(octets).unwrap_or_default(),
         silent: silence::is_silent(node),
@@ -86,20 +86,19 @@ fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
     })
 }
 
-/// Whether a node reports a kernel with a lower major and minor number than `version`.
-fn has_kernel_before(node: &Node, version: (u32, u32)) -> bool {
-    let info = node
-        .status
-        .as_ref()
-        .and_then(|status| status.node_info.as_ref());
+/// Whether both the agent and the kernel of a node let its pods open connections from SYN cookies.
+fn takes_cookies(node: &Node) -> bool {
+    let Some(status) = &node.status else {
+        return false;
+    };
+    let mut features = status.declared_features.iter().flatten();
+    let info = status.node_info.as_ref();
     let release = info.map_or("", |info| info.kernel_version.as_str());
     let mut numbers = release
         .split(['.', '-', '+'])
         .map_while(|text| text.parse::<u32>().ok());
-    numbers
-        .next()
-        .zip(numbers.next())
-        .is_some_and(|own| own < version)
+    let version = numbers.next().zip(numbers.next());
+    features.any(|name| name == SYN_COOKIES_FEATURE) && version >= Some(COOKIES_KERNEL)
 }
 
 /// Where a node is reached: the address it gave first, and that of the other family, if any.
@@ -134,4 +133,34 @@ fn zone(node: &Node) -> String {
     let labels = node.metadata.labels.as_ref();
     let zone = labels.and_then(|labels| labels.get(ZONE_LABEL));
     zone.cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::{NodeStatus, NodeSystemInfo};
+
+    use super::*;
+
+    #[test]
+    fn cookies_need_a_new_agent_and_a_new_kernel() {
+        for (release, is_declared, expected) in [
+            ("6.12.48+deb13-amd64", true, true),
+            ("6.12.48+deb13-amd64", false, false),
+            ("6.1.0-40-amd64", true, false),
+            ("", true, false),
+        ] {
+            let node = Node {
+                status: Some(NodeStatus {
+                    declared_features: is_declared.then(|| vec![SYN_COOKIES_FEATURE.to_owned()]),
+                    node_info: Some(NodeSystemInfo {
+                        kernel_version: release.to_owned(),
+                        ..NodeSystemInfo::default()
+                    }),
+                    ..NodeStatus::default()
+                }),
+                ..Node::default()
+            };
+            assert_eq!(takes_cookies(&node), expected, "{release} {is_declared}");
+        }
+    }
 }

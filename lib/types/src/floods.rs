@@ -29,7 +29,7 @@ pub struct Guard {
     pub connections_per_second: u32,
     /// The most other packets of one source; 0 for no limit.
     pub packets_per_second: u32,
-    /// With `None`, a service follows its node.
+    /// Only a service has it. `None` means off.
     pub syn_cookies: Option<SynCookies>,
     /// The SYNs per second above which [`SynCookies::Auto`] uses cookies. With 0, a service follows its node.
     pub syn_cookie_threshold: u32,

@@ -247,6 +247,8 @@ impl State {
             .filter(|_| !self.observed.guards.is_empty());
         let unusable = unusable.chain(guarded.flat_map(Desired::missing_lists));
         let unusable = unusable.chain(self.desired.iter().flat_map(Desired::refused_cookies));
+        let desired = self.desired.iter();
+        let unusable = unusable.chain(desired.flat_map(|one| self.multipath_backends(one)));
         unusable.chain(self.policies_left_out.messages()).collect()
     }
 

@@ -57,8 +57,6 @@ pub struct Desired {
     pub guard: Guard,
     /// The services whose own guards use SYN cookies.
     cookie_services: OrdSet<ServiceId>,
-    /// The nodes whose guards use SYN cookies.
-    cookie_nodes: OrdSet<NodeName>,
     /// The nodes whose pods cannot take SYN cookies.
     nodes_without_cookies: OrdSet<NodeName>,
     /// The lists of sources, by name.

@@ -1041,10 +1041,10 @@ pub struct Guard {
     pub connections_per_second: u32,
     #[prost(uint32, tag = "5")]
     pub packets_per_second: u32,
-    /// "off", "auto" or "always". Empty: a service follows its node, and a node uses none.
+    /// "off", "auto" or "always". Empty: off. Only a service has it.
     #[prost(string, tag = "6")]
     pub syn_cookies: ::prost::alloc::string::String,
-    /// The SYNs per second, for one service port on one node, above which "auto" uses cookies. 0: as with `syn_cookies`.
+    /// The SYNs per second, for one service port on one node, above which "auto" uses cookies. 0: as for its node.
     #[prost(uint32, tag = "7")]
     pub syn_cookie_threshold: u32,
 }
@@ -1206,10 +1206,10 @@ pub struct NodeAddress {
     /// Its label topology.kubernetes.io/zone; empty without one.
     #[prost(string, tag = "6")]
     pub zone: ::prost::alloc::string::String,
-    /// Other nodes read only whether it uses SYN cookies.
+    /// Only the node itself reads it.
     #[prost(message, optional, tag = "60")]
     pub guard: ::core::option::Option<Guard>,
-    /// Its kernel is too old for pods to take SYN cookies, so no node sends any for a service with a backend there.
+    /// Its kernel or agent is too old for SYN cookies, so no node sends any for a service with a backend there.
     #[prost(bool, tag = "61")]
     pub refuses_cookies: bool,
 }

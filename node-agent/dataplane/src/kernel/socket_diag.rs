@@ -22,6 +22,13 @@ const IDENTITY_AT: usize = 4;
 /// SYN_SENT, FIN_WAIT1 and CLOSE_WAIT. A connected UDP socket is ESTABLISHED.
 const CONNECTED: u32 = 1 << 1 | 1 << 2 | 1 << 4 | 1 << 8;
 
+/// The state LISTEN.
+const LISTENING: u32 = 1 << 10;
+/// Asks for `INET_DIAG_INFO`, which brings the name of a socket's upper-layer protocol.
+const WITH_INFO: u8 = 1 << 1;
+/// The attribute `INET_ULP_INFO_NAME` of a socket that belongs to Multipath TCP: its length, its type and the name.
+const OF_MULTIPATH: &[u8] = b"\x0a\0\x01\0mptcp\0";
+
 /// A socket that is connected.
 #[derive(Clone, Debug)]
 pub(crate) struct Socket {
@@ -65,6 +72,25 @@ impl SocketDiag {
             )?;
         }
         Ok(found)
+    }
+
+    /// The ports at which a socket listens with Multipath TCP.
+    pub(crate) fn multipath_ports(&self) -> io::Result<Vec<u16>> {
+        let mut ports = Vec::new();
+        let mut visit = |message: &[u8]| {
+            let mut attributes = message.windows(OF_MULTIPATH.len());
+            if attributes.any(|attribute| attribute == OF_MULTIPATH) {
+                let port = [message[IDENTITY_AT], message[IDENTITY_AT + 1]];
+                ports.push(u16::from_be_bytes(port));
+            }
+        };
+        for family in [libc::AF_INET, libc::AF_INET6] {
+            let head = [family as u8, protocol::TCP, WITH_INFO, 0];
+            let payload = [&head[..], &LISTENING.to_ne_bytes(), &[0; IDENTITY]].concat();
+            let request = (DIAG_BY_FAMILY, libc::NLM_F_DUMP);
+            messages::ask(self.0.as_fd(), request, &payload, &mut visit)?;
+        }
+        Ok(ports)
     }
 
     /// Aborts a socket, so that its owner gets ECONNABORTED. Succeeds if it is already closed.

@@ -9,12 +9,14 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use fairlead_dataplane_common::cookie::{self, PROGRAM};
-use fairlead_plan::desired::{Desired, Scope};
+use fairlead_plan::desired::{Backend, Desired, Scope, Service};
+use fairlead_plan::entries::PodEntries;
 
 use super::State;
 use crate::hooks::filters::{self, Side};
 use crate::hooks::links::interface_index;
 use crate::kernel::netns;
+use crate::kernel::socket_diag::SocketDiag;
 use crate::loader::acceptor;
 use crate::object;
 use crate::pod_network::POD_LINK;
@@ -26,6 +28,8 @@ pub(super) struct Acceptors {
     program: Option<([u64; 2], OwnedFd)>,
     /// Each pod's namespace, and the key of the program that this agent has attached there. By uid.
     pods: HashMap<String, (PathBuf, Option<[u64; 2]>)>,
+    /// The ports at which pods listen with Multipath TCP, and thus take no cookie. By uid; no list is empty.
+    multipath: HashMap<String, Vec<u16>>,
 }
 
 impl Acceptors {
@@ -36,6 +40,20 @@ impl Acceptors {
 
     pub(super) fn remove_pod(&mut self, uid: &str) {
         self.pods.remove(uid);
+        self.multipath.remove(uid);
+    }
+
+    fn inspect(&mut self, uid: &str) -> Result<(), Box<dyn Error>> {
+        let Some((namespace, _)) = self.pods.get(uid) else {
+            return Ok(());
+        };
+        let ports = netns::run(namespace, || SocketDiag::open()?.multipath_ports())??;
+        if ports.is_empty() {
+            self.multipath.remove(uid);
+        } else {
+            self.multipath.insert(uid.to_owned(), ports);
+        }
+        Ok(())
     }
 
     fn attach(&mut self, uid: &str, key: [u64; 2], pins: &Path) -> Result<(), Box<dyn Error>> {
@@ -74,16 +92,54 @@ impl State {
         }
         let (key, pins) = (cookie::key(&desired.seed), self.loaded.map_pins());
         for pod in self.observed.policies.pods.values() {
-            let mut places = pod.entries.places();
-            if places.any(|(_, address)| wanted.contains(&address.into()))
-                && let Err(error) = self.acceptors.attach(&pod.uid, key, &pins)
-            {
+            let mut backends = wanted.iter();
+            if !backends.any(|(service, backend)| is_backend(&pod.entries, service, backend)) {
+                continue;
+            }
+            if let Err(error) = self.acceptors.attach(&pod.uid, key, &pins) {
                 tracing::warn!(
                     pod = pod.uid,
                     error = &*error,
                     "the pod will reset connections that begin with a SYN cookie; set its Service's syn-cookies to off"
                 );
             }
+            if let Err(error) = self.acceptors.inspect(&pod.uid) {
+                tracing::debug!(
+                    pod = pod.uid,
+                    error = &*error,
+                    "the pod's listeners are unknown"
+                );
+            }
         }
     }
+
+    /// A message for users about each local pod that gets cookies although its listener cannot take them.
+    pub(super) fn multipath_backends(&self, desired: &Desired) -> Vec<String> {
+        let mut messages = Vec::new();
+        if self.acceptors.multipath.is_empty() {
+            return messages;
+        }
+        let wanted = desired.cookie_backends(&Scope::Everything);
+        for pod in self.observed.policies.pods.values() {
+            let Some(ports) = self.acceptors.multipath.get(&pod.uid) else {
+                continue;
+            };
+            for (service, backend) in &wanted {
+                if ports.contains(&backend.port) && is_backend(&pod.entries, service, backend) {
+                    messages.push(format!(
+                        "{}: the pod {} listens with Multipath TCP, and will reset connections that begin with a SYN \
+                         cookie; set GODEBUG=multipathtcp=0 if it runs Go, or set syn-cookies to off",
+                        service.name, backend.name
+                    ));
+                }
+            }
+        }
+        messages
+    }
+}
+
+/// Whether a pod is this backend. Pods of different VPCs may have the same address.
+fn is_backend(pod: &PodEntries, service: &Service, backend: &Backend) -> bool {
+    pod.places()
+        .any(|place| place == (service.vpc.0, backend.address.into()))
 }

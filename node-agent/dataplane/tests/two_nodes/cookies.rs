@@ -29,7 +29,7 @@ fn counter(node: &Node, name: &str) -> u64 {
 }
 
 #[test]
-fn pods_on_both_nodes_open_connections_from_the_cookies_of_one_node() {
+fn pods_on_both_nodes_open_connections_from_cookies() {
     if skip() {
         return;
     }
@@ -40,10 +40,12 @@ fn pods_on_both_nodes_open_connections_from_the_cookies_of_one_node() {
     let segment = Segment::new();
     let (nodes, client) = cluster(&segment, V4);
     let mut state = state(V4);
-    state.nodes[0].guard = Some(Guard {
-        syn_cookies: "always".to_owned(),
-        ..Guard::default()
-    });
+    for service in &mut state.services {
+        service.guard = Some(Guard {
+            syn_cookies: "always".to_owned(),
+            ..Guard::default()
+        });
+    }
     for node in &nodes {
         node.apply(&state, 2);
     }

@@ -1,22 +1,21 @@
 //! Decides which services get SYN cookies, and which pods must be ready for them.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use fairlead_dataplane_common::protocol;
 use fairlead_proto::node as proto;
-use fairlead_types::balancing::{Choice, Forwarding, SynCookies};
+use fairlead_types::balancing::{Forwarding, SynCookies};
 use fairlead_types::floods::SYN_COOKIE_THRESHOLD;
 use fairlead_types::{NodeName, ServiceId};
 
-use super::{Desired, Node, Place, Scope, Service};
+use super::{Backend, Desired, Node, Place, Scope, Service};
 
 impl Desired {
     /// When this node answers the SYNs of a service with cookies, and the SYNs per second above which
-    /// [`SynCookies::Auto`] does. The service's settings override the node's.
+    /// [`SynCookies::Auto`] does. Only the service can ask for cookies, because some pods cannot take them.
     pub fn syn_cookies(&self, service: &Service) -> (SynCookies, u32) {
         let guards = [&service.guard, &self.guard];
-        let when = guards.iter().find_map(|guard| guard.syn_cookies);
+        let when = service.guard.syn_cookies;
         let when = when.filter(|when| *when != SynCookies::Off && self.takes_cookies(service));
         let mut thresholds = guards.iter().map(|guard| guard.syn_cookie_threshold);
         let threshold = thresholds.find(|threshold| *threshold != 0);
@@ -26,8 +25,8 @@ impl Desired {
         )
     }
 
-    /// The addresses of the local backends to which some node may send a cookie, of the services in `scope`.
-    pub fn cookie_backends(&self, scope: &Scope) -> BTreeSet<IpAddr> {
+    /// The local backends to which nodes may send a cookie, with their services. Only those in `scope` count.
+    pub fn cookie_backends(&self, scope: &Scope) -> Vec<(&Service, &Backend)> {
         let services: Vec<_> = match scope {
             Scope::Everything => self.services.values().collect(),
             Scope::Services(touched) => touched
@@ -36,37 +35,20 @@ impl Desired {
                 .filter_map(|id| self.services.get(id))
                 .collect(),
         };
-        let is_asked = |service: &Service| match service.guard.syn_cookies {
-            Some(when) => when != SynCookies::Off,
-            None => !self.cookie_nodes.is_empty(),
-        };
-        let backends = services
+        services
             .into_iter()
-            .filter(|service| is_asked(service) && self.takes_cookies(service))
-            .flat_map(|service| service.backends.values());
-        let local = backends.filter(|backend| matches!(self.place(backend), Place::Here));
-        local.map(|backend| backend.address).collect()
+            .filter(|service| self.syn_cookies(service).0 != SynCookies::Off)
+            .flat_map(|service| service.backends.values().map(move |one| (&**service, one)))
+            .filter(|(_, backend)| matches!(self.place(backend), Place::Here))
+            .collect()
     }
 
-    /// Records whether a node sends cookies, and whether its pods can take them.
+    /// Records whether a node's pods can take cookies.
     pub(super) fn change_cookies(&mut self, name: NodeName, sent: Option<&proto::NodeAddress>) {
-        let guard = sent.and_then(|sent| sent.guard.as_ref());
-        let when = guard.and_then(|guard| SynCookies::from_name(&guard.syn_cookies));
-        for (nodes, is_member) in [
-            (
-                &mut self.cookie_nodes,
-                when.is_some_and(|when| when != SynCookies::Off),
-            ),
-            (
-                &mut self.nodes_without_cookies,
-                sent.is_some_and(|sent| sent.refuses_cookies),
-            ),
-        ] {
-            if is_member {
-                nodes.insert(name.clone());
-            } else {
-                nodes.remove(&name);
-            }
+        if sent.is_some_and(|sent| sent.refuses_cookies) {
+            self.nodes_without_cookies.insert(name);
+        } else {
+            self.nodes_without_cookies.remove(&name);
         }
     }
 
@@ -114,7 +96,7 @@ impl Desired {
                 Some("a pod uses the host's network")
             } else {
                 let is_old = self.nodes_without_cookies.contains(&backend.node);
-                is_old.then_some("a pod's node runs a Linux before 6.9")
+                is_old.then_some("a pod's node runs an older agent or a Linux before 6.9")
             }
         })
     }

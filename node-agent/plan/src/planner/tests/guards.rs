@@ -87,50 +87,31 @@ fn cookies_are_used_only_if_every_backend_can_take_them() {
         })
     }
     type Change = fn(&mut DataplaneState);
-    // Each case: whether this node sends cookies, and whether its pods must be ready for them.
-    let cases: [(&str, Change, bool, bool); 7] = [
-        ("the service asks", |_| {}, true, true),
+    // Each case: whether this node sends cookies. Its pods must then be ready for them.
+    let cases: [(&str, Change, bool); 5] = [
+        ("the service asks", |_| {}, true),
         (
-            "nobody asks",
-            |state| state.services[0].guard = None,
-            false,
-            false,
-        ),
-        (
-            "this node asks",
+            "only the node asks",
             |state| state.nodes[0].guard = state.services[0].guard.take(),
-            true,
-            true,
-        ),
-        (
-            "another node asks",
-            |state| state.nodes[1].guard = state.services[0].guard.take(),
             false,
-            true,
         ),
         (
             "the service declines",
-            |state| {
-                state.nodes[0].guard = cookies("always");
-                state.services[0].guard = cookies("off");
-            },
-            false,
+            |state| state.services[0].guard = cookies("off"),
             false,
         ),
         (
             "nat",
             |state| state.services[0].forwarding = "nat".to_owned(),
             false,
-            false,
         ),
         (
-            "an old kernel",
+            "an old node",
             |state| state.nodes[1].refuses_cookies = true,
-            false,
             false,
         ),
     ];
-    for (case, change, sends, is_ready) in cases {
+    for (case, change, sends) in cases {
         let mut state = state();
         state.services[0].guard = cookies("auto");
         change(&mut state);
@@ -139,12 +120,13 @@ fn cookies_are_used_only_if_every_backend_can_take_them() {
         let flags = maps.hello().flags & (SERVICE_COOKIES | SERVICE_GUARDED);
         assert_eq!(flags, if sends { SERVICE_COOKIES } else { 0 }, "{case}");
         assert_eq!(maps.observed.guards.is_empty(), !sends, "{case}");
-        let backends = desired(&state).cookie_backends(&Scope::Everything);
-        assert_eq!(backends.is_empty(), !is_ready, "{case}");
-        let is_reported = desired(&state).refused_cookies().count() == 1;
+        let wanted = desired(&state);
+        let backends = wanted.cookie_backends(&Scope::Everything);
+        assert_eq!(backends.is_empty(), !sends, "{case}");
+        let is_reported = wanted.refused_cookies().count() == 1;
         assert_eq!(
             is_reported,
-            ["nat", "an old kernel"].contains(&case),
+            ["nat", "an old node"].contains(&case),
             "{case}"
         );
     }
