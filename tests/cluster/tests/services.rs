@@ -43,6 +43,10 @@ const STEPS: &[Step] = &[
         check: floods::client_is_stopped,
     },
     Step {
+        name: "pods_see_the_client_through_syn_cookies",
+        check: floods::cookies_open_connections,
+    },
+    Step {
         name: "client_keeps_its_pod_under_session_affinity",
         check: affinity_keeps_the_pod,
     },

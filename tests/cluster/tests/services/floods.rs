@@ -1,10 +1,12 @@
-//! Lists of sources and rate limits, as a user sets them with kubectl and netctl.
+//! Lists of sources, rate limits and SYN cookies, as a user sets them with kubectl and netctl.
 
 use std::fs;
 use std::net::Ipv6Addr;
 
-use anyhow::Result;
-use cluster_tests::{check_contains, hello_vip, netctl, netctl_json};
+use anyhow::{Result, bail};
+use cluster_tests::{
+    check_answers, check_clients_own_address, check_contains, hello_vip, netctl, netctl_json,
+};
 use testbed::Deadline;
 use testbed::cluster::{CLIENT, Cluster, Host};
 
@@ -45,6 +47,54 @@ pub(super) fn client_is_stopped(cluster: &mut Cluster) -> Result<()> {
     wait_for_drops(cluster, "ConnectionRateExceeded")?;
     annotate("rate-limit-")?;
     everybody_answers(cluster)
+}
+
+pub(super) fn cookies_open_connections(cluster: &mut Cluster) -> Result<()> {
+    reset(cluster)?;
+    let annotate = |object: &str, change: &str| {
+        let command = format!("annotate {object} net.fairlead.io/syn-cookies{change}");
+        cluster.kubectl()?.ok(&command)
+    };
+    let Err(refusal) = annotate("nodes --all", "=auto") else {
+        bail!("a Node asked for cookies for all Services");
+    };
+    check_contains(&format!("{refusal:#}"), &["annotate each Service"])?;
+
+    annotate(SERVICE, "=always")?;
+    let arguments = format!("{}:80 --requests 90 --timeout 1", hello_vip(cluster)?);
+    cluster.wait_for(
+        Deadline::seconds(90),
+        "cookies, or the reason for none",
+        || {
+            let before = accepted_cookies(cluster)?;
+            let report = cluster.traffic(Host::Client, &arguments)?;
+            if report.ok == 90 && accepted_cookies(cluster)? >= before + 90 {
+                check_answers(&report, 90, 3)?;
+                return check_clients_own_address(&report).map(Some);
+            }
+            let nodes = cluster.kubectl()?.ok("get nodes -o json")?;
+            Ok((has_old_kernel()? && nodes.contains("gets no SYN cookies")).then_some(()))
+        },
+    )?;
+    everybody_answers(cluster)?;
+    annotate(SERVICE, "-")?;
+    everybody_answers(cluster)
+}
+
+fn accepted_cookies(cluster: &Cluster) -> Result<u64> {
+    let counters = netctl_json(cluster, "counter")?;
+    let rows = counters.as_array().into_iter().flatten();
+    let accepted = rows.filter(|row| row["counter"] == "CookieAccepted");
+    Ok(accepted.filter_map(|row| row["count"].as_u64()).sum())
+}
+
+/// Whether this machine runs a Linux before 6.9.
+fn has_old_kernel() -> Result<bool> {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease")?;
+    let numbers = release
+        .split(['.', '-'])
+        .map_while(|text| text.parse::<u32>().ok());
+    Ok(numbers.lt([6, 9]))
 }
 
 /// Sends requests until the example has drops for this reason.
