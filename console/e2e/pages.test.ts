@@ -1,0 +1,88 @@
+// Every page loads without a failure, and passes axe-core.
+
+import { beforeAll, expect, test } from 'vitest';
+import { helloPod, kubectl } from './cluster';
+import { inspect } from './inspect';
+import { Tab } from './tab';
+
+const tab = new Tab('link');
+const WORKLOAD = '/workloads/deployments/hello/hello';
+const CORE = '/resources/core/v1';
+let [pod, node] = ['', ''];
+
+/** A name, an address, and a text that shows that the page's data has come. */
+const PAGES: [string, string, string?][] = [
+  ['overview', '/', 'Members'],
+  ['workloads', '/workloads', '3/3'],
+  ['workload', WORKLOAD, '3 of 3 ready'],
+  ['workload logs', `${WORKLOAD}?tab=logs`, 'listens on'],
+  ['workload history', `${WORKLOAD}?tab=history`, 'current'],
+  ['workload yaml', `${WORKLOAD}?tab=yaml`, 'apiVersion'],
+  ['deploy', '/deploy', 'kind: Deployment'],
+  ['pods', '/pods', 'Running'],
+  ['pod', '/pods/hello/POD', 'fairlead/hello'],
+  ['pod shell', '/pods/markup/talker?tab=shell', 'Connected.'],
+  ['traffic', '/traffic', 'VIP'],
+  ['traffic flows', '/traffic?tab=flows', 'Drops'],
+  ['traffic drops', '/traffic?tab=drops', 'Drops'],
+  ['networks', '/networks'],
+  ['networks gateways', '/networks?tab=gateways'],
+  ['networks services', '/networks?tab=services'],
+  ['networks policies', '/networks?tab=policies'],
+  ['nodes', '/nodes', 'Ready'],
+  ['node', '/nodes/NODE', 'Conditions'],
+  ['node network', '/nodes/NODE?tab=network', 'Network'],
+  ['node images', '/nodes/NODE?tab=images', 'fairlead/hello'],
+  ['triggers', '/triggers', 'refresh'],
+  ['trigger', '/triggers/hello/refresh', 'YAML'],
+  ['kinds', '/resources', 'ConfigMaps'],
+  ['services', `${CORE}/services`, 'LoadBalancer'],
+  ['empty list', `${CORE}/persistentvolumeclaims`],
+  ['configmap', `${CORE}/configmaps/hello/settings`, 'greeting'],
+  ['secret', `${CORE}/secrets/hello/login`, 'Reveal'],
+  ['apply', '/apply', 'under the cursor'],
+  ['not found', '/nowhere', 'No page has this address'],
+];
+
+beforeAll(async () => {
+  pod = await helloPod();
+  node = await kubectl(`-n hello get pod ${pod} -o jsonpath={.spec.nodeName}`);
+  await kubectl('-n markup wait pod/talker --for=condition=Ready --timeout=60s');
+});
+
+test.for(PAGES)('%s', async ([name, path, text]) => {
+  await tab.go(path.replace('POD', pod).replace('NODE', node));
+  await tab.main.getByRole('heading', { level: 1 }).waitFor();
+  if (text) await tab.sees(text);
+  await inspect(tab, name);
+  expect(await tab.page.getByRole('alert').allTextContents()).toEqual([]);
+});
+
+test('dialogs', async () => {
+  await tab.go(WORKLOAD);
+  await tab.button('Scale').click();
+  await inspect(tab, 'action');
+  await tab.page.keyboard.press('Escape');
+  await tab.dialog.waitFor({ state: 'detached' });
+
+  await tab.page.keyboard.press('Control+k');
+  await tab.page.getByRole('combobox', { name: 'Search' }).fill('hello');
+  await tab.sees('Deployment in hello', tab.dialog);
+  await inspect(tab, 'palette');
+
+  await tab.go('/traffic?ns=hello');
+  await tab.page
+    .getByRole('link', { name: /^Trace / })
+    .first()
+    .press('Enter');
+  await tab.sees('netctl trace', tab.dialog);
+  await inspect(tab, 'trace');
+
+  await tab.go('/apply');
+  const manifest = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'draft' } };
+  await tab.page.locator('.cm-content').click();
+  await tab.page.keyboard.insertText(JSON.stringify(manifest));
+  await tab.button('Review changes').click();
+  await tab.sees('is new', tab.dialog);
+  await inspect(tab, 'diff');
+});
