@@ -192,7 +192,8 @@ fn find_next() -> Option<u32> {
         slot.current
     };
     let mut places = [NO_CANDIDATE; CANDIDATES_MAX as usize];
-    // The rank of the backend that was tried. If it is no candidate, the packet is not forwarded.
+    // The rank of the backend that was tried. It has none if it is gone, or if it only stood in for a dr
+    // frame's pick on another node. The first candidate is then next.
     let mut own = u32::MAX;
     let mut others = 0;
     for (place, ranked) in (0..CANDIDATES_MAX).zip(&mut places) {
@@ -224,9 +225,7 @@ fn find_next() -> Option<u32> {
     } else {
         others
     };
-    // If the packet's backend is gone, the first candidate is next.
-    let is_here = delivery.backend_slot != LUT_EMPTY;
-    if own == u32::MAX && is_here || chances == 0 {
+    if chances == 0 {
         return None;
     }
     let (mut after, mut lowest) = (u32::MAX, u32::MAX);

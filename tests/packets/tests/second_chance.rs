@@ -96,6 +96,26 @@ fn unknown_connection_goes_to_the_other_backend_of_its_slot_once() {
     assert_eq!(world.counter(Counter::SecondChance), passes);
 }
 
+/// A node that has just joined knows no base table, and sends by dr. The receiver may not forward that frame,
+/// so any of its pods stands in for its own pick.
+#[test]
+fn pod_that_is_no_candidate_passes_an_unknown_connection_on() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    world.add_backend(ELSEWHERE, 1);
+    world.add(&Service {
+        protocol: protocol::TCP,
+        port: 90,
+        table: &[ELSEWHERE | LUT_MOVING],
+        base: &[ELSEWHERE],
+        ..Service::default()
+    });
+    let ack = Client::V4.tcp(1000, 90, ACK);
+    let outcome = world.run(IN, &passed(&ack, HERE[0], mac::of_node(2)));
+    assert_eq!(outcome.named(), Some(100 + ELSEWHERE));
+}
+
 #[test]
 fn backend_on_a_silent_node_is_asked_last_and_asked_all_the_same() {
     let Some(mut world) = World::open() else {
