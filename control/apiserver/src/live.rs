@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fairlead_access::User;
 use fairlead_api::status::Status;
 use fairlead_connect::messages;
-use fairlead_console::browser::{Site, forbidden};
+use fairlead_console::browser::{Site, forbidden, is_forwarded};
 use fairlead_live::protocol::{Command, Message, Source, View};
 use http::{HeaderValue, Method, Uri, header, request::Parts};
 use tokio::{
@@ -61,15 +61,13 @@ pub(crate) async fn open(
     if head.method != Method::GET {
         return Err(Status::method_not_allowed());
     }
-    // The deletion of a Node ends its certificate, and would not end this connection.
     if sender.user.node_name().is_some() {
         return Err(forbidden("a node cannot open live lists: use a watch"));
     }
     // Any page may open a WebSocket to any host, and a browser's certificate or `kubectl proxy` would sign it in.
-    if head
-        .headers
-        .get(header::ORIGIN)
-        .is_some_and(|origin| !is_loopback(origin))
+    // That proxy hides the host that the page has asked for.
+    if let Some(origin) = head.headers.get(header::ORIGIN)
+        && !(is_forwarded(&head.headers) && is_loopback(origin))
     {
         Site::of_own_page(&head)?;
     }

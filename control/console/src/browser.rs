@@ -53,7 +53,7 @@ impl Visit {
         if !is_browser && !carriers.iter().any(|name| headers.contains_key(name)) {
             return None;
         }
-        let is_direct = is_browser && !headers.contains_key("x-forwarded-for");
+        let is_direct = is_browser && !is_forwarded(headers);
         let needs_origin = !matches!(*request.method(), Method::GET | Method::HEAD)
             || headers.contains_key(UPGRADE)
             || headers.contains_key(ORIGIN);
@@ -104,6 +104,11 @@ impl Visit {
             headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         }
     }
+}
+
+/// Whether a proxy, such as `kubectl proxy`, has passed a request on. A page cannot give a WebSocket this header.
+pub fn is_forwarded(headers: &HeaderMap) -> bool {
+    headers.contains_key("x-forwarded-for")
 }
 
 /// Removes the console's cookies from another server's response. A pod could sign its visitors out otherwise.

@@ -198,12 +198,18 @@ async fn strangers_and_foreign_pages_get_no_socket() {
         401
     );
     let admin = server.admin();
-    for (origin, code) in [
-        ("https://example.com", 403),
-        ("null", 403),
-        ("http://localhost:8001", 101),
+    let own = format!("https://{}", server.address);
+    for (origin, is_behind_kubectl, code) in [
+        (own.as_str(), false, 101),
+        ("https://example.com", false, 403),
+        ("https://example.com", true, 403),
+        ("null", false, 403),
+        ("http://localhost:8001", false, 403),
+        ("http://localhost:8001", true, 101),
     ] {
-        let headers = [&HANDSHAKE[..], &[("origin", origin)]].concat();
+        let mut headers: Vec<(&str, &str)> = HANDSHAKE.to_vec();
+        headers.push(("origin", origin));
+        headers.extend(is_behind_kubectl.then_some(("x-forwarded-for", "127.0.0.1")));
         assert_eq!(
             admin.request("GET", LIVE, &headers, "").await.status(),
             code,
