@@ -46,6 +46,7 @@ pub(crate) struct Api {
     pub(crate) outbound: Outbound,
     pub(crate) aggregation: Aggregation,
     pub(crate) fairness: Fairness,
+    pub(crate) live_seats: crate::live::Seats,
     pub(crate) metrics: Metrics,
     pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,
     pub(crate) state_pages: Option<StatePages>,

@@ -3,6 +3,7 @@
 
 mod caller;
 mod feed;
+mod seats;
 mod subscription;
 
 use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
@@ -20,6 +21,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
+pub(crate) use self::seats::Seats;
 use self::{caller::Caller, subscription::Subscription};
 use crate::{
     access,
@@ -33,6 +35,8 @@ use crate::{
 pub(crate) const PATH: &str = "/fairlead/v1/live";
 const PROTOCOL: &str = "v1.live.fairlead.io";
 const LISTS_MAX: usize = 32;
+/// A longer message ends the connection. This exceeds the limit of a command, whose excess ends only its list.
+const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// How often a connection checks its credentials and shows that it is alive, and a list checks its permissions and
 /// renders its ages.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -72,10 +76,12 @@ pub(crate) async fn open(
         Site::of_own_page(&head)?;
     }
     let handshake = messages::negotiate(&head.headers, PROTOCOL).map_err(connect::refuse)?;
+    let seat = api.live_seats.take(&sender.user.name)?;
     let upgrade = head.extensions.remove();
     let caller = Arc::new(Caller::new(Arc::clone(api), peer, address, head));
-    connect::switch(api, upgrade, handshake.headers, move |io| {
-        messages::serve(io, move |incoming, outgoing| {
+    connect::switch(api, upgrade, handshake.headers, move |io| async move {
+        let _seat = seat;
+        messages::serve(io, MESSAGE_BYTES_MAX, move |incoming, outgoing| {
             let session = Session {
                 caller,
                 outbox: Outbox(outgoing),
@@ -83,6 +89,7 @@ pub(crate) async fn open(
             };
             session.run(incoming)
         })
+        .await
     })
 }
 

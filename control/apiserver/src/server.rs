@@ -92,6 +92,7 @@ async fn run(
         tokens: Tokens::new(store.clone()),
         aggregation: Aggregation::new(Arc::clone(&aggregator)),
         fairness: Fairness::new(store.clone()),
+        live_seats: crate::live::Seats::default(),
         metrics: Metrics::default(),
         write_metrics: config.write_metrics,
         state_pages: config.informer.map(StatePages::new),

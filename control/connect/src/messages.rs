@@ -26,11 +26,15 @@ pub fn negotiate(
 /// session has ended and every copy of the sender is dropped.
 ///
 /// # Errors
-/// If the connection or the session fails.
+/// If the connection or the session fails, or the client begins a message longer than `message_bytes_max`.
 pub async fn serve<F: Future<Output = io::Result<()>>>(
     mut io: impl AsyncRead + AsyncWrite + Unpin,
+    message_bytes_max: usize,
     session: impl FnOnce(Receiver<Bytes>, Sender<Bytes>) -> F,
 ) -> io::Result<()> {
-    websocket::run(&mut io, |link| session(link.incoming, link.outgoing)).await?;
+    websocket::run_limited(&mut io, message_bytes_max, |link| {
+        session(link.incoming, link.outgoing)
+    })
+    .await?;
     link::linger(io).await
 }

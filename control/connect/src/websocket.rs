@@ -22,7 +22,16 @@ pub(crate) async fn run<F: Future<Output = io::Result<()>>>(
     io: impl AsyncRead + AsyncWrite + Unpin,
     session: impl FnOnce(Link<Bytes>) -> F,
 ) -> io::Result<()> {
-    let limits = Limits::default().max_payload_len(Some(MESSAGE_BYTES_MAX));
+    run_limited(io, MESSAGE_BYTES_MAX, session).await
+}
+
+/// Like [`run`]. A longer message ends the connection before it is buffered.
+pub(crate) async fn run_limited<F: Future<Output = io::Result<()>>>(
+    io: impl AsyncRead + AsyncWrite + Unpin,
+    message_bytes_max: usize,
+    session: impl FnOnce(Link<Bytes>) -> F,
+) -> io::Result<()> {
+    let limits = Limits::default().max_payload_len(Some(message_bytes_max));
     let socket = ServerBuilder::new().limits(limits).serve(io);
     link::run(socket, io::Error::other, session).await
 }

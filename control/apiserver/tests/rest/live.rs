@@ -217,3 +217,20 @@ async fn strangers_and_foreign_pages_get_no_socket() {
         );
     }
 }
+
+#[tokio::test]
+async fn long_command_ends_its_list_and_a_huge_one_the_connection() {
+    let server = Server::start().await;
+    let mut page = Page::open(&server.admin()).await;
+    let view = json!({"text": "a".repeat(20_000)});
+    page.subscribe(json!({"kinds": ["v1/pods"]}), view).await;
+    assert_eq!(page.next().await["code"], 413);
+
+    // Only the head of a frame of 1 MiB.
+    let head = [0x81, 0xff, 0, 0, 0, 0, 0, 0x10, 0, 0, 0, 0, 0, 0];
+    page.0.write_all(&head).await.unwrap();
+    page.0.flush().await.unwrap();
+    let mut rest = Vec::new();
+    let ended = timeout(TIMEOUT, page.0.read_to_end(&mut rest)).await;
+    assert!(ended.is_ok(), "the member waits for the message");
+}
