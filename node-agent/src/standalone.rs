@@ -195,9 +195,9 @@ impl Balancer {
     }
 
     async fn take(&mut self, file: &File) -> anyhow::Result<()> {
-        for list in floods::paths(&self.path, file) {
-            let watched = self.watch.add(&list);
-            watched.with_context(|| format!("cannot watch {}", list.display()))?;
+        for named in [floods::paths(&self.path, file), bgp::password_files(file)].concat() {
+            let watched = self.watch.add(&named);
+            watched.with_context(|| format!("cannot watch {}", named.display()))?;
         }
         if file.node.value != self.node {
             return Err(Invalid {
@@ -299,14 +299,16 @@ impl Node {
     }
 }
 
-/// The file at `path`, and a text that changes whenever that file or one of its lists does.
+/// The file at `path`, and a text that changes whenever that file, a list or a password does.
 fn read(path: &Path) -> anyhow::Result<(String, File)> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut file = File::parse(path, &text)?;
     check(path, &file)?;
     let lists = floods::load(path, &mut file)?;
-    Ok((text + &lists, file))
+    let passwords = bgp::password_files(&file).into_iter();
+    let passwords = Vec::from_iter(passwords.map(|path| fs::read(path).ok()));
+    Ok((format!("{text}{lists}{passwords:?}"), file))
 }
 
 /// The seed that the file gives, else one of this balancer's own, made once.

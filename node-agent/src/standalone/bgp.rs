@@ -1,6 +1,10 @@
 //! Reads the file's `bgp` section into the specs that a control plane would send, and checks them by the API's rules.
 
-use std::{fs, net::IpAddr, path::Path};
+use std::{
+    fs,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
 
 use bytes::Bytes;
 use fairlead_api::{
@@ -73,6 +77,13 @@ pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
         wanted.advertisements.push(all);
     }
     Ok(wanted)
+}
+
+/// The passwords' files that exist. [`wanted`] refuses the others.
+pub(super) fn password_files(file: &File) -> Vec<PathBuf> {
+    let peers = file.bgp.iter().flat_map(|bgp| &bgp.peers);
+    let paths = peers.filter_map(|peer| peer.value.password_file.clone());
+    paths.filter(|path| path.is_file()).collect()
 }
 
 fn broken(field: &'static str, rule: impl Into<String>) -> Broken {
@@ -226,6 +237,24 @@ mod tests {
         fs::write(&file, "word\n").unwrap();
         let peer = format!("{TOR}, password_file: {}", file.path().display());
         assert_eq!(read(&peer, "").unwrap().peers[0].password, "word");
+    }
+
+    #[test]
+    fn new_password_counts_as_a_change_of_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, password] = ["services.yaml", "password"].map(|name| folder.path().join(name));
+        let text = format!(
+            "node: {{name: lb, address: 192.0.2.11, uplinks: [eth0]}}\n\
+             bgp: {{peers: [{{{TOR}, password_file: {}}}]}}\n",
+            password.display()
+        );
+        fs::write(&path, text).unwrap();
+        let read_with = |word: &str| {
+            fs::write(&password, word).unwrap();
+            crate::standalone::read(&path).unwrap().0
+        };
+        assert_eq!(read_with("old"), read_with("old"));
+        assert_ne!(read_with("old"), read_with("new"));
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub(crate) struct BgpPeer {
     /// This machine's BGP identifier [default: its IPv4 address, or a hash of its IPv6 address].
     #[serde(default)]
     pub(crate) router_id: Option<IpAddr>,
-    /// A file with the password for TCP-MD5, of at most 80 bytes. A new content needs a restart of the agent.
+    /// A file with the password for TCP-MD5, of at most 80 bytes. A new content restarts the session.
     #[serde(default)]
     pub(crate) password_file: Option<PathBuf>,
     /// How long a silent session lasts [default: `90s`].
