@@ -33,6 +33,8 @@ pub(crate) struct FlowSync {
     tasks: JoinSet<()>,
     /// For each connected peer, the start of the last round that was sent whole.
     rounds: Vec<watch::Receiver<Option<Instant>>>,
+    /// A change ends the senders' pauses.
+    hurry: watch::Sender<()>,
     completions: watch::Sender<Completions>,
 }
 
@@ -52,6 +54,7 @@ impl FlowSync {
     ) -> Self {
         completions.send_replace(settings.peers.iter().map(|peer| (*peer, None)).collect());
         let (mut tasks, mut rounds, mut inboxes) = (JoinSet::new(), Vec::new(), BTreeMap::new());
+        let hurry = watch::Sender::new(());
         for &address in &settings.peers {
             let peer = Peer {
                 address,
@@ -60,7 +63,7 @@ impl FlowSync {
             };
             let (sent, round) = watch::channel(None);
             let (inbox, connections) = mpsc::channel(1);
-            tasks.spawn(sender::keep_sending(peer.clone(), sent));
+            tasks.spawn(sender::keep_sending(peer.clone(), sent, hurry.subscribe()));
             tasks.spawn(receiver::keep_receiving(
                 peer,
                 connections,
@@ -74,6 +77,7 @@ impl FlowSync {
             settings,
             tasks,
             rounds,
+            hurry,
             completions: completions.clone(),
         }
     }
@@ -85,6 +89,7 @@ impl FlowSync {
     /// Waits until the flows of this moment are on their way to all connected peers.
     pub(crate) async fn flush(&mut self) {
         let now = Instant::now();
+        self.hurry.send_replace(());
         for round in &mut self.rounds {
             let sent = round.wait_for(|began| began.is_none_or(|began| began >= now));
             let _late = tokio::time::timeout_at((now + FLUSH_MAX).into(), sent).await;

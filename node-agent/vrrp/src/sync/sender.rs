@@ -28,10 +28,15 @@ const SILENCE_MS_MAX: u32 = 5_000;
 const FRAME_BYTES: usize = 1 << 16;
 
 /// Dials the peer again and again. `sent` gets the start of each round that was sent whole.
-pub(super) async fn keep_sending(peer: Peer, sent: watch::Sender<Option<Instant>>) {
+/// A change of `hurry` starts the next round without a pause.
+pub(super) async fn keep_sending(
+    peer: Peer,
+    sent: watch::Sender<Option<Instant>>,
+    mut hurry: watch::Receiver<()>,
+) {
     let mut logged = None;
     loop {
-        let Err(error) = send(&peer, &sent).await;
+        let Err(error) = send(&peer, &sent, &mut hurry).await;
         sent.send_replace(None);
         if logged.replace(error.kind()) != Some(error.kind()) {
             tracing::info!(peer = %peer.address, %error, "the peer gets no flows");
@@ -40,24 +45,28 @@ pub(super) async fn keep_sending(peer: Peer, sent: watch::Sender<Option<Instant>
     }
 }
 
-async fn send(peer: &Peer, sent: &watch::Sender<Option<Instant>>) -> io::Result<Infallible> {
+async fn send(
+    peer: &Peer,
+    sent: &watch::Sender<Option<Instant>>,
+    hurry: &mut watch::Receiver<()>,
+) -> io::Result<Infallible> {
     let mut channel = timeout(DIAL_TIMEOUT, dial(peer)).await??;
     let mut ledger = Ledger::default();
     // The peer checks the secret before the table is read for it.
     channel.send(Vec::new()).await?;
+    let mut pause = ROUND_PAUSE;
     loop {
-        sleep(ROUND_PAUSE).await;
+        let _paused_in_full = timeout(pause, hurry.changed()).await;
         let (began, dataplane) = (Instant::now(), Arc::clone(&peer.dataplane));
         let reading = tokio::task::spawn_blocking(move || (round(&dataplane, &mut ledger), ledger));
         let frames;
         (frames, ledger) = reading.await?;
-        let pause = (began.elapsed() * PAUSE_PER_READING).saturating_sub(ROUND_PAUSE);
+        pause = (began.elapsed() * PAUSE_PER_READING).max(ROUND_PAUSE);
         for frame in frames? {
             channel.send(frame).await?;
         }
         channel.send(Vec::new()).await?;
         sent.send_replace(Some(began));
-        sleep(pause).await;
     }
 }
 
