@@ -6,15 +6,17 @@ mod view;
 mod wanted;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     path::PathBuf,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use fairlead_api::BackendId;
 use fairlead_bgp::Speaker;
 use fairlead_dataplane::Dataplane;
+use fairlead_plan::desired::inquiry::server_checks;
 use fairlead_proto::{bgp::Settings, octets};
 use fairlead_views::{bgp as views, vitals::BgpSession};
 use tokio::{
@@ -49,6 +51,7 @@ pub(crate) struct Bgp {
     /// `None` until the node knows. The speaker keeps the routes of the last agent meanwhile.
     wanted: watch::Sender<Option<Arc<Wanted>>>,
     is_shutting_down: watch::Sender<bool>,
+    judged: watch::Sender<BTreeSet<BackendId>>,
     /// As in the last [`Plan`].
     withheld: watch::Sender<BTreeMap<String, Vec<String>>>,
 }
@@ -63,8 +66,14 @@ impl Bgp {
             addresses,
             wanted: watch::Sender::default(),
             is_shutting_down: watch::Sender::default(),
+            judged: watch::Sender::default(),
             withheld: watch::Sender::default(),
         }
+    }
+
+    /// Takes the checked backends whose health the dataplane knows. Any other looks healthy, even if it is down.
+    pub(crate) fn judged(&self) -> watch::Sender<BTreeSet<BackendId>> {
+        self.judged.clone()
     }
 
     pub(crate) fn follow(&self, wanted: Wanted) {
@@ -78,6 +87,7 @@ impl Bgp {
         let (mut wanted, mut stopping) =
             (self.wanted.subscribe(), self.is_shutting_down.subscribe());
         let (mut in_force, mut unhealthy) = (self.dataplane.in_force(), self.dataplane.unhealthy());
+        let mut judged = self.judged.subscribe();
         let mut departure = Departure::default();
         loop {
             let begun = Instant::now();
@@ -86,7 +96,8 @@ impl Bgp {
             let is_in_use = has_peers(&known);
             if let Some(known) = known {
                 let standing = departure.advance(known.is_drained, is_stopping, begun);
-                self.announce(known, standing).await;
+                let backends = judged.borrow_and_update().clone();
+                self.announce(known, standing, Some(backends)).await;
             }
             sleep((begun.elapsed() * PAUSE_FACTOR).min(NOTICE)).await;
             let notice_end = departure.notice_end.filter(|end| *end > begun);
@@ -96,21 +107,32 @@ impl Bgp {
                 _ = stopping.changed() => {}
                 _ = in_force.changed(), if is_in_use => {}
                 _ = unhealthy.changed(), if is_in_use => {}
+                _ = judged.changed(), if is_in_use => {}
                 () = sleep_until(notice_end.unwrap_or(begun)), if notice_end.is_some() => {}
             }
         }
     }
 
-    async fn announce(&self, wanted: Arc<Wanted>, standing: Standing) {
-        if let Some(mut plan) = self.plan(wanted, standing).await {
+    async fn announce(
+        &self,
+        wanted: Arc<Wanted>,
+        standing: Standing,
+        judged: Option<BTreeSet<BackendId>>,
+    ) {
+        if let Some(mut plan) = self.plan(wanted, standing, judged).await {
             plan.settings.addresses = self.addresses.iter().copied().map(octets).collect();
             self.withheld.send_replace(plan.withheld);
             self.speaker.set(plan.settings);
         }
     }
 
-    /// `None` until a restarted agent has applied a state.
-    async fn plan(&self, wanted: Arc<Wanted>, standing: Standing) -> Option<Plan> {
+    /// `None` until a restarted agent has applied a state, and while `judged` lacks one of its checked backends.
+    async fn plan(
+        &self,
+        wanted: Arc<Wanted>,
+        standing: Standing,
+        judged: Option<BTreeSet<BackendId>>,
+    ) -> Option<Plan> {
         if wanted.peers.is_empty() {
             return Some(Plan::default());
         }
@@ -118,6 +140,13 @@ impl Bgp {
         let planning = spawn_blocking(move || {
             let unhealthy = dataplane.unhealthy().borrow().clone();
             let (desired, is_below) = (dataplane.applied()?, |id| dataplane.is_below_quorum(id));
+            if let Some(judged) = judged
+                && !server_checks(&desired)
+                    .iter()
+                    .all(|check| judged.contains(&check.backend))
+            {
+                return None;
+            }
             let held = Held::of(&desired, &unhealthy, is_below, &wanted.failover_vips);
             Some(plan(&wanted, &held, standing))
         });
@@ -139,7 +168,8 @@ impl Bgp {
             return;
         };
         let standing = Departure::default().advance(wanted.is_drained, false, Instant::now());
-        self.announce(wanted, standing).await;
+        // The checks have ended, so no further backend will be judged.
+        self.announce(wanted, standing, None).await;
         self.wait_for_speaker().await;
     }
 

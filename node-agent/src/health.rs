@@ -13,7 +13,7 @@ use fairlead_health::{Health, Monitor, Probe, Report, Target, Timing};
 use fairlead_plan::desired::inquiry::ServerCheck;
 use fairlead_plan::desired::{HealthCheck, HealthCheckKind};
 use fairlead_proto::node::Event;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::outbox::about_service;
 
@@ -22,7 +22,13 @@ const REPORTS_MAX: usize = 256;
 
 /// Checks the servers of whatever state is in force, for ever. What does not answer is kept at
 /// `record`, so that another agent does not begin by trusting it. `tell` is told of every change.
-pub(crate) async fn follow(dataplane: Arc<Dataplane>, record: PathBuf, tell: impl Fn(Event)) {
+/// `judged` gets the checked backends, once the dataplane knows their health.
+pub(crate) async fn follow(
+    dataplane: Arc<Dataplane>,
+    record: PathBuf,
+    judged: watch::Sender<BTreeSet<BackendId>>,
+    tell: impl Fn(Event),
+) {
     let (sender, mut reports) = mpsc::channel(REPORTS_MAX);
     let mut in_force = dataplane.in_force();
     // What came into force before counts too.
@@ -53,6 +59,11 @@ pub(crate) async fn follow(dataplane: Arc<Dataplane>, record: PathBuf, tell: imp
         if let Err(error) = dataplane.set_unhealthy(servers.unhealthy_backends()).await {
             let error = error_chain(&error);
             tracing::error!(error, "servers that do not answer could not be taken out");
+        }
+        let users = servers.users.values().flatten();
+        let backends: BTreeSet<BackendId> = users.map(|(backend, _)| *backend).collect();
+        if *judged.borrow() != backends {
+            judged.send_replace(backends);
         }
     }
 }

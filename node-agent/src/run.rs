@@ -118,9 +118,12 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let tell: Notifier = Arc::new(move |event| teller.tell(|outbox| outbox.put_event(event)));
     let tell_health = Arc::clone(&tell);
     let record = layout.state().join("unhealthy");
-    let servers = health::follow(Arc::clone(&dataplane), record, move |event| {
-        tell_health(event)
-    });
+    let servers = health::follow(
+        Arc::clone(&dataplane),
+        record,
+        node.bgp.judged(),
+        move |event| tell_health(event),
+    );
     let cut_off = cut_off::follow(dataplane.cut_off(), Arc::clone(&tell));
     let ports = health_port::follow(
         Arc::clone(&dataplane),

@@ -88,7 +88,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     // Logged, and there is nobody else to be told.
     let tell = |_event| {};
     let record = balancer.node.state_dir.join("unhealthy");
-    let health = health::follow(Arc::clone(&dataplane), record, tell);
+    let health = health::follow(Arc::clone(&dataplane), record, bgp.judged(), tell);
     let views = Views {
         dataplane: Arc::clone(&dataplane),
         bgp: Arc::clone(&bgp),

@@ -59,4 +59,19 @@ fn route_follows_health_and_the_file_and_outlives_the_agent() {
         "198.18.0.200: the service lacks its quorum"
     );
     assert_eq!(peer["timesEstablished"], 1);
+
+    // The next agent knows that the server is down, and tells the router nothing.
+    site.stop(Signal::SIGTERM);
+    site.start_and_wait();
+    let has_planned = || site.view("bgp")[0]["withheld"] == peer["withheld"];
+    let planned = Deadline::after(TIMEOUT).until("the new agent's plan", has_planned);
+    planned.unwrap();
+    let sent = peer["updatesSent"].as_u64().unwrap();
+    let has_status = || {
+        Ok(site.view("bgp")[0]["updatesSent"]
+            .as_u64()
+            .filter(|count| *count > 0))
+    };
+    let found = Deadline::after(TIMEOUT).wait_for("the speaker's status", has_status);
+    assert_eq!(found.unwrap(), sent);
 }
