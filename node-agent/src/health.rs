@@ -82,15 +82,24 @@ struct Servers {
 impl Servers {
     /// Takes over what is to be checked now, and gives what is thought of each.
     fn set(&mut self, checks: Vec<ServerCheck>) -> BTreeMap<Target, Health> {
-        self.users.clear();
+        let before = std::mem::take(&mut self.users);
         for check in checks {
             let user = (check.backend, check.service.clone());
             self.users.entry(target(&check)).or_default().push(user);
         }
-        for target in self.users.keys() {
-            if self.remembered.remove(&name(target)) {
+        // Targets that differ only in their timing share a name, and a new one starts with its verdict.
+        let failures = self.unhealthy.iter();
+        let mut down: BTreeMap<String, String> = failures
+            .map(|(one, reason)| (name(one), reason.clone()))
+            .collect();
+        for target in self.users.keys().filter(|one| !before.contains_key(*one)) {
+            let server = name(target);
+            if self.remembered.remove(&server) {
                 let reason = "did not answer before the agent was restarted".to_owned();
-                self.unhealthy.insert(target.clone(), reason);
+                down.insert(server.clone(), reason);
+            }
+            if let Some(reason) = down.get(&server) {
+                self.unhealthy.insert(target.clone(), reason.clone());
             }
         }
         let users = &self.users;
@@ -270,6 +279,24 @@ mod tests {
         assert_eq!(told.take(), expected);
         servers.take(report(&checks[0], Health::Healthy), &tell);
         assert!(servers.unhealthy_backends().is_empty());
+    }
+
+    #[test]
+    fn dead_server_stays_out_at_any_interval() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut servers = servers(&directory);
+        let fast = check(1, "lvs/web:80", 1, 80);
+        let mut slow = check(2, "lvs/api:80", 1, 80);
+        slow.check.interval *= 2;
+        servers.set(vec![fast.clone()]);
+        servers.take(report(&fast, Health::Unhealthy), &|_| {});
+        servers.remember();
+        servers.set(vec![slow.clone()]);
+        assert_eq!(servers.unhealthy_backends(), [BackendId(2)].into());
+
+        let mut next = self::servers(&directory);
+        next.set(vec![fast, slow]);
+        assert_eq!(next.unhealthy_backends().len(), 2);
     }
 
     #[test]
