@@ -165,7 +165,8 @@ export function openSocket(path: string, protocols: readonly string[]): WebSocke
 
 export function download(name: string, content: Blob): void {
   const link = document.createElement('a');
-  link.href = URL.createObjectURL(content);
+  // Without a type, Chromium guesses one and adds its extension to the name.
+  link.href = URL.createObjectURL(new Blob([content], { type: 'application/octet-stream' }));
   link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
