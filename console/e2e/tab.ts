@@ -63,6 +63,7 @@ export class Tab {
       if (message.type() === 'error' && !isNetwork) this.#faults.push(message.text());
     });
     page.on('dialog', (dialog) => {
+      if (dialog.type() === 'confirm') return void dialog.dismiss();
       if (dialog.type() !== 'beforeunload') this.#faults.push(`dialog: ${dialog.message()}`);
       void dialog.accept();
     });

@@ -87,9 +87,16 @@ describe.each([
   test('edits the YAML after a diff', async () => {
     await tab.go(workload);
     await tab.choose('YAML');
+    // The editor draws only the lines near the screen.
+    await tab.page
+      .locator('.cm-line', { hasText: 'template:' })
+      .evaluate((line) => line.scrollIntoView());
     await tab.page.locator('.cm-line', { hasText: 'value: first' }).click();
     await tab.page.keyboard.press('End');
     await tab.page.keyboard.type('-edited');
+    // The tab declines to discard the edit.
+    await Promise.all([tab.page.waitForEvent('dialog'), tab.choose('Logs')]);
+    await Promise.all([tab.page.waitForEvent('dialog'), tab.page.evaluate(() => history.back())]);
     await tab.button('Review changes').click();
     await tab.dialog.locator('.removed', { hasText: /value: first$/ }).waitFor();
     await tab.dialog.locator('.added', { hasText: 'value: first-edited' }).waitFor();

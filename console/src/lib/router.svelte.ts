@@ -14,11 +14,15 @@ class Router {
     Object.fromEntries(new URLSearchParams(this.#search)),
   );
 
+  /** Set by an editor while it has edits that are not applied. */
+  hasEdits = false;
+
   /** Goes to the result of `href`. */
   go(address: string, { replace = false } = {}): void {
+    if (!this.#mayLeaveFor(address)) return;
     if (replace) history.replaceState(null, '', address);
     else history.pushState(null, '', address);
-    this.read();
+    this.#read();
   }
 
   /** The current address with other parameters. An empty value removes its parameter. */
@@ -31,7 +35,21 @@ class Router {
     this.go(this.with(changes), { replace: true });
   }
 
-  read(): void {
+  /** Follows the browser's Back or Forward. */
+  traverse(): void {
+    if (this.#mayLeaveFor(location.href)) this.#read();
+    else history.pushState(null, '', this.#pathname + this.#search);
+  }
+
+  #mayLeaveFor(address: string): boolean {
+    if (!this.hasEdits) return true;
+    const { pathname, searchParams } = new URL(address, location.href);
+    const stays =
+      pathname === this.#pathname && (searchParams.get('tab') ?? '') === (this.query.tab ?? '');
+    return stays || confirm('Your edits are not applied. Discard them?');
+  }
+
+  #read(): void {
     this.#pathname = location.pathname;
     this.#search = location.search;
   }
@@ -50,6 +68,14 @@ class Router {
 }
 
 export const router = new Router();
+
+/** Asks before the user leaves the calling component while `hasEdits` holds. */
+export function guardEdits(hasEdits: () => boolean): void {
+  $effect(() => {
+    router.hasEdits = hasEdits();
+    return () => (router.hasEdits = false);
+  });
+}
 
 class Scope {
   /** The chosen namespace, or '' for all. */

@@ -28,7 +28,11 @@
   $effect.pre(() => theme.apply());
 </script>
 
-<svelte:window onpopstate={() => router.read()} onclick={(event) => router.follow(event)} />
+<svelte:window
+  onpopstate={() => router.traverse()}
+  onbeforeunload={(event) => router.hasEdits && event.preventDefault()}
+  onclick={(event) => router.follow(event)}
+/>
 
 {#snippet broken(error: unknown)}
   <Page title="This page failed">

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { kinds } from '../../lib/kinds';
   import { kubectl } from '../../lib/resource';
-  import { href, hrefOf, router, scope } from '../../lib/router.svelte';
+  import { guardEdits, href, hrefOf, router, scope } from '../../lib/router.svelte';
   import { applications, type Change } from '../../lib/yaml/change';
   import { takeDraft } from '../../lib/yaml/draft';
   import { objectsIn, toYaml } from '../../lib/yaml/text';
@@ -16,6 +16,8 @@
   let chooser = $state<HTMLInputElement>();
   const namespace = $derived(scope.namespace || 'default');
 
+  guardEdits(() => text.trim() !== outline.trim());
+
   async function open() {
     const texts = await Promise.all([...(chooser?.files ?? [])].map((file) => file.text()));
     if (texts.length > 0) text = texts.join('\n---\n');
@@ -23,6 +25,7 @@
 
   function show(changes: Change[]) {
     const first = changes.find(({ target }) => target.kind !== 'Namespace') ?? changes[0];
+    router.hasEdits = false;
     if (first) router.go(hrefOf(first.target));
   }
 </script>

@@ -3,6 +3,7 @@
   import { api, type ApiObject } from '../../lib/api';
   import { load } from '../../lib/load.svelte';
   import { apiPath, kubectl, qualifiedName } from '../../lib/resource';
+  import { guardEdits } from '../../lib/router.svelte';
   import type { Target } from '../../lib/routes';
   import { edit } from '../../lib/yaml/change';
   import { editable, objectsIn, toYaml } from '../../lib/yaml/text';
@@ -23,13 +24,13 @@
   let text = $derived(original);
   const mayEdit = $derived(can('patch', resource, namespace, name));
 
+  guardEdits(() => text !== original);
+
   function reload() {
     text = original;
     loaded.reload();
   }
 </script>
-
-<svelte:window onbeforeunload={(event) => text !== original && event.preventDefault()} />
 
 {#if isHidden}
   <div class="panel">
