@@ -11,7 +11,7 @@
   import Failure from './Failure.svelte';
   import Loading from './Loading.svelte';
   import Status from './Status.svelte';
-  import { ROW_PX, printed, windowAt, type ColumnSpec, type TableColumn } from './table';
+  import { ROW_PX, printed, trackOf, windowAt, type ColumnSpec, type TableColumn } from './table';
 
   interface Props {
     /** The plural, such as `Pods`. */
@@ -67,7 +67,17 @@
   const shown = $derived(
     columns.flatMap(expand).filter((column) => !(isNarrow && column.optional)),
   );
-  const tracks = $derived(shown.map((column) => column.width ?? 'minmax(80px, 1fr)').join(' '));
+  /** The longest text so far, by the column's title, so that the columns rest while the rows scroll. */
+  const longest: Partial<Record<string, number>> = {};
+  const tracks = $derived(
+    shown
+      .map((column) => {
+        const lengths = list.rows.map((row) => String(column.text?.(row) ?? '').length);
+        longest[column.title] = Math.max(longest[column.title] ?? 0, ...lengths);
+        return trackOf(column, longest[column.title]);
+      })
+      .join(' '),
+  );
 
   $effect(() => onrows?.(list.rows));
 
@@ -78,7 +88,8 @@
           {
             title: 'Name',
             sort: column,
-            width: 'minmax(130px, 2fr)',
+            keptPx: isNarrow ? 188 : 210,
+            extraPx: 14,
             cell: nameCell,
             text: (row) => row.name,
           },
@@ -88,14 +99,15 @@
         return [{ title: 'Namespace', sort: column, optional: true, text: (row) => row.namespace }];
       case 'kind':
         return [
-          { title: 'Kind', sort: column, width: '110px', optional: true, text: (row) => row.kind },
+          { title: 'Kind', sort: column, keptPx: 120, optional: true, text: (row) => row.kind },
         ];
       case 'state':
         return [
           {
             title: 'State',
             sort: column,
-            width: 'minmax(110px, 170px)',
+            keptPx: 175,
+            extraPx: 14,
             cell: stateCell,
             text: (row) => row.reason,
           },
@@ -104,14 +116,23 @@
         return [
           {
             title: 'Last error',
-            width: 'minmax(120px, 2fr)',
+            keptPx: 100,
             optional: true,
             cell: errorCell,
             text: (row) => row.error ?? row.waiting,
           },
         ];
       case 'age':
-        return [{ title: 'Age', sort: column, width: '68px', number: true, cell: ageCell }];
+        return [
+          {
+            title: 'Age',
+            sort: column,
+            width: '68px',
+            number: true,
+            optional: true,
+            cell: ageCell,
+          },
+        ];
       case 'printed':
         return printed(printerColumns);
       default:
@@ -157,7 +178,7 @@
 {#snippet ageCell(row: Row<T>)}<span class="muted"><Age time={row.created} /></span>{/snippet}
 
 <div class="stack">
-  {#if main}
+  {#if main && list.failure?.code !== 403}
     <div class="row">
       <input
         type="search"
@@ -299,12 +320,16 @@
     font-weight: 500;
   }
   .head button {
+    justify-content: start;
     min-width: 24px;
     padding: 0;
     border: 0;
     background: none;
     color: inherit;
     gap: 4px;
+  }
+  .head .number button {
+    justify-content: end;
   }
   [aria-sort] {
     color: var(--text);

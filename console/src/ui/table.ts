@@ -6,11 +6,19 @@ import type { Column, Row } from '../lib/live';
 export const ROW_PX = 34;
 /** The window moves in steps of this many rows, and has at least as many beyond each edge of the screen. */
 const STEP = 10;
+const LETTER_PX = 7.2;
+/** With the arrow of a sorted column. */
+const PADDING_PX = 38;
+const LETTERS_MAX = 48;
 
 export interface TableColumn<T = unknown> {
   title: string;
-  /** A track of a CSS grid; `minmax(80px, 1fr)` by default. */
+  /** A track of a CSS grid. By default it follows the longest `text`. */
   width?: string;
+  /** A crowded table cuts the column's text down to this width. */
+  keptPx?: number;
+  /** Room beside the text, as for a mark. */
+  extraPx?: number;
   /** A value of `View.sort`. */
   sort?: string;
   /** The content, unless there is a `cell`. Beside one, it is the tooltip. */
@@ -33,6 +41,18 @@ export function printed<T>(columns: Column[]): TableColumn<T>[] {
     optional: index > 0,
   }));
   return all.filter((_, index) => !columns[index]?.wide);
+}
+
+/** The column's track. Free room is shared in proportion to need, so no text is cut while all fit. */
+export function trackOf<T>(
+  { title, width, keptPx = 110, extraPx = 0 }: TableColumn<T>,
+  letters = 0,
+): string {
+  const needPx =
+    Math.ceil(Math.min(LETTERS_MAX, Math.max(letters, title.length)) * LETTER_PX) +
+    PADDING_PX +
+    extraPx;
+  return width ?? `minmax(${Math.min(needPx, keptPx)}px, ${needPx / 100}fr)`;
 }
 
 export function windowAt(scrollPx: number, heightPx: number): { offset: number; limit: number } {

@@ -10,11 +10,10 @@
     $props();
 
   /** A printer column of pods, by its place after Name. */
-  function printed(title: string, index: number, width: string) {
+  function printed(title: string, index: number) {
     return {
       title,
       sort: title,
-      width,
       optional: true,
       text: (row: Row) => String(row.cells[index] ?? ''),
     };
@@ -39,8 +38,8 @@
     'name',
     'namespace',
     'state',
-    printed('Ready', 0, '70px'),
-    printed('Restarts', 2, '110px'),
+    printed('Ready', 0),
+    printed('Restarts', 2),
     'error',
     { title: 'Node', sort: 'Node', optional: true, text: (row) => row.facts.node },
     'age',

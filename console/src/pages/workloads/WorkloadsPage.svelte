@@ -25,11 +25,10 @@
       'namespace',
       'state',
       'error',
-      { title: 'Ready', width: '96px', optional: true, text: ready },
+      { title: 'Ready', optional: true, text: ready },
       'kind',
       {
         title: 'Images',
-        width: 'minmax(100px, 1.5fr)',
         optional: true,
         text: (row) => row.facts.images?.join(', '),
       },
