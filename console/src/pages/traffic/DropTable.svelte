@@ -21,7 +21,7 @@
         <Empty title="No dropped packets"
           >{scope.namespace
             ? "Only the drops of this namespace's Services count here."
-            : 'No node has dropped one.'}</Empty
+            : 'Packets that a node drops appear here, with the reason.'}</Empty
         >
       {:else}
         <table aria-label="Drops">

@@ -7,7 +7,7 @@
   const { graph, label }: { graph: Graph; label: string } = $props();
   const WIDTH_MIN = 720;
   /** More labels than these would cover each other. */
-  const LABELS_MAX = 8;
+  const LABELS_MAX = 10;
   const LETTER_PX = 6.6;
 
   let available = $state(0);
@@ -101,13 +101,11 @@
         {/if}
       {/each}
       {#each labelled.filter((edge) => labelled.length <= LABELS_MAX || edge.id === pointed) as edge (edge.id)}
-        <!-- Edges that cross share their middle, so a falling edge has its label below it. -->
-        <text
-          class={['small label', { failing: edge.isFailing }]}
-          x={edge.x}
-          y={edge.y + (edge.falls ? 16 : -7)}
-          aria-hidden="true">{edge.label}</text
-        >
+        {@const { x, y, half } = edge.labelAt}
+        <g class={['label', { failing: edge.isFailing }]} aria-hidden="true">
+          <rect x={x - half} y={y - 8} width={2 * half} height="16" rx="8" />
+          <text class="small" {x} y={y + 4}>{edge.label}</text>
+        </g>
       {/each}
     </svg>
   </div>
@@ -139,14 +137,10 @@
   }
   .label {
     text-anchor: middle;
-    paint-order: stroke;
-    stroke: var(--bg);
-    stroke-width: 4px;
-    stroke-linejoin: round;
     pointer-events: none;
   }
   .failing .figure,
-  .label.failing {
+  .label.failing text {
     fill: var(--failing);
   }
   rect {

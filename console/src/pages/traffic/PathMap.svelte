@@ -8,7 +8,7 @@
   import { declaredEntries, readObjects, readTraffic } from './declared';
   import GraphView from './GraphView.svelte';
   import { NODES_MAX, entriesOf, meters, takeSample } from './measured';
-  import { chosen, pathGraph } from './paths';
+  import { chosen, isBackground, pathGraph } from './paths';
   import Silent from './Silent.svelte';
   import TraceDialog from './TraceDialog.svelte';
 
@@ -46,7 +46,12 @@
     untrack(() => hasViews) ? POLL_MS : NAMESPACE_POLL_MS,
   );
   const nodes = $derived(loaded.value?.nodes ?? (node ? [node] : []));
-  const graph = $derived(pathGraph(chosen(loaded.value?.entries ?? [], text)));
+  const isUnfiltered = $derived(!scope.namespace && !text);
+  const showsOwn = $derived(!isUnfiltered || !!router.query.own);
+  const entries = $derived(
+    (loaded.value?.entries ?? []).filter((entry) => showsOwn || !isBackground(entry)),
+  );
+  const graph = $derived(pathGraph(chosen(entries, text)));
   const traceId = $derived(router.query.trace);
 
   // An edge leaves the map when its traffic ends, and its dialog must outlast that.
@@ -84,10 +89,17 @@
       {#each nodes as name (name)}<option>{name}</option>{/each}
     </select>
   {/if}
+  {#if isUnfiltered}
+    <label class="row"
+      ><input
+        type="checkbox"
+        checked={showsOwn}
+        onchange={() => router.set({ own: showsOwn ? '' : '1' })}
+      /> The cluster's own Services</label
+    >
+  {/if}
   <span class="spacer"></span>
-  {#if hasViews}<span class="muted"
-      >Choose an edge to trace a packet. The arrow keys follow the paths.</span
-    >{/if}
+  {#if hasViews}<span class="muted">Choose an edge to trace a packet.</span>{/if}
 </div>
 <Await {loaded}>
   {#snippet children({ silent, isPartial })}

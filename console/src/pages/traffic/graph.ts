@@ -71,6 +71,33 @@ export const BOX_PX = 46;
 const STEP_PX = BOX_PX + 10;
 const HEAD_PX = 28;
 
+const LABEL_LETTER_PX = 6;
+const LABEL_PX = 17;
+
+interface Point {
+  x: number;
+  y: number;
+}
+
+/** A label's middle, and half of its width. */
+type Label = Point & { half: number };
+
+/** Finds a place on the curve between two points that no earlier label has, and notes it in `taken`. */
+function placeLabel(label: string, from: Point, to: Point, taken: Label[]): Label {
+  const half = (label.length * LABEL_LETTER_PX) / 2 + 6;
+  const [left, right] = [Math.min(from.x, to.x) + half, Math.max(from.x, to.x) - half];
+  const at = (t: number) => ({
+    x: Math.max(left, Math.min(right, from.x + (to.x - from.x) * (1.5 * t * (1 - t) + t ** 3))),
+    y: from.y + (to.y - from.y) * t * t * (3 - 2 * t),
+    half,
+  });
+  const isFree = ({ x, y }: Point) =>
+    taken.every((one) => Math.abs(one.x - x) > one.half + half || Math.abs(one.y - y) > LABEL_PX);
+  const place = [0.15, 0.3, 0.5, 0.7, 0.85].map(at).find(isFree) ?? at(0.5);
+  if (label) taken.push(place);
+  return place;
+}
+
 export interface Layout {
   height: number;
   boxWidth: number;
@@ -81,7 +108,7 @@ export interface Layout {
     x: number;
     y: number;
     thickness: number;
-    falls: boolean;
+    labelAt: Label;
     name: string;
   })[];
 }
@@ -110,13 +137,22 @@ export function layout(graph: Graph, width: number): Layout {
     });
   });
   const most = Math.max(1, ...graph.edges.map((edge) => edge.weight));
+  const labels: Label[] = [];
+  const edgesAt = (id: string, end: 'from' | 'to') =>
+    graph.edges.filter((edge) => edge[end] === id).length;
   const edges = graph.edges.flatMap((edge) => {
     const [from, to] = [placed.get(edge.from), placed.get(edge.to)];
     if (!from || !to) return [];
     const [x1, y1, x2, y2] = [from.x + boxWidth, from.y + BOX_PX / 2, to.x, to.y + BOX_PX / 2];
     const x = (x1 + x2) / 2;
     const path = `M${x1} ${y1}C${x} ${y1} ${x} ${y2} ${x2} ${y2}`;
-    const thickness = 1.25 + (3 * Math.log1p(edge.weight)) / Math.log1p(most);
+    const thickness = 1.25 + (1.75 * Math.log1p(edge.weight)) / Math.log1p(most);
+    const [start, end] = [
+      { x: x1, y: y1 },
+      { x: x2, y: y2 },
+    ];
+    // A label prefers the end at which fewer edges meet.
+    const fansOut = edgesAt(edge.from, 'from') > edgesAt(edge.to, 'to');
     return [
       {
         ...edge,
@@ -124,7 +160,7 @@ export function layout(graph: Graph, width: number): Layout {
         x,
         y: (y1 + y2) / 2,
         thickness,
-        falls: y2 > y1,
+        labelAt: placeLabel(edge.label, fansOut ? end : start, fansOut ? start : end, labels),
         name: `${from.title} to ${to.title}`,
       },
     ];

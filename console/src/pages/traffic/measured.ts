@@ -119,7 +119,9 @@ function serviceEntry(seen: [OnNode<Service>, ...OnNode<Service>[]], meter: Mete
       box: {
         ...podBox(
           namespace,
-          backend.isServer ? undefined : podName(backend.name, backend.address),
+          backend.isServer || backend.name === nodeOf(backend)
+            ? undefined
+            : podName(backend.name, backend.address),
           backend.address,
           nodeOf(backend),
         ),

@@ -40,6 +40,12 @@ export function chosen(entries: Entry[], text: string): Entry[] {
   return matching.toSorted((a, b) => rank(a) - rank(b) || a.box.id.localeCompare(b.box.id));
 }
 
+/** Whether it is one of the cluster's own Services, and well. Those would crowd out the user's. */
+export function isBackground({ box: { target, problem } }: Entry): boolean {
+  const isApi = target?.namespace === 'default' && target.name === 'kubernetes';
+  return !problem && (isApi || target?.namespace === 'kube-system');
+}
+
 export function pathGraph(entries: Entry[]): Graph {
   const shown = entries.slice(0, ENTRIES_MAX);
   const podsMax = shown.length === 1 ? 5 * PODS_PER_ENTRY_MAX : PODS_PER_ENTRY_MAX;

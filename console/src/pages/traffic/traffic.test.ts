@@ -125,6 +125,16 @@ test('boxes stay inside the picture, and apart', () => {
   expect(shortened('web-7d9c8b6f5-x2x4z', 11)).toBe('web-7…x2x4z');
 });
 
+test('the labels of edges that meet do not cover each other', () => {
+  const box = (id: string) => ({ id, title: id, detail: '' });
+  const clients = ['a', 'b', 'c', 'd', 'e', 'f'];
+  const rest = { weight: 1, label: 'TCP 8080, 305 KiB', isFailing: false, origins: [], facts: [] };
+  const columns = [clients, ['server']].map((ids) => ({ title: '', boxes: ids.map(box) }));
+  const edges = clients.map((from) => ({ id: from, from, to: 'server', ...rest }));
+  const heights = layout({ columns, edges, omitted: 0 }, 1000).edges.map((edge) => edge.labelAt.y);
+  for (const y of heights) expect(heights.filter((one) => Math.abs(one - y) < 14)).toEqual([y]);
+});
+
 test('objects alone make a map without traces', () => {
   const metadata = {
     namespace: 'shop',
