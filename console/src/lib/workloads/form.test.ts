@@ -65,6 +65,8 @@ test.each<[string, Partial<Form>]>([
   ['name', { name: '1web' }],
   ['name', { name: 'a'.repeat(64) }],
   ['image', { image: 'a b' }],
+  ['image', { image: 'shop/Web:1' }],
+  ['image', { image: 'https://registry.example/web' }],
   ['replicas', { replicas: '0' }],
   ['cpu', { cpu: '' }],
   ['memory', { memory: '256' }],

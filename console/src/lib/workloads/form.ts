@@ -37,6 +37,8 @@ export interface Manifest extends ApiObject {
 export type Problems = Partial<Record<string, string>>;
 
 const LABEL = '[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?';
+/** Only a registry's host and a tag may have capitals. */
+const IMAGE = /^([\w.:[\]-]+\/)?[a-z0-9][a-z0-9._/-]*(:\w[\w.-]*)?(@\S+)?$/;
 const NAMESPACE = new RegExp(`^${LABEL}$`);
 const NAME = new RegExp(`^(?=[a-z])${LABEL}$`);
 const HOST = new RegExp(`^(\\*\\.)?${LABEL}(\\.${LABEL})*$`);
@@ -74,7 +76,11 @@ export function problemsOf(form: Form): Problems {
     'Use up to 63 small letters, digits and hyphens. Begin with a letter.',
   );
   check('namespace', NAMESPACE.test(form.namespace), 'Name a namespace, such as default.');
-  check('image', /^\S+$/.test(form.image.trim()), 'Name an image, such as nginx:1.27.');
+  check(
+    'image',
+    IMAGE.test(form.image.trim()),
+    'Name an image in small letters, such as nginx:1.27.',
+  );
   check('replicas', isWithin(form.replicas, 0, 2 ** 31 - 1), 'Give a whole number.');
   check('cpu', /^(\d+m|\d+(\.\d+)?)?$/.test(form.cpu), 'Give cores, such as 0.5 or 100m.');
   check('memory', !form.memory || SIZE.test(form.memory), 'Give a size, such as 256Mi.');
