@@ -35,7 +35,7 @@ const PAGES: [string, string, string?][] = [
   ['node images', '/nodes/NODE?tab=images', 'fairlead/hello'],
   ['triggers', '/triggers', 'refresh'],
   ['trigger', '/triggers/hello/refresh', 'YAML'],
-  ['kinds', '/resources', 'ConfigMaps'],
+  ['kinds', '/resources', 'ConfigMap'],
   ['services', `${CORE}/services`, 'LoadBalancer'],
   ['empty list', `${CORE}/persistentvolumeclaims`],
   ['configmap', `${CORE}/configmaps/hello/settings`, 'greeting'],

@@ -7,16 +7,15 @@
 
 <div class="panel">
   <table>
-    <thead
-      ><tr><th>Condition</th><th>Status</th><th>Reason</th><th class="number">Since</th></tr></thead
-    >
+    <thead><tr><th>Condition</th><th>Status</th><th class="number">Since</th></tr></thead>
     <tbody>
-      {#each conditions as condition, index (index)}
+      {#each conditions as { type, status, reason, message, lastTransitionTime }, index (index)}
         <tr>
-          <td>{condition.type}</td>
-          <td>{condition.status}</td>
-          <td class="reason">{condition.reason} <span class="muted">{condition.message}</span></td>
-          <td class="number muted"><Age time={condition.lastTransitionTime} /></td>
+          <td class="condition" title={reason}
+            ><span>{type}</span> <span class="muted">{message || reason}</span></td
+          >
+          <td>{status}</td>
+          <td class="number muted"><Age time={lastTransitionTime} /></td>
         </tr>
       {/each}
     </tbody>
@@ -24,7 +23,17 @@
 </div>
 
 <style>
-  .reason {
+  td {
+    vertical-align: top;
+  }
+  .condition {
+    width: 100%;
     overflow-wrap: anywhere;
+  }
+  span {
+    display: inline-block;
+  }
+  span:first-child {
+    margin-right: 8px;
   }
 </style>

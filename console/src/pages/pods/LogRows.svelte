@@ -122,6 +122,9 @@
     line-height: var(--row);
     white-space: nowrap;
   }
+  .line > :not(.text) {
+    margin-right: 4px;
+  }
   .line:hover {
     background: var(--bg-subtle);
   }
@@ -150,6 +153,8 @@
   }
   a {
     color: var(--accent);
+    text-decoration: underline var(--border-strong);
+    text-underline-offset: 3px;
   }
   button {
     position: absolute;
