@@ -13,9 +13,11 @@
     /** The first is filled. The others, such as limits, are dashed. */
     series: { label: string; values: (number | null)[] }[];
     format: (value: number) => string;
+    /** Puts the ticks at powers of two, which are round numbers of bytes. */
+    binary?: boolean;
     height?: number;
   }
-  const { title, times, series, format, height = 150 }: Props = $props();
+  const { title, times, series, format, binary = false, height = 150 }: Props = $props();
   const library = load(
     async () =>
       (await Promise.all([import('uplot'), import('uplot/dist/uPlot.min.css')]))[0].default,
@@ -44,6 +46,7 @@
     const options: uPlot.Options = {
       width: untrack(() => width),
       height,
+      padding: [12, 12, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false } },
       scales: { y: { range: (_, __, max) => [0, max > 0 ? max * 1.1 : 1] } },
@@ -58,6 +61,7 @@
         {
           ...axis,
           size: 64,
+          ...(binary && { incrs: Array.from({ length: 50 }, (_, power) => 2 ** power) }),
           grid: { stroke: theme.token('--border'), width: 1 },
           values: (_, ticks) => ticks.map((tick) => format(tick)),
         },
@@ -88,7 +92,7 @@
         >{/if}
     {/each}
   </figcaption>
-  <div style:height="{height}px" bind:clientWidth={width}>
+  <div class={{ empty: times.length < 2 }} style:height="{height}px" bind:clientWidth={width}>
     {#if times.length < 2}
       <Empty title="No samples yet">The chart fills as they arrive.</Empty>
     {:else}
@@ -100,6 +104,10 @@
 <style>
   figure {
     overflow: hidden;
+  }
+  .empty {
+    display: grid;
+    align-content: center;
   }
   figcaption {
     font-weight: 500;

@@ -1,7 +1,11 @@
 <script lang="ts">
+  import { scope } from '../lib/router.svelte';
+
   const { failure }: { failure: { code: number; message: string } } = $props();
 
   function advice(code: number): string {
+    if (code === 403 && failure.message.includes('cluster scope') && scope.namespace)
+      return 'This needs a right in the whole cluster, so ask an administrator for a role.';
     if (code === 403)
       return 'Choose a namespace in which you have this right, or ask an administrator for a role.';
     if (code === 404) return 'Check the name and the namespace.';

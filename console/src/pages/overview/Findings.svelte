@@ -36,7 +36,7 @@
     {#snippet children(all)}
       <ul class="panel">
         {#if all.every((finding) => finding.severity === 'info')}
-          <li><Status state="ok" label="Nothing needs attention" /></li>
+          <li><Status state="ok" label="The doctor finds no lasting fault" /></li>
         {/if}
         {#each showsAll ? all : all.slice(0, FOLDED) as finding, index (index)}
           <li>

@@ -101,6 +101,7 @@
       {#each CHARTS as chart (chart.title)}<Chart
           title={chart.title}
           format={chart.format}
+          binary={chart.resource === 'memory'}
           {...chartOf(chart)}
         />{/each}
     </div>

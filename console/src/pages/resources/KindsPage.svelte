@@ -77,7 +77,7 @@
     overflow-wrap: anywhere;
   }
   h2,
-  a {
+  section a {
     padding: 3px 0;
   }
   section div {
@@ -86,7 +86,7 @@
     grid-template-columns: repeat(auto-fill, minmax(230px, 1fr));
     column-gap: 16px;
   }
-  a {
+  section a {
     font-weight: 500;
   }
 </style>

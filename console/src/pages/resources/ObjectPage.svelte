@@ -31,7 +31,7 @@
     ...(namespace ? [{ label: namespace }] : []),
   ]);
   const tabs = $derived([
-    { id: 'summary', label: 'Summary' },
+    { id: 'summary', label: 'Overview' },
     can('watch', 'v1/events', namespace ?? 'default') && { id: 'events', label: 'Events' },
     can('get', resource, namespace, name) && { id: 'yaml', label: 'YAML' },
   ]);

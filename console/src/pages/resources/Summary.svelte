@@ -30,7 +30,7 @@
 {#if row.error}<p class="notice {row.state === 'failing' ? 'failing' : 'warning'}">
     {row.error}
   </p>{/if}
-<dl class="facts">
+<dl class="facts panel padded">
   {#each columns as { name, description }, index (index)}
     {@const cell = String(row.cells[index] ?? '')}
     {#if cell && cell !== '<none>'}<dt title={description}>{name}</dt>

@@ -11,7 +11,7 @@
 
 <div class="panel">
   {#if runs.length === 0}
-    <Empty title="No runs yet">Send the webhook, or start a run by hand.</Empty>
+    <Empty title="No runs yet">Each run appears here with its cause and result.</Empty>
   {:else}
     <table aria-label="Runs">
       <thead

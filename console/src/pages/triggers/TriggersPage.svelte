@@ -21,6 +21,14 @@
 {/snippet}
 
 <Page title="Triggers">
+  {#snippet actions()}
+    {#if can('create', TRIGGERS, scope.namespace)}<a
+        class="button primary"
+        data-action
+        href={href('/apply', { apiVersion: TRIGGERS.replace('/triggers', ''), kind: 'Trigger' })}
+        >Create</a
+      >{/if}
+  {/snippet}
   <LiveTable
     label="Triggers"
     main
@@ -33,13 +41,11 @@
       {
         title: 'Causes',
         optional: true,
-        width: 'minmax(120px, 2fr)',
         text: (row: Row<Trigger>) => causes(row.object?.spec).join('; '),
       },
       {
         title: 'Message',
         optional: true,
-        width: 'minmax(120px, 2fr)',
         text: (row: Row<Trigger>) => row.error ?? lastRun(row)?.message,
       },
     ]}
@@ -47,8 +53,7 @@
     {#snippet empty()}
       <p>
         A Trigger turns a git push or a new image into a rollout.
-        {#if can('create', TRIGGERS, scope.namespace)}<a href={href('/apply')}>Apply one as YAML</a
-          >; <code>kubectl explain trigger.spec</code> lists its fields.{/if}
+        <code>kubectl explain trigger.spec</code> lists its fields.
       </p>
     {/snippet}
   </LiveTable>
