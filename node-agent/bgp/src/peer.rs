@@ -3,6 +3,7 @@
 mod bfd_link;
 mod connection;
 mod gateway;
+mod refusal;
 mod saving;
 mod unnumbered;
 
@@ -19,7 +20,7 @@ use fairlead_proto::{
 };
 use nix::poll::{PollFd, PollFlags};
 
-use self::{bfd_link::BfdLink, unnumbered::Discovery};
+use self::{bfd_link::BfdLink, refusal::Refusal, unnumbered::Discovery};
 use crate::{
     Config, bfd,
     config::Router,
@@ -51,6 +52,7 @@ pub(crate) struct Peer {
     is_restart: bool,
     established_at: Option<Instant>,
     pause: Duration,
+    refusal: Refusal,
 }
 
 enum Link {
@@ -91,14 +93,15 @@ impl Peer {
             is_restart: false,
             established_at: None,
             pause: PAUSE_MIN,
+            refusal: Refusal::default(),
         }
     }
 
     pub(crate) fn configure(&mut self, config: Config, now: Instant) {
         if config.terms != self.config.terms {
+            (self.pause, self.refusal) = (PAUSE_MIN, Refusal::default());
             self.leave(Cease::Reconfigured, now);
             (self.ends, self.discovery, self.discovered) = (None, None, None);
-            self.pause = PAUSE_MIN;
         }
         self.config = config;
         match (&mut self.bfd, self.config.bfd) {
@@ -230,7 +233,11 @@ impl Peer {
             self.is_restart = false;
             self.discovery = None;
         }
-        outcome
+        if self.established_at.is_some() {
+            self.refusal = Refusal::default();
+            return outcome;
+        }
+        outcome.map_err(|reason| self.refusal.explain(session.state(), reason))
     }
 
     fn dial(&mut self, now: Instant) -> io::Result<()> {
