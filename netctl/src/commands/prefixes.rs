@@ -94,7 +94,7 @@ fn read(file: &Path) -> anyhow::Result<BTreeSet<Prefix>> {
     };
     let name = file.display();
     let text = text.with_context(|| format!("read {name}"))?;
-    let prefixes = Prefix::parse_lines(&text)
+    let prefixes = Prefix::parse_lines(text.trim_start_matches('\u{feff}'))
         .map_err(|bad| anyhow!("{name}:{}: {}", bad.number, bad.problem))?;
     // A failed download must not empty a list.
     ensure!(

@@ -34,9 +34,10 @@ pub(super) fn load(path: &Path, file: &mut File) -> Result<String, Invalid> {
             let refuse = |problem| refuse("file", given.referenced, problem);
             let text = fs::read_to_string(&own)
                 .map_err(|error| refuse(format!("cannot read {}: {error}", own.display())))?;
-            let prefixes = Prefix::parse_lines(&text).map_err(|bad| {
-                refuse(format!("{}:{}: {}", own.display(), bad.number, bad.problem))
-            })?;
+            let prefixes =
+                Prefix::parse_lines(text.trim_start_matches('\u{feff}')).map_err(|bad| {
+                    refuse(format!("{}:{}: {}", own.display(), bad.number, bad.problem))
+                })?;
             list.all.extend(prefixes);
             texts.extend([text.as_str(), "\0"]);
         }
