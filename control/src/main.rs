@@ -114,7 +114,7 @@ struct Member {
     #[arg(long)]
     name: String,
     /// The address at which agents, users and other members reach this host.
-    #[arg(long, value_name = "IP")]
+    #[arg(long, value_name = "IP", value_parser = parse_advertised)]
     advertise: IpAddr,
 }
 
@@ -181,6 +181,14 @@ struct TokenCreate {
     node: Option<String>,
 }
 
+fn parse_advertised(text: &str) -> Result<IpAddr, &'static str> {
+    let names_a_host = |address: IpAddr| !address.is_unspecified() && !address.is_multicast();
+    match text.parse::<IpAddr>() {
+        Ok(address) if names_a_host(address.to_canonical()) => Ok(address),
+        Ok(_) | Err(_) => Err("must be the IP address at which other machines reach this host"),
+    }
+}
+
 fn parse_role(text: &str) -> Result<fairlead_pki::Role, fairlead_pki::TokenError> {
     text.parse()
 }
@@ -244,6 +252,22 @@ mod tests {
             defaults: serde_json::json!({}),
         };
         file.check();
+    }
+
+    #[test]
+    fn advertised_address_must_name_a_host() {
+        for (address, is_taken) in [
+            ("192.0.2.11", true),
+            ("127.0.0.1", true),
+            ("2001:db8::1", true),
+            ("0.0.0.0", false),
+            ("::", false),
+            ("::ffff:0.0.0.0", false),
+            ("224.0.0.1", false),
+        ] {
+            let line = ["control", "init", "--name", "a", "--advertise", address];
+            assert_eq!(Cli::try_parse_from(line).is_ok(), is_taken, "{address}");
+        }
     }
 
     #[test]
