@@ -46,7 +46,9 @@ impl Keys {
     /// # Errors
     /// A sentence that names the wrong line.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let lines = (1..).zip(text.lines().map(str::trim));
+        // A rotation puts its key before the first line, so a byte order mark may begin any line.
+        let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}'));
+        let lines = (1..).zip(lines.map(str::trim));
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let mut lines = lines.peekable();
         lines.peek().ok_or("it holds no key")?;
@@ -199,6 +201,13 @@ mod tests {
         assert!(read.open(8, &piece).is_err() && other.open(7, &piece).is_err());
         piece[NONCE_LEN] ^= 1;
         assert!(read.open(7, &piece).is_err());
+    }
+
+    #[test]
+    fn key_file_may_have_a_byte_order_mark_and_crlf() {
+        let key = Keys::generate_line().replace('\n', "\r\n");
+        let keys = Keys::parse(&format!("\u{feff}{key}\u{feff}{key}")).unwrap();
+        assert_eq!(keys.keys.len(), 2);
     }
 
     #[test]
