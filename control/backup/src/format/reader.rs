@@ -23,9 +23,14 @@ pub enum ReadError {
     /// Its format has another version.
     #[error("it has the format FLBACK {}: use the version of Fairlead that wrote it", .0.escape_ascii())]
     Version(u8),
-    /// None of the keys is the backup's.
+    /// The backup is encrypted, and no key was given.
     #[error("it is encrypted: name a file that holds its key with --key-file")]
     MissingKey,
+    /// None of the keys is the backup's.
+    #[error(
+        "it is encrypted with another key: --key-file must hold the key that was first when it was written"
+    )]
+    OtherKey,
     /// A key was given, and the backup has none. Somebody may have replaced it.
     #[error("it is not encrypted: if you expect that, leave out --key-file")]
     NotEncrypted,
@@ -124,7 +129,10 @@ impl<R: Read> Blocks<R> {
             [VERSION, ENCRYPTED] => {
                 let header = blocks.read(SEAL_HEADER_BYTES)?;
                 let seal = keys.seal_of(Path::new("backup"), &header);
-                let seal = seal.map_err(|_| ReadError::MissingKey)?;
+                let seal = seal.map_err(|_| match keys.encrypts() {
+                    true => ReadError::OtherKey,
+                    false => ReadError::MissingKey,
+                })?;
                 let seal = seal.ok_or_else(|| blocks.damaged("its header is malformed"))?;
                 blocks.seal = Some(seal);
             }

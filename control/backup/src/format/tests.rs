@@ -93,7 +93,7 @@ fn refusal_says_what_kind_of_file_it_is() {
         (b"FLSNAP\x001 and more", &none, "not a backup"),
         (b"FLBACK 2\0", &none, "format FLBACK 2"),
         (ENCRYPTED_SAMPLE, &none, "it is encrypted"),
-        (ENCRYPTED_SAMPLE, &other, "it is encrypted"),
+        (ENCRYPTED_SAMPLE, &other, "with another key"),
         (PLAIN_SAMPLE, &other, "it is not encrypted"),
         (&PLAIN_SAMPLE[..100], &none, "cut off"),
         (&short, &none, "counts other objects"),
