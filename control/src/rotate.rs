@@ -35,7 +35,9 @@ pub(crate) fn encryption_key(file: &Path) -> anyhow::Result<()> {
     }
     write_private(file, &text)?;
     eprintln!(
-        "Restart the member with --encryption-key-file {}. Once it runs, only the file's first key is needed.",
+        "The new key is the first line of {}. A member uses it after a restart: for its store with \
+         --encryption-key-file, or for its backups with --backup-key-file. Keep the other lines while you keep \
+         backups that were written with them.",
         file.display()
     );
     Ok(())
