@@ -211,8 +211,11 @@ pub(crate) fn stay(
     (stopping, task)
 }
 
-/// Adds the remedy to an error about damaged files.
+/// Adds the remedy to an error about locked or damaged files.
 pub(crate) fn explain_open(error: OpenError, layout: &Layout) -> anyhow::Error {
+    if matches!(error, OpenError::Locked { .. }) {
+        return anyhow::Error::new(error).context("cannot open the store: stop the member first");
+    }
     let is_damaged = match &error {
         OpenError::Io { source, .. } => {
             matches!(
