@@ -191,6 +191,15 @@ fn file<'a>(
 
 fn hints_for(file: &Item<'_>) -> Vec<String> {
     let mut hints = Vec::new();
+    for service in file.entries("services") {
+        if service.entries("backends").is_empty() {
+            let name = service.get("name").map(Item::inline).unwrap_or_default();
+            hints.push(format!(
+                "the service {name} has no server; add `backends`, or mend the lines that were \
+                 left out and import again"
+            ));
+        }
+    }
     let services = file.entries("services").iter();
     let mut unmoved: BTreeSet<_> = services.flat_map(|one| one.addresses("vips")).collect();
     if let Some(failover) = file.get("failover") {

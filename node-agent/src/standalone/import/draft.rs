@@ -8,6 +8,8 @@ use anyhow::bail;
 use super::statement::Statement;
 use crate::standalone::{check::check, file::File, try_plan};
 
+const ADD_FAMILY: &str = "add one to --address";
+
 #[derive(Clone)]
 pub(super) struct Item<'a> {
     origin: &'a Statement,
@@ -120,7 +122,11 @@ impl<'a> Item<'a> {
             let steps: Vec<_> = steps.filter(|step| !step.is_empty()).collect();
             let keys = steps.iter().filter(|step| step.parse::<usize>().is_err());
             let key = keys.copied().next_back().unwrap_or_default();
-            let reason = format!("`{key}`: {}", invalid.problem);
+            // The importer's user sets that field by a flag.
+            let problem = invalid
+                .problem
+                .replace("see node.other_address", ADD_FAMILY);
+            let reason = format!("`{key}`: {problem}");
             match steps[..] {
                 ["node", ..] => bail!("{}: {}; see --address", invalid.field, invalid.problem),
                 ["services" | "failover", _, ..] if !self.remove(&steps, &reason) => {}

@@ -34,6 +34,10 @@ const REASONS: &[(&str, &str)] = &[
         "garp_ vrrp_garp_ gna_ vrrp_gna_",
         "the master announces its VIPs at once, and then every 10 s",
     ),
+    (
+        "enable_script_security",
+        "the agent does not check who may write a script; let only root write it",
+    ),
     ("net_namespace", "start the agent in that namespace"),
     ("alpha", "servers start out healthy"),
     (

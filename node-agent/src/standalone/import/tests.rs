@@ -196,6 +196,26 @@ fn rules_of_ipvsadm_become_services() {
 }
 
 #[test]
+fn service_that_loses_all_servers_is_named_with_the_remedy() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let rules = "-A -t [2001:db8::1]:80\n-a -t [2001:db8::1]:80 -r [2001:db8::21]:80 -i\n\
+                 -A -t 192.0.2.1:80\n-a -t 192.0.2.1:80 -r 192.0.2.21:80 -g\n";
+    fs::write(file.path(), rules).unwrap();
+    let path = file.path().to_str().unwrap();
+    let flags = ["import", path, "--address=192.0.2.11", "--uplink=eth0"];
+    let imported = import(&Flags::parse_from(flags).import, Seed([0xab; 16])).unwrap();
+    let notes: Vec<_> = imported.notes.iter().map(ToString::to_string).collect();
+    assert_eq!(notes.len(), 1, "{notes:#?}");
+    assert!(notes[0].ends_with("add one to --address"), "{notes:#?}");
+    let hints = imported.hints.iter();
+    let empty: Vec<_> = hints
+        .filter_map(|hint| hint.split_once(" has no server"))
+        .map(|(service, _)| service)
+        .collect();
+    assert_eq!(empty, ["the service tcp-2001_db8__1-80"]);
+}
+
+#[test]
 fn group_becomes_one_service_for_each_port() {
     let text = "virtual_server_group g {\n192.0.2.1-2 80\n192.0.2.4/31 80\n192.0.2.1 0\nfwmark 1\n}
         virtual_server group g {\nlb_kind DR\nreal_server 192.0.2.21 8080 {\nTCP_CHECK{\n}\n}\n}";
