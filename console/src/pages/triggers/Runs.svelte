@@ -35,7 +35,7 @@
             >
             <td>
               {#each run.steps ?? [] as { kind, name, state = 'Pending' }, index (index)}
-                <div>
+                <div class="step">
                   <Status state={stateOf(state)} label={state} />
                   <ObjectLink to={{ kind, namespace, name }} />
                 </div>
@@ -57,6 +57,9 @@
 <style>
   td {
     vertical-align: top;
+  }
+  .step {
+    white-space: nowrap;
   }
   p {
     min-width: 140px;

@@ -60,7 +60,8 @@
           })}
       >
         <p>
-          All values are optional. Jobs get them in their environment, and they choose the image.
+          All values are optional. Jobs get them in their environment. A digest, tag or commit also
+          chooses the image to set.
         </p>
         {#each VALUES as key (key)}
           <label class="field"
@@ -122,7 +123,7 @@
                 <dt>Its secret</dt>
                 <dd>
                   <p>
-                    The key {secret.key} of
+                    The key <code>{secret.key}</code> of
                     <a href={hrefOf({ resource: 'v1/secrets', namespace, name: secret.name })}
                       >Secret {secret.name}</a
                     >
