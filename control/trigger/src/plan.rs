@@ -17,6 +17,8 @@ use crate::{job, queue::time, workload};
 const JOB_TIMEOUT_SECONDS: i32 = 1800;
 const ROLLOUT_TIMEOUT_SECONDS: i32 = 600;
 const SPEC_CHANGED: &str = "the Trigger's spec changed during the run";
+/// Ends the message of a run whose rollback has had its second timeout.
+const DELAYED: &str = "; the rollback was delayed";
 
 /// The objects of a run's last step.
 #[derive(Default)]
@@ -69,10 +71,19 @@ pub(crate) fn plan(trigger: &Trigger, run: &Run, observed: &Observed, now: Times
     let (state, timeout) = (step.state, step.timeout_seconds);
     run.steps.push(step);
     let (effect, run) = match progress {
+        // The time may have passed without a leader. If this attempt succeeds, the timeout begins again, once.
+        Progress::Made(effect @ Some(Effect::Replace { .. }))
+            if is_late && state == StepState::RollingBack && !run.message.ends_with(DELAYED) =>
+        {
+            run.message.push_str(DELAYED);
+            if let Some(step) = run.steps.last_mut() {
+                step.start_time = Some(time(now));
+            }
+            (effect, run)
+        }
         // An admission webhook may undo the change each time.
-        Progress::Made(effect @ Some(Effect::Replace { .. })) if is_late => (
-            // A rollback gets a last attempt, because the time may have passed without a leader.
-            effect.filter(|_| state == StepState::RollingBack),
+        Progress::Made(Some(Effect::Replace { .. })) if is_late => (
+            None,
             fail(run, &format!("was not changed within {timeout} s"), now),
         ),
         Progress::Made(effect) => (effect, run),

@@ -201,7 +201,7 @@ fn passing_fault_is_tried_again_until_the_timeout() {
 
 #[test]
 fn rollback_outlasts_a_time_without_a_leader() {
-    for (has_failed_once, result) in [(false, RunResult::RolledBack), (true, RunResult::Failed)] {
+    for has_failed_once in [false, true] {
         let actions = json!([{"setImage": {"name": "web", "rollBack": true}}]);
         let mut cluster = Cluster {
             is_broken: true,
@@ -216,7 +216,25 @@ fn rollback_outlasts_a_time_without_a_leader() {
         while !cluster.run.result.is_final() {
             cluster.run = cluster.next(5000);
         }
-        assert_eq!(cluster.run.result, result);
+        assert_eq!(cluster.run.result, RunResult::RolledBack);
         assert_eq!(cluster.web["spec"]["template"], template());
     }
+}
+
+#[test]
+fn rollback_that_is_always_undone_fails() {
+    let actions = json!([{"setImage": {"name": "web", "rollBack": true}}]);
+    let mut cluster = Cluster {
+        is_broken: true,
+        ..Cluster::new(actions)
+    };
+    cluster.reach(StepState::Applied);
+    let broken = cluster.web.clone();
+    for second in [601, 602, 1203, 1804] {
+        assert_eq!(cluster.run.result, RunResult::Running);
+        cluster.run = cluster.next(second);
+        cluster.web = broken.clone();
+    }
+    assert_eq!(cluster.run.result, RunResult::Failed);
+    assert!(cluster.run.message.contains("the rollback failed"));
 }
