@@ -122,12 +122,11 @@ pub(crate) fn configure(
 ) -> Result<()> {
     let path = cluster.layout().data(node).join("agent.toml");
     let text = fs::read_to_string(&path)?;
-    let (before, _) = text
-        .split_once("[images]")
-        .context("agent.toml has no [images]")?;
+    let tables = text.split("\n[").filter(|it| !it.starts_with("images"));
+    let others = Vec::from_iter(tables).join("\n[");
     fs::write(
         path,
-        format!("{before}[images]\nallow = [\"{allowed}\"]\n{settings}\n"),
+        format!("{others}\n[images]\nallow = [\"{allowed}\"]\n{settings}\n"),
     )?;
     cluster.kill(node)?;
     cluster.restart(node)
