@@ -18,12 +18,24 @@ pub struct Step {
 pub struct Scenario {
     spec: Spec,
     steps: &'static [Step],
+    is_chain: bool,
 }
 
 impl Scenario {
     /// A scenario on a cluster of this shape.
     pub fn new(spec: Spec, steps: &'static [Step]) -> Self {
-        Self { spec, steps }
+        Self {
+            spec,
+            steps,
+            is_chain: false,
+        }
+    }
+
+    /// Stops at the first step that fails, because each builds on the one before.
+    #[must_use]
+    pub fn chained(mut self) -> Self {
+        self.is_chain = true;
+        self
     }
 
     /// Starts the cluster, runs all steps, removes the cluster, and sees that nothing is left.
@@ -47,6 +59,9 @@ impl Scenario {
                 Err(error) => {
                     println!("FAILED {} ({seconds:.1} s): {error:#}", step.name);
                     failures.push(format!("{}: {error:#}", step.name));
+                    if self.is_chain {
+                        break;
+                    }
                 }
             }
         }

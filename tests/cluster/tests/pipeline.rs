@@ -17,7 +17,9 @@ use self::repository::Repository;
 #[test]
 #[ignore = "needs buildah: cargo xtask test --long pipeline"]
 fn push_is_built_and_rolled_out() {
-    Scenario::new(Spec::named("pipeline").controls(3).nodes(2), STEPS).run();
+    Scenario::new(Spec::named("pipeline").controls(3).nodes(2), STEPS)
+        .chained()
+        .run();
 }
 
 const STEPS: &[Step] = &[
@@ -158,11 +160,20 @@ fn await_run(cluster: &Cluster, trigger: &str, number: u64, result: &str) -> Res
         ensure!(run["number"] == number && run["result"] == result, "{run}");
         Ok(run)
     });
-    checked.with_context(|| {
-        let commands = ["get pods", "get events", "logs -l job-name --tail 20"];
-        let printed = commands.map(|it| kubectl.ok(&format!("-n pipeline {it}")));
-        printed.map(Result::unwrap_or_default).join("\n")
-    })
+    checked.with_context(|| state(cluster))
+}
+
+/// The pods, the events and the logs that explain a failure.
+fn state(cluster: &Cluster) -> String {
+    let commands = [
+        "get pods -o wide",
+        "get events",
+        "logs -l app=registry --tail 20",
+        "logs -l job-name --tail 20",
+    ];
+    let print = |command| cluster.kubectl()?.ok(&format!("-n pipeline {command}"));
+    let printed = commands.map(|it| print(it).unwrap_or_else(|error| format!("{error:#}")));
+    printed.join("\n")
 }
 
 /// Waits until only this version answers. Each image has its version as the name of the node.

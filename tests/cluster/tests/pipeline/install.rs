@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::Image;
 use testbed::Registry;
 use testbed::cluster::{CLIENT, Cluster};
 
-use super::{NOTIFIER_PORT, REGISTRY, Repository, SECRET};
+use super::{NOTIFIER_PORT, REGISTRY, Repository, SECRET, state};
 
 pub(super) fn example(cluster: &Cluster) -> PathBuf {
     cluster.workspace().root().join("deploy/examples/pipeline")
@@ -43,7 +43,8 @@ pub(super) fn install(cluster: &mut Cluster) -> Result<()> {
     for file in ["app.yaml", "push.yaml", "notifier.yaml"] {
         apply(cluster, file, &[])?;
     }
-    kubectl.ok("-n pipeline rollout status deployment/registry --timeout=120s")?;
+    let ready = kubectl.ok("-n pipeline rollout status deployment/registry --timeout=120s");
+    ready.with_context(|| state(cluster))?;
     Repository::create(cluster)
 }
 
