@@ -24,6 +24,7 @@ mod garbage;
 mod ingress;
 mod job;
 mod load_balancer;
+mod missing_lists;
 mod namespace;
 mod network;
 mod node_lifecycle;

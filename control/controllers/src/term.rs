@@ -27,6 +27,7 @@ use crate::{
     ingress,
     job::{JobController, JobPodCleanup},
     load_balancer::LoadBalancerController,
+    missing_lists::MissingLists,
     namespace::NamespaceController,
     network::{
         FloatingIpController, GatewayController, PeeringController, RemovalController,
@@ -81,6 +82,7 @@ pub(crate) async fn run(
         start(AutoscalerController::default(), &context, &mut tasks),
         start(NodeDnsController::default(), &context, &mut tasks),
         start(LoadBalancerController, &context, &mut tasks),
+        start(MissingLists, &context, &mut tasks),
         start(ServiceCidrController, &context, &mut tasks),
         start(NamespaceController::default(), &context, &mut tasks),
         start(NamingController::default(), &context, &mut tasks),

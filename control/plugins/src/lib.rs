@@ -20,6 +20,7 @@ mod limit_ranger;
 mod node_capacity;
 mod pod;
 mod pod_security;
+mod prefix_lists;
 mod priority;
 pub mod quota;
 mod readiness_gate;
@@ -109,6 +110,7 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
             limit_ranger::validate_claim(write, object)?;
             storage::validate_resize(write, object).map_err(forbidden)?;
         }
+        (("", "services" | "nodes"), _) => warnings = prefix_lists::warnings(write, object),
         (("networking.k8s.io", "ingresses"), _) => warnings = ingress::warnings(write, object),
         (("scheduling.k8s.io", "priorityclasses"), _) => {
             priority::validate_class(write, object).map_err(forbidden)?;
