@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use fairlead_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     LabelSelector, LabelSelectorRequirement,
 };
@@ -63,6 +63,16 @@ impl Fields {
     /// Takes over the warnings of an inner mapping.
     pub(super) fn adopt(&mut self, inner: Self) {
         self.warnings.extend(inner.finish());
+    }
+
+    /// The error for a mapping whose known fields are all read. It names the others, since one may be misspelt.
+    pub(super) fn refusal(&self, why: &str) -> anyhow::Error {
+        let unknown = Vec::from_iter(self.unread.keys().map(|key| self.path_of(key)));
+        match &unknown[..] {
+            [] => anyhow!("{why}"),
+            [one] => anyhow!("{why}; unknown field: {one}"),
+            all => anyhow!("{why}; unknown fields: {}", all.join(", ")),
+        }
     }
 
     /// All warnings, with one for each unread field that has more than its zero value.

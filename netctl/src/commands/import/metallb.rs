@@ -96,9 +96,6 @@ fn pool(spec: &mut Fields) -> anyhow::Result<AddressPoolSpec> {
         .into_iter()
         .map(range);
     let addresses = addresses.collect::<anyhow::Result<Vec<_>>>()?;
-    if addresses.is_empty() {
-        bail!("spec.addresses: is empty");
-    }
     let allocation = spec.take::<Value>("serviceAllocation")?;
     let mut allocation = Fields::new("spec.serviceAllocation", &allocation);
     let mut selector = |key: &str| {
@@ -120,6 +117,9 @@ fn pool(spec: &mut Fields) -> anyhow::Result<AddressPoolSpec> {
         namespace_selector,
         service_selector,
     };
+    if pool.addresses.is_empty() {
+        return Err(spec.refusal("spec.addresses: is empty"));
+    }
     spec.adopt(allocation);
     Ok(pool)
 }
@@ -155,10 +155,10 @@ fn advertisements(spec: &mut Fields, all: &[Value]) -> anyhow::Result<Vec<BGPAdv
         local_preference: spec.number("localPref")?,
         ..BGPAdvertisementSpec::default()
     };
-    check(&common.broken_rules())?;
     let nodes = spec.selectors("nodeSelectors")?;
     let pools = spec.selectors("ipAddressPoolSelectors")?;
     let services = spec.selectors("serviceSelectors")?;
+    check(spec, &common.broken_rules())?;
     let mut specs = Vec::new();
     for node_selector in &nodes {
         for pool_selector in &pools {
@@ -185,10 +185,10 @@ fn community(given: &str, all: &[Value]) -> String {
     value.strip_prefix("large:").unwrap_or(value).to_owned()
 }
 
-/// Fails if the API would refuse the new object.
-pub(super) fn check(broken: &[Broken]) -> anyhow::Result<()> {
+/// Fails if the API would refuse the new object. All known fields of `spec` must have been read.
+pub(super) fn check(spec: &Fields, broken: &[Broken]) -> anyhow::Result<()> {
     match broken.first() {
-        Some(Broken { field, rule }) => bail!("the new spec.{field} {rule}"),
+        Some(Broken { field, rule }) => Err(spec.refusal(&format!("the new spec.{field} {rule}"))),
         None => Ok(()),
     }
 }

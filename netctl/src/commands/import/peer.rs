@@ -49,8 +49,8 @@ pub(super) fn convert(
         bfd: bfd(spec, all)?,
         ..BGPPeerSpec::default()
     };
-    check(&common.broken_rules())?;
     let selectors = spec.selectors("nodeSelectors")?;
+    check(spec, &common.broken_rules())?;
     if selectors.len() > 1 {
         let text = "each has become a BGPPeer: make sure that no node matches two of them";
         spec.warn("nodeSelectors", text);

@@ -125,6 +125,8 @@ fn every_loss_is_named() {
         (peer(json!({"myASN": "many"})), 0, "spec.myASN: invalid type"),
         (peer(json!({"bfdProfile": "fast"})), 0, "add the BFDProfile fast"),
         (pool(json!({"addresses": ["192.0.2.0/28"], "serviceAllocation": two})), 1, "only the first"),
+        (pool(json!({"adresses": ["192.0.2.0/28"], "autoAssign": false})), 0, "is empty; unknown field: spec.adresses"),
+        (peer(json!({"myASN": null, "myAsn": 64_512, "nodeSelectors": []})), 0, "; unknown field: spec.myAsn"),
         (pool(json!({"addresses": ["auto"]})), 0, "must be a CIDR"),
         (theirs("BGPAdvertisement", "a", json!({"communities": ["inside"]})), 0, "\"inside\""),
         (theirs("L2Advertisement", "a", json!({"interfaces": ["eth1"]})), 0, "spec.interfaces"),
