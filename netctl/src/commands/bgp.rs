@@ -39,6 +39,9 @@ const ROUTES: &[Column<Route>] = &[
     column("MED", |route| cell(&route.med)),
 ];
 
+const NOTHING_SELECTED: &str = ": no advertisement selects a VIP for this peer and node; \
+    check `kubectl get bgpadvertisements`, or a standalone balancer's file";
+
 /// One peer of one node.
 #[derive(Serialize)]
 struct Session {
@@ -115,7 +118,9 @@ fn describe(Session { peer, node }: &Session) -> String {
         }
     }
     if peer.routes.is_empty() {
-        return text + "  routes      none\n";
+        let is_unexplained = peer.is_up() && peer.withheld.is_empty();
+        let hint = if is_unexplained { NOTHING_SELECTED } else { "" };
+        return format!("{text}  routes      none{hint}\n");
     }
     for line in table(ROUTES, &peer.routes, false).lines() {
         let _infallible = writeln!(text, "    {line}");
@@ -129,5 +134,30 @@ fn age(seconds: u64) -> String {
         120..7_200 => format!("{}m", seconds / 60),
         7_200..172_800 => format!("{}h", seconds / 3_600),
         _ => format!("{}d", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_views::bgp::ESTABLISHED;
+
+    use super::*;
+
+    #[test]
+    fn lack_of_routes_has_a_hint_unless_it_has_a_reason() {
+        for (state, withheld, has_hint) in [
+            (ESTABLISHED, None, true),
+            (ESTABLISHED, Some("192.0.2.1: the node is drained"), false),
+            ("Connect", None, false),
+        ] {
+            let peer = Peer {
+                state: state.to_owned(),
+                withheld: Vec::from_iter(withheld.map(str::to_owned)),
+                ..Peer::default()
+            };
+            let node = "node-1".to_owned();
+            let text = describe(&Session { peer, node });
+            assert_eq!(text.contains("none: no advertisement"), has_hint, "{text}");
+        }
     }
 }
