@@ -10,13 +10,18 @@ use fairlead_http::tls::{AnyServer, client_config};
 use http_body_util::BodyExt;
 use hyper::Request;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, BufReader, empty, join,
+    sink,
+};
 use tokio_rustls::TlsConnector;
 
 use crate::{Failure, HttpCheck, pattern, probe::connect};
 
 /// A pattern is sought in this much of a body.
 const BODY_BYTES_MAX: usize = 256 * 1024;
+/// The final status must come within this much of a reply.
+const HEADS_BYTES_MAX: u64 = 64 * 1024;
 
 /// As in keepalived and Kubernetes' probes, a check asks whether a server works, not who it is.
 static TLS: LazyLock<TlsConnector> = LazyLock::new(|| {
@@ -48,7 +53,7 @@ async fn exchange(
         ("Connection", "close"),
     ];
     if check.body.is_none() {
-        let status = fairlead_http::status(stream, &check.path, &headers).await?;
+        let status = final_status(stream, &check.path, &headers).await?;
         return expect_status(check, status.ok_or(Failure::Malformed)?);
     }
     let mut request = Request::get(check.path.as_str());
@@ -72,6 +77,38 @@ async fn exchange(
     // Many servers end a body by closing, without TLS' close_notify. A match counts anyway.
     pattern::expect(check.body.as_deref(), &[body])
         .map_err(|failure| broken.map_or(failure, Failure::Io))
+}
+
+/// [`fairlead_http::status`] of the reply that follows any interim ones (RFC 9110 §15.2).
+async fn final_status(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> io::Result<Option<u16>> {
+    // The first call only sends, and the second only reads.
+    fairlead_http::status(join(empty(), &mut stream), path, headers).await?;
+    let mut reply = BufReader::new(stream.take(HEADS_BYTES_MAX));
+    let start = skip_interim(&mut reply).await?;
+    fairlead_http::status(join(start.as_slice().chain(reply), sink()), path, &[]).await
+}
+
+/// Returns the bytes that it has read of the final reply. Status 101 is final.
+async fn skip_interim(reply: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<u8>> {
+    const START_BYTES: u64 = "HTTP/1.1 100".len() as u64;
+    loop {
+        let mut line = Vec::new();
+        (&mut *reply)
+            .take(START_BYTES)
+            .read_to_end(&mut line)
+            .await?;
+        let rest = line.strip_prefix(b"HTTP/1.");
+        if !matches!(rest, Some([_, b' ', b'1', _, _])) || line.ends_with(b"101") {
+            return Ok(line);
+        }
+        while reply.read_until(b'\n', &mut line).await? > 0 && !line.trim_ascii().is_empty() {
+            line.clear();
+        }
+    }
 }
 
 fn expect_status(check: &HttpCheck, status: u16) -> Result<(), Failure> {
@@ -106,6 +143,18 @@ mod tests {
         let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
         for (reply, statuses, body, expected) in [
             (CHUNKED, vec![], None, "fine"),
+            (
+                "HTTP/1.1 100\r\n\r\nHTTP/1.1 103 Hints\r\nlink: </a>\r\n\r\nHTTP/1.1 200 OK\n",
+                vec![],
+                None,
+                "fine",
+            ),
+            (
+                "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 503 No\r\n",
+                vec![],
+                None,
+                "HTTP status 503",
+            ),
             (CHUNKED, vec![], Some("^ready$"), "fine"),
             (
                 CHUNKED,
