@@ -6,11 +6,11 @@ use nix::{
     sys::signal::{Signal, killpg},
     unistd::{Pid, User},
 };
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 use crate::{Failure, ScriptCheck};
 
-/// Runs the program without a shell. If the future is dropped, the program and its children die.
+/// Runs the program without a shell. When it ends or the future is dropped, its process group is killed.
 pub(crate) async fn run(server: SocketAddr, check: &ScriptCheck) -> Result<(), Failure> {
     let (address, port) = (server.ip().to_string(), server.port().to_string());
     let mut words = (check.command.iter())
@@ -28,23 +28,23 @@ pub(crate) async fn run(server: SocketAddr, check: &ScriptCheck) -> Result<(), F
         command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
     }
     let child = command.spawn();
-    let mut group = Group(child.map_err(|error| Failure::Unusable(format!("{program}: {error}")))?);
-    let status = group.0.wait().await?;
+    let mut child = child.map_err(|error| Failure::Unusable(format!("{program}: {error}")))?;
+    let _group = child.id().map(|id| Group(Pid::from_raw(id.cast_signed())));
+    let status = child.wait().await?;
     status
         .success()
         .then_some(())
         .ok_or(Failure::Script(status))
 }
 
-/// The leader of a process group, which is killed on drop.
-struct Group(Child);
+/// A process group, which is killed on drop.
+struct Group(Pid);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // A reaped child has no id, so this never hits a reused one.
-        if let Some(id) = self.0.id() {
-            let _ = killpg(Pid::from_raw(id.cast_signed()), Signal::SIGKILL);
-        }
+        // The id stays taken while the group has a member. Otherwise it was freed just now, and Linux reuses an id
+        // only after all others.
+        let _ = killpg(self.0, Signal::SIGKILL);
     }
 }
 
@@ -71,6 +71,17 @@ mod tests {
             .unwrap();
         let failure = run(server, &shell("exit 3")).await.unwrap_err();
         assert_eq!(failure.to_string(), "the script ended with exit status: 3");
+    }
+
+    #[tokio::test]
+    async fn children_die_when_the_script_exits() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let check = shell("exec 3</dev/tcp/{address}/{port}; cat <&3 &");
+        run(listener.local_addr().unwrap(), &check).await.unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut byte = [0];
+        let read = timeout(Duration::from_secs(30), stream.read(&mut byte)).await;
+        assert_eq!(read.unwrap().unwrap(), 0);
     }
 
     #[tokio::test]
