@@ -2,6 +2,7 @@
 <script lang="ts">
   import { sources, type Source } from '../lib/live';
   import { watch } from '../lib/load.svelte';
+  import { visible } from '../lib/logs/pieces';
   import Age from './Age.svelte';
   import Empty from './Empty.svelte';
   import Failure from './Failure.svelte';
@@ -43,7 +44,7 @@
                 <Age time={recent} /> ago</span
               >
             </div>
-            <p class="muted">{facts.message}</p>
+            <p class="muted">{visible(facts.message ?? '')}</p>
           </li>
         {/each}
         {#if list.total > limit}<li class="muted">

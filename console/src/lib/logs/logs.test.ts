@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { LogBuffer } from './buffer';
-import { piecesOf } from './pieces';
+import { piecesOf, visible } from './pieces';
 import { Progress } from './progress';
 import { read, type Reading } from './reader';
 import { Decoder, literal, pathOf, wordsOf, type Item, type Line, type Search } from './search';
@@ -75,6 +75,10 @@ test('escapes and markup stay text, and matches are marked', () => {
     { text: '</b>\t', kind: 'plain' },
     { text: '\\u202e', kind: 'control' },
   ]);
+});
+
+test('a message shows its escapes and keeps its lines', () => {
+  expect(visible('\u001b[31mfailed\r\nagain')).toBe('\\u001b[31mfailed\nagain');
 });
 
 test('a reader resumes after a cut, and stops at a refusal', async () => {

@@ -27,6 +27,12 @@ export function piecesOf(text: string, marked?: RegExp): Piece[] {
   return pieces;
 }
 
+/** A message with its control characters written as in a log's row. Line breaks stay. */
+export function visible(message: string): string {
+  const lines = message.split(/\r?\n/).map((line) => piecesOf(line).map(({ text }) => text));
+  return lines.map((texts) => texts.join('')).join('\n');
+}
+
 function escaped(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
