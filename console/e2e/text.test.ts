@@ -6,13 +6,14 @@ import { Tab } from './tab';
 
 const tab = new Tab('link');
 const ROLES = '/resources/rbac.authorization.k8s.io/v1/roles';
+const SPELT = `${MARKUP}\\u001b[31mred\\u001b]0;title\\u0007`;
 
 test.each([
   ['a name in a list', `${ROLES}?ns=markup`, HOSTILE],
   ['an annotation', `${ROLES}/markup/${encodeURIComponent(HOSTILE)}`, `note=${HOSTILE}`],
-  ['an event', '/pods/markup/talker', `It says ${HOSTILE}`],
-  ['a warning on the overview', '/?ns=markup', `It says ${HOSTILE}`],
-  ['a log line', '/pods/markup/talker?tab=logs', `${MARKUP}\\u001b[31mred\\u001b]0;title\\u0007`],
+  ['an event', '/pods/markup/talker', `It says ${SPELT}`],
+  ['a warning on the overview', '/?ns=markup', `It says ${SPELT}`],
+  ['a log line', '/pods/markup/talker?tab=logs', SPELT],
   ['YAML', '/pods/markup/talker?tab=yaml', MARKUP],
 ])('%s stays text', async (_, path, text) => {
   await tab.go(path);

@@ -203,7 +203,7 @@ mod tests {
                 "HTTP/1.1 503 Service Unavailable\r\n\r\n",
                 "HTTP status 503",
             ),
-            ("HTTP/1.1 100 Continue\r\n\r\n", "HTTP status 100"),
+            ("HTTP/1.1 101 Switching\r\n\r\n", "HTTP status 101"),
             ("SSH-2.0-OpenSSH_9.2\r\n", "an answer that is no HTTP"),
             ("HTTP/1.1 2000 OK\r\n", "an answer that is no HTTP"),
             ("", "an answer that is no HTTP"),
