@@ -53,9 +53,7 @@ impl Query {
         self.place.address.words = words(&self.frontend.address);
         self.other_port_be = FrontendKey::block_port_be(self.frontend.port_be);
         for round in 0..ROUNDS {
-            let port_be = self.frontend.port_be;
-            self.frontend.port_be = self.other_port_be;
-            self.other_port_be = port_be;
+            core::mem::swap(&mut self.frontend.port_be, &mut self.other_port_be);
             self.frontend.protocol ^= FrontendKey::BLOCK;
             if round % 2 == 1 {
                 let prefix = VIP_PREFIXES.get(self.key())?;

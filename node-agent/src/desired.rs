@@ -20,6 +20,7 @@ type ObjectKey = (String, String, String);
 
 /// What the control plane sends.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant)] // few exist at a time
 pub(crate) enum Update {
     /// Replaces all that came before.
     Snapshot(Snapshot),

@@ -96,26 +96,6 @@ fn unknown_connection_goes_to_the_other_backend_of_its_slot_once() {
     assert_eq!(world.counter(Counter::SecondChance), passes);
 }
 
-/// A node that has just joined knows no base table, and sends by dr. The receiver may not forward that frame,
-/// so any of its pods stands in for its own pick.
-#[test]
-fn pod_that_is_no_candidate_passes_an_unknown_connection_on() {
-    let Some(mut world) = World::open() else {
-        return;
-    };
-    world.add_backend(ELSEWHERE, 1);
-    world.add(&Service {
-        protocol: protocol::TCP,
-        port: 90,
-        table: &[ELSEWHERE | LUT_MOVING],
-        base: &[ELSEWHERE],
-        ..Service::default()
-    });
-    let ack = Client::V4.tcp(1000, 90, ACK);
-    let outcome = world.run(IN, &passed(&ack, HERE[0], mac::of_node(2)));
-    assert_eq!(outcome.named(), Some(100 + ELSEWHERE));
-}
-
 #[test]
 fn backend_on_a_silent_node_is_asked_last_and_asked_all_the_same() {
     let Some(mut world) = World::open() else {
@@ -258,11 +238,12 @@ fn slots_that_moved_more_than_once_have_their_owners_asked_one_after_the_other()
             goes_to: Some((FIRST, 0)),
             ..plain
         },
+        // A new node knows no base table and sends by dr. Any local pod then stands in for the receiver's pick.
         Passed {
-            case: "for a backend that never had the slot it is not passed on",
+            case: "a backend that never had the slot passes it to the first",
             base: &[THIRD],
             formers: [SECOND, 0],
-            goes_to: None,
+            goes_to: Some((THIRD, 2)),
             ..plain
         },
         plain,
