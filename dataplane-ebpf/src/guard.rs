@@ -157,7 +157,8 @@ impl Source {
     fn is_in(&self, root: Root, lists: Lists, role: Role) -> bool {
         let first = root.at() + lists.offset(role);
         for position in 0..Lists::COUNT_MAX {
-            if position >= lists.count(role) {
+            // Otherwise the compiler counts down from the lesser bound, and Linux 6.1 sees no end of that.
+            if position >= hint::black_box(lists.count(role)) {
                 break;
             }
             if list_contains(
