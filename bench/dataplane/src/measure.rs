@@ -197,19 +197,22 @@ pub(crate) fn forget_flows(world: &mut World) -> Result<usize> {
 }
 
 /// Whether all is as it was but the MAC addresses, where the cheapest way leaves the inner Ethernet header
-/// of an encapsulated packet, and the source port of many flows.
+/// of an encapsulated packet, and the source port or address of many flows.
 fn is_restored(out: &[u8], case: &Case) -> bool {
     const MACS: usize = 12;
+    const NETWORK: usize = 14;
     let mut frame = case.frame.clone();
     if out.len() != frame.len() {
         return false;
     }
     if case.flows > 1 {
-        let transport = match case.family {
-            V4 => frame::TRANSPORT,
+        let varying = match (case.program, case.family) {
+            (Program::RestoredSources, V4) => NETWORK + 12,
+            (Program::RestoredSources, _) => NETWORK + 10,
+            (_, V4) => frame::TRANSPORT,
             _ => frame_v6::TRANSPORT,
         };
-        frame[transport..transport + 2].copy_from_slice(&out[transport..transport + 2]);
+        frame[varying..varying + 2].copy_from_slice(&out[varying..varying + 2]);
     }
     out[MACS..] == frame[MACS..]
 }
