@@ -96,6 +96,8 @@ pub(super) fn follow(query: &mut Query, service: &ServiceEntry) -> EntryLookup {
             flow_table::remove(query.key);
             return EntryLookup::Nowhere;
         }
+        // Second chances do not correct a wrong guess, so the connection may live on another candidate.
+        _ if entry.flags & FLOW_GUESSED != 0 && !query.is_tracked(service) => return forget(query),
         _ => return gone(query),
     };
     // A retransmitted SYN follows the entry. A SYN that reuses an old connection's ports gets a new

@@ -107,6 +107,8 @@ fn connection_of_a_base_that_is_gone_goes_to_who_has_the_slot() {
         let outcome = world.run(XDP, &client.tcp(2, 90, ACK));
         assert_eq!(outcome.named(), Some(100 + NEW));
     }
+    let outcome = world.run(XDP, &Client::V4.tcp(1, 90, ACK));
+    assert_eq!(outcome.named(), Some(100 + NEW), "a guess is made anew");
 }
 
 #[test]
