@@ -5,30 +5,26 @@ import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import process from 'node:process';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { URL } from 'node:url';
 import { chromium } from 'playwright-core';
 
 const [link, executablePath] = process.argv.slice(2);
+const REST_MS = 5000;
 
 /** Runs in the page: notes the first frame that shows each pod. */
 function notePods() {
-  const { document, MutationObserver, NodeFilter, requestAnimationFrame } = globalThis;
+  const { document, MutationObserver, requestAnimationFrame } = globalThis;
   const seenMs = (globalThis.seenMs = {});
-  let isScheduled = false;
-  const look = () => {
-    isScheduled = false;
-    for (const row of document.querySelectorAll('[role=row]')) {
-      const texts = document.createTreeWalker(row, NodeFilter.SHOW_TEXT);
-      while (texts.nextNode()) {
-        const name = /\bpod-\d+\b/.exec(texts.currentNode.data)?.[0];
-        if (name) seenMs[name] ??= Date.now();
-      }
-    }
-  };
-  new MutationObserver(() => {
-    if (!isScheduled) requestAnimationFrame(look);
-    isScheduled = true;
-  }).observe(document, { childList: true, characterData: true, subtree: true });
+  // It reads only new rows, because its own garbage counts as the tab's memory.
+  new MutationObserver((changes) => {
+    const added = changes.flatMap(({ addedNodes }) => [...addedNodes]);
+    const links = added.flatMap((node) => [...(node.querySelectorAll?.('a.name') ?? [])]);
+    if (links.length === 0) return;
+    requestAnimationFrame(() => {
+      for (const link of links) if (link.isConnected) seenMs[link.textContent] ??= Date.now();
+    });
+  }).observe(document, { childList: true, subtree: true });
 }
 
 /** The anonymous memory of the largest renderer. Its other pages are Chromium's code, which all tabs share. */
@@ -53,6 +49,8 @@ try {
   await signIn.goto(link);
   await signIn.waitForURL((url) => !url.pathname.endsWith('/sign-in'));
   await signIn.close();
+  // Chromium has just started, and the member is still reading the lists of the overview.
+  await sleep(REST_MS);
 
   const page = await context.newPage();
   const tab = await context.newCDPSession(page);
@@ -63,29 +61,30 @@ try {
   tab.on('Network.webSocketFrameReceived', ({ response }) => {
     bytes += Buffer.byteLength(response.payloadData, response.opcode === 1 ? 'utf8' : 'base64');
   });
-  await tab.send('Network.enable');
+  // The tab must keep no copies of responses for the debugger.
+  await tab.send('Network.enable', { maxTotalBufferSize: 0, maxResourceBufferSize: 0 });
   await tab.send('Network.clearBrowserCache');
   await page.addInitScript(notePods);
   await page.goto(new URL('/console/pods', link).href, { waitUntil: 'commit' });
-  // Playwright's `waitForFunction` needs eval, which the content security policy forbids.
-  await page
-    .locator('[role=row]', { hasText: /pod-\d/ })
-    .first()
-    .waitFor();
-  const ms = await page.evaluate(async () => {
-    await new Promise((resolve) => globalThis.requestAnimationFrame(resolve));
-    return Math.min(...Object.values(globalThis.seenMs)) - globalThis.performance.timeOrigin;
-  });
+  // Playwright's own waits would load its large script into the tab.
+  while (!(await page.evaluate(() => Object.keys(globalThis.seenMs).length))) await sleep(200);
+  const ms = await page.evaluate(
+    () => Math.min(...Object.values(globalThis.seenMs)) - globalThis.performance.timeOrigin,
+  );
   print({ bytes, ms });
 
   bytes = 0;
   await once(process.stdin.resume(), 'end');
-  print({
+  const figures = {
     receivedBytes: bytes,
     privateBytes: await privateBytes(browser),
     heapBytes: (await tab.send('Runtime.getHeapUsage')).totalSize,
     seenMs: await page.evaluate(() => globalThis.seenMs),
-  });
+  };
+  await tab.send('HeapProfiler.collectGarbage');
+  // Chromium returns freed pages in the background.
+  await sleep(REST_MS);
+  print({ ...figures, collectedBytes: await privateBytes(browser) });
 } finally {
   await browser.close();
 }

@@ -27,6 +27,8 @@ pub(crate) struct Tab {
     pub(crate) received_bytes: f64,
     pub(crate) private_bytes: f64,
     pub(crate) heap_bytes: f64,
+    /// The private memory after a garbage collection.
+    pub(crate) collected_bytes: f64,
     /// The time of each pod's first frame, in milliseconds since 1970.
     pub(crate) seen_ms: HashMap<String, f64>,
 }

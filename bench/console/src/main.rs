@@ -57,6 +57,7 @@ struct Figures {
     bytes_per_s: f64,
     tab_bytes: f64,
     heap_bytes: f64,
+    collected_bytes: f64,
     delay_p50_ms: f64,
     delay_p99_ms: f64,
 }
@@ -134,6 +135,7 @@ async fn measure(control: &Control, workspace: &Workspace, options: &Options) ->
         bytes_per_s: tab.received_bytes / seconds,
         tab_bytes: tab.private_bytes,
         heap_bytes: tab.heap_bytes,
+        collected_bytes: tab.collected_bytes,
         delay_p50_ms: percentile(delays.iter().copied(), 50),
         delay_p99_ms: percentile(delays.iter().copied(), 99),
     })
@@ -164,6 +166,11 @@ impl Figures {
             ("traffic, kB/s", self.bytes_per_s / 1e3, "50"),
             ("the tab's private memory, MB", self.tab_bytes / 1e6, "100"),
             ("of that the scripts' heap, MB", self.heap_bytes / 1e6, ""),
+            (
+                "after a garbage collection, MB",
+                self.collected_bytes / 1e6,
+                "",
+            ),
             ("from a write to the screen, p50 ms", self.delay_p50_ms, ""),
             (
                 "from a write to the screen, p99 ms",
