@@ -24,7 +24,7 @@ pub mod proxy {
     include!("generated/fairlead.proxy.v1.rs");
 }
 
-/// What a node announces by BGP, and the state of its sessions.
+/// The routes that a node announces by BGP, and the state of its sessions.
 #[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in bgp.proto
 pub mod bgp {
     include!("generated/fairlead.bgp.v1.rs");

@@ -51,7 +51,7 @@ pub struct Route {
     pub prefix: String,
     /// The link bandwidth: the number of the node's pods behind a VIP with a local traffic policy.
     pub weight: Option<u32>,
-    /// Of both sizes, including `graceful-shutdown`.
+    /// Standard and large communities, including `graceful-shutdown`.
     pub communities: Vec<String>,
     /// If an advertisement sets it.
     pub local_preference: Option<u32>,

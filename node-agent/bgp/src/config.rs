@@ -25,7 +25,7 @@ use crate::{
 pub struct Invalid {
     /// Its name in `bgp.proto`.
     pub field: &'static str,
-    /// What is wrong with it.
+    /// The fault, in words.
     pub reason: String,
 }
 

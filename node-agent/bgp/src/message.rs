@@ -32,7 +32,7 @@ pub(crate) enum Message {
 pub(crate) struct Fault {
     /// A sentence for people.
     pub(crate) reason: String,
-    /// What the router is told.
+    /// The notification for the router.
     pub(crate) reply: Option<BgpNotificationMessage>,
 }
 

@@ -57,9 +57,9 @@ pub(super) struct Progress {
 struct TailSoFar {
     lines_max: usize,
     span: SignedDuration,
-    /// Of the span that is being read.
+    /// The tail of the span that is being read.
     present: Tail,
-    /// Of all later spans.
+    /// The tail of all later spans.
     later: Tail,
 }
 
