@@ -28,7 +28,8 @@ pub struct List {
     columns: Vec<Column>,
     view: View,
     order: Order,
-    items: HashMap<Key, Item>,
+    /// Boxed, because the table has up to twice as many slots as items, and moves them whenever it grows.
+    items: HashMap<Key, Box<Item>>,
     matches: Matches,
     /// Set once the list is [given pods](Self::expect_pods).
     pods: Option<Pods>,
@@ -142,7 +143,7 @@ impl List {
         }
         self.last_id += u64::from(old.is_none());
         item.id = old.map_or(self.last_id, |old| old.id);
-        self.place(item, now);
+        self.place(Box::new(item), now);
     }
 
     /// Removes an object, if the list has it.
@@ -236,14 +237,14 @@ impl List {
         !is_hidden && wanted.is_none_or(|uid| controller.is_some_and(|owner| owner.uid == *uid))
     }
 
-    fn take(&mut self, key: &Key) -> Option<Item> {
+    fn take(&mut self, key: &Key) -> Option<Box<Item>> {
         let item = self.items.remove(key)?;
         self.matches.remove(&item);
         self.current.remove(&item.id);
         Some(item)
     }
 
-    fn place(&mut self, mut item: Item, now: Timestamp) {
+    fn place(&mut self, mut item: Box<Item>, now: Timestamp) {
         item.joined_health = self.pods.as_ref().and_then(|pods| pods.health(&item));
         item.rank = self.order.rank(&item, now);
         self.matches.add(&item);
@@ -259,7 +260,7 @@ impl List {
         };
         places
             .into_iter()
-            .filter_map(|(_, key)| self.items.get(key))
+            .filter_map(|(_, key)| self.items.get(key).map(Box::as_ref))
             .collect()
     }
 

@@ -1,12 +1,12 @@
 //! A pod's health. A list reads every pod, so it decodes only these fields instead of a whole `Value`.
 
-use serde::Deserialize;
+use fairlead_api::object;
+use memchr::memmem;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use super::Health;
 use crate::{item::Metadata, protocol::State};
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
 pub(crate) struct Pod {
     pub(crate) metadata: Metadata,
     status: PodStatus,
@@ -57,9 +57,15 @@ struct Cause {
 }
 
 impl Pod {
-    /// The API has validated a stored pod, so decoding cannot fail.
+    /// Jumps over `managedFields` and `spec`, which are most of a pod's bytes. Quotes inside strings are escaped, and
+    /// no other object in a pod is called `status`. The API has validated a stored pod, so decoding cannot fail.
     pub(crate) fn decode(stored: &[u8]) -> Self {
-        serde_json::from_slice(stored).unwrap_or_default()
+        let pod = object::without_managed_fields(stored);
+        let pod = str::from_utf8(&pod).unwrap_or_default();
+        Self {
+            metadata: first_object(pod, r#""metadata":{"#).unwrap_or_default(),
+            status: first_object(pod, r#""status":{"#).unwrap_or_default(),
+        }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -154,4 +160,10 @@ impl Container {
         }
         Some(error)
     }
+}
+
+/// Decodes the first object that follows `opening`, which is its key, a colon and its brace.
+fn first_object<T: DeserializeOwned>(json: &str, opening: &str) -> Option<T> {
+    let brace = memmem::find(json.as_bytes(), opening.as_bytes())? + opening.len() - 1;
+    T::deserialize(&mut serde_json::Deserializer::from_str(&json[brace..])).ok()
 }

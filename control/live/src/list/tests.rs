@@ -140,6 +140,20 @@ fn only_changes_of_the_window_are_sent() {
 }
 
 #[test]
+fn texts_in_a_pod_cannot_imitate_its_status() {
+    let imitation = json!({"status": {"phase": "Failed"}});
+    let mut object = pod(false);
+    object["metadata"]["annotations"] = json!({"status": imitation.to_string()});
+    let mut entry = entry(&POD, "p", object.clone());
+    let managed_fields = json!([{"fieldsV1": imitation}]).to_string();
+    let encoded = object::encode(&POD, &object, &managed_fields);
+    entry.value = encoded.bytes.stamp(Revision(1));
+    let mut list = list(&[&POD], json!({}), json!({}));
+    list.put(&POD, entry, NOW);
+    assert_eq!(sent(&mut list, "reason"), json!(["Running"]));
+}
+
+#[test]
 fn invalid_view_is_refused_and_changes_nothing() {
     let mut list = twelve_pods(json!({}));
     list.update(NOW);
