@@ -19,8 +19,7 @@ pub fn write_process(page: &mut Page) {
     let sum = |a: Option<f64>, b: Option<f64>| Some(a? + b?);
     let cpu = sum(seconds(14), seconds(15));
     let start = sum(after(&read("/proc/stat"), "btime"), seconds(22));
-    let open = fs::read_dir("/proc/self/fd").ok();
-    let open = open.map(|entries| entries.count() as f64);
+    let open = open_descriptors().map(|count| count as f64);
     let most = after(&read("/proc/self/limits"), "Max open files");
     #[rustfmt::skip]
     let metrics = [
@@ -35,6 +34,15 @@ pub fn write_process(page: &mut Page) {
         if let Some(value) = value {
             page.family(name, kind, help).sample(&[], value);
         }
+    }
+}
+
+/// Since Linux 6.2 the directory's size is the count. A listing takes time for each descriptor.
+fn open_descriptors() -> Option<u64> {
+    let dir = "/proc/self/fd";
+    match fs::metadata(dir).ok()?.len() {
+        0 => Some(fs::read_dir(dir).ok()?.count() as u64),
+        count => Some(count),
     }
 }
 
