@@ -24,7 +24,7 @@ use fairlead_runtime::{
 };
 use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
-use fairlead_usage::Recorder;
+use fairlead_usage::{Group, KeptFiles, Recorder};
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -95,6 +95,7 @@ pub struct Pods {
     /// The objects that the storage follows.
     objects: watch::Sender<Arc<Objects>>,
     recorder: std::sync::Mutex<Recorder>,
+    kept_files: Arc<KeptFiles>,
     maps_bytes: AtomicU64,
     /// Dropping it ends the node's tasks.
     _tasks: JoinSet<()>,
@@ -144,6 +145,8 @@ struct Entry {
     /// The status that the worker has reported last.
     status: watch::Receiver<Option<PodStatus>>,
     probe_counts: ProbeCounts,
+    /// The pod's cgroup, and the id of the container that ran when it was looked up.
+    group: Option<(String, Group)>,
     runtime: Arc<dyn Runtime>,
     task: JoinHandle<()>,
 }
@@ -244,6 +247,7 @@ impl Pods {
             roster,
             objects,
             recorder: std::sync::Mutex::default(),
+            kept_files: Arc::new(KeptFiles::within_limit()),
             maps_bytes: AtomicU64::new(0),
             _tasks: tasks,
         })
@@ -427,6 +431,7 @@ impl Pods {
                 state,
                 status,
                 probe_counts,
+                group: None,
                 runtime,
                 task,
             },

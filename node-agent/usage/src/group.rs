@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::kernel_file::{field, number, read, try_read};
+use crate::KeptFiles;
+use crate::kernel_file::{fields, number, read};
 use crate::sample::Detail;
 
 /// A cgroup.
@@ -63,19 +64,47 @@ impl Group {
     /// # Errors
     /// The group is gone, or has no memory controller.
     pub fn counters(&self) -> io::Result<Counters> {
-        self.counters_for(Detail::All)
+        self.counters_for(Detail::All, &KeptFiles::default())
     }
 
-    /// Opens only the files that `detail` needs. The other counters are 0.
-    pub(crate) fn counters_for(&self, detail: Detail) -> io::Result<Counters> {
+    /// The group `name` below this one.
+    #[must_use]
+    pub fn child(&self, name: &str) -> Self {
+        let below = |dir: &PathBuf| {
+            if dir.as_os_str().is_empty() {
+                PathBuf::new()
+            } else {
+                dir.join(name)
+            }
+        };
         match self {
-            Self::Unified(dir) => unified(dir, detail),
+            Self::Unified(dir) => Self::Unified(below(dir)),
+            Self::Legacy {
+                cpu,
+                cpuacct,
+                memory,
+                blkio,
+                pids,
+            } => Self::Legacy {
+                cpu: below(cpu),
+                cpuacct: below(cpuacct),
+                memory: below(memory),
+                blkio: below(blkio),
+                pids: below(pids),
+            },
+        }
+    }
+
+    /// Reads only the files that `detail` needs. The other counters are 0.
+    pub(crate) fn counters_for(&self, detail: Detail, files: &KeptFiles) -> io::Result<Counters> {
+        match self {
+            Self::Unified(dir) => unified(dir, detail, files),
             Self::Legacy {
                 cpu,
                 cpuacct,
                 memory,
                 ..
-            } => legacy(cpu, cpuacct, memory, detail),
+            } => legacy(cpu, cpuacct, memory, detail, files),
         }
     }
 
@@ -92,58 +121,66 @@ impl Group {
     }
 }
 
-fn unified(dir: &Path, detail: Detail) -> io::Result<Counters> {
-    let usage_bytes = number(&try_read(dir, "memory.current")?);
-    let [cpu, memory] = ["cpu.stat", "memory.stat"].map(|name| read(dir, name));
-    let swap = read_if(detail >= Detail::Containers, dir, "memory.swap.current");
+fn unified(dir: &Path, detail: Detail, files: &KeptFiles) -> io::Result<Counters> {
+    let usage_bytes = number(&files.try_read(dir, "memory.current")?);
+    let [cpu_us, periods, throttled_periods] = fields(
+        &files.read(dir, "cpu.stat"),
+        ["usage_usec", "nr_periods", "nr_throttled"],
+    );
+    let [inactive_bytes, rss_bytes, cache_bytes, faults, major_faults] = fields(
+        &files.read(dir, "memory.stat"),
+        ["inactive_file", "anon", "file", "pgfault", "pgmajfault"],
+    );
+    let swap = (detail >= Detail::Containers).then(|| files.read(dir, "memory.swap.current"));
+    let most = (detail == Detail::All).then(|| files.read(dir, "memory.max"));
     Ok(Counters {
-        cpu_ns: field(&cpu, "usage_usec") * 1000,
-        periods: field(&cpu, "nr_periods"),
-        throttled_periods: field(&cpu, "nr_throttled"),
+        cpu_ns: cpu_us * 1000,
+        periods,
+        throttled_periods,
         usage_bytes,
-        working_set_bytes: usage_bytes.saturating_sub(field(&memory, "inactive_file")),
-        rss_bytes: field(&memory, "anon"),
-        cache_bytes: field(&memory, "file"),
-        swap_bytes: number(&swap),
-        faults: ["pgfault", "pgmajfault"].map(|name| field(&memory, name)),
-        limit_bytes: limit(&read_if(detail == Detail::All, dir, "memory.max")),
+        working_set_bytes: usage_bytes.saturating_sub(inactive_bytes),
+        rss_bytes,
+        cache_bytes,
+        swap_bytes: swap.as_deref().map_or(0, number),
+        faults: [faults, major_faults],
+        limit_bytes: most.as_deref().and_then(limit),
     })
 }
 
-fn legacy(cpu: &Path, cpuacct: &Path, memory: &Path, detail: Detail) -> io::Result<Counters> {
-    let usage_bytes = number(&try_read(memory, "memory.usage_in_bytes")?);
-    let limit_bytes = limit(&read_if(
-        detail == Detail::All,
-        memory,
-        "memory.limit_in_bytes",
-    ));
-    let cpu = read_if(detail >= Detail::Containers, cpu, "cpu.stat");
-    let memory = read(memory, "memory.stat");
+fn legacy(
+    cpu: &Path,
+    cpuacct: &Path,
+    memory: &Path,
+    detail: Detail,
+    files: &KeptFiles,
+) -> io::Result<Counters> {
+    let usage_bytes = number(&files.try_read(memory, "memory.usage_in_bytes")?);
+    let cpu = (detail >= Detail::Containers).then(|| files.read(cpu, "cpu.stat"));
+    let [periods, throttled_periods] =
+        fields(&cpu.unwrap_or_default(), ["nr_periods", "nr_throttled"]);
+    #[rustfmt::skip]
+    let [inactive_bytes, rss_bytes, cache_bytes, swap_bytes, faults, major_faults] = fields(
+        &files.read(memory, "memory.stat"),
+        ["total_inactive_file", "total_rss", "total_cache", "total_swap", "total_pgfault", "total_pgmajfault"],
+    );
+    let most = (detail == Detail::All).then(|| files.read(memory, "memory.limit_in_bytes"));
     Ok(Counters {
-        cpu_ns: number(&read(cpuacct, "cpuacct.usage")),
-        periods: field(&cpu, "nr_periods"),
-        throttled_periods: field(&cpu, "nr_throttled"),
+        cpu_ns: number(&files.read(cpuacct, "cpuacct.usage")),
+        periods,
+        throttled_periods,
         usage_bytes,
-        working_set_bytes: usage_bytes.saturating_sub(field(&memory, "total_inactive_file")),
-        rss_bytes: field(&memory, "total_rss"),
-        cache_bytes: field(&memory, "total_cache"),
-        swap_bytes: field(&memory, "total_swap"),
-        faults: ["total_pgfault", "total_pgmajfault"].map(|name| field(&memory, name)),
-        limit_bytes,
+        working_set_bytes: usage_bytes.saturating_sub(inactive_bytes),
+        rss_bytes,
+        cache_bytes,
+        swap_bytes,
+        faults: [faults, major_faults],
+        limit_bytes: most.as_deref().and_then(limit),
     })
 }
 
 /// Without a limit, version 2 shows `max`, and version 1 a number near 2⁶³.
 fn limit(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|bytes| *bytes < 1 << 62)
-}
-
-fn read_if(is_needed: bool, dir: &Path, name: &str) -> String {
-    if is_needed {
-        read(dir, name)
-    } else {
-        String::new()
-    }
 }
 
 #[cfg(test)]
@@ -182,8 +219,8 @@ mod tests {
             faults: [8, 3],
             limit_bytes: Some(200),
         };
-        let dir = folder.path();
-        assert_eq!(unified(dir, Detail::All).unwrap(), expected);
-        assert_eq!(legacy(dir, dir, dir, Detail::All).unwrap(), expected);
+        let (dir, files) = (folder.path(), &KeptFiles::default());
+        assert_eq!(unified(dir, Detail::All, files).unwrap(), expected);
+        assert_eq!(legacy(dir, dir, dir, Detail::All, files).unwrap(), expected);
     }
 }

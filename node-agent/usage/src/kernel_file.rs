@@ -1,7 +1,8 @@
 //! Reads the small text files of cgroups, `/proc` and `/sys`.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The kernel fills a read up to a page unless the file ends, and these files have short lines. So a shorter read is
@@ -10,13 +11,20 @@ const SHORT_READ_BYTES: usize = 2_048;
 
 /// A file's text. Most take three system calls, where `fs::read_to_string` makes up to ten.
 pub(crate) fn try_read(dir: &Path, name: &str) -> io::Result<String> {
-    let mut file = File::open(dir.join(name))?;
-    let (mut text, mut buffer) = (String::new(), [0; 4_096]);
+    read_whole(&File::open(dir.join(name))?)
+}
+
+/// Reads from the start, wherever an earlier read has ended.
+pub(crate) fn read_whole(file: &File) -> io::Result<String> {
+    let (mut bytes, mut buffer) = (Vec::new(), [0; 4_096]);
     loop {
-        let count = file.read(&mut buffer)?;
-        text.push_str(&String::from_utf8_lossy(&buffer[..count]));
+        let count = file.read_at(&mut buffer, bytes.len() as u64)?;
+        bytes.extend_from_slice(&buffer[..count]);
         if count < SHORT_READ_BYTES {
-            return Ok(text);
+            let text = String::from_utf8(bytes);
+            return Ok(
+                text.unwrap_or_else(|it| String::from_utf8_lossy(it.as_bytes()).into_owned())
+            );
         }
     }
 }
@@ -41,6 +49,18 @@ pub(crate) fn find_field(text: &str, name: &str) -> Option<u64> {
 /// As [`find_field`], but a missing field is 0.
 pub(crate) fn field(text: &str, name: &str) -> u64 {
     find_field(text, name).unwrap_or(0)
+}
+
+/// As [`field`] for each name, in one pass through a cgroup's lines of `NAME NUMBER`.
+pub(crate) fn fields<const N: usize>(text: &str, names: [&str; N]) -> [u64; N] {
+    let mut values = [0; N];
+    let mut words = text.split_ascii_whitespace();
+    while let (Some(name), Some(value)) = (words.next(), words.next()) {
+        if let Some(index) = names.iter().position(|wanted| *wanted == name) {
+            values[index] = number(value);
+        }
+    }
+    values
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 mod disk;
 mod group;
 mod history;
+mod kept_files;
 mod kernel_file;
 mod machine;
 mod pages;
@@ -23,6 +24,7 @@ mod transfers;
 
 pub use disk::{Filesystem, tree_bytes};
 pub use group::{Counters, Group};
+pub use kept_files::KeptFiles;
 pub use machine::Mount;
 pub use place::{ContainerPlace, PodPlace, VolumePlace};
 pub use recorder::{PERIOD, Recorder};

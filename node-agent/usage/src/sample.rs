@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::kernel_file::{field, number, read};
 use crate::transfers::ByDevice;
-use crate::{ContainerPlace, Counters, Mount, PodPlace};
+use crate::{ContainerPlace, Counters, KeptFiles, Mount, PodPlace};
 
 /// `/proc/stat` counts in hundredths of a second on every architecture that nodes run on.
 pub(crate) const TICK_NS: u64 = 10_000_000;
@@ -81,21 +81,21 @@ pub(crate) struct Interface {
 impl Sample {
     /// Reads five small files for each container, and six for each pod.
     pub fn take(pods: Vec<PodPlace>) -> Self {
-        Self::read(pods, Detail::All)
+        Self::read(pods, Detail::All, &KeptFiles::default())
     }
 
-    /// Reads only the files that `page` needs.
-    pub fn take_for(page: Page, pods: Vec<PodPlace>) -> Self {
+    /// Reads only the files that `page` needs, and keeps them open in `files`.
+    pub fn take_for(page: Page, pods: Vec<PodPlace>, files: &KeptFiles) -> Self {
         let detail = match page {
             Page::Agent | Page::Machine | Page::History | Page::RunningPods => Detail::Names,
             Page::Resource => Detail::Resource,
             Page::Containers => Detail::Containers,
             Page::Summary => Detail::All,
         };
-        Self::read(pods, detail)
+        Self::read(pods, detail, files)
     }
 
-    fn read(pods: Vec<PodPlace>, detail: Detail) -> Self {
+    fn read(pods: Vec<PodPlace>, detail: Detail, files: &KeptFiles) -> Self {
         let pods = pods.into_iter();
         Self {
             time: Timestamp::now(),
@@ -103,7 +103,7 @@ impl Sample {
                 Detail::Resource | Detail::All => MachineSample::take(),
                 Detail::Names | Detail::Containers => MachineSample::default(),
             },
-            pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail))),
+            pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail, files))),
             mounts: Vec::new(),
         }
     }
@@ -145,7 +145,7 @@ impl MachineSample {
 }
 
 impl PodSample {
-    fn take(mut place: PodPlace, detail: Detail) -> Option<Self> {
+    fn take(mut place: PodPlace, detail: Detail, files: &KeptFiles) -> Option<Self> {
         if detail == Detail::Names {
             return Some(Self {
                 place,
@@ -155,18 +155,19 @@ impl PodSample {
         let mut sample = Self::default();
         // One may have ended this moment.
         place.containers.retain(|one| {
-            let counters = one.group.counters_for(detail);
+            let counters = one.group.counters_for(detail, files);
             counters.map(|it| sample.containers.push(it)).is_ok()
         });
         let pid = place.containers.first()?.pid;
         if place.has_network && detail >= Detail::Containers {
+            // This file is not kept, because it would keep the network namespace of an ended pod alive.
             sample.interfaces = interfaces(&read(Path::new("/proc"), &format!("{pid}/net/dev")));
         }
         if detail == Detail::Containers {
             let groups = place.containers.iter().map(|one| &one.group);
-            sample.transfers = groups.map(|group| group.transfers()).collect();
+            sample.transfers = groups.map(|group| group.transfers(files)).collect();
         } else {
-            sample.counters = place.group.counters_for(detail).ok()?;
+            sample.counters = place.group.counters_for(detail, files).ok()?;
         }
         Some(Self { place, ..sample })
     }
@@ -240,7 +241,9 @@ mod tests {
             (Page::Containers, (0, 7, 7, None, 1)),
             (Page::Summary, (7, 7, 7, Some(7), 0)),
         ] {
-            let pod = Sample::take_for(page, vec![place.clone()]).pods.remove(0);
+            let pod = Sample::take_for(page, vec![place.clone()], &KeptFiles::default())
+                .pods
+                .remove(0);
             let own = pod.containers.first().copied().unwrap_or_default();
             let found = (
                 pod.counters.usage_bytes,

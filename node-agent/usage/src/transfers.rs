@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::Group;
-use crate::kernel_file::{number, read};
+use crate::kernel_file::number;
+use crate::{Group, KeptFiles};
 
 /// The reads and the writes of one device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,12 +17,12 @@ pub(crate) type ByDevice = BTreeMap<String, Transfers>;
 
 impl Group {
     /// The devices that the group has used.
-    pub(crate) fn transfers(&self) -> ByDevice {
+    pub(crate) fn transfers(&self, files: &KeptFiles) -> ByDevice {
         let mut all = match self {
-            Self::Unified(dir) => unified(&read(dir, "io.stat")),
+            Self::Unified(dir) => unified(&files.read(dir, "io.stat")),
             Self::Legacy { blkio, .. } => legacy(
-                &read(blkio, "blkio.throttle.io_serviced_recursive"),
-                &read(blkio, "blkio.throttle.io_service_bytes_recursive"),
+                &files.read(blkio, "blkio.throttle.io_serviced_recursive"),
+                &files.read(blkio, "blkio.throttle.io_service_bytes_recursive"),
             ),
         };
         all.retain(|_, transfers| *transfers != Transfers::default());

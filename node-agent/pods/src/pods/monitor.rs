@@ -55,8 +55,9 @@ impl Pods {
         if matches!(page, Page::Agent | Page::Summary) {
             self.measure_claims(&mut places).await;
         }
+        let files = Arc::clone(&self.kept_files);
         let rendered = spawn_blocking(move || {
-            let mut sample = Sample::take_for(page, places);
+            let mut sample = Sample::take_for(page, places, &files);
             sample.mounts = mounts;
             render(&sample)
         });
@@ -123,6 +124,7 @@ impl Pods {
             ticks.tick().await;
             let sample = self.sample().await;
             self.recorder().record(sample);
+            self.kept_files.close_idle();
         }
     }
 
@@ -199,13 +201,10 @@ impl Pods {
     }
 
     pub(super) async fn places(&self) -> Vec<PodPlace> {
-        let roster = self.roster.lock().await;
-        let places = roster
-            .workers
-            .iter()
-            .map(|(uid, entry)| entry.place(uid, &self.shared));
-        places
-            .filter(|place| !place.containers.is_empty())
+        let mut roster = self.roster.lock().await;
+        let workers = roster.workers.iter_mut();
+        workers
+            .filter_map(|(uid, entry)| entry.place(uid, &self.shared))
             .collect()
     }
 
@@ -224,9 +223,16 @@ impl Entry {
         });
     }
 
-    fn place(&self, uid: &str, shared: &Shared) -> PodPlace {
+    /// `None` if no container runs.
+    fn place(&mut self, uid: &str, shared: &Shared) -> Option<PodPlace> {
         let (pod, state) = (Arc::clone(&self.desired.borrow().pod), self.state.borrow());
-        let groups = shared.groups_of(uid);
+        let mut runs = state.containers.iter();
+        let first = runs.find(|run| matches!(run.phase, Phase::Running { .. }))?;
+        // Finding the cgroup reads from the disk. The cgroup cannot change while a container runs.
+        self.group.take_if(|(id, _)| *id != first.record.id);
+        let (_, group) = self
+            .group
+            .get_or_insert_with(|| (first.record.id.clone(), shared.groups_of(uid).counted(None)));
         let running = state.containers.iter().filter_map(|run| {
             let (Phase::Running { pid, started_at }, record) = (&run.phase, &run.record) else {
                 return None;
@@ -237,25 +243,25 @@ impl Entry {
                 image: record.image.clone(),
                 pid: *pid,
                 started: *started_at,
-                group: groups.counted(Some(record.group())),
+                group: group.child(record.group()),
                 writable: record.writable_dir.clone(),
                 logs: record.log_path.parent()?.to_owned(),
             })
         });
         let created = state.containers.iter().map(|run| run.record.created_at);
-        PodPlace {
+        Some(PodPlace {
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
             name: pod.metadata.name.clone().unwrap_or_default(),
             uid: uid.to_owned(),
             started: created.min().unwrap_or_default(),
-            group: groups.counted(None),
+            group: group.clone(),
             has_network: pod
                 .spec
                 .as_ref()
                 .is_some_and(|spec| spec.host_network != Some(true)),
             containers: running.collect(),
             volumes: volumes(&pod, uid, shared),
-        }
+        })
     }
 }
 
