@@ -1,10 +1,12 @@
 //! The shapes of metrics that all kinds share.
 
-use std::ops::Range;
+use std::{mem, ops::Range};
 
 use fairlead_metrics::{Family, Label, Number, Page, Type};
 use fairlead_objects::{Object, Table};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use crate::read_ahead::{self, Touch};
 
 /// Only so many items of a list get series, because an object may have thousands of owners or conditions.
 pub(crate) const ITEMS_MAX: usize = 64;
@@ -20,6 +22,8 @@ pub(crate) struct Objects<'a, K> {
     names: String,
     /// Each object, with the places of its namespace, name and uid in `names`.
     rows: Vec<([Range<usize>; 3], &'a K)>,
+    /// Reads what the next walk through the objects needs.
+    touch: Touch<K>,
 }
 
 /// Takes one object's samples of one metric.
@@ -32,8 +36,9 @@ impl<'a, K: Object> Objects<'a, K> {
     /// `label` holds an object's name.
     pub(crate) fn new(page: &'a mut Page, table: &'a Table<K>, label: Text) -> Self {
         let mut names = String::new();
-        let rows = table.iter().map(|object| {
-            let object: &'a K = object;
+        let objects = Vec::from_iter(table.iter().map(|object| &**object));
+        let touch = |object: &&K| read_ahead::names(*object);
+        let rows = read_ahead::each(&objects, touch).map(|&object| {
             let metadata = object.metadata();
             let texts = [
                 text(&metadata.namespace),
@@ -53,6 +58,7 @@ impl<'a, K: Object> Objects<'a, K> {
             has_uid: false,
             names,
             rows,
+            touch: |_| 0,
         }
     }
 
@@ -62,9 +68,18 @@ impl<'a, K: Object> Objects<'a, K> {
         self
     }
 
+    /// Lets the next metric, or the next [`retain`](Self::retain), [read ahead](read_ahead) with `touch`.
+    pub(crate) fn reading(&mut self, touch: Touch<K>) -> &mut Self {
+        self.touch = touch;
+        self
+    }
+
     /// Leaves the other objects out of all further metrics.
     pub(crate) fn retain(&mut self, is_kept: fn(&K) -> bool) -> &mut Self {
-        self.rows.retain(|(_, object)| is_kept(object));
+        let touch = mem::replace(&mut self.touch, |_| 0);
+        let rows = mem::take(&mut self.rows);
+        let rows = read_ahead::each(&rows, |row| touch(row.1));
+        self.rows = rows.filter(|row| is_kept(row.1)).cloned().collect();
         self
     }
 
@@ -74,10 +89,11 @@ impl<'a, K: Object> Objects<'a, K> {
         name: Text,
         kind: Type,
         help: Text,
-        add: impl Fn(&K, &mut Series<'_, '_>),
+        mut add: impl FnMut(&'a K, &mut Series<'_, '_>),
     ) -> &mut Self {
+        let touch = mem::replace(&mut self.touch, |_| 0);
         let mut family = self.page.family(name, kind, help);
-        for (ranges, object) in &self.rows {
+        for &(ref ranges, object) in read_ahead::each(&self.rows, |row| touch(row.1)) {
             let [namespace, name, uid] = ranges.clone().map(|range| &self.names[range]);
             let labels = [("namespace", namespace), (self.label, name), ("uid", uid)];
             let labels = &labels[usize::from(namespace.is_empty())..2 + usize::from(self.has_uid)];
@@ -92,7 +108,7 @@ impl<'a, K: Object> Objects<'a, K> {
         &mut self,
         name: Text,
         help: Text,
-        add: impl Fn(&K, &mut Series<'_, '_>),
+        add: impl FnMut(&'a K, &mut Series<'_, '_>),
     ) -> &mut Self {
         self.family(name, Type::Gauge, help, add)
     }
@@ -153,6 +169,7 @@ impl<'a, K: Object> Objects<'a, K> {
 
     /// A series for each owner. An object without owners has one with empty labels, which rules select.
     pub(crate) fn owners(&mut self, name: Text) -> &mut Self {
+        self.reading(read_ahead::owners::<K>);
         self.gauge(name, "Its owners.", |object, series| {
             let mut add = |kind: &str, name: &str, is_controller: &str| {
                 series.info(&[

@@ -8,7 +8,8 @@ use k8s_openapi::api::core::v1::{
 
 use crate::{
     objects::{Objects, Series, boolean, distinct, list, statuses, text},
-    resources::{Resources, amounts},
+    read_ahead,
+    resources::{LastAmounts, Resources},
 };
 
 /// Upstream's values of the label `reason`. It calls any other reason of a status `Other`.
@@ -58,20 +59,24 @@ const STATES: [(&str, Reason); 3] = [
 pub(crate) fn write(cache: &Cache, page: &mut Page) {
     let mut pods = Objects::new(page, &cache.pods, "pod").with_uid();
     #[rustfmt::skip]
-    pods.gauge("kube_pod_info", "Its place and its controller.", info)
+    pods.reading(read_ahead::info).gauge("kube_pod_info", "Its place and its controller.", info)
         .owners("kube_pod_owner")
-        .gauge("kube_pod_status_phase", "1 for its phase.", phase)
-        .gauge("kube_pod_status_ready", "The status of its condition Ready.", ready);
+        .reading(read_ahead::phase).gauge("kube_pod_status_phase", "1 for its phase.", phase)
+        .reading(read_ahead::condition_types).gauge("kube_pod_status_ready", "The status of its condition Ready.", ready);
 
-    let name = "kube_pod_container_resource_requests";
+    let (name, mut last) = ("kube_pod_container_resource_requests", Vec::new());
+    pods.reading(|pod| read_ahead::resources(pod, |it| it.requests.as_ref()));
     pods.gauge(name, "A container's requests.", |pod, series| {
-        resources(pod, series, |it| it.requests.as_ref());
+        resources(pod, series, &mut last, |it| it.requests.as_ref());
     });
     let name = "kube_pod_container_resource_limits";
+    pods.reading(|pod| read_ahead::resources(pod, |it| it.limits.as_ref()));
     pods.gauge(name, "A container's limits.", |pod, series| {
-        resources(pod, series, |it| it.limits.as_ref());
+        resources(pod, series, &mut last, |it| it.limits.as_ref());
     });
 
+    // This serves only the first of the two metrics. Few pods have init containers.
+    pods.reading(read_ahead::container_names);
     for (restarts, _, containers) in CONTAINERS {
         let help = "A container's restarts.";
         pods.family(restarts, Type::Counter, help, |pod, series| {
@@ -84,7 +89,7 @@ pub(crate) fn write(cache: &Cache, page: &mut Page) {
 
     // Each metric is a walk through all pods, and most pods have none of the following.
     #[rustfmt::skip]
-    pods.retain(has_reason)
+    pods.reading(read_ahead::reasons).retain(has_reason)
         .gauge("kube_pod_status_reason", "Why it does not run.", reasons)
         .gauge("kube_pod_status_unschedulable", "1 if the scheduler has not placed it.", unschedulable)
         .time("kube_pod_deletion_timestamp", "When its grace period ends.", |it| it.metadata.deletion_timestamp.as_ref());
@@ -166,26 +171,29 @@ fn unschedulable(pod: &Pod, series: &mut Series<'_, '_>) {
     }
 }
 
-fn resources(
-    pod: &Pod,
+/// `last` has an entry for each place in a pod's list of containers.
+fn resources<'a>(
+    pod: &'a Pod,
     series: &mut Series<'_, '_>,
+    last: &mut Vec<LastAmounts<'a>>,
     read: fn(&ResourceRequirements) -> Option<&Resources>,
 ) {
     let Some(spec) = &pod.spec else { return };
-    for container in &spec.containers {
-        for (resource, unit, amount) in amounts(container.resources.as_ref().and_then(read)) {
+    last.resize_with(last.len().max(spec.containers.len()), LastAmounts::default);
+    for (container, last) in spec.containers.iter().zip(last) {
+        for (resource, unit, amount) in last.of(container.resources.as_ref().and_then(read)) {
             let labels = [
                 ("container", container.name.as_str()),
                 ("node", text(&spec.node_name)),
-                ("resource", &*resource),
-                ("unit", unit),
+                ("resource", &**resource),
+                ("unit", *unit),
             ];
-            series.add(&labels, amount);
+            series.add(&labels, *amount);
         }
     }
 }
 
-fn conditions(pod: &Pod) -> &[PodCondition] {
+pub(crate) fn conditions(pod: &Pod) -> &[PodCondition] {
     let status = pod.status.as_ref();
     status.map(|it| list(&it.conditions)).unwrap_or_default()
 }

@@ -10,6 +10,28 @@ use crate::objects::distinct;
 /// Requests, limits or capacities.
 pub(crate) type Resources = BTreeMap<String, resource::Quantity>;
 
+/// The [`amounts`] of the list that was seen last. The pods of a workload follow each other and have equal lists, and
+/// comparing a list is much cheaper than parsing it.
+#[derive(Default)]
+pub(crate) struct LastAmounts<'a> {
+    resources: Option<&'a Resources>,
+    amounts: Vec<(Cow<'a, str>, &'static str, f64)>,
+}
+
+impl<'a> LastAmounts<'a> {
+    pub(crate) fn of(
+        &mut self,
+        resources: Option<&'a Resources>,
+    ) -> &[(Cow<'a, str>, &'static str, f64)] {
+        if self.resources != resources {
+            self.resources = resources;
+            self.amounts.clear();
+            self.amounts.extend(amounts(resources));
+        }
+        &self.amounts
+    }
+}
+
 /// The labels `resource` and `unit` of each resource, and its amount.
 pub(crate) fn amounts(
     resources: Option<&Resources>,

@@ -98,6 +98,24 @@ pod_container_status_restarts_total{_,container="c"} 0"#;
 }
 
 #[test]
+fn each_of_many_pods_shows_its_own_requests() {
+    let (mut cache, mut expected) = (Cache::default(), Vec::new());
+    for number in 10..80 {
+        let cores = (number / 2 % 3 > 0).then_some(number / 2);
+        let requests = cores.map_or(json!({}), |cores| json!({"cpu": cores.to_string()}));
+        let container = json!({"name": "c", "resources": {"requests": requests}});
+        let patch = json!({"spec": {"containers": [container]}});
+        put(&mut cache.pods, pod(&format!("p{number}"), &[patch]));
+        expected.extend(cores.map(|cores| format!(
+            r#"pod_container_resource_requests{{_,pod="p{number}",uid="p{number}",container="c",node="n1",resource="cpu",unit="core"}} {cores}"#
+        )));
+    }
+    let mut found = samples(&cache, r#"namespace="shop""#);
+    found.retain(|line| line.starts_with("pod_container_resource_requests"));
+    assert_eq!(found, expected);
+}
+
+#[test]
 fn pod_in_trouble_says_why() {
     let crashing = json!({
         "name": "c", "restartCount": 7, "state": {"waiting": {"reason": "CrashLoopBackOff"}},
