@@ -22,6 +22,9 @@ pub(crate) fn init(init: Init) -> anyhow::Result<()> {
         tls_san,
     } = init;
     check_ranges(cluster_cidr, service_cidr, &vip_pools)?;
+    if let Some(problem) = fairlead_api::names::dns_1123_subdomain(&member.name) {
+        bail!("--name {:?}: {problem}", member.name);
+    }
     let layout = Layout::new(&member.data_dir.data_dir);
     let config = Config {
         cluster: Cluster {

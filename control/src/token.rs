@@ -45,17 +45,22 @@ pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
                 tokio::time::sleep(RETRY_PERIOD).await;
             }
             Err(error) => {
-                return Err(error).with_context(|| {
-                    format!(
-                        "cannot make a token at {}: is the member running?",
-                        kubeconfig.server
-                    )
-                });
+                let (server, remedy) = (&kubeconfig.server, remedy(&error));
+                return Err(error).context(format!("cannot make a token at {server}: {remedy}"));
             }
         }
     }
     println!("{token}");
     Ok(())
+}
+
+fn remedy(error: &Error) -> &'static str {
+    const QUORUM: &str = "more than half of the members must run. Start those that `fairlead-control member list` \
+        shows as silent; if they are lost for good, see \"If the quorum is lost\" in docs/operations.md";
+    match error {
+        Error::Refused { code, .. } if code.as_u16() == 503 => QUORUM,
+        _ => "is the member running?",
+    }
 }
 
 /// Whether the error is that of a cluster that is still starting: it does not listen, has no leader, or lacks the
@@ -65,5 +70,25 @@ pub(crate) fn is_starting(error: &Error) -> bool {
         Error::Dial { .. } => true,
         Error::Refused { code, .. } => code.as_u16() == 404 || code.as_u16() == 503,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_quorum_is_told_from_a_stopped_member() {
+        let no_leader = Error::Refused {
+            code: 503_u16.try_into().unwrap(),
+            reason: "ServiceUnavailable".to_owned(),
+            message: "the control plane has no leader".to_owned(),
+        };
+        assert!(remedy(&no_leader).contains("more than half of the members must run"));
+        let stopped = Error::Dial {
+            target: "192.0.2.11:6443".to_owned(),
+            source: std::io::ErrorKind::ConnectionRefused.into(),
+        };
+        assert_eq!(remedy(&stopped), "is the member running?");
     }
 }

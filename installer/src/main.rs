@@ -151,8 +151,13 @@ struct Reset {
 
 fn parse_server(text: &str) -> Result<SocketAddr, &'static str> {
     let bare = |_| text.parse().map(|ip| SocketAddr::new(ip, ports::AGENTS));
-    let server = text.parse().or_else(bare);
-    server.map_err(|_| "must be a member's IP address, with or without a port")
+    match text.parse::<SocketAddr>().or_else(bare) {
+        Ok(server) if server.port() == ports::API => {
+            Err("6443 is the API's port; machines join through port 6444, which you may leave out")
+        }
+        Ok(server) => Ok(server),
+        Err(_) => Err("must be a member's IP address, with or without a port"),
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -231,5 +236,11 @@ mod tests {
             let found = parse_server(text).ok().map(|server| server.to_string());
             assert_eq!(found.as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn port_of_the_api_is_refused_with_the_right_one() {
+        let refusal = parse_server("192.0.2.11:6443").unwrap_err();
+        assert!(refusal.contains("port 6444"), "{refusal}");
     }
 }

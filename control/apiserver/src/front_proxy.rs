@@ -7,7 +7,12 @@
 //!
 //! Each request has its own connection, so a stalled client delays no other.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
 
 use fairlead_access::User;
 use fairlead_api::status::Status;
@@ -47,6 +52,33 @@ const FORWARDED: [HeaderName; 10] = [
 
 /// How long the leader may take to begin its answer, counted from the latest piece of the request.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
+
+/// While the leader is unreachable, every forwarded request fails. This is the least time between two warnings.
+const WARNING_PAUSE: Duration = Duration::from_secs(30);
+static WARNINGS: Mutex<Warnings> = Mutex::new(Warnings::NONE);
+
+/// The last warning about the leader, and the failures since.
+struct Warnings {
+    last: Option<Instant>,
+    failures: u64,
+}
+
+impl Warnings {
+    const NONE: Self = Self {
+        last: None,
+        failures: 0,
+    };
+
+    /// Counts a failure. If a warning is due, returns the number of failures that it stands for.
+    fn count(&mut self, now: Instant) -> Option<u64> {
+        self.failures += 1;
+        if self.last.is_some_and(|last| now < last + WARNING_PAUSE) {
+            return None;
+        }
+        self.last = Some(now);
+        Some(std::mem::take(&mut self.failures))
+    }
+}
 
 /// Why the leader did not answer.
 #[derive(Debug, thiserror::Error)]
@@ -116,7 +148,13 @@ pub(crate) async fn forward(
     let upgrade = take_upgrade(&mut request);
     let request = for_leader(request, user, upgrade.is_some())?;
     let unreachable = |error: PassError| {
-        tracing::warn!(leader = %leader_name, %error, "cannot pass a request on to the leader");
+        let due = WARNINGS
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .count(Instant::now());
+        if let Some(failures) = due {
+            tracing::warn!(leader = %leader_name, %error, failures, "cannot pass a request on to the leader");
+        }
         Status::unavailable(format!(
             "cannot ask the leader, member {leader_name}: {error}"
         ))
@@ -179,4 +217,17 @@ fn for_leader(
     *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
     *request.headers_mut() = headers;
     Ok(request)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_within_the_pause_share_one_warning() {
+        let (mut warnings, start) = (Warnings::NONE, Instant::now());
+        let due =
+            [0, 1, 29, 30, 31].map(|second| warnings.count(start + Duration::from_secs(second)));
+        assert_eq!(due, [Some(1), None, None, Some(3), None]);
+    }
 }

@@ -144,3 +144,18 @@ async fn full_store_takes_writes_again_after_a_deletion() {
     let is_taken = async || client.post(MAPS, &large("two")).await.is_ok();
     deadline().until_async("a write", is_taken).await.unwrap();
 }
+
+#[tokio::test]
+async fn bad_name_and_port_of_the_api_are_refused_by_flag() {
+    let cluster = Cluster::start(&["a"]).await;
+    let (first, own) = (cluster.address(1), cluster.address(2));
+    let init = format!("init --name B_ --advertise {own}");
+    let refusal = cluster.command("b", &init).unwrap_err();
+    assert!(refusal.contains("--name \"B_\""), "{refusal}");
+    assert!(!cluster.data("b").exists());
+
+    let token = cluster.ok("a", "token create --role control");
+    let join = format!("join --name b --advertise {own} --token {token} --server {first}:6443");
+    let refusal = cluster.command("b", &join).unwrap_err();
+    assert!(refusal.contains("join through port 6444"), "{refusal}");
+}

@@ -4,12 +4,18 @@ use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken, PinError};
 use fairlead_proto::node::{JoinRequest, JoinResponse, node_client::NodeClient};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
+/// The port in kubeconfigs. The port for joining has the same certificate authority, so only the number differs.
+const API_PORT: u16 = 6443;
+
 /// Why a newcomer was not let in.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// No member was named.
     #[error("no member of the control plane is named to join through")]
     NoServer,
+    /// A member was named with the API's port.
+    #[error("--server {0}: this is the API's port; machines join through port 6444")]
+    ApiPort(SocketAddr),
     /// A member could not be reached, or is not of the token's cluster.
     #[error(transparent)]
     Pin(#[from] PinError),
@@ -36,13 +42,16 @@ pub enum JoinError {
 /// token's pin before the token is shown to it.
 ///
 /// # Errors
-/// When none answers, or one refuses.
+/// When one has the API's port, none answers, or one refuses.
 pub async fn join(
     servers: &[SocketAddr],
     token: &JoinToken,
     name: &str,
     csr_pem: &str,
 ) -> Result<JoinResponse, JoinError> {
+    if let Some(server) = servers.iter().find(|server| server.port() == API_PORT) {
+        return Err(JoinError::ApiPort(*server));
+    }
     fairlead_pki::install_crypto_provider();
     let mut failure = JoinError::NoServer;
     for server in servers {
