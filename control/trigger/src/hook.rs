@@ -40,6 +40,7 @@ pub fn read(
         .as_ref()
         .filter(|it| is_signed(&it.format, secret, headers, body));
     let webhook = webhook.ok_or(Refusal::Signature)?;
+    check_event(&webhook.format, headers)?;
     // No signature covers a header. So an id comes from the body, unless the sender signs nothing.
     let (id, values) = match webhook.format.as_str() {
         "Plain" => {
@@ -107,6 +108,26 @@ fn is_signed(format: &str, secret: &str, headers: &HeaderMap, body: &[u8]) -> bo
     // Digests have one length, so the time does not tell that of a token.
     let [given, expected] = [given, expected.as_str()].map(Digest::of);
     !secret.is_empty() && bool::from(given.hex().as_bytes().ct_eq(expected.hex().as_bytes()))
+}
+
+/// Ignores a forge's other events. A script that only signs like a forge names no event, and its body decides.
+fn check_event(format: &str, headers: &HeaderMap) -> Result<(), Refusal> {
+    let (name, pushes): (&str, &[&str]) = match format {
+        "GitHub" => ("x-github-event", &["push"]),
+        "Gitea" => ("x-gitea-event", &["push"]),
+        // A system hook has one name for all its events, and pushes are among them.
+        "GitLab" => (
+            "x-gitlab-event",
+            &["Push Hook", "Tag Push Hook", "System Hook"],
+        ),
+        _ => return Ok(()),
+    };
+    match header(headers, name) {
+        Some(event) if !pushes.contains(&event) => {
+            Err(Refusal::Ignored(format!("the event {event:?} is no push")))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// The HMAC-SHA256 of `body` (RFC 2104), in lower-case hexadecimal.

@@ -105,6 +105,27 @@ fn payload_gives_values_or_a_reason() {
 }
 
 #[test]
+fn other_event_with_the_body_of_a_push_is_ignored() {
+    let body = json!({"ref": "refs/heads/main", "after": COMMIT}).to_string();
+    for (format, name, event, is_push) in [
+        ("GitHub", "x-github-event", "push", true),
+        ("GitHub", "x-github-event", "ping", false),
+        ("Gitea", "x-gitea-event", "push", true),
+        ("Gitea", "x-gitea-event", "create", false),
+        ("GitLab", "x-gitlab-event", "Push Hook", true),
+        ("GitLab", "x-gitlab-event", "Tag Push Hook", true),
+        ("GitLab", "x-gitlab-event", "System Hook", true),
+        ("GitLab", "x-gitlab-event", "Pipeline Hook", false),
+    ] {
+        let mut headers = signed(format, "s", &body);
+        headers.insert(HeaderName::from_static(name), event.parse().unwrap());
+        let found = read(&spec(format), "s", &headers, body.as_bytes());
+        let ignored = Refusal::Ignored(format!("the event {event:?} is no push"));
+        assert_eq!(found.err(), (!is_push).then_some(ignored), "{format}");
+    }
+}
+
+#[test]
 fn id_is_the_same_only_in_a_repetition() {
     let id = |format, body| deliver(format, &body).unwrap().id.unwrap();
     let push = |before| json!({"ref": "refs/heads/main", "before": before, "after": COMMIT});
