@@ -100,6 +100,43 @@ pub(crate) fn outcome(job: &Value) -> Option<Result<(), &str>> {
         })
 }
 
+/// Finds the newest pod with a failed container, and describes the container that failed first. Deleted pods do not
+/// count, because their logs are soon gone.
+pub(crate) fn failed_container(pods: &[Value]) -> Option<String> {
+    let (pod, container) = pods
+        .iter()
+        .filter(|pod| text(pod, "/metadata/deletionTimestamp").is_empty())
+        .filter_map(|pod| Some((pod, first_failure(pod)?)))
+        .max_by_key(|&(pod, _)| text(pod, "/metadata/creationTimestamp"))?;
+    let (namespace, pod) = (
+        text(pod, "/metadata/namespace"),
+        text(pod, "/metadata/name"),
+    );
+    let (name, code) = (text(container, "/name"), exit_code(container));
+    let reason = match text(container, "/state/terminated/reason") {
+        "" => String::new(),
+        reason => format!(" ({reason})"),
+    };
+    Some(format!(
+        "container {name} exited with code {code}{reason}: see `kubectl logs -n {namespace} {pod} -c {name}`"
+    ))
+}
+
+/// Sidecars are killed after a failure, and so end with an error too.
+fn first_failure(pod: &Value) -> Option<&Value> {
+    let init = list(pod, "/status/initContainerStatuses");
+    let containers = list(pod, "/status/containerStatuses").iter().chain(init);
+    containers
+        .filter(|it| exit_code(it) != 0)
+        .min_by_key(|&it| text(it, "/state/terminated/finishedAt"))
+}
+
+/// 0 unless the container has ended with an error.
+fn exit_code(container: &Value) -> i64 {
+    let code = &container["state"]["terminated"]["exitCode"];
+    code.as_i64().unwrap_or(0)
+}
+
 /// The digest that a container has left as its termination message, in a pod that succeeded.
 pub(crate) fn reported_digest(pods: &[Value]) -> Option<Digest> {
     let succeeded = pods

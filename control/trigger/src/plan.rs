@@ -197,7 +197,10 @@ fn advance_job(trigger: &Trigger, run: &mut Run, step: &mut Step, observed: &Obs
     step.state = StepState::Applied;
     match job::outcome(found) {
         None => Progress::Waiting("is running".to_owned()),
-        Some(Err(why)) => Progress::Failed(format!("failed: {why}")),
+        Some(Err(why)) => Progress::Failed(match job::failed_container(&observed.pods) {
+            Some(container) => format!("failed: {why}; {container}"),
+            None => format!("failed: {why}"),
+        }),
         Some(Ok(())) => {
             if let Some(digest) = job::reported_digest(&observed.pods) {
                 run.values.digest = digest.to_string();

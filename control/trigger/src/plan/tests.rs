@@ -158,6 +158,48 @@ fn failed_job_ends_the_run() {
 }
 
 #[test]
+fn failed_job_names_its_container_and_its_log() {
+    let mut cluster = Cluster {
+        job_end: "Failed",
+        ..Cluster::new(json!([build()]))
+    };
+    cluster.reach(StepState::Applied);
+    let ended = |name: &str, code: i32, reason: &str, second: u8| {
+        let at = format!("2026-01-01T00:09:0{second}Z");
+        json!({"name": name, "state": {"terminated": {"exitCode": code, "reason": reason, "finishedAt": at}}})
+    };
+    let pod = |minute: u8, container: Value| {
+        let (name, at) = (format!("p{minute}"), format!("2026-01-01T00:0{minute}:00Z"));
+        let init = [
+            ended("clone", 0, "Completed", 1),
+            ended("sidecar", 143, "Error", 3),
+        ];
+        json!({
+            "metadata": {"namespace": "ci", "name": name, "creationTimestamp": at},
+            "status": {"initContainerStatuses": init, "containerStatuses": [container]},
+        })
+    };
+    let observed = Observed {
+        object: cluster.job.clone(),
+        pods: vec![
+            pod(2, ended("app", 137, "OOMKilled", 2)),
+            pod(1, ended("app", 1, "Error", 2)),
+        ],
+    };
+    let Move { run, .. } = plan(
+        &cluster.trigger,
+        &cluster.run,
+        &observed,
+        Timestamp::UNIX_EPOCH,
+    );
+    assert_eq!(
+        run.message,
+        "Job shop-abcde-7-1 failed: no luck; container app exited with code 137 (OOMKilled): \
+         see `kubectl logs -n ci p2 -c app`"
+    );
+}
+
+#[test]
 fn somebody_elses_image_is_not_rolled_back() {
     let actions = json!([{"setImage": {"name": "web", "rollBack": true}}]);
     let mut cluster = Cluster {
