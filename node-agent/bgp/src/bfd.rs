@@ -11,6 +11,10 @@ pub use self::packet::{Packet, State};
 /// §6.8.3: the shortest interval of a session that is not up.
 const SLOW: Duration = Duration::from_secs(1);
 
+/// After a failure, a router that keeps its session is heard within this time, if the path works. Other routers begin
+/// BFD only once BGP is established, so a longer wait would only prolong their outage.
+const SILENCE_WAIT: Duration = Duration::from_secs(5);
+
 /// The diagnostic codes of §4.1.
 const NO_FAULT: u8 = 0;
 const TIME_EXPIRED: u8 = 1;
@@ -54,7 +58,10 @@ pub struct Bfd {
     owes_final: bool,
     /// Whether `Up` is only a predecessor's word, so that its end is no news about the path.
     is_hearsay: bool,
+    /// `None` while the router is silent.
     expires_at: Option<Instant>,
+    /// The last failure, until the session is up again or the router shuts it down.
+    failed_at: Option<Instant>,
     /// `None` makes a packet due at once.
     sent_at: Option<Instant>,
     /// The next pause, as a share of the interval (§6.8.7).
@@ -76,6 +83,7 @@ impl Bfd {
             owes_final: false,
             is_hearsay: false,
             expires_at: None,
+            failed_at: None,
             sent_at: None,
             pause_percent: 90,
         }
@@ -103,6 +111,22 @@ impl Bfd {
         self.state
     }
 
+    /// Whether BGP must not connect, because the path has failed and both ends still want a session (RFC 5882 §4.1).
+    pub(crate) fn blocks_bgp(&self, now: Instant) -> bool {
+        self.failed_at
+            .is_some_and(|at| self.expires_at.is_some() || now < at + SILENCE_WAIT)
+    }
+
+    /// Whether the session has failed, and has been neither up nor shut down since.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed_at.is_some()
+    }
+
+    /// Continues to wait for a session that has failed in another process.
+    pub(crate) fn resume_failure(&mut self, now: Instant) {
+        self.failed_at = Some(now);
+    }
+
     /// Changes the pace without ending the session.
     pub(crate) fn set_timers(&mut self, timers: Timers) {
         if self.state == State::Up && timers != self.timers {
@@ -126,6 +150,9 @@ impl Bfd {
         if packet.is_final {
             self.polling_from = None;
         }
+        if packet.state == State::AdminDown {
+            self.failed_at = None;
+        }
         let required = self
             .timers
             .interval
@@ -135,7 +162,7 @@ impl Bfd {
         match (self.state, packet.state) {
             // RFC 5882 §3.2: this is no failure of the path.
             (State::Init | State::Up, State::AdminDown) => self.enter(State::Down, NEIGHBOR_DOWN),
-            (State::Up, State::Down) => return self.fail(NEIGHBOR_DOWN, Failure::Reported),
+            (State::Up, State::Down) => return self.fail(NEIGHBOR_DOWN, Failure::Reported, now),
             (State::Down, State::Down) => self.enter(State::Init, self.diagnostic),
             (State::Down | State::Init, State::Init) | (State::Init, State::Up) => {
                 self.enter(State::Up, NO_FAULT)
@@ -158,7 +185,7 @@ impl Bfd {
         if self.state == State::Down {
             return Ok(());
         }
-        self.fail(TIME_EXPIRED, Failure::Silence)
+        self.fail(TIME_EXPIRED, Failure::Silence, now)
     }
 
     /// The packet that is due, if any. `random` spreads the pauses.
@@ -226,10 +253,14 @@ impl Bfd {
         }
     }
 
-    fn fail(&mut self, diagnostic: u8, failure: Failure) -> Result<(), Failure> {
+    fn fail(&mut self, diagnostic: u8, failure: Failure, now: Instant) -> Result<(), Failure> {
         let was_up = self.state == State::Up && !self.is_hearsay;
         self.enter(State::Down, diagnostic);
-        if was_up { Err(failure) } else { Ok(()) }
+        if !was_up {
+            return Ok(());
+        }
+        self.failed_at = Some(now);
+        Err(failure)
     }
 
     fn enter(&mut self, state: State, diagnostic: u8) {
@@ -237,6 +268,9 @@ impl Bfd {
         self.diagnostic = diagnostic;
         self.is_hearsay = false;
         self.sent_at = None;
+        if state == State::Up {
+            self.failed_at = None;
+        }
         // Leaving the slow pace is a change of timers.
         self.polling_from = (state == State::Up).then_some(self.timers.interval);
     }

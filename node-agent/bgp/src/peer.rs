@@ -36,6 +36,8 @@ const CONNECT_WAIT: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const STEADY: Duration = Duration::from_secs(10);
+/// While BFD blocks BGP, the peer checks this often whether it may connect.
+const BFD_PAUSE: Duration = Duration::from_millis(500);
 
 pub(crate) struct Peer {
     config: Config,
@@ -259,6 +261,18 @@ impl Peer {
                 self.discovered.ok_or_else(unheard)?
             }
         };
+        // A failure says nothing about another router, such as a new gateway.
+        if self.ends.is_some_and(|ends| ends.remote == remote)
+            && self
+                .bfd
+                .as_ref()
+                .is_some_and(|link| link.bfd.blocks_bgp(now))
+        {
+            self.link = Link::Waiting {
+                until: now + BFD_PAUSE,
+            };
+            return Ok(());
+        }
         let stream = connection::dial(terms, remote)?;
         let mut local = stream.local_addr()?;
         local.set_port(0);

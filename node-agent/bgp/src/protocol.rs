@@ -46,6 +46,9 @@ pub(crate) struct SavedPeer {
     /// Only an established session. Its socket follows the message.
     #[prost(message, optional, tag = "5")]
     pub(crate) session: Option<SavedSession>,
+    /// Whether BGP is down, and BFD has not recovered from a failure.
+    #[prost(bool, tag = "6")]
+    pub(crate) awaits_bfd: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

@@ -43,6 +43,10 @@ impl Link {
         failures
     }
 
+    fn blocks_bgp(&self) -> bool {
+        self.ends[0].blocks_bgp(self.now)
+    }
+
     fn assert_steady(&mut self) {
         assert_eq!(self.run(&[]), [None, None]);
         for end in &self.ends {
@@ -63,6 +67,47 @@ fn silence_is_noticed_within_the_detection_time_and_reported() {
     };
     assert!((600..=900).contains(&at_ms), "{at_ms}");
     link.assert_steady();
+}
+
+#[test]
+fn failure_blocks_bgp_until_the_session_is_up_again() {
+    let mut link = Link::up();
+    for _ in 0..3 {
+        link.run(&[0]);
+        assert!(link.blocks_bgp());
+    }
+    link.ends[0] = Bfd::new(TIMERS, 3);
+    link.ends[0].resume_failure(link.now);
+    assert!(link.blocks_bgp());
+    link.run(&[0]);
+    assert!(link.blocks_bgp());
+    link.assert_steady();
+    assert!(!link.blocks_bgp());
+}
+
+#[test]
+fn router_that_shuts_bfd_down_is_not_blocked() {
+    let mut link = Link::up();
+    link.run(&[0]);
+    let farewell = link.ends[1].farewell();
+    assert_eq!(link.ends[0].receive(&farewell, link.now), Ok(()));
+    assert!(!link.blocks_bgp());
+}
+
+#[test]
+fn silent_router_is_blocked_briefly_and_a_new_one_never() {
+    let mut link = Link::up();
+    link.now += Duration::from_secs(1);
+    assert_eq!(link.ends[0].tick(link.now), Err(Failure::Silence));
+    assert!(link.blocks_bgp());
+    link.now += SILENCE_WAIT;
+    assert!(!link.blocks_bgp());
+
+    for muted in [1, 0] {
+        link.ends = [1, 2].map(|id| Bfd::new(TIMERS, id));
+        link.run(&[muted]);
+        assert!(!link.blocks_bgp());
+    }
 }
 
 #[test]

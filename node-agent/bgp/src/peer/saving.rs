@@ -22,6 +22,9 @@ impl Peer {
         self.ends = Some(ends);
         self.discovered = is_link_local(remote.ip()).then_some(remote);
         self.open_bfd(saved.bfd, now);
+        if let (true, Some(link)) = (saved.awaits_bfd, &mut self.bfd) {
+            link.bfd.resume_failure(now);
+        }
         let session = saved
             .session
             .and_then(|saved| Session::resume(&self.config, ends.local.ip(), &saved, now));
@@ -49,6 +52,8 @@ impl Peer {
                 .unwrap_or_default(),
             bfd: self.bfd.as_ref().and_then(BfdLink::save),
             session: None,
+            awaits_bfd: self.established_at.is_none()
+                && self.bfd.as_ref().is_some_and(|link| link.bfd.has_failed()),
         }
     }
 
