@@ -1,5 +1,6 @@
 //! The console's routes for signing in and out, and the user of a session. `docs/console-api.md` lists the routes.
 
+mod open_session;
 mod sign_in;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use hyper::body::Incoming;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+pub(crate) use self::open_session::OpenSession;
 use crate::{
     access,
     api::Api,

@@ -19,7 +19,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::copy_bidirectional;
 use tokio_util::sync::CancellationToken;
 
-use crate::{api::Api, response::Response};
+use crate::{api::Api, console::OpenSession, response::Response};
 
 const REMOTE_UID: &str = "x-remote-uid";
 /// The key follows, percent-encoded.
@@ -43,6 +43,13 @@ const CREDENTIALS: [&str; 3] = ["authorization", "impersonate-", "x-remote-"];
 const BEARER_SUBPROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 /// The characters that must be escaped when the key of a user's extra becomes a header's name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+/// A client's pending upgrade.
+pub(crate) struct Upgrade {
+    connection: OnUpgrade,
+    /// The upgraded connection ends with this session.
+    session: Option<OpenSession>,
+}
 
 /// Sends a client's request to `target`, without the client's credentials and with the headers `added`.
 pub(crate) async fn send(
@@ -70,9 +77,13 @@ pub(crate) async fn send(
 }
 
 /// Takes the client's pending upgrade, if the request asks for one (RFC 9110 §7.8).
-pub(crate) fn take_upgrade(request: &mut Request<Incoming>) -> Option<OnUpgrade> {
-    let upgrade = request.extensions_mut().remove::<OnUpgrade>()?;
-    is_upgrade(request.headers()).then_some(upgrade)
+pub(crate) fn take_upgrade(request: &mut Request<Incoming>) -> Option<Upgrade> {
+    let connection = request.extensions_mut().remove::<OnUpgrade>()?;
+    let session = request.extensions_mut().remove::<OpenSession>();
+    is_upgrade(request.headers()).then_some(Upgrade {
+        connection,
+        session,
+    })
 }
 
 /// Whether a request asks for an upgrade.
@@ -148,12 +159,17 @@ pub(crate) fn named_user(headers: &HeaderMap) -> Option<User> {
 /// either end closes it, or until `stopping`. `None` if the server switched protocols unasked.
 pub(crate) fn pass_back(
     mut answer: http::Response<Incoming>,
-    upgrade: Option<OnUpgrade>,
+    upgrade: Option<Upgrade>,
     stopping: CancellationToken,
 ) -> Option<Response> {
     remove_set_cookies(answer.headers_mut());
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let copying = copy_upgraded(upgrade?, hyper::upgrade::on(&mut answer));
+        let Upgrade {
+            connection,
+            session,
+        } = upgrade?;
+        let copying = copy_upgraded(connection, hyper::upgrade::on(&mut answer));
+        let copying = OpenSession::serve(session, copying);
         tokio::spawn(async move {
             if let Some(Err(error)) = stopping.run_until_cancelled(copying).await {
                 tracing::debug!(%error, "an upgraded connection ended early");

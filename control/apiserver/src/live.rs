@@ -79,18 +79,25 @@ pub(crate) async fn open(
     let seat = api.live_seats.take(&sender.user.name)?;
     let upgrade = head.extensions.remove();
     let caller = Arc::new(Caller::new(Arc::clone(api), peer, address, head));
-    connect::switch(api, upgrade, handshake.headers, move |io| async move {
-        let _seat = seat;
-        messages::serve(io, MESSAGE_BYTES_MAX, move |incoming, outgoing| {
-            let session = Session {
-                caller,
-                outbox: Outbox(outgoing),
-                lists: HashMap::new(),
-            };
-            session.run(incoming)
-        })
-        .await
-    })
+    // This connection checks its credentials itself, and tells the page why it ends.
+    connect::switch(
+        api,
+        upgrade,
+        None,
+        handshake.headers,
+        move |io| async move {
+            let _seat = seat;
+            messages::serve(io, MESSAGE_BYTES_MAX, move |incoming, outgoing| {
+                let session = Session {
+                    caller,
+                    outbox: Outbox(outgoing),
+                    lists: HashMap::new(),
+                };
+                session.run(incoming)
+            })
+            .await
+        },
+    )
 }
 
 /// Whether a page comes from the user's own machine, as it does behind `kubectl proxy`.

@@ -13,7 +13,7 @@ use fairlead_api::{
 use http::{HeaderMap, Method};
 use hyper::upgrade::OnUpgrade;
 
-use crate::query::Query;
+use crate::{console::OpenSession, query::Query};
 
 /// The subresources whose responses last as long as the client wants.
 pub(crate) const LONG_RUNNING: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
@@ -29,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
     /// Yields the connection after a 101 response, if the request asks for an upgrade.
     pub(crate) upgrade: Option<OnUpgrade>,
+    /// The console session that sent the request.
+    pub(crate) session: Option<OpenSession>,
     /// The warnings and annotations of admission.
     pub(crate) notes: Notes,
 }

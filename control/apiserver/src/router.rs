@@ -60,8 +60,13 @@ pub(crate) async fn answer(
     let inflight = api.metrics.begin(&method);
     let trail = Trail::begin(&api, &mut request, audit_id, source);
     let visit = Visit::take(&mut request);
+    let mut session = None;
     if let Some(visit) = &visit {
         request.extensions_mut().insert(visit.clone());
+        session = console::OpenSession::of(&api, visit);
+    }
+    if let Some(session) = &session {
+        request.extensions_mut().insert(session.clone());
     }
     let encoding = Encoding::of(&request);
     let answering = pin!(try_answer(&api, peer, source, path, request));
@@ -85,6 +90,9 @@ pub(crate) async fn answer(
     }
     let mut response = encoding.apply(response).await;
     fairness::release(&mut response);
+    if let Some(session) = session {
+        response = session.limit(response);
+    }
     inflight.end(labels, response.status());
     tracing::debug!(
         %method,
@@ -172,6 +180,7 @@ async fn try_answer(
         headers: parts.headers,
         body: body::read(incoming, timeout).await?,
         upgrade: parts.extensions.get().cloned(),
+        session: parts.extensions.get().cloned(),
         notes: Notes::default(),
     };
     let work = pin!(async {

@@ -19,7 +19,10 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{Nodes, admission, api::Api, pod, query::Query, request::Request, response::Response};
+use crate::{
+    Nodes, admission, api::Api, console::OpenSession, pod, query::Query, request::Request,
+    response::Response,
+};
 
 /// `PodExecOptions`, `PodAttachOptions` or `PodPortForwardOptions`, after admission.
 #[derive(Default, Deserialize)]
@@ -158,24 +161,32 @@ pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
     serve: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
 ) -> Result<Response, Status> {
     api.require_leader()?;
-    switch(api, request.upgrade.clone(), headers, serve)
+    switch(
+        api,
+        request.upgrade.clone(),
+        request.session.clone(),
+        headers,
+        serve,
+    )
 }
 
-/// Responds with 101, and runs `serve` on the connection until it ends or the server stops.
+/// Responds with 101, and runs `serve` on the connection until it ends, `session` ends, or the server stops.
 pub(crate) fn switch<F: Future<Output = io::Result<()>> + Send>(
     api: &Api,
     upgrade: Option<OnUpgrade>,
+    session: Option<OpenSession>,
     headers: HeaderMap,
     serve: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
 ) -> Result<Response, Status> {
     let upgrade = upgrade.ok_or_else(|| refuse(HandshakeError::NoUpgrade))?;
-    let session = async move {
+    let serving = async move {
         let io = upgrade.await.map_err(io::Error::other)?;
         serve(TokioIo::new(io)).await
     };
     let stopping = api.stopping.clone();
     tokio::spawn(async move {
-        if let Some(Err(error)) = stopping.run_until_cancelled(Box::pin(session)).await {
+        let serving = OpenSession::serve(session, Box::pin(serving));
+        if let Some(Err(error)) = stopping.run_until_cancelled(serving).await {
             tracing::debug!(%error, "an upgraded connection ended early");
         }
     });

@@ -104,6 +104,7 @@ pub(crate) async fn hook(
         headers: head.headers.clone(),
         body,
         upgrade: None,
+        session: None,
         notes: Notes::default(),
     };
     let work = pin!(async {

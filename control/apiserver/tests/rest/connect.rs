@@ -4,6 +4,7 @@ use fairlead_stream::{
     Stream,
     pod::{Input, Output},
 };
+use http_body_util::BodyExt;
 use hyper::upgrade::{self, Upgraded};
 use hyper_util::rt::TokioIo;
 use serde_json::json;
@@ -13,6 +14,7 @@ use tokio::{
 };
 
 use crate::{
+    console::{Browser, SESSION, link_of},
     fixture::{Server, TIMEOUT},
     members::{bound_pod, leader_and_follower},
     objects::pod,
@@ -80,6 +82,51 @@ async fn exec_through_a_follower_reaches_the_node() {
         request["stdio"],
         json!({"stdin": true, "stdout": true, "stderr": false, "tty": true})
     );
+}
+
+#[tokio::test]
+async fn sign_out_ends_shells_and_logs_on_every_member() {
+    let (leader, follower) = leader_and_follower().await;
+    bound_pod(&leader.admin()).await;
+    let browser = Browser::sign_in(&leader, &link_of(&leader.admin()).await).await;
+    // The node keeps its ends open, so only the sign-out can end the streams.
+    let (mut shells, mut logs, mut node_ends) = (Vec::new(), Vec::new(), Vec::new());
+    for server in [&leader, &follower] {
+        let (client, proof) = (server.stranger(), browser.for_socket(server));
+        let mut headers = Vec::from_iter(proof.iter().map(|(name, value)| (*name, value.as_str())));
+
+        let (near, node) = Stream::pair();
+        *leader.nodes.live.lock().unwrap() = Some(near);
+        let path = format!("{PODS}/p/log?follow=true");
+        let log = client.request("GET", &path, &headers, "").await;
+        assert_eq!(log.status(), 200);
+        logs.push(log.into_body());
+        node_ends.push(node);
+
+        let (near, mut node) = Stream::pair();
+        *leader.nodes.live.lock().unwrap() = Some(near);
+        headers.extend_from_slice(WEBSOCKET);
+        let path = format!("{PODS}/p/exec?command=a&stdin=1");
+        let response = client.request("GET", &path, &headers, "").await;
+        assert_eq!(response.status(), 101);
+        let mut shell = TokioIo::new(upgrade::on(response).await.unwrap());
+        shell.write_all(b"\x82\x83\0\0\0\0\0in").await.unwrap();
+        let input = timeout(TIMEOUT, Input::recv(&mut node.receiver)).await;
+        assert_eq!(input.unwrap(), Ok(Some(Input::Stdin("in".into()))));
+        shells.push(shell);
+        node_ends.push(node);
+    }
+
+    browser.send(&leader, "DELETE", SESSION).await.expect(200);
+    for mut shell in shells {
+        let mut rest = Vec::new();
+        let ended = timeout(TIMEOUT, shell.read_to_end(&mut rest)).await;
+        assert!(ended.is_ok(), "a shell outlives the session");
+    }
+    for log in logs {
+        let ended = timeout(TIMEOUT, log.collect()).await;
+        assert!(ended.expect("a log ends with the session").is_err());
+    }
 }
 
 #[tokio::test]
