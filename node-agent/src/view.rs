@@ -5,7 +5,8 @@ use std::sync::Arc;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_images::Images;
-use fairlead_views::{Query, View, query};
+use fairlead_views::{Query, View, query, status::AgentStatus};
+use fairlead_vrrp::Metrics;
 use serde_json::{Value, json};
 
 use crate::bgp::Bgp;
@@ -25,6 +26,8 @@ pub(crate) struct Views {
     pub(crate) images: Option<Arc<Images>>,
     /// `None` on a standalone balancer.
     pub(crate) proxy: Option<Arc<ProxyView>>,
+    /// `None` in a cluster.
+    pub(crate) failover: Option<Metrics>,
 }
 
 impl Views {
@@ -68,6 +71,7 @@ impl Views {
                     .await;
             }
         }
+        let is_status = name == View::Status.name();
         let dataplane = Arc::clone(&self.dataplane);
         let made = tokio::task::spawn_blocking(move || {
             dataplane
@@ -75,10 +79,22 @@ impl Views {
                 .map_err(|error| fairlead_api::error_chain(&error))
         });
         match made.await {
+            Ok(Ok(status)) if is_status => self.with_routers(status),
             Ok(view) => view,
             Err(_panicked) => {
                 Err("the view could not be made: the agent's log says why".to_owned())
             }
         }
+    }
+
+    /// Adds the virtual routers to the dataplane's status, because the dataplane knows nothing of VRRP.
+    fn with_routers(&self, status: Value) -> Result<Value, String> {
+        let Some(failover) = &self.failover else {
+            return Ok(status);
+        };
+        let mut status: AgentStatus =
+            serde_json::from_value(status).map_err(|error| error.to_string())?;
+        status.vrrp = failover.routers();
+        Ok(json!(status))
     }
 }

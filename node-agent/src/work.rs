@@ -94,6 +94,7 @@ impl Node {
             flow_history: Some(Arc::clone(&self.flow_history)),
             images: Some(self.pods.images()),
             proxy: Some(Arc::clone(&self.proxy_view)),
+            failover: None,
         }
     }
 

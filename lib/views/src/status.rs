@@ -65,6 +65,23 @@ pub struct AgentStatus {
     /// The memory of the maps. Older agents omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maps_bytes: Option<u64>,
+    /// The virtual routers of a standalone balancer. An agent without any omits the key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vrrp: Vec<VirtualRouter>,
+}
+
+/// A VRRP router, and this machine's role in it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VirtualRouter {
+    /// The interface of the advertisements.
+    pub interface: String,
+    /// `IPv4` or `IPv6`.
+    pub family: String,
+    /// The virtual router's id.
+    pub router: u8,
+    /// `master`, `backup`, or `fault` if an interface keeps this machine from being the master.
+    pub role: String,
 }
 
 /// The places where an agent attaches programs and pins maps.

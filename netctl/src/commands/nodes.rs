@@ -5,14 +5,14 @@ use fairlead_views::{
     merge,
     network::Node,
     query,
-    status::{AgentStatus, NodeProgress},
+    status::{AgentStatus, NodeProgress, VirtualRouter},
 };
 use serde::Serialize;
 
 use crate::{
-    output::Output,
+    output::{self, Output},
     source::{self, Source},
-    table::{Column, cell, column, print_rows, wide},
+    table::{Column, cell, column, print_rows, table, wide},
 };
 
 const NODES: &[Column<NodeRow>] = &[
@@ -49,6 +49,13 @@ const OWN_STATUS: &[Column<AgentStatus>] = &[
     wide("MAPS", |row| mebibytes(row.maps_bytes)),
 ];
 
+const ROUTERS: &[Column<VirtualRouter>] = &[
+    column("VRRP ROUTER", |row| cell(&row.router)),
+    column("INTERFACE", |row| cell(&row.interface)),
+    column("FAMILY", |row| cell(&row.family)),
+    column("ROLE", |row| cell(&row.role)),
+];
+
 fn mebibytes(bytes: Option<u64>) -> String {
     cell(&bytes.map(|bytes| format!("{}Mi", bytes.div_ceil(1 << 20))))
 }
@@ -79,7 +86,11 @@ pub(crate) async fn status(source: &Source, output: Output) -> anyhow::Result<()
     match source {
         Source::Agent(client) => {
             let status = source::ask_agent(client, &query::Status {}).await?;
-            print_rows(output, OWN_STATUS, &[status], empty)
+            print_rows(output, OWN_STATUS, std::slice::from_ref(&status), empty)?;
+            if output.is_for_people() && !status.vrrp.is_empty() {
+                output::write(&format!("\n{}", table(ROUTERS, &status.vrrp, false)))?;
+            }
+            Ok(())
         }
         Source::Cluster { client, node, .. } => {
             let mut rows = source::progress(client).await?;

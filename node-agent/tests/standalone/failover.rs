@@ -183,6 +183,14 @@ fn metrics_show_roles_faults_and_unfit_partners() {
     };
     wait(&first, "master", |value| value == 1);
     wait(&second, "master", |value| value == 0);
+    let role = |partner: &Partner| {
+        let status = partner.view("status");
+        let routers = status["vrrp"].as_array().unwrap();
+        let router = routers.iter().find(|it| it["family"] == "IPv4").unwrap();
+        assert_eq!(router["router"], 51);
+        router["role"].as_str().unwrap().to_owned()
+    };
+    assert_eq!([role(&first), role(&second)], ["master", "backup"]);
     let peer = format!("peer=\"{}\"", Family::V4.host(FIRST));
     wait_for(&second.host, "fairlead_flow_sync_current", &peer, |value| {
         value == 1
@@ -191,6 +199,7 @@ fn metrics_show_roles_faults_and_unfit_partners() {
     site.set_port(FIRST, "down");
     wait(&first, "fault", |value| value == 1);
     wait(&first, "master", |value| value == 0);
+    assert_eq!(role(&first), "fault");
     wait(&second, "takeovers_total", |count| count > 0);
 
     site.set_port(FIRST, "up");

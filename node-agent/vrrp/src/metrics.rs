@@ -1,9 +1,10 @@
-//! The routers' and the sync's series for Prometheus.
+//! The routers' roles, and the routers' and the sync's series for Prometheus.
 
 use std::time::Duration;
 
 use fairlead_metrics::Page;
 use fairlead_metrics::Type::{self, Counter, Gauge};
+use fairlead_views::status::VirtualRouter;
 use tokio::sync::watch;
 
 use crate::router::{Status, Statuses};
@@ -49,6 +50,26 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    /// The routers, with this machine's present role in each.
+    pub fn routers(&self) -> Vec<VirtualRouter> {
+        let statuses = self.statuses.borrow().clone();
+        let routers = statuses.into_iter().map(|(key, status)| {
+            let family = if key.is_v4 { "IPv4" } else { "IPv6" };
+            let role = match (status.is_master, status.is_faulty) {
+                (true, _) => "master",
+                (false, true) => "fault",
+                (false, false) => "backup",
+            };
+            VirtualRouter {
+                interface: key.interface,
+                family: family.to_owned(),
+                router: key.id,
+                role: role.to_owned(),
+            }
+        });
+        routers.collect()
+    }
+
     /// Adds the series to `page`. Without routers, there are none.
     pub fn write(&self, page: &mut Page) {
         let statuses = self.statuses.borrow().clone();

@@ -80,5 +80,6 @@ pub(crate) fn status(
             endpoints: usage(state.loaded.tables.reachable_pods()?.len(), maps::PODS_MAX),
         },
         maps_bytes: Some(*state.loaded.bytes().borrow()),
+        vrrp: Vec::new(),
     })
 }
