@@ -163,9 +163,14 @@ impl Informer {
         let (snapshot, mut cache) = (self.shared.store.snapshot(), self.cache());
         let revision = snapshot.revision();
         let mut gone: HashSet<_> = cache.keys().into_iter().collect();
+        // Decoding everything again would take so long that the next watch could expire as well.
+        let known = std::ptr::eq(previous, catalog).then(|| cache.revision());
         let mut changes = Vec::new();
         for entry in Vec::from_iter(snapshot.range(PREFIX, None)) {
             consume_budget().await;
+            if known.is_some_and(|known| entry.revision <= known) && gone.remove(&entry.key) {
+                continue;
+            }
             match cache.apply(catalog, &entry.key, Some(&entry.value), entry.revision) {
                 Ok(None) => continue,
                 Ok(Some(change)) => changes.push(change),
@@ -262,5 +267,53 @@ impl Informer {
             .cache
             .write()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_store::{Config, Limits, MemberId, Timing};
+    use k8s_openapi::api::core::v1::Node;
+
+    use super::*;
+    use crate::{Grace, Object, ObjectName, Writer};
+
+    #[tokio::test]
+    async fn second_list_reports_only_what_differs() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = Config {
+            data_dir: directory.path().to_owned(),
+            member: MemberId(1),
+            cluster_id: "test".to_owned(),
+            endpoint: "https://198.18.0.11:6445".to_owned(),
+            tls: None,
+            timing: Timing::default(),
+            limits: Limits::default(),
+        };
+        let store = Store::open(config).await.unwrap();
+        store.initialize().await.unwrap();
+        let writer = Writer::new(store.clone());
+        for name in ["changed", "gone", "same"] {
+            let mut node = Node::default();
+            node.metadata.name = Some(name.to_owned());
+            writer.create(node).await.unwrap();
+        }
+        let informer = Informer::new(store, Registry::default());
+        let catalog = informer.registry().catalog();
+        informer.list(&catalog, &catalog).await;
+
+        let (sender, told) = std::sync::mpsc::channel();
+        let observer: Arc<Observer> = Arc::new(move |change: &Change, _: &Cache| {
+            sender.send(change.name.name.clone()).unwrap();
+        });
+        informer.follow(&observer).await;
+        let [changed, gone] = ["changed", "gone"].map(ObjectName::cluster);
+        let cordon = |node: &mut Node| node.spec.get_or_insert_default().unschedulable = Some(true);
+        writer.update::<Node>(&changed, None, cordon).await.unwrap();
+        let deleted = writer.delete(Node::resource(), &gone, None, Grace::Immediate);
+        deleted.await.unwrap();
+        informer.list(&catalog, &catalog).await;
+        assert_eq!(Vec::from_iter(told.try_iter()), ["changed", "gone"]);
+        assert_eq!(informer.cache().nodes.count(), 2);
     }
 }
