@@ -1,6 +1,7 @@
 //! Fills a control plane: five groups of six pods for each node, a Service for each group, and 100 groups in each
 //! namespace. Beyond 10,000 groups, the further ones have no Service.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -119,16 +120,27 @@ async fn connect(nodes: Vec<Node>, handles: &[Handle]) -> Result<()> {
 /// More sessions than nodes show that the machine is overloaded.
 fn print_progress(control: &Control, nodes: &[Handle], began: Instant) {
     let (mut sessions, mut ranges, mut pods) = (0, 0, 0);
+    let (mut shared_bytes, mut ends) = (0, BTreeMap::<String, usize>::new());
     for record in nodes.iter().map(Handle::record) {
         sessions += record.sessions.len();
         ranges += usize::from(record.has_pod_range);
         pods += record.pods;
+        shared_bytes += record.shared_bytes;
+        if let Some(end) = &record.end {
+            *ends.entry(end.clone()).or_default() += 1;
+        }
     }
     let megabytes = control.resident_bytes().unwrap_or(0) / 1_000_000;
     eprintln!(
-        "prepare: after {:.0?}: {sessions} sessions, {ranges} ranges, {pods} pods; the first member has {megabytes} MB",
-        began.elapsed()
+        "prepare: after {:.0?}: {sessions} sessions, {ranges} ranges, {pods} pods, {} MB received; the first member has \
+         {megabytes} MB and has used {:.0?} of CPU",
+        began.elapsed(),
+        shared_bytes / 1_000_000,
+        control.cpu_time().unwrap_or_default()
     );
+    for (end, count) in ends {
+        eprintln!("note: {count} nodes have lost a session: {end}");
+    }
 }
 
 async fn create_objects(login: &Login, nodes: u32, handles: &[Handle]) -> Result<()> {

@@ -47,6 +47,10 @@ pub struct Record {
     pub(crate) has_pod_range: bool,
     /// How many pods it has started.
     pub(crate) pods: usize,
+    /// Why the node's last session ended.
+    pub(crate) end: Option<String>,
+    /// The size of the shared parts that it has received.
+    pub(crate) shared_bytes: usize,
 }
 
 pub(crate) struct Node {
@@ -153,8 +157,8 @@ impl Node {
                     lines[other].prepare(tls.clone()).await;
                 }
             });
-            // The benchmark counts sessions, so it shows if one has ended without a reason.
-            let _ended = self.converse(session).await;
+            let ended = self.converse(session).await;
+            lock(&self.record).end = ended.err().map(|error| error.root_cause().to_string());
             spares.abort();
         }
     }
@@ -229,6 +233,7 @@ impl Node {
     }
 
     fn take(&mut self, received: ControlMessage, outbox: &mut Vec<ToControl>) -> Result<()> {
+        lock(&self.record).shared_bytes += received.shared.len();
         let (generation, ranges, pods) = match received.message {
             Some(ToAgent::Snapshot(snapshot)) => {
                 lock(&self.record).snapshots += 1;
