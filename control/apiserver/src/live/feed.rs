@@ -15,7 +15,7 @@ use super::caller::{Caller, Watched};
 use crate::{api::Api, audit::Trail, fairness, selection::Selection};
 
 /// The most changes that one feed applies between two updates.
-const BATCH_MAX: usize = 2_000;
+const BATCH_MAX: usize = 6_000;
 
 /// The use that a list makes of a feed's objects.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -21,8 +21,10 @@ use super::{
 };
 use crate::{api::one_request, fairness};
 
-/// Changes within this time after an update share the next one.
+/// The least time between two updates.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Changes of objects wait this much longer than a new view, and share an update. Each update costs the page a frame.
+const GATHERING: Duration = Duration::from_millis(100);
 /// Rendering more rows can take several milliseconds.
 const INLINE_ROWS_MAX: usize = 100;
 
@@ -190,8 +192,9 @@ fn skipped(refusals: Vec<(String, Option<String>, Status)>) -> Vec<Skipped> {
     skipped.collect()
 }
 
-/// The next change of any feed, and that feed's index. Cancel safe.
+/// The next change of any feed, and that feed's index, after [`GATHERING`] at the earliest. Cancel safe.
 async fn next_change(feeds: &mut [Feed]) -> (usize, Result<Event, Status>) {
+    sleep(GATHERING).await;
     let mut changes = Vec::new();
     for feed in feeds {
         changes.push(Box::pin(feed.next()));
