@@ -2,7 +2,6 @@
 // It prints one line of JSON after the first load, and another when its input ends.
 
 import { Buffer } from 'node:buffer';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,25 +10,31 @@ import { chromium } from 'playwright-core';
 
 const [link, executablePath] = process.argv.slice(2);
 const REST_MS = 5000;
+const SAMPLE_MS = 500;
 
 /** Runs in the page: notes the first frame that shows each pod. */
 function notePods() {
   const { document, MutationObserver, requestAnimationFrame } = globalThis;
   const seenMs = (globalThis.seenMs = {});
-  // It reads only new rows, because its own garbage counts as the tab's memory.
+  // It reads only what has changed, because its own garbage counts as the tab's memory.
   new MutationObserver((changes) => {
-    const added = changes.flatMap(({ addedNodes }) => [...addedNodes]);
-    const links = added.flatMap((node) => [...(node.querySelectorAll?.('a.name') ?? [])]);
+    const links = [];
+    for (const change of changes) {
+      // A new pod gets a new row, or takes over another's.
+      if (change.type === 'characterData') links.push(change.target.parentElement);
+      else
+        for (const node of change.addedNodes) links.push(...(node.querySelectorAll?.('a') ?? []));
+    }
     if (links.length === 0) return;
     requestAnimationFrame(() => {
-      for (const link of links) if (link.isConnected) seenMs[link.textContent] ??= Date.now();
+      for (const link of links)
+        if (link?.isConnected && link.matches('a.name')) seenMs[link.textContent] ??= Date.now();
     });
-  }).observe(document, { childList: true, subtree: true });
+  }).observe(document, { childList: true, subtree: true, characterData: true });
 }
 
 /** The anonymous memory of the largest renderer. Its other pages are Chromium's code, which all tabs share. */
-async function privateBytes(browser) {
-  const session = await browser.newBrowserCDPSession();
+async function privateBytes(session) {
   const { processInfo } = await session.send('SystemInfo.getProcessInfo');
   const sizes = processInfo
     .filter(({ type }) => type === 'renderer')
@@ -74,17 +79,24 @@ try {
   print({ bytes, ms });
 
   bytes = 0;
-  await once(process.stdin.resume(), 'end');
+  const session = await browser.newBrowserCDPSession();
+  // The memory rises and falls with the garbage, so its peak counts.
+  let peakBytes = 0;
+  process.stdin.resume();
+  while (!process.stdin.readableEnded) {
+    await sleep(SAMPLE_MS);
+    peakBytes = Math.max(peakBytes, await privateBytes(session));
+  }
   const figures = {
     receivedBytes: bytes,
-    privateBytes: await privateBytes(browser),
+    privateBytes: peakBytes,
     heapBytes: (await tab.send('Runtime.getHeapUsage')).totalSize,
     seenMs: await page.evaluate(() => globalThis.seenMs),
   };
   await tab.send('HeapProfiler.collectGarbage');
   // Chromium returns freed pages in the background.
   await sleep(REST_MS);
-  print({ ...figures, collectedBytes: await privateBytes(browser) });
+  print({ ...figures, collectedBytes: await privateBytes(session) });
 } finally {
   await browser.close();
 }
