@@ -90,3 +90,22 @@ test('last reader ends the list, and then the socket', () => {
   vi.advanceTimersByTime(60_000);
   expect([states.at(-1), servers.length]).toEqual(['idle', 1]);
 });
+
+test('prepared socket serves the first list, or closes without one', () => {
+  const opened: string[] = [];
+  const live = new Live({
+    open(on) {
+      opened.push('open');
+      setTimeout(() => on.open());
+      return { send: ({ type }) => void opened.push(type), close: () => void opened.push('end') };
+    },
+    isSignedOut: () => Promise.resolve(false),
+  });
+  live.prepare();
+  vi.advanceTimersByTime(6000);
+  live.prepare();
+  vi.advanceTimersByTime(100);
+  live.list({ kinds: ['v1/pods'] }).subscribe(() => undefined);
+  vi.advanceTimersByTime(6000);
+  expect(opened).toEqual(['open', 'end', 'open', 'subscribe']);
+});

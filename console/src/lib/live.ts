@@ -1,4 +1,4 @@
-// Live lists: one WebSocket for all of a tab's subscriptions. It is open only while a list has a reader.
+// Live lists: one WebSocket for all of a tab's subscriptions. It closes soon after no list has a reader.
 //
 //   const live = new Live(browser());                               // once for the tab
 //   const pods = live.list({ kinds: ['v1/pods'] }, { limit: 60 });  // a Svelte store: $pods.rows
@@ -118,6 +118,13 @@ export class Live {
     };
   }
 
+  /** Opens the socket before the first list, so that the handshake and the loading of a page overlap. */
+  prepare(): void {
+    if (this.#connection.value !== 'idle') return;
+    this.#connect('connecting');
+    this.#closeIfIdle();
+  }
+
   /** Connects anew. Call it after a sign-in. */
   reconnect(): void {
     this.#drop('idle');
@@ -139,6 +146,10 @@ export class Live {
     this.#subscriptions.delete(id);
     subscription.list.set(interrupted(subscription.list.value));
     this.#send({ type: 'close', id });
+    this.#closeIfIdle();
+  }
+
+  #closeIfIdle(): void {
     if (this.#subscriptions.size > 0) return;
     this.#idleTimer = setTimeout(() => {
       this.#drop('idle');
