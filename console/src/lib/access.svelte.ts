@@ -8,12 +8,12 @@ const REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews';
 const FRESH_MS = 60_000;
 const RETRY_MS = 3000;
 const EVERYTHING = { resourceAttributes: { verb: '*', group: '*', resource: '*' } };
+const EVERYTHING_KEY = JSON.stringify(EVERYTHING);
 
 const verdicts = new SvelteMap<string, boolean>();
 const askedAt: Record<string, number> = {};
 
-function verdict(spec: object): boolean | undefined {
-  const key = JSON.stringify(spec);
+function verdict(spec: object, key = JSON.stringify(spec)): boolean | undefined {
   if (Date.now() - (askedAt[key] ?? 0) > FRESH_MS) void review(key, spec);
   return verdicts.get(key);
 }
@@ -42,7 +42,7 @@ export function allowed(
 ): boolean | undefined {
   if (resource.startsWith('/')) return verdict({ nonResourceAttributes: { verb, path: resource } });
   // An administrator needs only this one review.
-  const isAdministrator = verdict(EVERYTHING);
+  const isAdministrator = verdict(EVERYTHING, EVERYTHING_KEY);
   if (isAdministrator !== false) return isAdministrator;
   const { group, plural, subresource } = parseResource(resource);
   return verdict({

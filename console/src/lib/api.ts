@@ -3,6 +3,7 @@
 export const KEY_ITEM = 'fairlead.key';
 /** This annotation repeats the whole object, also a Secret's values. */
 export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration';
+const PLAIN_PAIR = /^\w+=[\w.-]+$/;
 
 export interface Metadata {
   name: string;
@@ -77,11 +78,18 @@ export function keepSessionKey(key: string | null): void {
 
 /** Leaves out empty values, and repeats the name for each value of an array. */
 export function withQuery(path: string, query: Query = {}): string {
-  const pairs = Object.entries(query).flatMap(([name, value]) =>
-    [value ?? ''].flat().map((one) => [name, String(one)]),
-  );
-  const text = new URLSearchParams(pairs.filter(([, value]) => value !== '')).toString();
-  return text ? `${path}${path.includes('?') ? '&' : '?'}${text}` : path;
+  for (const name in query) {
+    const value = query[name] ?? '';
+    if (typeof value === 'object') {
+      for (const one of value) path = withQuery(path, { [name]: one });
+    } else if (value !== '') {
+      // Each link of a live table comes through here, and `URLSearchParams` leaves kilobytes of garbage.
+      const pair = `${name}=${value}`;
+      path += path.includes('?') ? '&' : '?';
+      path += PLAIN_PAIR.test(pair) ? pair : new URLSearchParams([[name, `${value}`]]).toString();
+    }
+  }
+  return path;
 }
 
 /** Throws an `ApiError` unless the request succeeds. The caller reads the body, as a stream or a blob. */

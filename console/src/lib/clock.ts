@@ -1,12 +1,25 @@
 import { createSubscriber } from 'svelte/reactivity';
 
-const follow = createSubscriber((update) => {
-  const timer = setInterval(update, 1000);
-  return () => clearInterval(timer);
-});
-
-/** Seconds since 1970. It is reactive. */
-export function now(): number {
-  follow();
-  return Date.now() / 1000;
+/** A reactive clock, which gives the seconds since 1970 at its last tick. */
+function clock(periodMs: number): () => number {
+  let tickedMs: number | undefined;
+  const follow = createSubscriber((update) => {
+    tickedMs = Date.now();
+    const timer = setInterval(() => {
+      tickedMs = Date.now();
+      update();
+    }, periodMs);
+    return () => {
+      clearInterval(timer);
+      tickedMs = undefined;
+    };
+  });
+  return () => {
+    follow();
+    return (tickedMs ?? Date.now()) / 1000;
+  };
 }
+
+export const now = clock(1000);
+/** For a table, where each tick changes all rows. The member renews the ages in printer columns as often. */
+export const roughlyNow = clock(5000);

@@ -26,6 +26,14 @@ export const ROUTES: Record<string, string> = {
   '/apply': 'resources/ApplyPage',
 };
 
+/** The start of the objects' addresses, for the kinds that have a page of their own. */
+const OWN_PAGES = new Map<string, string>([
+  ...WORKLOAD_KINDS.map((kind) => [kind, `/workloads/${parseResource(kind).plural}`] as const),
+  ['v1/pods', '/pods'],
+  ['v1/nodes', '/nodes'],
+  [TRIGGERS, '/triggers'],
+]);
+
 export interface Match {
   page: string;
   parameters: Record<string, string>;
@@ -71,11 +79,9 @@ export function resourceAt(group: string, version: string, plural: string): stri
 
 /** An object's page: that of its kind, or else the general one. */
 export function objectPath({ resource, namespace, name }: Target): string {
-  const tail = [namespace, name]
-    .map((part) => (part ? `/${encodeURIComponent(part)}` : ''))
-    .join('');
-  const { plural } = parseResource(resource);
-  if (WORKLOAD_KINDS.some((kind) => kind === resource)) return `/workloads/${plural}${tail}`;
-  if (['v1/pods', 'v1/nodes', TRIGGERS].includes(resource)) return `/${plural}${tail}`;
-  return listPath(resource) + tail;
+  return (OWN_PAGES.get(resource) ?? listPath(resource)) + segment(namespace) + segment(name);
+}
+
+function segment(part: string | undefined): string {
+  return part ? `/${encodeURIComponent(part)}` : '';
 }

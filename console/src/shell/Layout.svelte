@@ -108,17 +108,17 @@
 
 <style>
   .layout {
-    display: grid;
-    grid-template-columns: 208px minmax(0, 1fr);
+    display: flex;
     min-height: 100dvh;
-    align-content: start;
   }
   header {
     position: sticky;
     top: 0;
     display: flex;
     flex-direction: column;
+    flex: none;
     gap: 12px;
+    width: 208px;
     height: 100dvh;
     padding: 20px 10px 10px;
     border-right: 1px solid var(--border);
@@ -183,6 +183,8 @@
     font-weight: 400;
   }
   main {
+    flex: 1;
+    min-width: 0;
     padding: 20px 24px;
     outline: 0;
   }
@@ -209,11 +211,12 @@
   }
   @media (width < 760px) {
     .layout {
-      grid-template-columns: minmax(0, 1fr);
+      display: block;
     }
     header {
       position: static;
       gap: 8px;
+      width: auto;
       height: auto;
       padding: 10px 12px;
       border-right: 0;

@@ -2,13 +2,16 @@
   import { now } from '../lib/clock';
   import { duration } from '../lib/format';
 
-  /** `time` is in seconds since 1970, or in RFC 3339. */
-  const { time }: { time: number | string | null | undefined } = $props();
-  const date = $derived(time ? new Date(typeof time === 'number' ? time * 1000 : time) : undefined);
+  interface Props {
+    /** In seconds since 1970, or in RFC 3339. */
+    time: number | string | null | undefined;
+    clock?: () => number;
+  }
+  const { time, clock = now }: Props = $props();
+  const ms = $derived(typeof time === 'number' ? time * 1000 : Date.parse(time ?? ''));
+  const date = $derived(new Date(ms));
 </script>
 
-{#if date && !Number.isNaN(date.getTime())}
-  <time datetime={date.toISOString()} title={date.toString()}
-    >{duration(now() - date.getTime() / 1000)}</time
-  >
+{#if ms}
+  <time datetime={date.toISOString()} title={date.toString()}>{duration(clock() - ms / 1000)}</time>
 {/if}

@@ -2,16 +2,27 @@
 <script lang="ts" generics="T">
   import type { Snippet } from 'svelte';
   import { innerHeight, innerWidth } from 'svelte/reactivity/window';
+  import { roughlyNow } from '../lib/clock';
   import { count } from '../lib/format';
   import { STATES, type Row, type Source } from '../lib/live';
   import { watch } from '../lib/load.svelte';
   import { hrefOf, router } from '../lib/router.svelte';
+  import { steady } from '../lib/steady.svelte';
   import Age from './Age.svelte';
   import Empty from './Empty.svelte';
   import Failure from './Failure.svelte';
+  import LiveRows from './LiveRows.svelte';
   import Loading from './Loading.svelte';
   import Status from './Status.svelte';
-  import { ROW_PX, printed, trackOf, windowAt, type ColumnSpec, type TableColumn } from './table';
+  import {
+    ROW_PX,
+    drawnAt,
+    printed,
+    styleOf,
+    windowAt,
+    type ColumnSpec,
+    type TableColumn,
+  } from './table';
 
   interface Props {
     /** The plural, such as `Pods`. */
@@ -62,24 +73,27 @@
     }),
   );
   const list = $derived(watched.list);
+  const drawn = $derived(drawnAt(scrollPx, heightPx, list));
   const isNarrow = $derived((innerWidth.current ?? 0) < 760);
-  const printerColumns = $derived(list.columns);
+  const printerColumns = steady(() => list.columns);
   const shown = $derived(
     columns.flatMap(expand).filter((column) => !(isNarrow && column.optional)),
   );
   /** The longest text so far, by the column's title, so that the columns rest while the rows scroll. */
   const longest: Partial<Record<string, number>> = {};
-  const tracks = $derived(
-    shown
-      .map((column) => {
-        const lengths = list.rows.map((row) => String(column.text?.(row) ?? '').length);
-        longest[column.title] = Math.max(longest[column.title] ?? 0, ...lengths);
-        return trackOf(column, longest[column.title]);
-      })
-      .join(' '),
+  const stylesText = steady(() =>
+    shown.map((column) => styleOf(column, measure(column))).join('\n'),
   );
+  const styles = $derived(stylesText.current.split('\n'));
 
   $effect(() => onrows?.(list.rows));
+
+  function measure({ title, text }: TableColumn<T>): number {
+    return (longest[title] = list.rows.reduce(
+      (most, row) => Math.max(most, String(text?.(row) ?? '').length),
+      longest[title] ?? 0,
+    ));
+  }
 
   function expand(column: ColumnSpec<T>): TableColumn<T>[] {
     switch (column) {
@@ -127,14 +141,14 @@
           {
             title: 'Age',
             sort: column,
-            width: '68px',
+            width: { minPx: 68 },
             number: true,
             optional: true,
             cell: ageCell,
           },
         ];
       case 'printed':
-        return printed(printerColumns);
+        return printed(printerColumns.current);
       default:
         return [column];
     }
@@ -151,20 +165,10 @@
     return order === sort ? 'ascending' : order === `-${sort}` ? 'descending' : undefined;
   }
 
-  /** The arrows, j and k move between the rows' links. */
-  function step(event: KeyboardEvent) {
-    const isDown = event.key === 'ArrowDown' || event.key === 'j';
-    if (!isDown && event.key !== 'ArrowUp' && event.key !== 'k') return;
-    if (event.ctrlKey || event.metaKey || !(event.target instanceof HTMLAnchorElement)) return;
-    const row = event.target.closest('[role=row]');
-    (isDown ? row?.nextElementSibling : row?.previousElementSibling)?.querySelector('a')?.focus();
-    event.preventDefault();
-  }
-
   function leaveFilter(event: KeyboardEvent) {
     if (event.key !== 'ArrowDown' && event.key !== 'Enter') return;
     event.preventDefault();
-    scroller?.querySelector('a')?.focus();
+    scroller?.querySelector<HTMLElement>(`[aria-rowindex='${drawn.offset + 2}'] a`)?.focus();
   }
 </script>
 
@@ -175,7 +179,9 @@
     >{row.error ?? row.waiting}</span
   >
 {/snippet}
-{#snippet ageCell(row: Row<T>)}<span class="muted"><Age time={row.created} /></span>{/snippet}
+{#snippet ageCell(row: Row<T>)}<span class="muted"
+    ><Age time={row.created} clock={roughlyNow} /></span
+  >{/snippet}
 
 <div class="stack">
   {#if main && list.failure?.code !== 403}
@@ -209,7 +215,7 @@
   {/if}
   {#if list.failure}<Failure failure={list.failure} />{/if}
   {#if list.status !== 'failed'}
-    <!-- svelte-ignore a11y_no_noninteractive_tabindex, a11y_no_noninteractive_element_interactions (the keyboard scrolls it) -->
+    <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard scrolls it) -->
     <div
       class="panel"
       role="group"
@@ -218,7 +224,6 @@
       style:max-height="{heightPx}px"
       bind:this={scroller}
       onscroll={(event) => (scrollPx = event.currentTarget.scrollTop)}
-      onkeydown={step}
     >
       {#if list.status === 'loading'}
         <Loading />
@@ -236,7 +241,6 @@
           role="table"
           aria-label={label}
           aria-rowcount={list.total + 1}
-          style:--tracks={tracks}
           style:--row="{ROW_PX}px"
         >
           <div class="head" role="row" aria-rowindex="1">
@@ -244,6 +248,7 @@
               {@const { sort } = column}
               <div
                 role="columnheader"
+                style={styles[index]}
                 class={{ number: column.number }}
                 aria-sort={direction(column)}
               >
@@ -255,22 +260,16 @@
               </div>
             {/each}
           </div>
-          <div
-            role="rowgroup"
-            style:height="{list.total * ROW_PX}px"
-            style:padding-top="{Math.min(list.offset, list.total) * ROW_PX}px"
-          >
-            {#each list.rows as row, place (row.uid)}
-              <div role="row" aria-rowindex={list.offset + place + 2}>
-                {#each shown as column, index (index)}
-                  {@const text = column.text?.(row)}
-                  <div role="cell" class={{ number: column.number }} title={text?.toString()}>
-                    {#if column.cell}{@render column.cell(row)}{:else}{text}{/if}
-                  </div>
-                {/each}
-              </div>
-            {/each}
-          </div>
+          <LiveRows rows={drawn.rows} offset={drawn.offset} total={list.total}>
+            {#snippet cells(row)}
+              {#each shown as column, index (index)}
+                {@const text = column.text?.(row)}
+                <div role="cell" style={styles[index]} title={text?.toString()}>
+                  {#if column.cell}{@render column.cell(row)}{:else}{text}{/if}
+                </div>
+              {/each}
+            {/snippet}
+          </LiveRows>
         </div>
       {/if}
     </div>
@@ -292,19 +291,15 @@
     overflow-anchor: none;
     scroll-padding-top: 36px;
   }
-  [role='row'] {
-    display: grid;
-    grid-template-columns: var(--tracks);
+  [role='table'] :global([role='row']) {
+    display: flex;
     align-items: center;
     height: var(--row);
-    box-shadow: inset 0 1px var(--border);
   }
-  [role='rowgroup'] > :is(:hover, :focus-within) {
-    background: var(--bg-subtle);
-  }
-  [role='row'] > div {
+  [role='cell'],
+  [role='columnheader'] {
     padding: 0 12px;
-    overflow: hidden;
+    overflow: clip;
     line-height: 28px;
     text-overflow: ellipsis;
     white-space: nowrap;

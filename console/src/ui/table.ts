@@ -1,20 +1,28 @@
 // The columns and the window of a live table.
 
 import type { Snippet } from 'svelte';
-import type { Column, Row } from '../lib/live';
+import type { Column, List, Row } from '../lib/live';
 
 export const ROW_PX = 34;
 /** The window moves in steps of this many rows, and has at least as many beyond each edge of the screen. */
 const STEP = 10;
+/** This many rows beyond each edge of the screen have elements. */
+const DRAWN_BEYOND = 5;
 const LETTER_PX = 7.2;
 /** With the arrow of a sorted column. */
 const PADDING_PX = 38;
 const LETTERS_MAX = 48;
 
+export interface Width {
+  minPx: number;
+  /** The column's weight when the row's width is shared out. Without it, the column has `minPx`. */
+  share?: number;
+}
+
 export interface TableColumn<T = unknown> {
   title: string;
-  /** A track of a CSS grid. By default it follows the longest `text`. */
-  width?: string;
+  /** By default it follows the longest `text`. */
+  width?: Width;
   /** A crowded table cuts the column's text down to this width. */
   keptPx?: number;
   /** Room beside the text, as for a mark. */
@@ -43,19 +51,34 @@ export function printed<T>(columns: Column[]): TableColumn<T>[] {
   return all.filter((_, index) => !columns[index]?.wide);
 }
 
-/** The column's track. Free room is shared in proportion to need, so no text is cut while all fit. */
-export function trackOf<T>(
-  { title, width, keptPx = 110, extraPx = 0 }: TableColumn<T>,
-  letters = 0,
+/**
+ * The style of the column's cells. Free room is shared in proportion to need, so no text is cut while all fit. A row
+ * is no grid, because a changed text in a grid leaves twice the garbage.
+ */
+export function styleOf<T>(
+  { title, width, keptPx = 110, extraPx = 0, number }: TableColumn<T>,
+  letters: number,
 ): string {
   const needPx =
     Math.ceil(Math.min(LETTERS_MAX, Math.max(letters, title.length)) * LETTER_PX) +
     PADDING_PX +
     extraPx;
-  return width ?? `minmax(${Math.min(needPx, keptPx)}px, ${needPx / 100}fr)`;
+  const { minPx, share = 0 } = width ?? { minPx: Math.min(needPx, keptPx), share: needPx / 100 };
+  return `flex: ${share} 0 0px; min-width: ${minPx}px${number ? '; text-align: right' : ''}`;
 }
 
 export function windowAt(scrollPx: number, heightPx: number): { offset: number; limit: number } {
   const offset = Math.max(0, (Math.floor(scrollPx / ROW_PX / STEP) - 1) * STEP);
   return { offset, limit: Math.min(100, Math.ceil(heightPx / ROW_PX) + 3 * STEP) };
+}
+
+/** The part of the window that has elements. */
+export function drawnAt<T>(
+  scrollPx: number,
+  heightPx: number,
+  { offset, rows }: List<T>,
+): { offset: number; rows: Row<T>[] } {
+  const from = Math.max(0, Math.floor(scrollPx / ROW_PX) - DRAWN_BEYOND - offset);
+  const to = Math.max(0, Math.floor((scrollPx + heightPx) / ROW_PX) + DRAWN_BEYOND - offset);
+  return { offset: offset + from, rows: rows.slice(from, to) };
 }

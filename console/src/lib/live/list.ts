@@ -45,10 +45,13 @@ export function applied(list: List, message: Message): List {
       return { ...kept, columns: message.columns, skipped: message.skipped };
     }
     case 'rows': {
-      const known = new Map([...list.rows, ...message.rows].map((row) => [row.id, row]));
-      const order = message.order ?? list.rows.map((row) => row.id);
-      const { offset, total, counts } = message;
-      const rows = order.flatMap((id) => known.get(id) ?? []);
+      const { order, offset, total, counts } = message;
+      // A window is short, and a map of it would leave more garbage.
+      const known = message.rows.concat(list.rows);
+      const ids = known.map((row) => row.id);
+      const rows = (order ?? ids.slice(message.rows.length))
+        .map((id) => known[ids.indexOf(id)])
+        .filter((row) => row !== undefined);
       const { columns, skipped } = list;
       return { status: 'live', columns, skipped, rows, offset, total, counts };
     }

@@ -50,9 +50,9 @@
     columns={[
       'name',
       'state',
-      { title: 'CPU', cell: cpu, width: 'minmax(110px, 1fr)', optional: true },
-      { title: 'Memory', cell: memory, width: 'minmax(160px, 1fr)', optional: true },
-      { title: 'Pods', text: pods, width: '100px' },
+      { title: 'CPU', cell: cpu, width: { minPx: 110, share: 1 }, optional: true },
+      { title: 'Memory', cell: memory, width: { minPx: 160, share: 1 }, optional: true },
+      { title: 'Pods', text: pods, width: { minPx: 100 } },
       'error',
       'age',
     ]}

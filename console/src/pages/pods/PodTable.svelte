@@ -43,7 +43,7 @@
     'error',
     { title: 'Node', sort: 'Node', optional: true, text: (row) => row.facts.node },
     'age',
-    { title: 'Open', width: '104px', optional: true, cell: links },
+    { title: 'Open', width: { minPx: 104 }, optional: true, cell: links },
   ]}
 />
 

@@ -37,7 +37,7 @@
       'name',
       'namespace',
       'state',
-      { title: 'Last run', cell: result, width: 'minmax(170px, 1fr)' },
+      { title: 'Last run', cell: result, width: { minPx: 170, share: 1 } },
       {
         title: 'Causes',
         optional: true,
