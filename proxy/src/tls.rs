@@ -4,6 +4,7 @@ mod authority;
 mod hello;
 mod upstream;
 mod version1;
+mod x25519;
 
 use std::sync::{Arc, LazyLock};
 
@@ -38,7 +39,7 @@ const ACME: &[u8] = b"acme-tls/1";
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     use ring::{cipher_suite as suite, kx_group as group};
     let mut provider = ring::default_provider();
-    provider.kx_groups = vec![group::X25519, group::SECP256R1, group::SECP384R1];
+    provider.kx_groups = vec![x25519::group(), group::SECP256R1, group::SECP384R1];
     let first = [
         suite::TLS13_AES_128_GCM_SHA256,
         suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
