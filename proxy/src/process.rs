@@ -169,7 +169,9 @@ async fn serve(mut process: Process, agents: Listener, successors: UnixListener)
 async fn keep_up(process: &Mutex<Process>, saver: &Arc<Saver>) {
     loop {
         sleep(UPKEEP_PERIOD).await;
-        saver.save().await;
+        if saver.has_unsaved() {
+            saver.save().await;
+        }
         let mut process = process.lock().await;
         if !process.sockets.faults.is_empty() {
             process.publish().await;

@@ -57,6 +57,10 @@ impl Saver {
         let _panic_is_logged = tokio::task::spawn_blocking(move || saver.write()).await;
     }
 
+    pub(crate) fn has_unsaved(&self) -> bool {
+        lock(&self.unsaved).is_some()
+    }
+
     fn write(&self) {
         let (store, has_failed) = &mut *lock(&self.store);
         let Some(snapshot) = lock(&self.unsaved).take() else {
