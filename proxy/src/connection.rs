@@ -12,7 +12,7 @@ mod wire;
 use std::{
     cell::{Cell, RefCell},
     future::poll_fn,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, SocketAddr, TcpStream},
     rc::Rc,
     task::Poll,
 };
@@ -22,7 +22,6 @@ use fairlead_routing::Listener;
 use http::StatusCode;
 use tokio::{
     io::AsyncWriteExt,
-    net::TcpStream,
     time::{Instant, timeout},
 };
 
@@ -32,7 +31,7 @@ use crate::{
     port::Port,
     proxy_protocol::{self, Start},
     serve::log_refused_handshake,
-    stream::Stream,
+    stream::{Socket, Stream},
     tls::{self, Hello},
     upstream::{self, Failure, Forward},
     worker::Worker,
@@ -74,7 +73,7 @@ pub(crate) async fn serve(
             table.settings().accepts_proxy_protocol && table.trusted_networks().contains(peer.ip());
         (state.limits, is_tls, may_be_proxied)
     };
-    let (mut stream, mut protocol) = (Stream::plain(socket), Protocol::Http);
+    let (mut stream, mut protocol) = (Stream::plain(Socket::accepted(socket)), Protocol::Http);
     if is_tls || may_be_proxied {
         let opening = open(&mut client, stream, is_tls, may_be_proxied);
         match Box::pin(timeout(limits.header_timeout, opening)).await {
@@ -124,6 +123,9 @@ async fn read_proxy_header(stream: &mut Stream) -> Option<Option<SocketAddr>> {
             Start::Malformed => return None,
             Start::Header(length, source) => {
                 stream.skip(length);
+                if stream.ahead().is_empty() {
+                    stream.socket().acknowledge();
+                }
                 return Some(source);
             }
         }

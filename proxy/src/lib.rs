@@ -6,8 +6,11 @@
 //!
 //! Refuses to know: Kubernetes' types, the control plane, and how clients' packets reach the node.
 
+#![deny(unsafe_code)] // `allocator` and `sys` are the exceptions
+
 mod admission;
 mod alarm;
+mod allocator;
 mod body;
 mod client;
 mod connection;
@@ -25,10 +28,12 @@ mod sockets;
 mod state;
 mod store;
 mod stream;
+mod sys;
 mod tls;
 mod tunnel;
 mod turn;
 mod upstream;
 mod worker;
 
+pub use allocator::Allocator;
 pub use process::{Options, run};

@@ -3,10 +3,11 @@
 use std::{io::IsTerminal, process::ExitCode};
 
 use clap::Parser;
+use fairlead_proxy::Allocator;
 use tracing_subscriber::EnvFilter;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator::new();
 
 fn main() -> ExitCode {
     let options = fairlead_proxy::Options::parse();

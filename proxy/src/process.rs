@@ -192,7 +192,8 @@ async fn hand_over(process: &Mutex<Process>, saver: &Arc<Saver>, successors: Uni
             continue;
         };
         saver.save().await;
-        let (sockets, taken_over) = (process.lock().await.sockets.all(), Arc::clone(&taken_over));
+        let sockets = process.lock().await.sockets.for_successor();
+        let taken_over = Arc::clone(&taken_over);
         tokio::spawn(async move {
             if handover::give(successor, sockets).await.is_ok() {
                 taken_over.notify_one();

@@ -3,12 +3,16 @@
 use std::{
     collections::BTreeMap,
     io, mem,
-    net::{IpAddr, SocketAddr, TcpListener},
+    net::{IpAddr, SocketAddr, TcpListener, TcpStream},
     sync::Arc,
 };
 
 use fairlead_routing::Table;
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::{
+    libc::{SOCK_CLOEXEC, SOCK_NONBLOCK},
+    sys::socket::{setsockopt, sockopt},
+};
+use socket2::SockRef;
 use tokio::net::TcpSocket;
 
 /// The kernel lowers it to `net.core.somaxconn`.
@@ -57,7 +61,11 @@ impl Sockets {
             };
             for address in self.addresses.iter().map(|&ip| SocketAddr::new(ip, port)) {
                 let kept = earlier.remove(&address).map(|open| open.socket);
-                let kept = kept.or_else(|| self.inherited.remove(&address));
+                let kept = kept.or_else(|| {
+                    self.inherited
+                        .remove(&address)
+                        .inspect(|s| delay_ack(s, true))
+                });
                 match kept.map_or_else(|| bind(address).map(Arc::new), Ok) {
                     Ok(socket) => {
                         let listener = key.clone();
@@ -75,11 +83,22 @@ impl Sockets {
         }
     }
 
-    /// All sockets, for a successor.
-    pub(crate) fn all(&self) -> Vec<Arc<TcpListener>> {
+    /// All sockets, with prompt ACKs. A successor may be an older release, which never acknowledges by itself.
+    pub(crate) fn for_successor(&self) -> Vec<Arc<TcpListener>> {
         let open = self.open.values().map(|open| &open.socket);
-        open.chain(self.inherited.values()).cloned().collect()
+        let all: Vec<_> = open.chain(self.inherited.values()).cloned().collect();
+        for socket in &all {
+            delay_ack(socket, false);
+        }
+        all
     }
+}
+
+/// The next client's socket, which does not block, and its peer.
+pub(crate) fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (socket, peer) = SockRef::from(listener).accept4(SOCK_CLOEXEC | SOCK_NONBLOCK)?;
+    let peer = peer.as_socket().ok_or(io::ErrorKind::InvalidData)?;
+    Ok((socket.into(), peer))
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
@@ -97,5 +116,12 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     // Accepted sockets inherit it, which saves a system call for each.
     socket.set_nodelay(true)?;
     socket.bind(address)?;
-    socket.listen(BACKLOG)?.into_std()
+    let listener = socket.listen(BACKLOG)?.into_std()?;
+    delay_ack(&listener, true);
+    Ok(listener)
+}
+
+/// If ACKs are delayed, the answer acknowledges a connection's first request, which saves a packet. `listen` resets this.
+fn delay_ack(listener: &TcpListener, is_delayed: bool) {
+    let _only_speed_depends_on_it = SockRef::from(listener).set_tcp_quickack(!is_delayed);
 }

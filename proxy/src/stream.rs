@@ -1,56 +1,66 @@
 //! A connection's bytes, with or without TLS.
 
+mod socket;
+
 use std::{
     io::{self, IoSlice},
-    mem::MaybeUninit,
-    os::fd::AsRawFd,
+    mem::{self, MaybeUninit},
     pin::Pin,
     task::{Context, Poll},
 };
 
 use bytes::{Buf, Bytes};
-use nix::sys::socket::{MsgFlags, send};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
+    io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 use tokio_rustls::TlsStream;
 
-/// A head and a body up to this size are copied together, and sent as one.
-const JOINED_BYTES_MAX: usize = 4000;
+pub(crate) use self::socket::Socket;
+use crate::sys;
 
 /// Either kind. Bytes that were read ahead can be put back.
 pub(crate) struct Stream {
     unread: Bytes,
     transport: Transport,
+    should_trim: bool,
 }
 
 enum Transport {
-    /// With whether writes wait for the shutdown.
-    Plain(TcpStream, bool),
+    Plain(Socket),
     Tls(Box<TlsStream<Stream>>),
 }
 
 impl Stream {
-    pub(crate) fn plain(socket: TcpStream) -> Self {
-        Self {
-            unread: Bytes::new(),
-            transport: Transport::Plain(socket, false),
-        }
+    pub(crate) fn plain(socket: Socket) -> Self {
+        Self::new(Transport::Plain(socket))
     }
 
     pub(crate) fn tls(stream: impl Into<TlsStream<Self>>) -> Self {
+        Self::new(Transport::Tls(Box::new(stream.into())))
+    }
+
+    fn new(transport: Transport) -> Self {
         Self {
             unread: Bytes::new(),
-            transport: Transport::Tls(Box::new(stream.into())),
+            transport,
+            should_trim: false,
         }
     }
 
-    /// The socket, unless TLS lies above it.
-    pub(crate) fn socket(&self) -> Option<&TcpStream> {
+    /// The socket, if it is registered and no TLS lies above it.
+    pub(crate) fn bare_socket(&self) -> Option<&TcpStream> {
         match &self.transport {
-            Transport::Plain(socket, _) => Some(socket),
+            Transport::Plain(socket) => socket.registered(),
             Transport::Tls(_) => None,
+        }
+    }
+
+    /// The socket beneath all layers.
+    pub(crate) fn socket(&mut self) -> &mut Socket {
+        match &mut self.transport {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(stream) => stream.get_mut().0.socket(),
         }
     }
 
@@ -80,7 +90,12 @@ impl Stream {
     pub(crate) fn poll_read_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut space = [MaybeUninit::uninit(); 4096];
         let mut read = ReadBuf::uninit(&mut space);
-        std::task::ready!(self.transport.poll_read(cx, &mut read))?;
+        if self.transport.poll_read(cx, &mut read)?.is_pending() {
+            if !self.unread.is_empty() {
+                self.socket().acknowledge();
+            }
+            return Poll::Pending;
+        }
         if read.filled().is_empty() {
             return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
         }
@@ -94,15 +109,20 @@ impl Stream {
 
     /// From now on, the kernel may hold back a packet that is not full, until the shutdown or for 200 ms (tcp(7)).
     pub(crate) fn expect_shutdown(&mut self) {
-        match &mut self.transport {
-            Transport::Plain(_, waits) => *waits = true,
-            Transport::Tls(stream) => stream.get_mut().0.expect_shutdown(),
+        self.socket().expects_more = true;
+    }
+
+    /// If the next read has to wait, the memory of its empty buffers goes back to the kernel. rustls and h2 never free them.
+    pub(crate) fn trim_at_next_read(&mut self) {
+        self.should_trim = true;
+        if let Transport::Tls(stream) = &mut self.transport {
+            stream.get_mut().0.trim_at_next_read();
         }
     }
 
     fn writer(self: Pin<&mut Self>) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
         match &mut self.get_mut().transport {
-            Transport::Plain(socket, _) => Pin::new(socket),
+            Transport::Plain(socket) => Pin::new(socket),
             Transport::Tls(stream) => Pin::new(&mut **stream),
         }
     }
@@ -111,7 +131,7 @@ impl Stream {
 impl Transport {
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Plain(socket, _) => Pin::new(socket).poll_read(cx, buf),
+            Self::Plain(socket) => Pin::new(socket).poll_read(cx, buf),
             Self::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buf),
         }
     }
@@ -124,7 +144,11 @@ impl AsyncRead for Stream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
-            return self.transport.poll_read(cx, buf);
+            let read = self.transport.poll_read(cx, buf);
+            if mem::take(&mut self.should_trim) && read.is_pending() {
+                sys::release_unfilled(buf);
+            }
+            return read;
         }
         let count = self.unread.len().min(buf.remaining());
         buf.put_slice(&self.unread[..count]);
@@ -139,14 +163,6 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if let Transport::Plain(socket, true) = &self.transport {
-            let flags = MsgFlags::from_bits_retain(nix::libc::MSG_MORE) | MsgFlags::MSG_NOSIGNAL;
-            let send = || Ok(send(socket.as_raw_fd(), buf, flags)?);
-            match socket.try_io(Interest::WRITABLE, send) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(sent),
-            }
-        }
         self.writer().poll_write(cx, buf)
     }
 
@@ -155,21 +171,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // `send` skips the file layer that `writev` passes, which costs more than a short copy.
-        match bufs {
-            [only] => self.poll_write(cx, only),
-            [head, body]
-                if head.len() + body.len() <= JOINED_BYTES_MAX
-                    && matches!(self.transport, Transport::Plain(..)) =>
-            {
-                let mut space = [MaybeUninit::uninit(); JOINED_BYTES_MAX];
-                let mut joined = ReadBuf::uninit(&mut space);
-                joined.put_slice(head);
-                joined.put_slice(body);
-                self.poll_write(cx, joined.filled())
-            }
-            _ => self.writer().poll_write_vectored(cx, bufs),
-        }
+        self.writer().poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -8,6 +8,7 @@ mod http1;
 mod http2;
 mod pool;
 mod retries;
+mod spin;
 mod upload;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -23,6 +24,7 @@ pub(crate) use self::{
     answer::Answer,
     endpoint::{Endpoint, Upstream},
     pool::Pool,
+    spin::Spinner,
 };
 use self::{
     attempt::Attempt,

@@ -13,7 +13,7 @@ use std::{
 };
 
 use tokio::{
-    net::TcpListener,
+    io::Interest,
     runtime::{self, LocalOptions},
     sync::{mpsc, oneshot},
     task::{JoinHandle, spawn_local, yield_now},
@@ -21,8 +21,15 @@ use tokio::{
 };
 
 use crate::{
-    admission::Admission, connection, dial::Dialer, port::Port, serve, sockets::Socket,
-    state::State, upstream::Pool,
+    admission::Admission,
+    connection,
+    dial::Dialer,
+    port::Port,
+    serve,
+    sockets::{self, Socket},
+    state::State,
+    sys,
+    upstream::{Pool, Spinner},
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -46,6 +53,7 @@ pub(crate) struct Worker {
     pub(crate) common: Arc<Common>,
     pub(crate) serving: serve::Local,
     pub(crate) pool: Rc<Pool>,
+    pub(crate) spinner: Spinner,
     state: RefCell<Rc<State>>,
     connections: Cell<usize>,
 }
@@ -128,6 +136,7 @@ async fn work(
         serving: serve::Local::new(&common.serving),
         common,
         pool: Rc::default(),
+        spinner: Spinner::default(),
         state: RefCell::new(Rc::new(state)),
         connections: Cell::new(0),
     });
@@ -211,13 +220,14 @@ impl Worker {
         socket: &Socket,
         local: SocketAddr,
     ) -> io::Result<std::convert::Infallible> {
-        let socket = TcpListener::from_std(socket.socket.try_clone()?)?;
+        let socket = sys::register(socket.socket.try_clone()?)?;
         loop {
             for _ in 0..ACCEPT_BATCH {
-                let (stream, peer) = match socket.accept().await {
-                    Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
-                    accepted => accepted?,
-                };
+                let (stream, peer) =
+                    match socket.async_io(Interest::READABLE, sockets::accept).await {
+                        Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
+                        accepted => accepted?,
+                    };
                 let Some(counted) = Counted::admit(self, peer.ip()) else {
                     continue;
                 };

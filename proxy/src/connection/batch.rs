@@ -36,6 +36,10 @@ impl Batch {
         }
     }
 
+    pub(super) fn trim_at_next_read(&self) {
+        self.wire.borrow_mut().stream.trim_at_next_read();
+    }
+
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let (mut wire, mut bytes) = (self.wire.borrow_mut(), self.bytes.borrow_mut());
         while let rest @ [_, ..] = &bytes[self.sent.get()..] {

@@ -58,6 +58,9 @@ impl Download {
         watch: &mut Watch,
         client: &mut Stream,
     ) -> bool {
+        if client.socket().register().is_err() {
+            return false;
+        }
         let mut open = Open::answered(session);
         loop {
             let turn = poll_fn(|cx| match self.poll_turn(cx, &mut open, client) {
@@ -79,7 +82,7 @@ impl Download {
         client: &mut Stream,
     ) -> Poll<Option<bool>> {
         for _ in 0..TURN_STEPS_MAX {
-            let step = match (self.pipe.is_empty(), client.socket()) {
+            let step = match (self.pipe.is_empty(), client.bare_socket()) {
                 (true, _) if self.body.is_end_stream() => return Poll::Ready(Some(true)),
                 (true, _) => match self.body.poll_splice(cx, &mut self.pipe) {
                     Poll::Ready(filled) => filled.is_ok(),

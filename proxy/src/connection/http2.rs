@@ -5,6 +5,7 @@ use std::{
     pin::pin,
     rc::Rc,
     task::{Poll, ready},
+    time::Duration,
 };
 
 use hyper::{server::conn::http2::Builder, service::service_fn};
@@ -24,6 +25,8 @@ const STREAMS_MAX: u32 = 100;
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 const SEND_BUFFER_BYTES: usize = 64 << 10;
+/// After this silence a connection gives up the memory of its read buffers.
+const TRIM_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stream) {
     session.note_head(false);
@@ -43,6 +46,7 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             .serve_connection(TokioIo::new(&batch), service)
     );
     let (mut has_gone_away, mut has_expired) = (false, false);
+    let mut requests_at_trim = None;
     poll_fn(|cx| {
         loop {
             if !has_gone_away && (has_expired || session.should_end()) {
@@ -53,7 +57,14 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             if matches!(batch.poll_send(cx), Poll::Ready(Err(_))) || has_ended {
                 return Poll::Ready(());
             }
-            ready!(watch.poll_expired(cx));
+            let requests = Some(session.requests_begun.get());
+            let may_trim = session.requests_open.get() == 0 && requests != requests_at_trim;
+            let silence = if may_trim { TRIM_AFTER } else { Duration::MAX };
+            if !ready!(watch.poll_silent(cx, silence)) {
+                requests_at_trim = requests;
+                batch.trim_at_next_read();
+                continue;
+            }
             if has_gone_away || session.requests_open.get() > 0 {
                 return Poll::Ready(());
             }

@@ -85,6 +85,9 @@ pub(super) fn answer(
                 response.headers_mut().insert(CONNECTION, close);
             }
         }
+        if !is_http1 {
+            response.headers_mut().values_mut().for_each(detach);
+        }
         // hyper leaves the body out only for HTTP/1.
         if is_head && !is_http1 {
             *response.body_mut() = Body::Empty;
@@ -142,6 +145,14 @@ fn join_cookies(headers: &mut HeaderMap) {
         let cookies: Vec<&[u8]> = cookies.iter().map(HeaderValue::as_bytes).collect();
         let joined = HeaderValue::from_maybe_shared(Bytes::from(cookies.join(&b"; "[..])));
         headers.insert(COOKIE, joined.expect("its parts are valid"));
+    }
+}
+
+/// Copies a value out of the endpoint's read buffer. HPACK's table keeps the value, and would keep that whole buffer.
+fn detach(value: &mut HeaderValue) {
+    if let Ok(mut copy) = HeaderValue::from_bytes(value.as_bytes()) {
+        copy.set_sensitive(value.is_sensitive());
+        *value = copy;
     }
 }
 

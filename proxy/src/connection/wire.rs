@@ -5,9 +5,13 @@ use std::{
     pin::Pin,
     rc::Rc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Sleep, sleep},
+};
 
 use super::{
     framing::{Framing, Refused},
@@ -19,6 +23,9 @@ use crate::stream::Stream;
 const MALFORMED: &[u8] = b"\0\r\n\r\n";
 /// A smaller write is no sign of life: it may only answer an HTTP/2 ping.
 const PROGRESS_BYTES_MIN: usize = 1024;
+/// How long the read after a connection's only request is put off. That read can only tell that the client has left.
+/// Most answers come sooner, so their sockets are never registered with epoll.
+const UNWATCHED_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct Wire {
     pub(super) stream: Stream,
@@ -27,6 +34,7 @@ pub(super) struct Wire {
     framing: Option<Framing>,
     /// After a refusal, the bytes that hyper has yet to get before an error.
     refusal: Option<&'static [u8]>,
+    unwatched: Option<Pin<Box<Sleep>>>,
 }
 
 impl Wire {
@@ -36,6 +44,7 @@ impl Wire {
             session: Rc::clone(session),
             framing,
             refusal: None,
+            unwatched: None,
         }
     }
 
@@ -71,6 +80,13 @@ impl AsyncRead for Wire {
         if this.session.download.borrow().is_some() {
             return Poll::Pending;
         }
+        if this.session.is_last.get()
+            && this.session.has_no_input()
+            && this.stream.socket().registered().is_none()
+        {
+            let unwatched = (this.unwatched).get_or_insert_with(|| Box::pin(sleep(UNWATCHED_MAX)));
+            ready!(unwatched.as_mut().poll(cx));
+        }
         let start = buf.filled().len();
         if this.refusal.is_none() {
             ready!(Pin::new(&mut this.stream).poll_read(cx, buf))?;
@@ -86,6 +102,10 @@ impl AsyncRead for Wire {
             session.note_head(framing.is_in_head());
             let is_whole = scanned.is_ok() && framing.is_between_requests();
             (session.requests_read).set(is_whole.then_some(framing.heads()));
+            let awaits_more = !is_whole || framing.heads() == 0;
+            if awaits_more && session.requests_begun.get() == 0 {
+                this.stream.socket().acknowledge();
+            }
             let Err(Refused(at)) = scanned else {
                 return Poll::Ready(Ok(()));
             };

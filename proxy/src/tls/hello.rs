@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use rustls::{
-    ServerConfig, ServerConnection,
+    ProtocolVersion, ServerConfig, ServerConnection,
     server::{Accepted, Acceptor, ClientHello},
 };
 use tokio::io::AsyncWriteExt;
@@ -60,9 +60,25 @@ impl Hello {
         config: ServerConfig,
     ) -> io::Result<TlsStream<Stream>> {
         stream.skip(self.length);
+        stream.socket().gather();
         let start = StartHandshake::from_parts(self.accepted, stream);
         let limit =
             |connection: &mut ServerConnection| connection.set_buffer_limit(Some(SEND_BYTES_MAX));
-        start.into_stream_with(Arc::new(config), limit).await
+        let accept = start.into_stream_with(Arc::new(config), limit);
+        match accept.into_fallible().await {
+            Ok(mut tls) => {
+                // In TLS 1.3 only the session ticket is left to send. If a request has arrived, the ticket goes with its answer.
+                let (stream, connection) = tls.get_mut();
+                let may_wait = connection.protocol_version() == Some(ProtocolVersion::TLSv1_3)
+                    && connection.alpn_protocol().is_some()
+                    && !connection.wants_read();
+                stream.socket().end_gathering(may_wait).await?;
+                Ok(tls)
+            }
+            Err((error, mut stream)) => {
+                let _alert_is_optional = stream.socket().end_gathering(false).await;
+                Err(error)
+            }
+        }
     }
 }

@@ -83,8 +83,16 @@ impl Attempt<'_> {
     ) -> Answered {
         let mut clock = Clock::new(&self.limits, source, mem::take(&mut connection.alarm));
         connection.begin(head, source);
+        let mut wait = self.client.worker.spinner.begin();
         turn::after_others().await;
-        let answered = poll_fn(|cx| clock.limit(cx, |cx| connection.poll_head(cx))).await;
+        let answered = poll_fn(|cx| {
+            let polled = clock.limit(cx, |cx| connection.poll_head(cx));
+            if polled.is_pending() {
+                wait.note_pending(cx);
+            }
+            polled
+        })
+        .await;
         let answer = answered
             .ok_or_else(|| timed_out(source))?
             .map_err(|error| {

@@ -14,7 +14,11 @@ use anyhow::{Context as _, Result};
 use fairlead_proto::proxy::{self as proto, EndpointTraffic, UpstreamTls};
 
 use super::{Failure, retries::Miss};
-use crate::{stream::Stream, tls::Connector, worker::Worker};
+use crate::{
+    stream::{Socket, Stream},
+    tls::Connector,
+    worker::Worker,
+};
 
 /// So many failures in a row eject an endpoint. Once it is back, one more is enough.
 const FAILURES_TO_EJECT: u32 = 3;
@@ -163,7 +167,7 @@ impl Upstream {
             tracing::debug!(endpoint = endpoint.name, %error, "cannot connect");
             Failure::Connect
         })?;
-        Ok((Stream::plain(socket), to.ip()))
+        Ok((Stream::plain(Socket::connected(socket)), to.ip()))
     }
 
     /// Adds TLS if the upstream asks for it, and offers `protocol` there.

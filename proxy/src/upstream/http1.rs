@@ -113,7 +113,7 @@ impl Connection {
 
     /// The same, if the request is sent, and the socket has yet to deliver all of them.
     pub(super) fn bytes_to_splice(&self) -> Option<u64> {
-        let is_bare = self.stream.socket().is_some() && self.stream.ahead().is_empty();
+        let is_bare = self.stream.bare_socket().is_some() && self.stream.ahead().is_empty();
         (self.bytes_left()).filter(|_| is_bare && self.input.is_empty() && self.encoder.is_done())
     }
 
@@ -123,7 +123,7 @@ impl Connection {
         cx: &mut Context<'_>,
         pipe: &mut Pipe,
     ) -> Poll<Result<usize, Error>> {
-        let (Some(socket), Some(left)) = (self.stream.socket(), self.bytes_to_splice()) else {
+        let (Some(socket), Some(left)) = (self.stream.bare_socket(), self.bytes_to_splice()) else {
             unreachable!("it has no bytes to splice");
         };
         Poll::Ready(match ready!(pipe.poll_fill(cx, socket, left)) {

@@ -66,13 +66,16 @@ async fn client_that_leaves_is_logged_and_counted() {
     let pod = Pod::start("a").await;
     let mut proxy = Proxy::before(&[&pod]).await;
     start_logging(&mut proxy).await;
-    let mut stream = proxy.connect(HTTP).await;
-    write(&mut stream, "GET /hang HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    until(async || pod.connections() == 1).await;
-    drop(stream);
-    until(async || !lines(&proxy).is_empty()).await;
-    assert_eq!(lines(&proxy)[0]["status"], 499);
-    assert_eq!(proxy.traffic().await.routes[0].statuses, [0, 0, 0, 1, 0]);
+    for (earlier, connection) in ["keep-alive", "close"].into_iter().enumerate() {
+        let mut stream = proxy.connect(HTTP).await;
+        let head = format!("GET /hang HTTP/1.1\r\nHost: a\r\nConnection: {connection}\r\n\r\n");
+        write(&mut stream, head).await;
+        until(async || pod.connections() > earlier).await;
+        drop(stream);
+        until(async || lines(&proxy).len() > earlier).await;
+        assert_eq!(lines(&proxy)[earlier]["status"], 499);
+    }
+    assert_eq!(proxy.traffic().await.routes[0].statuses, [0, 0, 0, 2, 0]);
 }
 
 #[tokio::test]

@@ -211,6 +211,27 @@ async fn idle_client_takes_at_most_25_kib() {
 }
 
 #[tokio::test]
+async fn idle_http2_client_shrinks_and_is_served_again() {
+    const CLIENTS: u64 = 500;
+    let pod = Pod::start("a").await;
+    let proxy = Proxy::with(secure_door(secure_site("", &[]), upstream(&[&pod]))).await;
+    let (connector, mut clients) = (connector("h2", None), Vec::new());
+    let mut memory_after = async |count| {
+        for _ in 0..count {
+            let mut client = Client::http2(shake(&proxy, &connector, "a").await.unwrap()).await;
+            assert_eq!(client.get("/bytes/1024").await.status, 200);
+            clients.push(client);
+        }
+        proxy.memory_kib()
+    };
+    let (before, _) = (memory_after(50).await, memory_after(CLIENTS).await);
+    until(async || proxy.memory_kib() < before + 30 * CLIENTS).await;
+    for client in &mut clients {
+        assert_eq!(client.get("/bytes/1024").await.body.len(), 1024);
+    }
+}
+
+#[tokio::test]
 async fn challenge_is_served_only_to_its_protocol() {
     let authority = Authority::new();
     let usual = authority.issue("shop.example");
