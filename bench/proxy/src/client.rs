@@ -3,11 +3,15 @@
 mod http1;
 mod http2;
 
-use std::{net::Ipv4Addr, sync::Arc};
+use std::{
+    io::Write as _,
+    net::{self, Ipv4Addr},
+    sync::Arc,
+};
 
 use anyhow::{Result, ensure};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, BufReader},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
@@ -43,8 +47,15 @@ impl Door {
         tls: None,
     };
 
-    async fn open(&self, buffer_bytes: usize) -> Result<Box<dyn Stream>> {
-        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await?;
+    /// Connects, and sends `first`.
+    async fn open(&self, buffer_bytes: usize, first: &[u8]) -> Result<Box<dyn Stream>> {
+        // On the loopback, a connection is established within the call. tokio would spend a turn on learning that.
+        let mut socket = net::TcpStream::connect((Ipv4Addr::LOCALHOST, self.port))?;
+        if self.tls.is_none() {
+            socket.write_all(first)?;
+        }
+        socket.set_nonblocking(true)?;
+        let socket = TcpStream::from_std(socket)?;
         let Some(tls) = &self.tls else {
             return Ok(Box::new(socket));
         };
@@ -52,7 +63,10 @@ impl Door {
         socket.set_nodelay(true)?;
         // By itself, rustls reads 4 KiB at a time.
         let socket = BufReader::with_capacity(buffer_bytes, socket);
-        Ok(Box::new(tls.connect(HOST.try_into()?, socket).await?))
+        let mut stream = tls.connect(HOST.try_into()?, socket).await?;
+        stream.write_all(first).await?;
+        stream.flush().await?;
+        Ok(Box::new(stream))
     }
 }
 

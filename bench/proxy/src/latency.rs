@@ -1,6 +1,6 @@
 //! The time of a request at a fixed rate, on kept connections without TLS.
 
-use std::time::Duration;
+use std::{process::Command, time::Duration};
 
 use anyhow::{Context, Result};
 use bench_figures::{percentile, table::Table};
@@ -12,13 +12,15 @@ use tokio::{
 
 use crate::{
     client::{Door, Http1, Request},
-    proxies::{Bench, Kind, Protocol},
+    proxies::{Bench, Kind, Protocol, Proxy},
     sample::{Pace, WARM_UP, finish},
 };
 
 const CONNECTIONS: u32 = 32;
 /// tokio's timers count milliseconds, so a client spins through the last part of its wait.
 const SPIN: Duration = Duration::from_millis(2);
+/// A sample's p99 rests on its few slowest requests, so it varies more than a rate does.
+const ROUNDS_FACTOR: u32 = 3;
 
 /// Each figure is the median of the rounds.
 #[derive(Serialize)]
@@ -38,9 +40,10 @@ pub(crate) async fn measure(
 ) -> Result<Vec<Delays>> {
     eprintln!("measure: {requests_per_s} requests a second");
     let proxies = bench.start_all(kinds).await?;
+    proxies.iter().for_each(prefer);
     let turns = proxies.iter().map(Some).chain([None]);
     let mut turns: Vec<_> = turns.map(|proxy| (proxy, Vec::new())).collect();
-    for _ in 0..pace.rounds {
+    for _ in 0..u32::from(pace.rounds) * ROUNDS_FACTOR {
         for (proxy, rounds) in &mut turns {
             let door = proxy.map_or(Door::FLOOR, |proxy| proxy.door(Protocol::Http));
             let times = sample(&door, requests_per_s, pace.time).await;
@@ -55,6 +58,22 @@ pub(crate) async fn measure(
         p99_us: percentile(rounds.iter().map(|[_, p99]| *p99), 50),
     });
     Ok(delays.collect())
+}
+
+/// Gives a proxy real-time priority. Its CPU is mostly idle, so the machine's other programs run there. Each would
+/// otherwise finish its time slice first, and decide the p99.
+fn prefer(proxy: &Proxy) {
+    let mut chrt = Command::new("chrt");
+    chrt.args([
+        "--all-tasks",
+        "--rr",
+        "--pid",
+        "1",
+        &proxy.pid().to_string(),
+    ]);
+    if !chrt.status().is_ok_and(|status| status.success()) {
+        eprintln!("measure: {} has no real-time priority", proxy.kind.name());
+    }
 }
 
 /// The microseconds of each request. They count from when it was due, so a stall counts for all that it delays.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bench_figures::table::{Table, grouped};
 use clap::ValueEnum;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use crate::{
     backend::LARGE_PATH,
     client::{Door, Request},
     proxies::{Bench, Kind, Protocol},
-    sample::{Load, Manner, Pace, Sample},
+    sample::{Load, Manner, Pace, Sample, compare},
     tls::HOST,
 };
 
@@ -88,23 +88,19 @@ pub(crate) async fn measure(
     let mut all = Vec::new();
     for &row in rows {
         eprintln!("measure: {}", row.title());
-        let (mut floor, mut samples) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for _ in 0..pace.rounds {
-            if row.protocol() == Protocol::Http {
-                floor.push(row.load(Door::FLOOR).sample(None, pace.time).await?);
-            }
-            for proxy in &proxies {
-                let load = row.load(proxy.door(row.protocol()));
-                let sample = load.sample(Some(proxy.pid()), pace.time).await;
-                let sample = sample.with_context(|| proxy.describe())?;
-                samples.entry(proxy.kind).or_default().push(sample);
-            }
+        let mut loads: Vec<_> = (proxies.iter())
+            .map(|proxy| (Some(proxy), row.load(proxy.door(row.protocol()))))
+            .collect();
+        if row.protocol() == Protocol::Http {
+            loads.push((None, row.load(Door::FLOOR)));
         }
-        let medians = (samples.iter()).map(|(kind, samples)| (*kind, Sample::median(samples)));
+        let samples = compare(&loads, pace).await?;
         all.push(Rates {
             row,
-            floor: (!floor.is_empty()).then(|| Sample::median(&floor)),
-            proxies: medians.collect(),
+            floor: samples.get(proxies.len()).copied(),
+            proxies: (proxies.iter().map(|proxy| proxy.kind))
+                .zip(samples)
+                .collect(),
         });
     }
     Ok(all)

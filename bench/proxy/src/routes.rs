@@ -17,7 +17,7 @@ use crate::{
         fairlead::{Agent, Rule},
     },
     rates::Row,
-    sample::{Pace, Sample},
+    sample::{Pace, Sample, compare},
 };
 
 const HOSTS: usize = 1_000;
@@ -58,14 +58,9 @@ pub(crate) async fn measure(bench: &Bench, pace: Pace) -> Result<Routes> {
     let kept = |proxy: &Proxy| Row::HttpKept.load(proxy.door(Protocol::Http));
     let mut spread = kept(&many);
     spread.requests = rules.iter().map(request).collect();
-    let turns = [(&few, kept(&few)), (&many, kept(&many)), (&many, spread)];
-    let mut samples = [const { Vec::new() }; 3];
-    for _ in 0..pace.rounds {
-        for ((proxy, load), samples) in turns.iter().zip(&mut samples) {
-            samples.push(load.sample(Some(proxy.pid()), pace.time).await?);
-        }
-    }
-    let [one, many_one_used, many_all_used] = samples.map(|samples| Sample::median(&samples));
+    let loads = [(&few, kept(&few)), (&many, kept(&many)), (&many, spread)];
+    let samples = compare(&loads.map(|(proxy, load)| (Some(proxy), load)), pace).await?;
+    let (one, many_one_used, many_all_used) = (samples[0], samples[1], samples[2]);
     let resident_mb = memory_kib(many.pid(), "VmRSS")? * 1024.0 / 1e6;
     let changes = change(&many, &mut agent, &rules[..CHANGES]).await?;
     Ok(Routes {

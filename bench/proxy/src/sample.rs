@@ -1,4 +1,4 @@
-//! One turn of one server under full load.
+//! Servers under full load, which take turns.
 
 use std::{
     sync::{
@@ -17,10 +17,15 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::client::{Door, Http1, Http2, Request};
+use crate::{
+    client::{Door, Http1, Http2, Request},
+    proxies::Proxy,
+};
 
 /// The time for connections to open and for pools to fill, which does not count.
-pub(crate) const WARM_UP: Duration = Duration::from_millis(200);
+pub(crate) const WARM_UP: Duration = Duration::from_millis(100);
+/// The machine's speed varies from second to second. So a sample consists of short turns, and the servers alternate.
+const TURNS: u32 = 4;
 /// How long the last answers may take.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
@@ -68,8 +73,22 @@ struct Progress {
 }
 
 impl Sample {
+    /// Combines turns of equal length into one sample.
+    fn join(turns: &[Self]) -> Self {
+        let rate: f64 = turns.iter().map(|turn| turn.requests_per_s).sum();
+        let each = |time: fn(&Self) -> f64| {
+            let times = turns.iter().map(|turn| time(turn) * turn.requests_per_s);
+            times.sum::<f64>() / rate
+        };
+        Self {
+            requests_per_s: rate / turns.len() as f64,
+            cpu_us: each(|turn| turn.cpu_us),
+            load_cpu_us: each(|turn| turn.load_cpu_us),
+        }
+    }
+
     /// Each figure's own.
-    pub(crate) fn median(samples: &[Self]) -> Self {
+    fn median(samples: &[Self]) -> Self {
         let of = |figure: fn(&Self) -> f64| percentile(samples.iter().map(figure), 50);
         Self {
             requests_per_s: of(|sample| sample.requests_per_s),
@@ -79,9 +98,25 @@ impl Sample {
     }
 }
 
+/// The median sample of each load. The proxy is `None` for a load that goes straight to the backend.
+pub(crate) async fn compare(loads: &[(Option<&Proxy>, Load)], pace: Pace) -> Result<Vec<Sample>> {
+    let mut turns = vec![Vec::new(); loads.len()];
+    for _ in 0..u32::from(pace.rounds) * TURNS {
+        for ((proxy, load), turns) in loads.iter().zip(&mut turns) {
+            let turn = load.turn(proxy.map(Proxy::pid), pace.time / TURNS).await;
+            turns.push(turn.with_context(|| proxy.map_or("no proxy".into(), Proxy::describe))?);
+        }
+    }
+    let median = |turns: &Vec<Sample>| {
+        let samples: Vec<_> = turns.chunks(TURNS as usize).map(Sample::join).collect();
+        Sample::median(&samples)
+    };
+    Ok(turns.iter().map(median).collect())
+}
+
 impl Load {
-    /// `proxy` is the id of the process behind the door, unless that is the backend. Any failed request is an error.
-    pub(crate) async fn sample(&self, proxy: Option<u32>, time: Duration) -> Result<Sample> {
+    /// Any failed request is an error.
+    async fn turn(&self, proxy: Option<u32>, time: Duration) -> Result<Sample> {
         let progress = Arc::new(Progress::default());
         let clients = (0..self.connections).map(|_| self.clone().run(Arc::clone(&progress)));
         let clients: JoinSet<_> = clients.collect();
@@ -121,9 +156,7 @@ impl Load {
             }
             Manner::New => {
                 while goes_on() {
-                    let mut connection = Http1::open(door, first).await?;
-                    connection.get(next()).await?;
-                    connection.closed().await;
+                    Http1::get_once(door, next()).await?;
                     count(1);
                 }
             }

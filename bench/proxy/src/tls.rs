@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
+    ClientConfig, DigitallySignedStruct, Error, NamedGroup, SignatureScheme,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::ring,
+    crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup, ring},
     pki_types::{CertificateDer, ServerName, UnixTime},
     version::TLS13,
 };
@@ -28,6 +28,11 @@ pub(crate) struct Certificate {
 #[derive(Debug)]
 struct Expected(CertificateDer<'static>);
 
+/// X25519 with the curve's base point as the client's share. The shared secret then equals the server's share (RFC 7748
+/// §6.1), so the client computes nothing. The server's work takes constant time, and is the same as for any client.
+#[derive(Debug)]
+struct BasePoint;
+
 impl Certificate {
     pub(crate) fn new() -> Result<Self> {
         let made = rcgen::generate_simple_self_signed([HOST.to_owned()])?;
@@ -41,7 +46,7 @@ impl Certificate {
     /// It leaves a proxy no choice: TLS 1.3, X25519, AES-128-GCM, a full handshake, and `protocol`.
     pub(crate) fn connector(&self, protocol: &str) -> Result<TlsConnector> {
         let mut provider = ring::default_provider();
-        provider.kx_groups = vec![ring::kx_group::X25519];
+        provider.kx_groups = vec![&BasePoint];
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
         let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&TLS13])?
@@ -51,6 +56,34 @@ impl Certificate {
         config.resumption = Resumption::disabled();
         config.alpn_protocols = vec![protocol.into()];
         Ok(Arc::new(config).into())
+    }
+}
+
+impl SupportedKxGroup for BasePoint {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
+        Ok(Box::new(Self))
+    }
+
+    fn name(&self) -> NamedGroup {
+        NamedGroup::X25519
+    }
+}
+
+impl ActiveKeyExchange for BasePoint {
+    fn complete(self: Box<Self>, server_share: &[u8]) -> Result<SharedSecret, Error> {
+        Ok(server_share.into())
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        &const {
+            let mut point = [0; 32];
+            point[0] = 9;
+            point
+        }
+    }
+
+    fn group(&self) -> NamedGroup {
+        NamedGroup::X25519
     }
 }
 

@@ -14,24 +14,39 @@ pub(crate) struct Http1 {
 impl Http1 {
     /// For requests that are like `request`.
     pub(crate) async fn open(door: &Door, request: &Request) -> Result<Self> {
-        let bytes = request.buffer_bytes(1);
-        Ok(Self {
-            stream: door.open(bytes).await?,
-            buffer: Vec::with_capacity(bytes),
-        })
+        Self::open_with(door, request, &[]).await
+    }
+
+    /// [`get`](Self::get) on a connection of its own. Waits until the server closes it, with or without a TLS alert.
+    pub(crate) async fn get_once(door: &Door, request: &Request) -> Result<()> {
+        let mut this = Self::open_with(door, request, &request.http1).await?;
+        check(request, this.answer().await?)?;
+        this.buffer.clear();
+        let _end = this.stream.read_buf(&mut this.buffer).await;
+        Ok(())
     }
 
     /// Fails unless the answer is a 200 with the backend's body.
     pub(crate) async fn get(&mut self, request: &Request) -> Result<()> {
-        let (status, bytes) = self.ask(request).await?;
-        ensure!(status == 200, "{} got the status {status}", request.path);
-        request.check_length(bytes)
+        check(request, self.ask(request).await?)
     }
 
     /// The answer's status, and the size of its body.
     pub(crate) async fn ask(&mut self, request: &Request) -> Result<(u16, usize)> {
         self.stream.write_all(&request.http1).await?;
         self.stream.flush().await?;
+        self.answer().await
+    }
+
+    async fn open_with(door: &Door, request: &Request, first: &[u8]) -> Result<Self> {
+        let bytes = request.buffer_bytes(1);
+        Ok(Self {
+            stream: door.open(bytes, first).await?,
+            buffer: Vec::with_capacity(bytes),
+        })
+    }
+
+    async fn answer(&mut self) -> Result<(u16, usize)> {
         self.buffer.clear();
         let head_bytes = loop {
             self.read().await?;
@@ -50,17 +65,16 @@ impl Http1 {
         Ok((status, bytes))
     }
 
-    /// Waits until the server has closed the connection, with or without TLS's alert.
-    pub(crate) async fn closed(mut self) {
-        self.buffer.clear();
-        let _end = self.stream.read_buf(&mut self.buffer).await;
-    }
-
     async fn read(&mut self) -> Result<usize> {
         let count = self.stream.read_buf(&mut self.buffer).await?;
         ensure!(count > 0, "the connection was closed");
         Ok(count)
     }
+}
+
+fn check(request: &Request, (status, bytes): (u16, usize)) -> Result<()> {
+    ensure!(status == 200, "{} got the status {status}", request.path);
+    request.check_length(bytes)
 }
 
 /// The status and the `Content-Length`.

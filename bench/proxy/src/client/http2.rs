@@ -50,7 +50,7 @@ impl Http2 {
     pub(crate) async fn open(door: &Door, request: &Request, streams: usize) -> Result<Self> {
         let bytes = request.buffer_bytes(streams);
         Ok(Self {
-            stream: door.open(bytes).await?,
+            stream: door.open(bytes, &[]).await?,
             input: Vec::with_capacity(bytes + PAYLOAD_BYTES_MAX),
             streams: Streams::new(request.clone()),
         })
