@@ -4,11 +4,14 @@
 //! As for policies, a pod's outgoing packets count before any translation, and its incoming packets
 //! after all translation. Counting a packet yields a [`Ticket`], which a shortcut keeps for the
 //! flow's later packets. The agent starts a new epoch when it flips the banks.
+//!
+//! [`usual`] counts most packets of the full path inline. Subprograms count the others.
 
 mod cells;
 mod roles;
+mod usual;
 
-use core::hint::black_box;
+use core::hint::{black_box, cold_path};
 
 use aya_ebpf::Global;
 use aya_ebpf::bindings::__sk_buff;
@@ -18,7 +21,6 @@ use fairlead_dataplane_common::history::{DENIED, Key, SERVES};
 
 use self::roles::Ends;
 use crate::frame::Frame;
-use crate::maps::HISTORY;
 use crate::parse::{self, Family, Packet, Shape};
 use crate::{fragment, receiver};
 
@@ -31,18 +33,44 @@ pub type Ticket = u16;
 /// A ticket beyond the table.
 pub const NO_TICKET: Ticket = Ticket::MAX;
 
-/// The word of the skb's `cb` that holds the sender's ticket.
-const SENT: usize = 3;
-/// The word of `cb` that holds the receiver's ticket.
-const RECEIVED: usize = 4;
+/// The local pod for which a packet counts. The number is the word of the skb's `cb` that holds its ticket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Sender = 3,
+    /// Until the packet counts here, the word holds the ticket that the sender's cell expects.
+    Receiver = 4,
+}
+
+impl End {
+    #[inline(always)]
+    fn interface(self, ctx: &TcContext) -> u32 {
+        match self {
+            Self::Sender => ctx.ifindex(),
+            Self::Receiver => receiver::ifindex(ctx),
+        }
+    }
+
+    #[inline(always)]
+    fn ticket(self, ctx: &TcContext) -> u32 {
+        // SAFETY: the context is the program's own, and `cb` is reserved for programs.
+        unsafe { (*ctx.skb.skb).cb[self as usize] }
+    }
+
+    #[inline(always)]
+    fn set_ticket(self, ctx: &TcContext, ticket: u32) {
+        // SAFETY: as in `ticket`.
+        unsafe { (*ctx.skb.skb).cb[self as usize] = ticket };
+    }
+}
 
 /// The verdict of a packet that policies let pass. All others are drop reasons.
 const ALLOWED: u32 = 0;
 /// A result of [`count_plain`] that is no ticket.
 const NOT_PLAIN: u32 = u32::MAX;
 
+/// Whether the programs count. The verifier removes the code that this rules out.
 #[inline(always)]
-fn is_on() -> bool {
+pub fn is_on() -> bool {
     HAS_HISTORY.load() != 0
 }
 
@@ -57,79 +85,110 @@ fn verdict<T>(checked: &Result<T, DropReason>) -> u32 {
 /// Counts a packet of the pod on whose veth the program runs, once its policies have `checked` it.
 #[inline(always)]
 pub fn sent<T>(ctx: &TcContext, checked: &Result<T, DropReason>) {
-    if is_on() {
-        let ticket = count(ctx.skb.skb, ctx.ifindex(), true, verdict(checked));
-        // SAFETY: the context is the program's own, and `cb` is reserved for programs.
-        unsafe { (*ctx.skb.skb).cb[SENT] = ticket };
+    if !is_on() {
+        return;
     }
+    if checked.is_ok()
+        && let Some(cell) = usual::count(ctx, End::Sender)
+    {
+        return End::Receiver.set_ticket(ctx, (!cell.partner).into());
+    }
+    cold_path();
+    count(ctx, End::Sender, verdict(checked), NO_TICKET);
+    End::Receiver.set_ticket(ctx, NO_TICKET.into());
 }
 
 /// Counts a packet for the current [`receiver`], once its policies have `checked` it.
 #[inline(always)]
 pub fn received<T>(ctx: &TcContext, checked: &Result<T, DropReason>) {
-    if is_on() {
-        let ticket = count(ctx.skb.skb, receiver::ifindex(ctx), false, verdict(checked));
-        // SAFETY: as in `sent`.
-        unsafe { (*ctx.skb.skb).cb[RECEIVED] = ticket };
+    if is_on() && (checked.is_err() || usual::count(ctx, End::Receiver).is_none()) {
+        cold_path();
+        count(ctx, End::Receiver, verdict(checked), NO_TICKET);
     }
+}
+
+/// [`received`] for an allowed packet that [`receiver::deliver_to_pod`] has addressed. If it is a local
+/// pod's and unchanged, the sender's cell usually names the receiver's.
+#[inline(always)]
+pub fn delivered(ctx: &TcContext) {
+    if !is_on() {
+        return;
+    }
+    if !receiver::is_unchanged(ctx) {
+        return received(ctx, &Ok(()));
+    }
+    // The address may have passed to another pod.
+    if let Some(cell) = cells::get(End::Receiver.ticket(ctx) >> 1)
+        && cell.key.interface() == receiver::ifindex(ctx)
+    {
+        return cells::add(ctx, cell, End::Receiver.ticket(ctx));
+    }
+    cold_path();
+    count(ctx, End::Receiver, ALLOWED, senders_ticket(ctx));
 }
 
 /// The ticket that [`sent`] got for this packet.
 #[inline(always)]
 pub fn senders_ticket(ctx: &TcContext) -> Ticket {
-    // SAFETY: as in `sent`.
-    unsafe { (*ctx.skb.skb).cb[SENT] as Ticket }
+    End::Sender.ticket(ctx) as Ticket
 }
 
-/// The ticket that [`received`] got for this packet.
+/// The ticket that [`received`] or [`delivered`] got for this packet.
 #[inline(always)]
 pub fn receivers_ticket(ctx: &TcContext) -> Ticket {
-    // SAFETY: as in `sent`.
-    unsafe { (*ctx.skb.skb).cb[RECEIVED] as Ticket }
+    End::Receiver.ticket(ctx) as Ticket
 }
 
 /// Counts a packet by a ticket of this CPU and epoch.
 #[inline(always)]
 pub fn count_again(ctx: &TcContext, ticket: Ticket) {
-    if is_on() && ticket != NO_TICKET {
-        add(ctx, ticket.into());
+    if is_on()
+        && ticket != NO_TICKET
+        && let Some(cell) = cells::get(u32::from(ticket) >> 1)
+    {
+        cells::add(ctx, cell, ticket.into());
     }
 }
 
+/// Counts any packet at one `end`, and saves its ticket. If `sender` is the packet's ticket at a local pod,
+/// that cell learns the receiver's.
 #[inline(always)]
-fn add(ctx: &TcContext, ticket: u32) {
-    if let Some(cell) = HISTORY.get_ptr_mut(ticket >> 1) {
-        // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
-        let [packets, bytes] = unsafe { &mut (*cell).counts[(ticket & 1) as usize] };
-        *packets += 1;
-        *bytes += u64::from(ctx.length());
+fn count(ctx: &TcContext, end: End, verdict: u32, sender: Ticket) {
+    let (skb, sends) = (ctx.skb.skb, end == End::Sender);
+    let mut ticket = NOT_PLAIN;
+    if verdict == ALLOWED {
+        ticket = count_plain(skb, end.interface(ctx), sends, sender.into());
     }
-}
-
-/// Counts a packet that the pod behind `interface` sends or receives, and returns its ticket.
-#[inline(always)]
-fn count(skb: *mut __sk_buff, interface: u32, sends: bool, verdict: u32) -> u32 {
-    match count_plain(skb, interface, sends, verdict) {
-        NOT_PLAIN => count_other(skb, interface, sends, verdict),
-        ticket => ticket,
+    if ticket == NOT_PLAIN {
+        ticket = count_other(skb, end.interface(ctx), sends, verdict);
     }
+    end.set_ticket(ctx, ticket);
 }
 
 /// [`count`] for an allowed packet with ports. Returns [`NOT_PLAIN`] for all others.
 #[inline(never)]
 #[unsafe(export_name = "history_count_plain")]
-extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, verdict: u32) -> u32 {
+extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, sender: u32) -> u32 {
     let ctx = &TcContext::new(skb);
     let ends = match ctx.ethertype().ok().and_then(Family::of) {
-        _ if verdict != ALLOWED => None,
         Some(Family::V4) => plain_ends(parse::ipv4(ctx, 0), interface, sends),
         Some(Family::V6) => plain_ends(parse::ipv6(ctx, 0), interface, sends),
         None => None,
     };
-    match ends {
-        Some(ends) => count_for(ctx, &ends, ends.is_pod_the_server(), 0),
-        None => NOT_PLAIN,
+    let Some(ends) = ends else {
+        return NOT_PLAIN;
+    };
+    let serves = ends.is_pod_the_server();
+    let is_usual = ends.is_usual(serves);
+    let ticket = count_for(ctx, &ends, serves, 0, is_usual);
+    // Each end has its own notes, so they may disagree about the server.
+    if is_usual
+        && (ticket ^ sender) & 1 == 0
+        && let Some(cell) = cells::get(sender >> 1)
+    {
+        cell.partner = !(ticket as Ticket);
     }
+    ticket
 }
 
 #[inline(always)]
@@ -161,12 +220,8 @@ extern "C" fn count_other(skb: *mut __sk_buff, interface: u32, sends: bool, verd
         EGRESS => false,
         _ => return NO_TICKET.into(),
     };
-    count_for(
-        ctx,
-        &ends,
-        serves,
-        if verdict == ALLOWED { 0 } else { DENIED },
-    )
+    let flags = if verdict == ALLOWED { 0 } else { DENIED };
+    count_for(ctx, &ends, serves, flags, false)
 }
 
 /// An ICMP error belongs to the flow that it quotes.
@@ -188,7 +243,7 @@ fn any_ends(
 }
 
 #[inline(always)]
-fn count_for(ctx: &TcContext, ends: &Ends, serves: bool, flags: u8) -> u32 {
+fn count_for(ctx: &TcContext, ends: &Ends, serves: bool, flags: u8, is_usual: bool) -> u32 {
     let (port, role) = match serves {
         true => (ends.own_port, SERVES),
         false => (ends.peer_port, 0),
@@ -197,8 +252,11 @@ fn count_for(ctx: &TcContext, ends: &Ends, serves: bool, flags: u8) -> u32 {
     let Some(index) = cells::index_of(&key) else {
         return NO_TICKET.into();
     };
-    // Otherwise the compiler drops the mask that shows the verifier the bounds in `add`.
+    // Otherwise the compiler drops the mask that shows the verifier the bounds in `cells::add`.
     let ticket = black_box(index << 1 | u32::from(serves == ends.sends));
-    add(ctx, ticket);
+    if let Some(cell) = cells::get(ticket >> 1) {
+        cells::add(ctx, cell, ticket);
+        cell.is_usual = is_usual.into();
+    }
     ticket
 }

@@ -14,8 +14,8 @@ use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
-    alias, border, fib, hop, inter_node, kernel, lookup, mss, node_port, pod_service, policy,
-    receiver, reply, shortcut, snat, source_ranges, track,
+    alias, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port, pod_service,
+    policy, receiver, reply, shortcut, snat, source_ranges, track,
 };
 
 /// ff02::16.
@@ -68,15 +68,14 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if next == Next::PASS {
         return fib::forward(skb).unpack_skb();
     }
-    if next.is(Stage::Admit) {
-        return policy::admit(ctx);
-    }
-    if !next.is(Stage::AdmitFlow) {
+    if !next.is(Stage::Admit) && !next.is(Stage::AdmitFlow) {
         return Ok(next);
     }
-    let next = policy::admit(ctx)?;
-    shortcut::record_pod_to_pod(skb);
-    Ok(next)
+    let action = policy::admit(ctx)?;
+    if next.is(Stage::AdmitFlow) {
+        shortcut::record_pod_to_pod(skb);
+    }
+    Ok(action)
 }
 
 /// Continues with a local pod's packet for a service, in `tc_balance`.
@@ -129,9 +128,8 @@ fn try_check_and_route(
             return Ok(Next::PASS);
         }
     }
-    if !pod.owns(&packet.flow.source)
-        && !lookup::is_router(pod.vpc, *pod.address(packet.family == Family::V4))
-    {
+    let is_own = pod.owns(&packet.flow.source);
+    if !is_own && !lookup::is_router(pod.vpc, *pod.address(packet.family == Family::V4)) {
         return Err(DropReason::Spoofed);
     }
     let config = lookup::config()?;
@@ -142,7 +140,7 @@ fn try_check_and_route(
         _ => true,
     };
     let may_cache = is_as_sent && shortcut::applies_to(&packet);
-    route(ctx, config, packet, may_cache)
+    route(ctx, config, packet, may_cache, is_as_sent && is_own)
 }
 
 /// Routes a fragment or an ICMP error that has its final source.
@@ -151,17 +149,19 @@ fn try_check_and_route(
 extern "C" fn route_translated(skb: *mut __sk_buff, vpc: u32) -> Packed {
     let ctx = &TcContext::new(skb);
     parse::of(ctx, vpc)
-        .and_then(|packet| route(ctx, lookup::config()?, packet, false))
+        .and_then(|packet| route(ctx, lookup::config()?, packet, false, false))
         .pack()
 }
 
 /// Routes a pod's packet. If `may_cache`, later packets of the flow may take a [`shortcut`].
+/// `is_unchanged` tells that it is as the pod sent it from its own address.
 #[inline(always)]
 fn route(
     ctx: &TcContext,
     config: &Config,
     mut packet: Packet,
     may_cache: bool,
+    is_unchanged: bool,
 ) -> Result<Next, DropReason> {
     let flow = &mut packet.flow;
     // A pod reaches its own node regardless of routes, because DNS and probes depend on it.
@@ -182,6 +182,9 @@ fn route(
             let endpoint =
                 lookup::endpoint(route.vpc, flow.destination).ok_or(DropReason::NoEndpoint)?;
             let next = receiver::deliver_to_pod(ctx, endpoint)?;
+            if history::is_on() && is_unchanged {
+                receiver::set_unchanged(ctx);
+            }
             Ok(if may_cache {
                 Stage::AdmitFlow.into()
             } else {

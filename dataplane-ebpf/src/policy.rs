@@ -93,14 +93,14 @@ pub fn admit_backend(ctx: &TcContext) -> Result<Next, DropReason> {
 /// Runs [`Stage::Admit`]: checks the receiver's policies and redirects the packet into the pod.
 #[inline(always)]
 pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
-    let ifindex = receiver::ifindex(ctx);
-    let checked = match receiver::is_subject(ctx) {
-        true => check(ctx.skb.skb, ifindex, false),
-        false => Ok(()),
-    };
-    history::received(ctx, &checked);
-    checked?;
-    Ok(kernel::redirect_to_peer(ifindex))
+    if receiver::is_subject(ctx)
+        && let Err(reason) = check(ctx.skb.skb, receiver::ifindex(ctx), false)
+    {
+        history::received(ctx, &Err::<(), _>(reason));
+        return Err(reason);
+    }
+    history::delivered(ctx);
+    Ok(kernel::redirect_to_peer(receiver::ifindex(ctx)))
 }
 
 /// Runs [`Stage::AdmitNode`]: checks the node's policies for a packet to the host's stack.

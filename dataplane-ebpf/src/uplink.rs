@@ -125,11 +125,12 @@ fn dispatch(skb: *mut __sk_buff, next: Next) -> Result<Next, DropReason> {
 /// one.
 #[inline(always)]
 fn admit(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
-    if !next.is(Stage::AdmitFlow) || receiver::is_subject(ctx) {
-        return policy::admit_or_defer_from_uplink(ctx, next);
+    let may_cache = next.is(Stage::AdmitFlow) && !receiver::is_subject(ctx);
+    let next = if may_cache { Stage::Admit.into() } else { next };
+    let next = policy::admit_or_defer_from_uplink(ctx, next)?;
+    if may_cache {
+        shortcut::record_node_to_pod(ctx.skb.skb);
     }
-    let next = policy::admit_or_defer(ctx, Stage::Admit.into());
-    shortcut::record_node_to_pod(ctx.skb.skb);
     Ok(next)
 }
 

@@ -1,13 +1,36 @@
 //! Finds or claims the cell of a key.
 
-use fairlead_dataplane_common::history::{CELLS, Control, Key, PROBES};
+use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::history::{CELLS, Cell, Control, Key, PROBES};
 
+use crate::frame::Frame;
 use crate::maps::{HISTORY, HISTORY_NOTES};
+
+/// The active bank and the key of the hash.
+#[inline(always)]
+pub(super) fn control() -> Option<Control> {
+    HISTORY_NOTES.get(0).copied().map(Control)
+}
+
+/// This CPU's cell at `index`.
+#[inline(always)]
+pub(super) fn get(index: u32) -> Option<&'static mut Cell> {
+    // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
+    Some(unsafe { &mut *HISTORY.get_ptr_mut(index)? })
+}
+
+/// Counts the packet in the cell of `ticket`.
+#[inline(always)]
+pub(super) fn add(ctx: &TcContext, cell: &mut Cell, ticket: u32) {
+    let [packets, bytes] = &mut cell.counts[(ticket & 1) as usize];
+    *packets += 1;
+    *bytes += u64::from(ctx.length());
+}
 
 /// The index of the cell that counts for `key`. Most keys are at their home.
 #[inline(always)]
 pub(super) fn index_of(key: &Key) -> Option<u32> {
-    let control = Control(*HISTORY_NOTES.get(0)?);
+    let control = control()?;
     let home = control.index(control.home(key));
     if HISTORY.get(home)?.key.difference(key) == 0 {
         return Some(home);
@@ -38,8 +61,7 @@ fn try_find(key: Key, control: Control) -> Option<u32> {
         key.admitted(claims(3), [claims(2), claims(1), claims(0)])
     };
     let index = probe(admitted.peer[0], admitted.peer[1], admitted.rest, control.0);
-    // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
-    let cell = unsafe { &mut *HISTORY.get_ptr_mut(index)? };
+    let cell = get(index)?;
     if index != control.overflow() && cell.key.rest == 0 {
         cell.key = admitted;
         charge(key.peer[0], key.peer[1], key.rest, control.0, 1);
@@ -69,7 +91,7 @@ extern "C" fn probe(high: u64, low: u64, rest: u64, control: u64) -> u32 {
 /// 16 bits each, the first at the top.
 #[inline(never)]
 #[unsafe(export_name = "history_charge")]
-extern "C" fn charge(high: u64, low: u64, rest: u64, control: u64, added: u64) -> u64 {
+extern "C" fn charge(high: u64, low: u64, rest: u64, control: u64, added: u32) -> u64 {
     let (peer, control) = ([high, low], Control(control));
     let [client, server, pod] = Key { peer, rest }.owners();
     let mut packed = add_claims(control.overflow(), added);
@@ -79,14 +101,11 @@ extern "C" fn charge(high: u64, low: u64, rest: u64, control: u64, added: u64) -
 }
 
 #[inline(always)]
-fn add_claims(index: u32, added: u64) -> u64 {
+fn add_claims(index: u32, added: u32) -> u64 {
     const { assert!(3 * CELLS <= u16::MAX as u32, "a sum must fit 16 bits") };
-    let Some(cell) = HISTORY.get_ptr_mut(index) else {
+    let Some(cell) = get(index) else {
         return 0;
     };
-    // SAFETY: as in `try_find`.
-    unsafe {
-        (*cell).claims += added;
-        (*cell).claims
-    }
+    cell.claims += added;
+    cell.claims.into()
 }

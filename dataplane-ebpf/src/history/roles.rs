@@ -17,6 +17,9 @@ const SERVERS: u32 = 1;
 const FLOWS: u32 = SERVERS + NOTES;
 /// The table of the latest first fragments, each with its ports in the lower half.
 const FRAGMENTS: u32 = FLOWS + NOTES;
+/// The table of addresses that have had one of the [`SERVERS`] at a port that clients use too. It
+/// shares the emptiest table.
+const HOSTS: u32 = FRAGMENTS;
 
 /// A packet as a pod sees it. Ports are in the host's byte order.
 pub(super) struct Ends {
@@ -84,15 +87,43 @@ impl Ends {
         is_own_higher == self.is_higher_the_server(is_own_higher)
     }
 
+    /// Whether the server has the lower port, and no note is about a port of the client's address that
+    /// it may use next. Its later flows to this server then need no look at the notes.
+    #[inline(always)]
+    pub(super) fn is_usual(&self, serves: bool) -> bool {
+        let is_own_higher = self.own_port >= self.peer_port;
+        if is_own_higher == serves {
+            return false;
+        }
+        let host = self.tag(self.address(is_own_higher), 0, 0);
+        note(HOSTS, host).is_some_and(|noted| *noted != host)
+    }
+
     #[inline(always)]
     fn is_higher_the_server(&self, is_own_higher: bool) -> bool {
-        let (address, high, low) = match is_own_higher {
-            true => (0, self.own_port, self.peer_port),
-            false => (self.peer_hash(), self.peer_port, self.own_port),
-        };
+        let address = self.address(is_own_higher);
+        let high = self.own_port.max(self.peer_port);
         let higher = self.tag(address, high, 0);
         let Some(server) = note(SERVERS, higher) else {
             return false;
+        };
+        let is_server = self.consult(server, higher, is_own_higher);
+        if *server == higher && high >= USUAL_PORT_MIN {
+            let host = self.tag(address, 0, 0);
+            // Every write would take the cache line from the other CPUs.
+            if let Some(noted) = note(HOSTS, host).filter(|noted| **noted != host) {
+                *noted = host;
+            }
+        }
+        is_server
+    }
+
+    /// Whether the higher port is the server's. Reads and updates `server`, the place of its tag `higher`.
+    #[inline(always)]
+    fn consult(&self, server: &mut u64, higher: u64, is_own_higher: bool) -> bool {
+        let (high, low) = match is_own_higher {
+            true => (self.own_port, self.peer_port),
+            false => (self.peer_port, self.own_port),
         };
         let is_known = *server == higher;
         let is_from_higher = is_own_higher == self.sends;
@@ -138,6 +169,12 @@ impl Ends {
     #[inline(always)]
     fn has_ports(&self) -> bool {
         self.protocol == protocol::TCP || self.protocol == protocol::UDP
+    }
+
+    /// What stands for an end's address in a tag.
+    #[inline(always)]
+    fn address(&self, is_own: bool) -> u64 {
+        if is_own { 0 } else { self.peer_hash() }
     }
 
     #[inline(always)]

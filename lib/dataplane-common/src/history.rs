@@ -53,7 +53,12 @@ pub struct Cell {
     pub counts: [[u64; 2]; 2],
     /// The number of cells taken by the [`Key::owners`] whose home is here. It is unrelated to `key`.
     /// In [`Control::overflow`], the number of all taken cells.
-    pub claims: u64,
+    pub claims: u32,
+    /// 1 if packets of this key may be counted without a look at `history_notes`.
+    pub is_usual: u16,
+    /// If the peer is a local pod: the counters of the pod's packets at that end, as the complement of
+    /// their ticket. 0 if they are unknown.
+    pub partner: u16,
 }
 map_struct!(Cell, 64);
 
@@ -77,8 +82,10 @@ impl Control {
     /// The position of a key's first choice, before it is reduced by [`Self::index`].
     #[inline(always)]
     pub const fn home(self, key: &Key) -> u32 {
-        let first = hash::mix(key.peer[0] ^ key.rest ^ self.0.rotate_left(32));
-        (hash::mix(first ^ hash::mix(key.peer[1] ^ self.0)) >> 48) as u32
+        let prefix = u64::from_be(key.peer[0]).wrapping_mul(self.0 | 1);
+        let peer = prefix ^ hash::mix(key.peer[1] ^ self.0);
+        // Only a product's top bits depend on all bits of its factors.
+        (hash::mix(peer ^ key.rest) >> (u64::BITS - CELLS.ilog2())) as u32
     }
 
     /// The index of the cell at `position`.
@@ -205,7 +212,7 @@ impl Key {
 
 #[cfg(test)]
 mod tests {
-    use core::net::Ipv4Addr;
+    use core::net::{Ipv4Addr, Ipv6Addr};
 
     use super::*;
 
@@ -217,6 +224,28 @@ mod tests {
         assert_eq!(fields, (9, address, 17, 53));
         let wide = Key::new(9, [0; 2], 0, 0, SERVES | ANY_PEER | ANY_PORT);
         assert_eq!(key.with_any_port().with_any_peer(), wide);
+    }
+
+    #[test]
+    fn neighbouring_ports_and_peers_get_different_homes() {
+        let v4 = |number| Address::from(Ipv4Addr::from(0x0af4_0000 + number));
+        let v6 = |number| Address::from(Ipv6Addr::from((0xfd00 << 112) + u128::from(number)));
+        let subnet = |number| Address::from(Ipv6Addr::from((u128::from(number) << 64) + 1));
+        let key = |peer, port| Key::new(9, words_of(&peer), 6, port, SERVES);
+        let runs: [&dyn Fn(u32) -> Key; 4] = [
+            &|number| key(v4(1), u16::try_from(number).unwrap()),
+            &|number| key(v4(number), 80),
+            &|number| key(v6(number), 80),
+            &|number| key(subnet(number), 80),
+        ];
+        for control in [0, 0x5eed_0bad_cafe_1234, 0xd1ce_7777_4321_abcd].map(Control) {
+            for (run, key) in runs.iter().enumerate() {
+                let mut is_taken = [false; CELLS as usize];
+                (0..256).for_each(|number| is_taken[control.home(&key(number)) as usize] = true);
+                let homes = is_taken.iter().filter(|is_taken| **is_taken).count();
+                assert!(homes > 200, "{homes} homes in run {run} with {control:?}");
+            }
+        }
     }
 
     #[test]

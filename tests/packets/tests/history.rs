@@ -3,10 +3,13 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use aya::Ebpf;
+use aya::maps::{PerCpuArray, PerCpuValues};
 use fairlead_dataplane::loader::{Programs, open_object};
 use fairlead_dataplane::maps::Bank;
 use fairlead_dataplane::object;
-use fairlead_dataplane_common::history::{CELLS, DENIED, Key, SERVES, SHARE, words_of};
+use fairlead_dataplane_common::history::{CELLS, Control, DENIED, Key, SERVES, SHARE, words_of};
+use fairlead_dataplane_common::maps::HISTORY;
 use fairlead_dataplane_common::protocol::{ICMP, TCP, UDP};
 use fairlead_dataplane_common::{
     DropReason, EndpointKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, mac,
@@ -113,23 +116,112 @@ fn replies_count_with_requests_under_the_servers_port() {
     }
 }
 
+/// Gives `address` to a local pod behind `ifindex`.
+fn set_local_pod(world: &mut World, address: IpAddr, ifindex: u32) {
+    let at = |address: IpAddr| EndpointKey {
+        address: address.into(),
+        vpc: 0,
+    };
+    let endpoints = &mut world.tables.endpoints;
+    let mut endpoint = endpoints.get(&at(POD_1.into()), 0).unwrap();
+    endpoint.ifindex = ifindex;
+    endpoints.insert(at(address), endpoint, 0).unwrap();
+}
+
+#[test]
+fn new_connections_count_in_the_cell_of_the_first() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    for (own, peer) in FAMILIES {
+        for serves in [false, true] {
+            let (client, server) = if serves { (peer, own) } else { (own, peer) };
+            let [web, dns] = [8_080, 53].map(|port| SocketAddr::new(server, port));
+            for port in [40_000, 40_001, 9_000, 2_000, 40_002] {
+                let client = SocketAddr::new(client, port);
+                exchange(&mut world, !serves, dual::tcp(client, web, SYN, b""));
+                exchange(&mut world, serves, dual::tcp(web, client, SYN | ACK, b""));
+                exchange(&mut world, !serves, dual::tcp(client, web, ACK, b""));
+                exchange(&mut world, !serves, dual::udp(client, dns, b"question"));
+                exchange(&mut world, serves, dual::udp(dns, client, b"answer"));
+            }
+            let role = if serves { SERVES } else { 0 };
+            let expected = [
+                (key(peer, TCP, 8_080, role), (10, 5)),
+                (key(peer, UDP, 53, role), (5, 5)),
+            ];
+            assert_eq!(packets(&mut world), HashMap::from(expected), "{client}");
+        }
+    }
+}
+
+#[test]
+fn former_servers_port_counts_as_a_clients() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let web = (POD_2, 80);
+    for port in [8_080, 50_051] {
+        let (own, caller) = ((POD_1, port), (POD_2, port - 1));
+        exchange(&mut world, false, tcp(caller, own, SYN, b""));
+        exchange(&mut world, true, tcp(own, caller, SYN | ACK, b""));
+        exchange(&mut world, true, tcp((POD_1, 40_000), web, SYN, b""));
+        exchange(&mut world, true, tcp(own, web, SYN, b""));
+        drain(&mut world);
+        exchange(&mut world, true, tcp(own, web, ACK, b""));
+        let expected = [(key(POD_2, TCP, 80, 0), (1, 0))];
+        assert_eq!(packets(&mut world), HashMap::from(expected), "{port}");
+    }
+}
+
+#[test]
+fn malformed_packet_of_a_known_flow_does_not_count() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    for (own, peer) in FAMILIES {
+        let (client, server) = (SocketAddr::new(own, 40_000), SocketAddr::new(peer, 80));
+        let frame = dual::tcp(client, server, SYN, b"data");
+        exchange(&mut world, true, frame.clone());
+        exchange(&mut world, true, frame[..frame.len() - 1].to_vec());
+        let expected = [(key(peer, TCP, 80, 0), (1, 0))];
+        assert_eq!(packets(&mut world), HashMap::from(expected));
+    }
+}
+
+#[test]
+fn local_connections_count_for_the_pod_with_the_address() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let neighbour = Ipv4Addr::new(10, 244, 1, 11);
+    for (ifindex, ports) in [(2, 40_000..40_003), (3, 40_003..40_007)] {
+        set_local_pod(&mut world, neighbour.into(), ifindex);
+        for port in ports {
+            world.run(FROM_POD, &tcp((POD_1, port), (neighbour, 80), SYN, b""));
+            let answer = tcp((POD_1, 443), (neighbour, port), SYN | ACK, b"");
+            world.run(FROM_POD, &answer);
+        }
+    }
+    let at = |ifindex, port, role| Key::new(ifindex, words_of(&POD_1.into()), TCP, port, role);
+    let expected = [
+        (key(neighbour, TCP, 80, 0), (7, 0)),
+        (at(2, 80, SERVES), (3, 0)),
+        (at(3, 80, SERVES), (4, 0)),
+        (key(neighbour, TCP, 443, SERVES), (0, 7)),
+        (at(2, 443, 0), (0, 3)),
+        (at(3, 443, 0), (0, 4)),
+    ];
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
 #[test]
 fn packet_between_local_pods_counts_at_both_with_its_bytes() {
     let Some(mut world) = world() else {
         return;
     };
     let neighbour = Ipv4Addr::new(10, 244, 1, 11);
-    let at = |address: Ipv4Addr| EndpointKey {
-        address: address.into(),
-        vpc: 0,
-    };
-    let mut endpoint = world.tables.endpoints.get(&at(POD_1), 0).unwrap();
-    endpoint.ifindex = 2;
-    world
-        .tables
-        .endpoints
-        .insert(at(neighbour), endpoint, 0)
-        .unwrap();
+    set_local_pod(&mut world, neighbour.into(), 2);
     let frame = tcp((POD_1, 40_000), (neighbour, 80), ACK, b"data");
     for _ in 0..3 {
         assert_eq!(world.run(FROM_POD, &frame).verdict, Verdict::Redirect);
@@ -246,6 +338,62 @@ fn scan_is_summarized_and_leaves_cells_for_others() {
     // In a bank that is half full, about one key in forty finds all its cells taken.
     let is_named = |client: &&Ipv4Addr| bank.counts.contains_key(&key(**client, TCP, 80, SERVES));
     assert!(clients.iter().filter(is_named).count() >= clients.len() * 3 / 4);
+}
+
+/// Writes a cell for every CPU, and returns the number of CPUs.
+fn write_cell(ebpf: &mut Ebpf, index: u32, words: [u64; 8]) -> u64 {
+    let map = ebpf.map_mut(HISTORY).unwrap();
+    let mut cells = PerCpuArray::<_, [u64; 8]>::try_from(map).unwrap();
+    let cpus = cells.get(&index, 0).unwrap().len();
+    let values = PerCpuValues::try_from(vec![words; cpus]).unwrap();
+    cells.set(index, values, 0).unwrap();
+    cpus as u64
+}
+
+#[test]
+fn older_agents_cells_are_counted_on_and_drained() {
+    if world().is_none() {
+        return;
+    }
+    let capacities = Capacities {
+        has_history: true,
+        ..packet_tests::CAPACITIES
+    };
+    let mut ebpf = open_object(object::embedded().unwrap(), None, capacities).unwrap();
+    // An older agent had another hash, so only the first key is at its home.
+    let (control, ports) = (Control(0), [80, 443]);
+    let keys = ports.map(|port| key(POD_2, TCP, port, 0));
+    let home = control.home(&keys[0]);
+    // Its cell has the key, the packets and bytes of both directions, and 64 bits of claims.
+    for (position, key) in (home..).zip(keys) {
+        let words = [key.peer[0], key.peer[1], key.rest, 5, 500, 7, 700, 2];
+        write_cell(&mut ebpf, control.index(position), words);
+    }
+    let cpus = write_cell(&mut ebpf, control.overflow(), [0, 0, 0, 0, 0, 0, 0, 2]);
+    let (programs, tables) = Programs::of(ebpf).unwrap();
+    let mut world = World::of(programs, tables);
+    world.set_adjacent(1, true);
+
+    for port in ports {
+        for client_port in 40_000..40_003 {
+            let (client, server) = ((POD_1, client_port), (POD_2, port));
+            exchange(&mut world, true, tcp(client, server, SYN, b""));
+            exchange(&mut world, false, tcp(server, client, SYN | ACK, b""));
+        }
+    }
+    let length = tcp((POD_1, 40_000), (POD_2, 80), SYN, b"").len() as u64;
+    let bank = drain(&mut world);
+    assert_eq!((bank.counts.len(), bank.lost_packets), (2, 0));
+    for key in keys {
+        let counts = bank.counts[&key];
+        assert_eq!(
+            (counts.packets, counts.bytes, counts.reply_packets),
+            (5 * cpus + 3, 500 * cpus + 3 * length, 7 * cpus + 3)
+        );
+    }
+    for _ in 0..2 {
+        assert_eq!(drain(&mut world), Bank::default());
+    }
 }
 
 #[test]
