@@ -3,7 +3,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::{
+    borrow::Borrow,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    thread,
+};
 
 use fairlead_api::{
     resource::{Column, Resource},
@@ -20,6 +24,10 @@ use crate::{
     pods::{Pods, is_node},
     protocol::{Heading, Source, State, Update, View},
 };
+
+/// Fewer objects are not worth another thread.
+const OBJECTS_PER_THREAD_MIN: usize = 1_000;
+const THREADS_MAX: usize = 4;
 
 /// One subscription's objects. A change costs one object's work, and only the window's rows are rendered.
 pub struct List {
@@ -146,6 +154,40 @@ impl List {
         self.place(Box::new(item), now);
     }
 
+    /// [`put`](Self::put) for the objects of a first listing. A page waits for that, so several threads read a long one.
+    pub fn put_all<E: Borrow<Entry> + Sync>(
+        &mut self,
+        resource: &Resource,
+        entries: &[E],
+        now: Timestamp,
+    ) {
+        let read = |entries: &[E]| {
+            let (mut items, mut matches) = (Vec::new(), Matches::of(&self.view));
+            for entry in entries {
+                let (mut item, metadata) = Item::read(resource, Entry::clone(entry.borrow()));
+                if self.admits(metadata.controller()) {
+                    self.rank(&mut item, now);
+                    matches.add(&item);
+                    items.push((item.entry.key.clone(), Box::new(item)));
+                }
+            }
+            (items, matches)
+        };
+        let parts = in_parts(entries, read);
+        self.items
+            .reserve(parts.iter().map(|(items, _)| items.len()).sum());
+        for (items, matches) in parts {
+            for (key, mut item) in items {
+                self.last_id += 1;
+                item.id = self.last_id;
+                if let Some(old) = self.items.insert(key, item) {
+                    self.matches.remove(&old);
+                }
+            }
+            self.matches.append(matches);
+        }
+    }
+
     /// Removes an object, if the list has it.
     pub fn remove(&mut self, key: &Key) {
         self.take(key);
@@ -244,9 +286,13 @@ impl List {
         Some(item)
     }
 
+    fn rank(&self, item: &mut Item, now: Timestamp) {
+        item.joined_health = self.pods.as_ref().and_then(|pods| pods.health(item));
+        item.rank = self.order.rank(item, now);
+    }
+
     fn place(&mut self, mut item: Box<Item>, now: Timestamp) {
-        item.joined_health = self.pods.as_ref().and_then(|pods| pods.health(&item));
-        item.rank = self.order.rank(&item, now);
+        self.rank(&mut item, now);
         self.matches.add(&item);
         self.items.insert(item.entry.key.clone(), item);
     }
@@ -322,6 +368,13 @@ impl Matches {
         }
     }
 
+    fn append(&mut self, mut other: Self) {
+        for (state, count) in other.counts {
+            *self.counts.entry(state).or_default() += count;
+        }
+        self.sorted.append(&mut other.sorted);
+    }
+
     fn remove(&mut self, item: &Item) {
         if !item.has_words(&self.words) {
             return;
@@ -333,4 +386,25 @@ impl Matches {
         self.sorted
             .remove(&(item.rank.clone(), item.entry.key.clone()));
     }
+}
+
+/// Cuts `all` into parts, and does the `work` for each on a thread of its own. The calling thread takes the first part.
+fn in_parts<E: Sync, T: Send>(all: &[E], work: impl Fn(&[E]) -> T + Sync) -> Vec<T> {
+    let wanted = (all.len() / OBJECTS_PER_THREAD_MIN).min(THREADS_MAX);
+    if wanted < 2 {
+        return vec![work(all)];
+    }
+    let threads = wanted.min(thread::available_parallelism().map_or(1, usize::from));
+    let size = all.len().div_ceil(threads);
+    let (first, rest) = all.split_at(size);
+    let work = &work;
+    thread::scope(|scope| {
+        let others = Vec::from_iter(
+            rest.chunks(size)
+                .map(|part| scope.spawn(move || work(part))),
+        );
+        let others =
+            (others.into_iter()).map(|other| other.join().expect("reading does not panic"));
+        [work(first)].into_iter().chain(others).collect()
+    })
 }

@@ -1,6 +1,6 @@
 //! Carries the objects of one watch into a list.
 
-use std::{borrow::Cow, pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use fairlead_access::User;
 use fairlead_api::status::Status;
@@ -130,13 +130,13 @@ impl Feed {
                 api.view(resource)
                     .select(&snapshot, (&prefix, None), &selection, usize::MAX);
             let (entries, now) = (selected.await?, Timestamp::now());
-            if role == Role::Pods {
-                list.expect_pods();
-            }
-            for entry in entries {
-                match role {
-                    Role::Rows => list.put(resource, Cow::into_owned(entry), now),
-                    Role::Pods => list.change_pod(None, Some(&*entry), now),
+            match role {
+                Role::Rows => list.put_all(resource, &entries, now),
+                Role::Pods => {
+                    list.expect_pods();
+                    for entry in &entries {
+                        list.change_pod(None, Some(entry), now);
+                    }
                 }
             }
             Ok::<_, Status>(watch)

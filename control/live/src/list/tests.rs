@@ -80,6 +80,19 @@ fn sent(list: &mut List, field: &str) -> Value {
 }
 
 #[test]
+fn long_listing_is_sorted_and_counted_as_a_whole() {
+    let named = |number: usize| entry(&POD, &format!("p-{number}"), pod(number % 1_000 == 999));
+    let entries = Vec::from_iter((0..3 * OBJECTS_PER_THREAD_MIN).map(named));
+    let mut list = list(&[&POD], json!({}), json!({"limit": 4}));
+    put_pod(&mut list, 0, true);
+    list.put_all(&POD, &entries, NOW);
+    let update = list.update(NOW).unwrap();
+    let names = Vec::from_iter(update.rows.iter().map(|row| row["name"].clone()));
+    assert_eq!(names, ["p-999", "p-1999", "p-2999", "p-0"]);
+    assert_eq!((update.total, update.counts[&State::Failing]), (3_000, 3));
+}
+
+#[test]
 fn view_filters_sorts_and_pages() {
     for (wanted, names) in [
         (json!({"limit": 3}), json!(["p-7", "p-0", "p-1"])),
