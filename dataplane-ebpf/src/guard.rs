@@ -5,7 +5,7 @@
 //! its own cells for rates, and no packet is charged twice to one.
 
 use core::hint;
-use fairlead_dataplane_common::guard::rate::{self, Key};
+use fairlead_dataplane_common::guard::rate::{self, Change, Key};
 use fairlead_dataplane_common::guard::{self, Costs, Lists, NODE_SLOT, ROOT, Role, Root, table};
 use fairlead_dataplane_common::{Address, CONFIG_NODE_GUARD, Config, DropReason, protocol};
 
@@ -27,6 +27,8 @@ const OF_CELL: u32 = 7;
 const NEEDS_ALLOWING: u32 = 8;
 /// Rate limits apply.
 const IS_LIMITED: u32 = 16;
+/// The position of a number of lists, above these flags.
+const COUNT_SHIFT: u32 = 8;
 
 /// Applies the guards of the node and of the service in `slot` to a packet of `client`.
 #[inline(always)]
@@ -61,36 +63,39 @@ pub fn check_node<F: Frame>(config: &Config, packet: &Packet) -> Result<(), Drop
 
 /// Counts a SYN for the service in `slot`, which may use cookies. Returns whether it uses them now.
 #[inline(always)]
-pub fn uses_cookies(config: &Config, slot: u32) -> bool {
-    exceeds_threshold(config, slot).unwrap_or(false)
+pub fn uses_cookies(slot: u32) -> bool {
+    exceeds_threshold(slot).unwrap_or(false)
 }
 
 #[inline(always)]
-fn exceeds_threshold(config: &Config, slot: u32) -> Option<bool> {
+fn exceeds_threshold(slot: u32) -> Option<bool> {
     let root = Root(word(ROOT)?);
     if slot >= root.slots() {
         return None;
     }
     let cost = word(root.at() + guard::offset_of(slot) + 2)? as u32;
-    if cost == 0 {
-        return Some(true);
+    let (key, now) = (Key::of_threshold(slot), now());
+    Some(
+        cost == 0
+            || key.is_flooded(cell(key, 0)?, now)
+            || key.is_flooded(cell(key, 1)?, now)
+            || meter(slot, cost) != 0,
+    )
+}
+
+/// Counts a SYN of this `cost`. Returns 1 if it exceeds the threshold of `slot`.
+#[inline(never)]
+#[unsafe(export_name = "guard_meter")]
+extern "C" fn meter(slot: u32, cost: u32) -> u32 {
+    let key = Key::of_threshold(slot);
+    let Some(cells) = cells(key) else {
+        return 0;
+    };
+    let (exceeds, change) = key.meter(cells, now(), cost);
+    if let Some(change) = change {
+        store(key, change);
     }
-    // No source's limit has the top bit.
-    let key = Key::new(&config.seed, 0, !slot);
-    let first = RATES.get_ptr_mut(key.index())?;
-    let second = RATES.get_ptr_mut(key.index() + 1)?;
-    let now = rate::ticks(kernel::jiffies(), recent::periods_in_a_jiffy());
-    // SAFETY: as in `Source::charge`.
-    unsafe {
-        let (exceeds, change) =
-            key.meter([first.read_volatile(), second.read_volatile()], now, cost);
-        match change {
-            Some((false, cell)) => first.write_volatile(cell),
-            Some((true, cell)) => second.write_volatile(cell),
-            None => {}
-        }
-        Some(exceeds)
-    }
+    exceeds.into()
 }
 
 #[inline(always)]
@@ -116,12 +121,7 @@ extern "C" fn check(high: u64, low: u64, slot: u32, traits: u32) -> Packed {
     } else {
         Source { high, low, traits }
     };
-    let root = Root(word(ROOT).unwrap_or(0));
-    let mut reason = source.judge(root, NODE_SLOT);
-    if reason.is_none() && slot != NODE_SLOT {
-        reason = source.judge(root, slot);
-    }
-    reason.map_or(Ok(0_u32), Err).pack()
+    source.check(slot).map(|()| 0_u32).pack()
 }
 
 /// An address as [`table::contains`] takes it, and the flags of its packet.
@@ -132,14 +132,19 @@ struct Source {
 }
 
 impl Source {
+    #[inline(always)]
+    fn check(&self, slot: u32) -> Result<(), DropReason> {
+        let config = lookup::config()?;
+        if slot != NODE_SLOT && config.more_flags & CONFIG_NODE_GUARD != 0 {
+            self.judge(config, NODE_SLOT).map_or(Ok(()), Err)?;
+        }
+        self.judge(config, slot).map_or(Ok(()), Err)
+    }
+
     /// The reason for which the guard of `slot` drops the packet, if it does.
     #[inline(always)]
-    fn judge(&self, root: Root, slot: u32) -> Option<DropReason> {
-        if slot >= root.slots() {
-            return None;
-        }
-        let index = root.at() + guard::offset_of(slot);
-        let lists = Lists(word(index + 1)?);
+    fn judge(&self, config: &Config, slot: u32) -> Option<DropReason> {
+        let (root, lists, costs) = record(slot)?;
         let reason = if self.is_in(root, lists, Role::Block) {
             DropReason::SourceBlocked
         } else if self.traits & NEEDS_ALLOWING != 0
@@ -148,70 +153,98 @@ impl Source {
         {
             DropReason::SourceNotListed
         } else {
-            self.charge(slot, Costs(word(index)?))?
+            self.charge(config, slot, costs)?
         };
         (!self.is_in(root, lists, Role::Exempt)).then_some(reason)
     }
 
     #[inline(always)]
     fn is_in(&self, root: Root, lists: Lists, role: Role) -> bool {
-        let first = root.at() + lists.offset(role);
-        for position in 0..Lists::COUNT_MAX {
-            // Otherwise the compiler counts down from the lesser bound, and Linux 6.1 sees no end of that.
-            if position >= hint::black_box(lists.count(role)) {
-                break;
-            }
-            if list_contains(
-                root.at(),
-                first + position,
-                self.high,
-                self.low,
-                self.traits,
-            ) != 0
-            {
-                return true;
-            }
+        let count = lists.count(role);
+        count != 0 && {
+            let (first, kind) = (lists.offset(role), count << COUNT_SHIFT | self.traits);
+            lists_contain(self.high, self.low, root.at(), first, kind) != 0
         }
-        false
     }
 
     /// Charges the packet to its source: an IPv4 address, or an IPv6 /64. Returns the reason if it exceeds the limit.
     #[inline(always)]
-    fn charge(&self, slot: u32, costs: Costs) -> Option<DropReason> {
+    fn charge(&self, config: &Config, slot: u32, costs: Costs) -> Option<DropReason> {
         let opens = self.traits & OPENS != 0;
         let cost = costs.of(opens);
         if cost == 0 || self.traits & IS_LIMITED == 0 {
             return None;
         }
+        let now = now();
         let limit = slot << OF_CELL.count_ones() | self.traits & OF_CELL;
-        let key = Key::new(&lookup::config().ok()?.seed, self.high, limit);
-        let first = RATES.get_ptr_mut(key.index())?;
-        let second = RATES.get_ptr_mut(key.index() + 1)?;
-        let now = rate::ticks(kernel::jiffies(), recent::periods_in_a_jiffy());
-        // SAFETY: both are aligned words of a live map. CPUs that race may lose a charge, which lets one more packet pass.
-        unsafe {
-            match key.charge([first.read_volatile(), second.read_volatile()], now, cost) {
-                Some((false, cell)) => first.write_volatile(cell),
-                Some((true, cell)) => second.write_volatile(cell),
-                None if opens => return Some(DropReason::ConnectionRateExceeded),
-                None => return Some(DropReason::PacketRateExceeded),
-            }
+        let key = Key::new(&config.seed, self.high, limit);
+        match key.charge(cells(key)?, now, cost) {
+            Some(change) => store(key, change),
+            None if opens => return Some(DropReason::ConnectionRateExceeded),
+            None => return Some(DropReason::PacketRateExceeded),
         }
         None
     }
 }
 
-/// 1 if the list whose word is at `index`, in the image at `image`, contains the source.
+/// 1 if a list contains the source. The lists' words begin at the offset `first` of the image at `image`. `kind` has
+/// their number, and the source's flags.
 #[inline(never)]
-#[unsafe(export_name = "guard_list_contains")]
-extern "C" fn list_contains(image: u32, index: u32, high: u64, low: u64, traits: u32) -> u32 {
-    let tables = word(index).unwrap_or(0);
-    let shift = if traits & IS_V4 != 0 { 32 } else { 0 };
-    let offset = (tables >> shift) as u32;
-    u32::from(offset != 0 && table::contains(word, image + offset, high, low))
+#[unsafe(export_name = "guard_lists_contain")]
+extern "C" fn lists_contain(high: u64, low: u64, image: u32, first: u32, kind: u32) -> u32 {
+    for position in 0..Lists::COUNT_MAX {
+        // Otherwise the compiler counts down from the lesser bound, and Linux 6.1 sees no end of that. It would also
+        // keep each part of `kind` on the stack.
+        let kind = hint::black_box(kind);
+        if position >= kind >> COUNT_SHIFT {
+            break;
+        }
+        let shift = if kind & IS_V4 != 0 { 32 } else { 0 };
+        let offset = (word(image + first + position).unwrap_or(0) >> shift) as u32;
+        if offset != 0 && table::contains(word, image + offset, high, low) {
+            return 1;
+        }
+    }
+    0
+}
+
+/// The image in force, and its guard for `slot`.
+#[inline(always)]
+fn record(slot: u32) -> Option<(Root, Lists, Costs)> {
+    let root = Root(word(ROOT)?);
+    if slot >= root.slots() {
+        return None;
+    }
+    let index = root.at() + guard::offset_of(slot);
+    Some((root, Lists(word(index + 1)?), Costs(word(index)?)))
 }
 
 #[inline(always)]
 fn word(index: u32) -> Option<u64> {
     GUARDS.get(index).copied()
+}
+
+#[inline(always)]
+fn now() -> u64 {
+    rate::ticks(kernel::jiffies(), recent::periods_in_a_jiffy())
+}
+
+#[inline(always)]
+fn cells(key: Key) -> Option<[u64; 2]> {
+    Some([cell(key, 0)?, cell(key, 1)?])
+}
+
+#[inline(always)]
+fn cell(key: Key, position: u32) -> Option<u64> {
+    // SAFETY: an aligned word of a live map.
+    Some(unsafe { RATES.get_ptr(key.index() + position)?.read_volatile() })
+}
+
+/// CPUs that race may lose a charge, which lets one more packet pass.
+#[inline(always)]
+fn store(key: Key, (position, cell): Change) {
+    if let Some(place) = RATES.get_ptr_mut(key.index() + position) {
+        // SAFETY: an aligned word of a live map.
+        unsafe { place.write_volatile(cell) };
+    }
 }

@@ -1,6 +1,6 @@
 //! XDP on an uplink: balances packets for VIPs and passes all others.
 
-use aya_ebpf::bindings::xdp_action::XDP_PASS;
+use aya_ebpf::bindings::xdp_action::{XDP_PASS, XDP_TX};
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
 use fairlead_dataplane_common::{
@@ -120,9 +120,8 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
     } else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {
-            match cookie::answer(ctx)? {
-                cookie::NOT_ANSWERED => {}
-                action => return Ok(action),
+            if cookie::answer(ctx, packet)? {
+                return Ok(XDP_TX);
             }
         } else if nat::may_use_fast_path(table.service, frontend, packet) {
             match nat::fast_request_xdp(ctx)? {

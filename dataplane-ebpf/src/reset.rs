@@ -8,13 +8,14 @@ use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::helpers::{bpf_skb_change_tail, bpf_xdp_adjust_tail};
 use aya_ebpf::programs::{TcContext, XdpContext};
 use core::mem;
-use fairlead_dataplane_common::{DropReason, FlowKey, ServiceEntry, checksum, protocol};
+use fairlead_dataplane_common::{Address, DropReason, FlowKey, ServiceEntry, checksum, protocol};
 
 use crate::frame::{Frame, is_checksum_offloaded, is_dr_frame, pull, read};
 use crate::header::{Ipv4, Ipv6, NETWORK, Tcp};
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::Next;
 use crate::verdict::{Pack, Packed, Refusal};
+use crate::wire::set_word;
 use crate::{kernel, lookup, stats, track, vlan};
 
 /// The length of a reset segment, which has no options and no data.
@@ -150,7 +151,7 @@ fn reset_header<F: Frame>(frame: &F, packet: &Packet) -> Result<(Tcp, u64), Drop
         checksum: 0,
         urgent: 0,
     };
-    let pseudo = pseudo_header(flow, SEGMENT);
+    let pseudo = pseudo_header(packet.family, flow, SEGMENT);
     reset.checksum = !checksum::fold(pseudo + reset.sum());
     Ok((reset, pseudo))
 }
@@ -158,50 +159,62 @@ fn reset_header<F: Frame>(frame: &F, packet: &Packet) -> Result<(Tcp, u64), Drop
 /// The sum of the pseudo header for a segment of `length` bytes (RFC 9293 §3.1, RFC 8200 §8.1). The families differ only in
 /// field widths, which do not affect the sum.
 #[inline(always)]
-pub fn pseudo_header(flow: &FlowKey, length: usize) -> u64 {
-    flow.source.sum()
-        + flow.destination.sum()
+pub fn pseudo_header(family: Family, flow: &FlowKey, length: usize) -> u64 {
+    let sum = |address: &Address| {
+        let [first, second, third, fourth] = address.words;
+        match family {
+            Family::V4 => u64::from(fourth),
+            Family::V6 => {
+                u64::from(first) + u64::from(second) + u64::from(third) + u64::from(fourth)
+            }
+        }
+    };
+    sum(&flow.source)
+        + sum(&flow.destination)
         + u64::from((length as u16).to_be())
         + u64::from(u16::from(protocol::TCP).to_be())
 }
 
-/// Writes the fixed headers of a segment without data, addressed to the packet's sender.
+/// Writes the headers of a reset over those of the packet that it answers.
 #[inline(always)]
-pub fn write<F: Frame>(frame: &F, packet: &Packet, tcp: Tcp) -> Result<(), DropReason> {
-    let flow = &packet.flow;
-    let segment = tcp.header_length() as usize;
+fn write<F: Frame>(frame: &F, packet: &Packet, tcp: Tcp) -> Result<(), DropReason> {
+    address_back(frame, packet.family, &packet.flow, SEGMENT)?;
+    frame.write(packet.family.transport(), tcp)
+}
+
+/// Writes the Ethernet and IP headers of a segment of `length` bytes, which answers a packet of `flow`.
+#[inline(always)]
+pub fn address_back<F: Frame>(
+    frame: &F,
+    family: Family,
+    flow: &FlowKey,
+    length: usize,
+) -> Result<(), DropReason> {
+    let FlowKey {
+        source,
+        destination,
+        ..
+    } = flow;
     frame.swap_macs()?;
-    match packet.family {
+    match family {
         Family::V4 => {
-            let ip: *mut Ipv4 = frame.header(NETWORK)?;
-            let length = mem::size_of::<Ipv4>() + segment;
-            // SAFETY: as above.
-            unsafe {
-                *ip = Ipv4::plain(
-                    protocol::TCP,
-                    length as u16,
-                    flow.destination.v4_word(),
-                    flow.source.v4_word(),
-                );
-            }
+            let length = (size_of::<Ipv4>() + length) as u16;
+            let (from, to) = (destination.v4_word(), source.v4_word());
+            frame.write(NETWORK, Ipv4::plain(protocol::TCP, length, from, to))
         }
         Family::V6 => {
             let ip: *mut Ipv6 = frame.header(NETWORK)?;
+            let [high, low] = (length as u16).to_be_bytes();
             // SAFETY: `header` checked the bounds.
             unsafe {
-                *ip = Ipv6 {
-                    version_class_label_be: (6_u32 << 28).to_be(),
-                    payload_length_be: (segment as u16).to_be(),
-                    next_header: protocol::TCP,
-                    hop_limit: Ipv4::TTL,
-                    source: flow.destination.words,
-                    destination: flow.source.words,
-                };
+                set_word::<0, _>(ip, (6_u32 << 28).to_be());
+                set_word::<4, _>(
+                    ip,
+                    u32::from_ne_bytes([high, low, protocol::TCP, Ipv4::TTL]),
+                );
+                Ipv6::set_addresses(ip, &destination.words, &source.words);
             }
+            Ok(())
         }
     }
-    let header: *mut Tcp = frame.header(packet.family.transport())?;
-    // SAFETY: `header` checked the bounds.
-    unsafe { *header = tcp };
-    Ok(())
 }

@@ -85,7 +85,7 @@ fn syn_ack_offers_the_options_that_the_client_has() {
     };
     let both = [1, 3, 3, 7, 1, 1, 4, 2];
     // Each case: the SYN's options, the SYN-ACK's after its MSS, and the cookie's lowest six bits.
-    let cases: [(&str, &[u8], [u8; 8], u8); 6] = [
+    let cases: [(&str, &[u8], [u8; 8], u8); 9] = [
         ("none", &[], [1; 8], 0),
         (
             "Linux",
@@ -106,6 +106,21 @@ fn syn_ack_offers_the_options_that_the_client_has() {
             &[1, 2, 4, 4, 196, 4, 2, 0],
             [1, 1, 1, 1, 1, 1, 4, 2],
             0x11,
+        ),
+        ("only an MSS", &[2, 4, 5, 180], [1; 8], 0x30),
+        (
+            "Windows' length in another order",
+            &[2, 4, 5, 120, 1, 1, 4, 2, 1, 3, 3, 8],
+            both,
+            0x2b,
+        ),
+        (
+            "Linux's length without SACK",
+            &[
+                2, 4, 5, 180, 1, 1, 8, 10, 0, 0, 0, 9, 0, 0, 0, 0, 1, 3, 3, 10,
+            ],
+            [1, 3, 3, 7, 1, 1, 1, 1],
+            0x3e,
         ),
         ("a length of 0", &[9, 0, 4, 2], [1; 8], 0),
         ("an option beyond the header", &[1, 1, 3, 3], [1; 8], 0),
@@ -129,7 +144,7 @@ fn syn_ack_offers_the_options_that_the_client_has() {
             );
         }
     }
-    assert_eq!((world.counter(Counter::CookieSent), world.flows()), (12, 0));
+    assert_eq!((world.counter(Counter::CookieSent), world.flows()), (18, 0));
 }
 
 #[test]

@@ -11,6 +11,11 @@ use crate::{hash, recent};
 const TICK_BITS: u32 = 6;
 /// The ticks of one second, which is also the most debt.
 const SECOND: u64 = (1 << (32 + TICK_BITS)) / recent::PERIOD_SECONDS as u64;
+/// Above this debt, packets add no more debt to a threshold's cell.
+const FLOODED: u64 = SECOND + SECOND / 2;
+/// A larger debt counts as none, because a time in the past wraps to a large number. The limit has a margin, because
+/// another CPU may have read a later jiffy.
+const DEBT_MAX: u64 = 2 * SECOND;
 /// The bits of a cell that hold the tag. The time in the others wraps after 85 hours.
 const TAG_BITS: u32 = 16;
 const TAG_MASK: u64 = (1 << TAG_BITS) - 1;
@@ -29,6 +34,9 @@ pub const fn ticks(jiffies: u64, periods_per_jiffy: u32) -> u64 {
     jiffies.wrapping_mul(periods_per_jiffy as u64) << TICK_BITS
 }
 
+/// The position of a cell in its pair, and its new content.
+pub type Change = (u32, u64);
+
 /// The hash of a source under one limit.
 #[derive(Clone, Copy, Debug)]
 pub struct Key(u64);
@@ -42,48 +50,59 @@ impl Key {
         ))
     }
 
+    /// The key of a service's threshold for cookies. It needs no seed, because no sender can choose its own cells.
+    #[inline(always)]
+    pub const fn of_threshold(slot: u32) -> Self {
+        Self(hash::mix(!slot as u64))
+    }
+
     /// The index in `rates` of its first cell. The second follows.
     #[inline(always)]
     pub const fn index(self) -> u32 {
         (self.0 >> 32) as u32 & (RATE_CELLS - 2)
     }
 
-    /// Charges a packet to a pair of `cells`. Returns whether the second cell changes, and the new content. `None`
-    /// means that the packet exceeds the limit.
+    /// Charges a packet to a pair of `cells`. `None` means that the packet exceeds the limit.
     #[inline(always)]
-    pub const fn charge(self, cells: [u64; 2], now: u64, cost: u32) -> Option<(bool, u64)> {
-        let (is_second, debt) = self.find(cells, now);
+    pub const fn charge(self, cells: [u64; 2], now: u64, cost: u32) -> Option<Change> {
+        let (position, debt) = self.find(cells, now);
         let debt = debt + cost as u64;
         if debt > SECOND {
             return None;
         }
-        Some((is_second, self.cell(now, debt)))
+        Some((position, self.cell(now, debt)))
     }
 
     /// Like [`Self::charge`] for a threshold, and also returns whether it is exceeded. Excess packets add up to half a
     /// second of further debt. So all packets of a flood exceed it, and CPUs seldom write the cell.
     #[inline(always)]
-    pub const fn meter(self, cells: [u64; 2], now: u64, cost: u32) -> (bool, Option<(bool, u64)>) {
-        let (is_second, before) = self.find(cells, now);
+    pub const fn meter(self, cells: [u64; 2], now: u64, cost: u32) -> (bool, Option<Change>) {
+        let (position, before) = self.find(cells, now);
         let debt = before + cost as u64;
-        if before > SECOND + SECOND / 2 || debt > 2 * SECOND {
+        if before > FLOODED || debt > DEBT_MAX {
             return (true, None);
         }
-        (debt > SECOND, Some((is_second, self.cell(now, debt))))
+        (debt > SECOND, Some((position, self.cell(now, debt))))
     }
 
-    /// Whether this key has or gets the second cell, and its debt.
+    /// Whether this key's `cell` has so much debt that [`Self::meter`] would change nothing. It is a cheaper test for
+    /// nearly all packets of a flood.
     #[inline(always)]
-    const fn find(self, cells: [u64; 2], now: u64) -> (bool, u64) {
-        let tag = self.0 & TAG_MASK;
+    pub const fn is_flooded(self, cell: u64, now: u64) -> bool {
+        (cell ^ self.0) & TAG_MASK == 0
+            && ahead(cell, now).wrapping_sub(FLOODED + 1) < DEBT_MAX - FLOODED
+    }
+
+    /// The position of the cell that this key has or gets, and its debt.
+    ///
+    /// It has no branches: a flood of many sources would mispredict them, and each time wait for the cells' cache line.
+    #[inline(always)]
+    const fn find(self, cells: [u64; 2], now: u64) -> (u32, u64) {
         let [first, second] = [debt(cells[0], now), debt(cells[1], now)];
-        if cells[0] & TAG_MASK == tag {
-            (false, first)
-        } else if cells[1] & TAG_MASK == tag {
-            (true, second)
-        } else {
-            (second < first, 0)
-        }
+        let has_first = less((cells[0] ^ self.0) & TAG_MASK, 1);
+        let has_second = less((cells[1] ^ self.0) & TAG_MASK, 1) & !has_first;
+        let position = (has_second | less(second, first) & !has_first) as u32 & 1;
+        (position, first & has_first | second & has_second)
     }
 
     #[inline(always)]
@@ -94,9 +113,20 @@ impl Key {
 
 #[inline(always)]
 const fn debt(cell: u64, now: u64) -> u64 {
-    let ahead = cell.wrapping_sub(now << TAG_BITS) >> TAG_BITS;
-    // A past time wraps to a large number. Another CPU may have read a later jiffy, hence the margin.
-    if ahead > 2 * SECOND { 0 } else { ahead }
+    let ahead = ahead(cell, now);
+    ahead & less(ahead, DEBT_MAX + 1)
+}
+
+#[inline(always)]
+const fn ahead(cell: u64, now: u64) -> u64 {
+    cell.wrapping_sub(now << TAG_BITS) >> TAG_BITS
+}
+
+/// All ones if `left` is less than `right`, or else 0. Both are below 2⁴⁸.
+#[inline(always)]
+const fn less(left: u64, right: u64) -> u64 {
+    // BPF has no conditional move, so the compiler would turn a comparison, or a shift by 63, into a branch.
+    (left.wrapping_sub(right) as i64 >> 48) as u64
 }
 
 #[cfg(test)]
@@ -111,7 +141,7 @@ mod tests {
         let index = key.index() as usize;
         let charged = key.charge([cells[index], cells[index + 1]], now, cost(per_second));
         charged
-            .map(|(is_second, cell)| cells[index + usize::from(is_second)] = cell)
+            .map(|(position, cell)| cells[index + position as usize] = cell)
             .is_some()
     }
 
@@ -145,8 +175,8 @@ mod tests {
             let exceeding = times.filter(|jiffy| {
                 let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
                 let (exceeds, change) = key.meter(cells, now, cost(1_000));
-                if let Some((is_second, cell)) = change {
-                    cells[usize::from(is_second)] = cell;
+                if let Some((position, cell)) = change {
+                    cells[position as usize] = cell;
                 }
                 exceeds
             });

@@ -66,14 +66,15 @@ fn candidate(read: &impl Fn(u32) -> Option<u64>, level: u32, value: u32) -> Opti
     };
     let mut first = level.wrapping_add(offset);
     for _ in 0..HALVINGS_MAX {
-        if count <= 1 {
-            break;
-        }
         let half = count / 2;
         // Arithmetic instead of a branch, which a flood of random sources would mispredict.
         let is_beyond = u64::from(value).wrapping_sub(read(first.wrapping_add(half))? >> 32) >> 32;
         first = first.wrapping_add(half & !(is_beyond as u32));
         count -= half;
+        // Halving a single entry changes nothing, and saves a branch that would wait for the cache.
+        if count <= 1 {
+            break;
+        }
     }
     read(first)
 }
