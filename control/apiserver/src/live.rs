@@ -69,7 +69,7 @@ pub(crate) async fn open(
         return Err(forbidden("a node cannot open live lists: use a watch"));
     }
     // Any page may open a WebSocket to any host, and a browser's certificate or `kubectl proxy` would sign it in.
-    // That proxy hides the host that the page has asked for.
+    // `kubectl proxy` also hides the host in the page's request.
     if let Some(origin) = head.headers.get(header::ORIGIN)
         && !(is_forwarded(&head.headers) && is_loopback(origin))
     {

@@ -171,7 +171,7 @@ impl Ends {
         self.protocol == protocol::TCP || self.protocol == protocol::UDP
     }
 
-    /// What stands for an end's address in a tag.
+    /// The value that represents an end's address in a tag.
     #[inline(always)]
     fn address(&self, is_own: bool) -> u64 {
         if is_own { 0 } else { self.peer_hash() }

@@ -117,7 +117,7 @@ fn rest_of_key(
     let service = if protocol == protocol::TCP && fits(size_of::<Tcp>()) {
         let tcp: Tcp = read!(ctx, transport, else return None);
         let (source, destination) = ports(tcp.source_be, tcp.destination_be);
-        // A cell's mark says nothing about a client's port below `USUAL_PORT_MIN`. That may have been a
+        // A cell's mark says nothing about a client's port below `USUAL_PORT_MIN`. The port may have been a
         // server's, and a new connection must then clear its note.
         let is_usual = |client: u16, opening: u8| {
             tcp.flags & (Tcp::SYN | Tcp::RST) == 0

@@ -23,7 +23,7 @@ use crate::stream::Stream;
 const MALFORMED: &[u8] = b"\0\r\n\r\n";
 /// A smaller write is no sign of life: it may only answer an HTTP/2 ping.
 const PROGRESS_BYTES_MIN: usize = 1024;
-/// How long the read after a connection's only request is put off. That read can only tell that the client has left.
+/// The delay of the read after a connection's only request. Such a read can only show that the client has left.
 /// Most answers come sooner, so their sockets are never registered with epoll.
 const UNWATCHED_MAX: Duration = Duration::from_millis(100);
 
