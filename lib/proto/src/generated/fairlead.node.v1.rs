@@ -811,8 +811,8 @@ pub struct Endpoint {
     #[prost(bytes = "bytes", tag = "6")]
     pub workload: ::prost::bytes::Bytes,
 }
-/// What all policies together allow the pods of one identity, or the node itself. Whoever is isolated in no
-/// direction has none.
+/// The rules of all policies for the pods of one identity, or for the node itself. A subject that no policy selects
+/// has none. A connection meets three tiers in turn: admin, namespace and baseline. It passes if none decides.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubjectPolicy {
@@ -829,9 +829,23 @@ pub struct SubjectPolicy {
     pub ingress: ::prost::alloc::vec::Vec<PolicyRule>,
     #[prost(message, repeated, tag = "5")]
     pub egress: ::prost::alloc::vec::Vec<PolicyRule>,
+    /// The rules of ClusterNetworkPolicies, in their order. In each tier the first match decides. The baseline tier
+    /// applies only in a direction that is not isolated.
+    #[prost(message, repeated, tag = "6")]
+    pub admin_ingress: ::prost::alloc::vec::Vec<PolicyRule>,
+    #[prost(message, repeated, tag = "7")]
+    pub admin_egress: ::prost::alloc::vec::Vec<PolicyRule>,
+    #[prost(message, repeated, tag = "8")]
+    pub baseline_ingress: ::prost::alloc::vec::Vec<PolicyRule>,
+    #[prost(message, repeated, tag = "9")]
+    pub baseline_egress: ::prost::alloc::vec::Vec<PolicyRule>,
+    /// The same subject as it would be if the policies in audit mode were enforced too. The fields above leave those
+    /// policies out. Absent if none selects the subject. It has no `audited` of its own.
+    #[prost(message, optional, boxed, tag = "10")]
+    pub audited: ::core::option::Option<::prost::alloc::boxed::Box<SubjectPolicy>>,
 }
-/// Allows connections with some others: any of `identities`, or of `blocks`, or anyone at all. With none of these
-/// it allows nothing, and only tells of a policy that isolates.
+/// Matches connections with some others: any of `identities`, `blocks` or `names`, or anyone at all. With none of
+/// these it matches nothing, and only tells of a policy that isolates.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PolicyRule {
@@ -847,6 +861,13 @@ pub struct PolicyRule {
     /// Where connections go, at whichever end they arrive. None: any port of any protocol.
     #[prost(message, repeated, tag = "5")]
     pub ports: ::prost::alloc::vec::Vec<PortRange>,
+    /// Always ACCEPT in the namespace tier.
+    #[prost(enumeration = "RuleAction", tag = "6")]
+    pub action: i32,
+    /// Only in egress rules that accept: "api.example.com" or "\*.example.com", in lower case and without a final dot.
+    /// They match the addresses that the node's DNS has given for such a name.
+    #[prost(string, repeated, tag = "7")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1347,6 +1368,37 @@ pub struct TunnelFrame {
     /// The sender reads no more data.
     #[prost(bool, tag = "8")]
     pub stop: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RuleAction {
+    Accept = 0,
+    Deny = 1,
+    /// Skips the rest of the rule's tier.
+    Pass = 2,
+}
+impl RuleAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Accept => "RULE_ACTION_ACCEPT",
+            Self::Deny => "RULE_ACTION_DENY",
+            Self::Pass => "RULE_ACTION_PASS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RULE_ACTION_ACCEPT" => Some(Self::Accept),
+            "RULE_ACTION_DENY" => Some(Self::Deny),
+            "RULE_ACTION_PASS" => Some(Self::Pass),
+            _ => None,
+        }
+    }
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
