@@ -118,7 +118,7 @@ impl Reports {
 
 /// A spec and its unknown fields. A stored definition can allow any shape; a spec that does not fit is unknown as a
 /// whole.
-fn read<S: Default + DeserializeOwned + Serialize>(given: &Value) -> (S, Vec<String>) {
+pub(crate) fn read<S: Default + DeserializeOwned + Serialize>(given: &Value) -> (S, Vec<String>) {
     let Ok(spec) = S::deserialize(given) else {
         return (S::default(), vec!["spec".to_owned()]);
     };

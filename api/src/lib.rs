@@ -11,6 +11,7 @@ pub mod balancing;
 pub mod bgp;
 pub mod claims;
 pub mod cluster_dns;
+pub mod cluster_network_policy;
 pub mod cron;
 pub mod duration;
 pub mod flow_control;
@@ -35,6 +36,7 @@ pub mod qos;
 pub mod storage;
 #[cfg(test)]
 mod tests;
+pub mod traffic_policy;
 pub mod trigger;
 
 pub use fairlead_machinery::object::Encoded;

@@ -40,6 +40,8 @@ const ANNOTATIONS: Keys = &[
     crate::acme::DIGEST,
     network::PROXY_PORTS,
     crate::notifier::TEST,
+    crate::traffic_policy::MODE,
+    crate::traffic_policy::EGRESS_NAMES,
 ];
 /// How alike two names are that may be meant for each other, of 1.
 const ALIKE: f64 = 0.6;

@@ -1,0 +1,142 @@
+//! `policy.networking.k8s.io/v1alpha2` ClusterNetworkPolicy, typed for reading.
+//!
+//! A stored definition can replace the preinstalled one and allow more. So words stay strings here, and the type
+//! lists the fields that it does not know. [`crate::traffic_policy`] gives them their meaning.
+
+#![expect(
+    missing_docs,
+    reason = "kinds/preinstalled/policy.txt describes the fields"
+)]
+
+use k8s_openapi::ClusterResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
+use serde_json::Value;
+
+use crate::{gateway::read, kind::kind};
+
+/// The kind's group.
+pub const GROUP: &str = "policy.networking.k8s.io";
+
+/// An administrator's ordered rules for pods of any namespace.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(from = "Stored")]
+pub struct ClusterNetworkPolicy {
+    pub metadata: ObjectMeta,
+    pub spec: Spec,
+    /// The paths of the fields that `spec` lacks, such as `spec.ingress[0].from[0].serviceAccounts`.
+    pub unknown_fields: Vec<String>,
+    /// `status.conditions`, as all their writers left them.
+    pub conditions: Vec<Value>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Stored {
+    metadata: ObjectMeta,
+    spec: Value,
+    status: Value,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Spec {
+    pub tier: String,
+    pub priority: i32,
+    pub subject: Subject,
+    pub ingress: Vec<Rule>,
+    pub egress: Vec<Rule>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Subject {
+    pub namespaces: Option<LabelSelector>,
+    pub pods: Option<NamespacedPod>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NamespacedPod {
+    pub namespace_selector: LabelSelector,
+    pub pod_selector: LabelSelector,
+}
+
+/// An ingress rule has `from`, and an egress rule has `to`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rule {
+    pub name: String,
+    pub action: String,
+    pub from: Vec<Peer>,
+    pub to: Vec<Peer>,
+    pub protocols: Vec<Protocol>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Peer {
+    pub namespaces: Option<LabelSelector>,
+    pub pods: Option<NamespacedPod>,
+    pub nodes: Option<LabelSelector>,
+    pub networks: Vec<String>,
+    pub domain_names: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Protocol {
+    pub tcp: Option<Transport>,
+    pub udp: Option<Transport>,
+    pub sctp: Option<Transport>,
+    pub destination_named_port: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Transport {
+    pub destination_port: Option<Port>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Port {
+    pub number: Option<i32>,
+    pub range: Option<PortRange>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortRange {
+    pub start: i32,
+    pub end: i32,
+}
+
+impl From<Stored> for ClusterNetworkPolicy {
+    fn from(stored: Stored) -> Self {
+        let (spec, unknown_fields) = read(&stored.spec);
+        let conditions = stored.status["conditions"].as_array();
+        Self {
+            metadata: stored.metadata,
+            spec,
+            unknown_fields,
+            conditions: conditions.cloned().unwrap_or_default(),
+        }
+    }
+}
+
+impl Serialize for ClusterNetworkPolicy {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_struct("ClusterNetworkPolicy", 4)?;
+        object.serialize_field("apiVersion", <Self as k8s_openapi::Resource>::API_VERSION)?;
+        object.serialize_field("kind", <Self as k8s_openapi::Resource>::KIND)?;
+        object.serialize_field("metadata", &self.metadata)?;
+        object.serialize_field("spec", &self.spec)?;
+        object.end()
+    }
+}
+
+kind! {
+    @resource ClusterNetworkPolicy, "clusternetworkpolicies", ClusterResourceScope,
+    "policy.networking.k8s.io/v1alpha2", "v1alpha2"
+}
