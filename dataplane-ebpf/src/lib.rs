@@ -55,6 +55,7 @@ mod lookup;
 pub mod maps;
 pub mod measure;
 mod mss;
+mod named;
 mod nat;
 mod node_port;
 mod observe;

@@ -6,15 +6,14 @@ use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS, spill};
-use fairlead_dataplane_common::history;
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
     FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_COUNTS_MAX, FLOW_EVENTS_SIZE, FLOWS_MAX,
     FRAGMENTS_MAX, FRONTEND_BUCKETS, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX,
     NEXT_HOPS_MAX, NODES_MAX, PODS_MAX, POLICIES_MAX, POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX,
-    POLICY_FLOWS_MAX, PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX, ROUTES_MAX, SERVICE_DROPS_MAX,
-    SERVICES_MAX, SNAT_MAX, SOCKETS_MAX, SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX,
-    VIP_PREFIXES_MAX, VPCS_MAX,
+    POLICY_FLOWS_MAX, POLICY_NAMES_MAX, POLICY_TIERS_MAX, PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX,
+    ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SNAT_MAX, SOCKETS_MAX, SOURCE_PORTS_MAX,
+    SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX,
 };
 use fairlead_dataplane_common::recent::{self, RecentCount};
 use fairlead_dataplane_common::{
@@ -25,6 +24,7 @@ use fairlead_dataplane_common::{
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry, VipPrefix,
 };
+use fairlead_dataplane_common::{history, named, tiers};
 
 /// The node's parameters.
 #[map(name = "config")]
@@ -227,6 +227,16 @@ pub static POLICIES: LpmTrie<PolicyKey, PolicyValue> = LpmTrie::with_max_entries
 #[map(name = "policy_blocks")]
 pub static POLICY_BLOCKS: LpmTrie<BlockKey, [u32; 2]> =
     LpmTrie::with_max_entries(POLICY_BLOCKS_MAX, 0);
+
+/// The ordered rules of subjects with cluster rules, names or audit mode.
+#[map(name = "policy_tiers")]
+pub static POLICY_TIERS: LpmTrie<tiers::Key, tiers::Value> =
+    LpmTrie::with_max_entries(POLICY_TIERS_MAX, 0);
+
+/// Resolved address to the name patterns that it was resolved for.
+#[map(name = "policy_names")]
+pub static POLICY_NAMES: HashMap<EndpointKey, named::Patterns> =
+    HashMap::with_max_entries(POLICY_NAMES_MAX, BPF_F_NO_PREALLOC);
 
 /// Flows that were allowed.
 #[map(name = "policy_flows")]

@@ -128,6 +128,11 @@ names! {
     POLICIES "policies",
     /// LPM trie: [`BlockKey`](crate::BlockKey) → the addresses' class, stored like an identity.
     POLICY_BLOCKS "policy_blocks",
+    /// LPM trie: [`tiers::Key`](crate::tiers::Key) → [`tiers::Value`](crate::tiers::Value).
+    POLICY_TIERS "policy_tiers",
+    /// Hash: [`EndpointKey`](crate::EndpointKey) of an address that a VPC's pods have resolved →
+    /// [`Patterns`](crate::named::Patterns).
+    POLICY_NAMES "policy_names",
     /// LRU hash: [`FlowKey`](crate::FlowKey) of a subject → peer, to [`PolicyFlow`](crate::PolicyFlow).
     POLICY_FLOWS "policy_flows",
     /// LRU hash: [`RuleKey`](crate::RuleKey) → connections (`u64`).
@@ -240,6 +245,11 @@ pub const IDENTITIES_MAX: u32 = 1 << 17;
 pub const POLICIES_MAX: u32 = 1 << 18;
 /// Blocks of addresses that these policies name, and their exceptions.
 pub const POLICY_BLOCKS_MAX: u32 = 1 << 14;
+/// Entries of `policy_tiers`. A changed table takes twice its size until its pods have left the old one. About 130
+/// bytes each, 65 MiB at most.
+pub const POLICY_TIERS_MAX: u32 = 1 << 19;
+/// Addresses that the DNS has given for the names of egress rules. About 280 bytes each, 35 MiB at most.
+pub const POLICY_NAMES_MAX: u32 = 1 << 17;
 /// Flows of pods that a policy selects. About 130 bytes each, 17 MiB.
 pub const POLICY_FLOWS_MAX: u32 = 1 << 17;
 /// Rules whose connections are counted. About 90 bytes each, 1.5 MiB.

@@ -30,6 +30,7 @@ use fairlead_dataplane_common::{
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, UplinkEntry, VipPrefix,
 };
+use fairlead_dataplane_common::{named, tiers};
 
 use self::entries::Entries;
 pub use error::Error;
@@ -80,6 +81,8 @@ pub struct Tables {
     pub subjects: HashMap<MapData, u32, SubjectEntry>,
     pub policies: LpmTrie<MapData, PolicyKey, PolicyValue>,
     pub policy_blocks: LpmTrie<MapData, BlockKey, [u32; 2]>,
+    pub policy_tiers: LpmTrie<MapData, tiers::Key, tiers::Value>,
+    pub policy_names: HashMap<MapData, EndpointKey, named::Patterns>,
     pub policy_flows: HashMap<MapData, FlowKey, PolicyFlow>,
     pub policy_counts: HashMap<MapData, RuleKey, u64>,
     pub epochs: Array<MapData, u32>,

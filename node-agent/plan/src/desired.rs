@@ -33,7 +33,10 @@ pub use changes::Changes;
 pub use field::Invalid;
 pub use health_check::{HealthCheck, HealthCheckKind};
 pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
-pub use policy::{Block, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, Subject, Workload};
+pub use policy::{
+    Block, Connection, Decision, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, RuleAction,
+    Subject, Tier, Workload,
+};
 pub use service::{Backend, Frontend, Service, Timeouts};
 pub use thresholds::{Limit, Quorum};
 

@@ -14,6 +14,7 @@
 
 mod blocks;
 mod identities;
+pub mod names;
 mod room;
 mod rules;
 

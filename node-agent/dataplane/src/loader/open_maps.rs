@@ -168,6 +168,8 @@ impl Tables {
             subjects: open(ebpf, maps::SUBJECTS, maps::PODS_MAX)?,
             policies: open(ebpf, maps::POLICIES, maps::POLICIES_MAX)?,
             policy_blocks: open(ebpf, maps::POLICY_BLOCKS, maps::POLICY_BLOCKS_MAX)?,
+            policy_tiers: open(ebpf, maps::POLICY_TIERS, maps::POLICY_TIERS_MAX)?,
+            policy_names: open(ebpf, maps::POLICY_NAMES, maps::POLICY_NAMES_MAX)?,
             policy_flows: open(ebpf, maps::POLICY_FLOWS, ANY_SIZE)?,
             policy_counts: open(ebpf, maps::POLICY_COUNTS, maps::POLICY_COUNTS_MAX)?,
             epochs: open(ebpf, maps::EPOCHS, 1)?,

@@ -160,7 +160,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 42] = [
+const SHARED: [(&str, Needs); 44] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -188,6 +188,8 @@ const SHARED: [(&str, Needs); 42] = [
     (maps::SUBJECTS, Nothing),
     (maps::POLICIES, Nothing),
     (maps::POLICY_BLOCKS, Nothing),
+    (maps::POLICY_TIERS, Nothing),
+    (maps::POLICY_NAMES, Nothing),
     (maps::POLICY_FLOWS, Nothing),
     (maps::POLICY_COUNTS, Nothing),
     (maps::EPOCHS, Nothing),

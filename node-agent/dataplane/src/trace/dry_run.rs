@@ -48,6 +48,8 @@ const SHARED: &[&str] = &[
     maps::SUBJECTS,
     maps::POLICIES,
     maps::POLICY_BLOCKS,
+    maps::POLICY_TIERS,
+    maps::POLICY_NAMES,
     maps::EPOCHS,
     maps::SOURCE_RANGES,
     maps::GUARDS,

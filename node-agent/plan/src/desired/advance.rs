@@ -247,12 +247,7 @@ impl Desired {
             let checked = self.set_aside.screen(&at, checked)?;
             match sent {
                 Some(sent) => {
-                    // Without its rules, the subject stays isolated.
-                    let subject = checked.unwrap_or(Subject {
-                        isolates_ingress: sent.isolates_ingress,
-                        isolates_egress: sent.isolates_egress,
-                        rules: Vec::new(),
-                    });
+                    let subject = checked.unwrap_or_else(|| Subject::closed(sent));
                     self.subjects.insert(*identity, Arc::new(subject));
                 }
                 None => drop(self.subjects.remove(identity)),

@@ -1,6 +1,6 @@
 //! The pods' identities and the rules of network policies.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -45,11 +45,35 @@ pub struct Subject {
     pub isolates_ingress: bool,
     /// Whether outgoing connections need a rule that allows them.
     pub isolates_egress: bool,
-    /// The allow rules of both directions.
+    /// The rules of both directions. Those of one direction are in the order in which they apply.
     pub rules: Vec<Rule>,
+    /// The subject as it would be if the policies in audit mode were enforced too.
+    pub audited: Option<Box<Subject>>,
 }
 
-/// A rule that allows connections.
+/// The tiers of rules, in the order in which they apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Tier {
+    /// Cluster rules that no namespace can override.
+    Admin,
+    /// NetworkPolicies and NodePolicies. They apply only in an isolated direction.
+    Namespace,
+    /// Cluster rules that apply only in a direction that is not isolated.
+    Baseline,
+}
+
+/// The effect of a rule on the connections that it matches first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RuleAction {
+    /// They are allowed.
+    Accept,
+    /// They are denied.
+    Deny,
+    /// They skip the rest of the rule's tier.
+    Pass,
+}
+
+/// A rule that matches connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// The key of the rule's counter. It stays the same while the rule keeps its position in its
@@ -57,26 +81,60 @@ pub struct Rule {
     pub id: u64,
     /// The policy's name, as shown to users: "shop/allow-web".
     pub policy: String,
+    /// The rule's tier.
+    pub tier: Tier,
+    /// The rule's effect.
+    pub action: RuleAction,
     /// Whether the rule covers connections that the subject opens.
     pub is_egress: bool,
-    /// The allowed peers.
+    /// The peers that match.
     pub peers: Peers,
-    /// The allowed destination ports. An empty list allows all ports of all protocols.
+    /// The destination ports that match. An empty list matches all ports of all protocols.
     pub ports: Vec<PortRange>,
 }
 
-/// The peers that a rule allows.
+/// The peers that a rule matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peers {
     /// Every peer.
     Anyone,
-    /// Peers that match any of these identities or blocks.
+    /// Peers that match any of these identities, blocks or names.
     Some {
         /// Pod identities.
         identities: Vec<u64>,
         /// Address blocks. They match pods' addresses too.
         blocks: Vec<Block>,
+        /// Name patterns: "api.example.com", "*.example.com".
+        names: Vec<String>,
     },
+}
+
+/// A connection, as one of its ends sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct Connection<'a> {
+    /// Whether this end opens it.
+    pub is_egress: bool,
+    /// The other end's identity, if it is a pod.
+    pub identity: Option<u64>,
+    /// The other end's address.
+    pub address: IpAddr,
+    /// The name patterns that the address was resolved for.
+    pub patterns: &'a [&'a str],
+    /// IP protocol.
+    pub protocol: u8,
+    /// The destination port.
+    pub port: u16,
+}
+
+/// The result of a subject's rules for one connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Decision<'a> {
+    /// Whether the connection may pass.
+    pub is_allowed: bool,
+    /// The deciding rule. Without one, the direction's isolation decides.
+    pub rule: Option<&'a Rule>,
+    /// The admin rule that left the decision to the lower tiers.
+    pub passed_by: Option<&'a Rule>,
 }
 
 /// An `ipBlock`: an address range with exceptions.
@@ -137,28 +195,138 @@ impl Endpoint {
 
 impl Subject {
     pub(super) fn check(at: &str, sent: &proto::SubjectPolicy) -> Result<Self, Invalid> {
+        let mut subject = Self::check_enforced(at, sent)?;
+        if let Some(audited) = &sent.audited {
+            let audited = Self::check_enforced(&format!("{at}.audited"), audited)?;
+            subject.audited = Some(Box::new(audited));
+        }
+        Ok(subject)
+    }
+
+    /// The substitute for an invalid subject. It allows nothing in a direction in which `sent` may deny anything.
+    pub(super) fn closed(sent: &proto::SubjectPolicy) -> Self {
+        let denies = |tiers: [&Vec<proto::PolicyRule>; 2]| {
+            let mut rules = tiers.into_iter().flatten();
+            rules.any(|rule| rule.action != proto::RuleAction::Accept as i32)
+        };
+        Self {
+            isolates_ingress: sent.isolates_ingress
+                || denies([&sent.admin_ingress, &sent.baseline_ingress]),
+            isolates_egress: sent.isolates_egress
+                || denies([&sent.admin_egress, &sent.baseline_egress]),
+            ..Self::default()
+        }
+    }
+
+    fn check_enforced(at: &str, sent: &proto::SubjectPolicy) -> Result<Self, Invalid> {
         let mut rules = Vec::new();
-        for (name, is_egress, sent_rules) in [
-            ("ingress", false, &sent.ingress),
-            ("egress", true, &sent.egress),
+        for (name, tier, is_egress, sent_rules) in [
+            ("admin_ingress", Tier::Admin, false, &sent.admin_ingress),
+            ("ingress", Tier::Namespace, false, &sent.ingress),
+            (
+                "baseline_ingress",
+                Tier::Baseline,
+                false,
+                &sent.baseline_ingress,
+            ),
+            ("admin_egress", Tier::Admin, true, &sent.admin_egress),
+            ("egress", Tier::Namespace, true, &sent.egress),
+            (
+                "baseline_egress",
+                Tier::Baseline,
+                true,
+                &sent.baseline_egress,
+            ),
         ] {
-            let (mut before, mut number) = ("", 0);
+            let mut counts = HashMap::new();
             for (index, rule) in sent_rules.iter().enumerate() {
-                number = if rule.policy == before { number + 1 } else { 0 };
-                before = &rule.policy;
+                let number: &mut i32 = counts.entry(&rule.policy).or_default();
                 let mut hasher = DefaultHasher::new();
-                (&rule.policy, is_egress, number).hash(&mut hasher);
+                (&rule.policy, is_egress, *number).hash(&mut hasher);
+                *number += 1;
+                // The ids of the namespace tier are those that older agents counted by.
+                if tier != Tier::Namespace {
+                    tier.hash(&mut hasher);
+                }
                 // An upper half of zero means "no rule", so set a bit there.
                 let id = hasher.finish() | 1 << 32;
                 let at = format!("{at}.{name}[{index}]");
-                rules.push(Rule::check(&at, rule, id, is_egress)?);
+                rules.push(Rule::check(&at, rule, id, tier, is_egress)?);
             }
         }
         Ok(Self {
             isolates_ingress: sent.isolates_ingress,
             isolates_egress: sent.isolates_egress,
             rules,
+            audited: None,
         })
+    }
+
+    /// Whether connections of one direction need a rule that allows them.
+    pub const fn isolates(&self, is_egress: bool) -> bool {
+        if is_egress {
+            self.isolates_egress
+        } else {
+            self.isolates_ingress
+        }
+    }
+
+    /// Whether the subject has cluster rules, names or a policy in audit mode.
+    pub fn is_tiered(&self) -> bool {
+        let is_plain = |rule: &Rule| rule.tier == Tier::Namespace && rule.names().is_empty();
+        self.audited.is_some() || !self.rules.iter().all(is_plain)
+    }
+
+    /// The rules that apply in one direction, in their order.
+    pub fn rules_in_force(&self, is_egress: bool) -> impl Iterator<Item = &Rule> + Clone {
+        let skipped = match self.isolates(is_egress) {
+            true => Tier::Baseline,
+            false => Tier::Namespace,
+        };
+        let rules = self.rules.iter();
+        rules.filter(move |rule| rule.is_egress == is_egress && rule.tier != skipped)
+    }
+
+    /// Decides on a connection with anyone but the subject's own node.
+    pub fn decide(&self, connection: &Connection<'_>) -> Decision<'_> {
+        let rules = self.rules_in_force(connection.is_egress);
+        let first = |is_admin: bool| {
+            let mut rules = rules.clone();
+            rules.find(|rule| (rule.tier == Tier::Admin) == is_admin && rule.matches(connection))
+        };
+        let decides = |rule: &&Rule| rule.action != RuleAction::Pass;
+        let admin = first(true);
+        let rule = admin
+            .filter(decides)
+            .or_else(|| first(false).filter(decides));
+        Decision {
+            is_allowed: match rule {
+                Some(rule) => rule.action == RuleAction::Accept,
+                None => !self.isolates(connection.is_egress),
+            },
+            rule,
+            passed_by: admin.filter(|rule| !decides(rule)),
+        }
+    }
+
+    /// Decides on a connection with the subject's own node, other than to its DNS. Only an admin rule can deny it,
+    /// and only if the subject opens it.
+    pub fn decide_for_own_node(&self, connection: &Connection<'_>) -> Decision<'_> {
+        let rule = self.decide(connection).rule.filter(|rule| {
+            rule.is_egress && rule.tier == Tier::Admin && rule.action == RuleAction::Deny
+        });
+        Decision {
+            is_allowed: rule.is_none(),
+            rule,
+            passed_by: None,
+        }
+    }
+
+    /// The name patterns of all its rules, also of those in audit mode. They may repeat.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let audited = self.audited.iter().flat_map(|audited| &audited.rules);
+        let rules = self.rules.iter().chain(audited);
+        rules.flat_map(Rule::names).map(String::as_str)
     }
 
     /// The policies of one direction that have a rule for which `applies` holds, sorted.
@@ -179,14 +347,33 @@ impl Subject {
 }
 
 impl Rule {
-    /// Whether the rule allows a flow with the peer at `address`. `identity` is the peer's if it is
-    /// a pod, and `port` is the flow's destination port.
-    pub fn allows(&self, identity: Option<u64>, address: IpAddr, protocol: u8, port: u16) -> bool {
+    /// The rule's name patterns.
+    pub fn names(&self) -> &[String] {
+        match &self.peers {
+            Peers::Anyone => &[],
+            Peers::Some { names, .. } => names,
+        }
+    }
+
+    /// Whether the rule matches a connection.
+    pub fn matches(&self, connection: &Connection<'_>) -> bool {
+        let Connection { protocol, port, .. } = *connection;
         let is_peer = match &self.peers {
             Peers::Anyone => true,
-            Peers::Some { identities, blocks } => {
-                identity.is_some_and(|identity| identities.contains(&identity))
-                    || blocks.iter().any(|block| block.contains(address))
+            Peers::Some {
+                identities,
+                blocks,
+                names,
+            } => {
+                connection
+                    .identity
+                    .is_some_and(|identity| identities.contains(&identity))
+                    || blocks
+                        .iter()
+                        .any(|block| block.contains(connection.address))
+                    || names
+                        .iter()
+                        .any(|name| connection.patterns.contains(&name.as_str()))
             }
         };
         let has_port = |range: &PortRange| {
@@ -194,15 +381,32 @@ impl Rule {
             range.protocol == protocol
                 && ports.is_none_or(|(first, last)| (first..=last).contains(&port))
         };
-        is_peer && (self.ports.is_empty() || self.ports.iter().any(has_port))
+        self.is_egress == connection.is_egress
+            && is_peer
+            && (self.ports.is_empty() || self.ports.iter().any(has_port))
     }
 
     fn check(
         at: &str,
         sent: &proto::PolicyRule,
         id: u64,
+        tier: Tier,
         is_egress: bool,
     ) -> Result<Self, Invalid> {
+        let action = match proto::RuleAction::try_from(sent.action) {
+            Ok(proto::RuleAction::Accept) => RuleAction::Accept,
+            Ok(proto::RuleAction::Deny) if tier != Tier::Namespace => RuleAction::Deny,
+            Ok(proto::RuleAction::Pass) if tier != Tier::Namespace => RuleAction::Pass,
+            Ok(_) | Err(_) => {
+                let problem = format!("{} is no action of this tier", sent.action);
+                return Err(invalid(&format!("{at}.action"), problem));
+            }
+        };
+        let may_name = is_egress && action == RuleAction::Accept;
+        if !may_name && !sent.names.is_empty() {
+            let problem = "only an egress rule that accepts can have names".to_owned();
+            return Err(invalid(&format!("{at}.names"), problem));
+        }
         let ports = sent.ports.iter().enumerate();
         let ports: Result<_, _> = ports
             .map(|(index, sent)| PortRange::check(&format!("{at}.ports[{index}]"), sent))
@@ -214,6 +418,8 @@ impl Rule {
         Ok(Self {
             id,
             policy: sent.policy.clone(),
+            tier,
+            action,
             is_egress,
             peers: if sent.anyone {
                 Peers::Anyone
@@ -221,6 +427,7 @@ impl Rule {
                 Peers::Some {
                     identities: sent.identities.clone(),
                     blocks: blocks?,
+                    names: sent.names.clone(),
                 }
             },
             ports: ports?,

@@ -44,7 +44,9 @@ pub(super) fn weight(subject: &Subject, classes: &Classes) -> usize {
     let of_rule = |rule: &Rule| {
         let peers = match &rule.peers {
             Peers::Anyone => 1,
-            Peers::Some { identities, blocks } => {
+            Peers::Some {
+                identities, blocks, ..
+            } => {
                 let of_blocks = blocks.iter().map(|block| classes.in_block(block).len());
                 identities.len() + of_blocks.sum::<usize>()
             }
@@ -57,7 +59,9 @@ pub(super) fn weight(subject: &Subject, classes: &Classes) -> usize {
 fn peers(rule: &Rule, classes: &Classes) -> Vec<(u8, u64)> {
     match &rule.peers {
         Peers::Anyone => vec![(POLICY_PEER_ANY, 0)],
-        Peers::Some { identities, blocks } => {
+        Peers::Some {
+            identities, blocks, ..
+        } => {
             let identities = identities
                 .iter()
                 .map(|identity| (POLICY_PEER_IDENTITY, *identity));
