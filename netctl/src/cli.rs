@@ -279,6 +279,8 @@ pub(crate) enum DnsCommand {
 pub(crate) enum PolicyCommand {
     /// List all pods with their isolation, policies and denied connections.
     Ls,
+    /// List the names in egress rules, with the addresses that each node's DNS has given for them.
+    Names,
     /// Show the rules of a pod or node, and the connections that each rule allowed.
     Show {
         /// NAMESPACE/NAME of a pod; the namespace is the context's unless given. node/NAME selects a

@@ -123,6 +123,7 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
         },
         ViewCommand::Policy { command } => match command.unwrap_or(PolicyCommand::Ls) {
             PolicyCommand::Ls => policies::list(&source, output).await,
+            PolicyCommand::Names => dns::policy_names(&source, output).await,
             PolicyCommand::Show { pod } => policies::show(&source, &pod, output).await,
         },
         ViewCommand::Counter { all } => drops::counters(&source, all, output).await,

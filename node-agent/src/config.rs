@@ -22,6 +22,7 @@ use crate::{legs, log_pipelines};
 
 /// The file that lists a machine's DNS servers.
 pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
+const DNS_GRACE_SECONDS_MAX: u32 = 86_400;
 
 /// `join` writes this file into the agent's data directory. The agent reads it when it starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -61,6 +62,12 @@ pub(crate) struct Config {
     /// The addresses of names outside the cluster that the node answers itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) dns_hosts: BTreeMap<String, Vec<IpAddr>>,
+    /// How long an address stays open after its TTL, for a name in an egress rule. At most 86400.
+    #[serde(
+        default = "default_dns_grace_seconds",
+        skip_serializing_if = "is_default_dns_grace_seconds"
+    )]
+    pub(crate) dns_grace_seconds: u32,
     /// The port at the node's addresses where authorised clients read kubelet's pages. 0 turns it off.
     #[serde(
         default = "default_kubelet_port",
@@ -119,6 +126,15 @@ pub(crate) fn default_flow_history() -> bool {
 
 fn is_default_flow_history(is_on: &bool) -> bool {
     *is_on == default_flow_history()
+}
+
+/// Java keeps an address for 30 s, whatever its TTL is, and many proxies keep it for a minute.
+pub(crate) fn default_dns_grace_seconds() -> u32 {
+    120
+}
+
+fn is_default_dns_grace_seconds(seconds: &u32) -> bool {
+    *seconds == default_dns_grace_seconds()
 }
 
 pub(crate) fn default_kubelet_port() -> u16 {
@@ -356,6 +372,8 @@ impl Config {
             upstreams: self.dns_upstreams.clone(),
             stub_domains: self.dns_stub_domains.clone(),
             hosts: self.dns_hosts.clone(),
+            names_map: self.dataplane(layout).names_map(),
+            grace_seconds: self.dns_grace_seconds,
             resolv_conf: self.resolv_conf.clone(),
         }
     }
@@ -486,6 +504,12 @@ impl Layout {
                 bail!("{}: labels.{key:?}: {why}", path.display());
             }
         }
+        if config.dns_grace_seconds > DNS_GRACE_SECONDS_MAX {
+            bail!(
+                "{}: dns_grace_seconds: must be at most {DNS_GRACE_SECONDS_MAX}",
+                path.display()
+            );
+        }
         for (table, checked) in [
             ("dns_stub_domains", check_names(&config.dns_stub_domains)),
             ("dns_hosts", check_names(&config.dns_hosts)),
@@ -521,6 +545,7 @@ mod tests {
             ],
             defaults: serde_json::json!({
                 "resolv_conf": resolv_conf(),
+                "dns_grace_seconds": default_dns_grace_seconds(),
                 "kubelet_port": default_kubelet_port(),
                 "node_logs_dir": default_node_logs_dir(),
                 "xdp": default_xdp(),
@@ -560,6 +585,10 @@ mod tests {
         );
         load("dns_stub_domains = {'10.in-addr.arpa' = ['192.0.2.53:53']}").unwrap();
         for (more, expected) in [
+            (
+                "dns_grace_seconds = 86401",
+                "dns_grace_seconds: must be at most",
+            ),
             (
                 "dns_hosts = {'a.cluster.local' = ['192.0.2.7']}",
                 "come from Services",

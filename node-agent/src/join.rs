@@ -44,6 +44,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         dns_upstreams: Vec::new(),
         dns_stub_domains: Default::default(),
         dns_hosts: Default::default(),
+        dns_grace_seconds: crate::config::default_dns_grace_seconds(),
         kubelet_port: default_kubelet_port(),
         node_logs_dir: default_node_logs_dir(),
         tunnel_sources: Vec::new(),

@@ -8,6 +8,7 @@ mod cleanup;
 mod config;
 mod cut_off;
 mod desired;
+mod egress_names;
 mod flow_history;
 mod health;
 mod health_port;

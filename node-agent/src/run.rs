@@ -152,6 +152,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = cut_off => {}
         () = node.watch_network() => {}
         () = node.watch_source_ports() => {}
+        () = node.watch_egress_names() => {}
         () = forward(&node, reported) => {}
         () = servers => {}
         () = ports => {}

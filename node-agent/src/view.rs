@@ -48,6 +48,11 @@ impl Views {
             }
             return dns.view(&parameters).await;
         }
+        if let Some(dns) = &self.dns
+            && name == View::PolicyNames.name()
+        {
+            return dns.policy_names().await;
+        }
         if let Some(history) = &self.flow_history
             && name == View::FlowHistory.name()
         {

@@ -240,8 +240,10 @@ impl Node {
         }
         let generation = desired.generation;
         let changes = Arc::clone(&desired.changes);
+        self.add_egress_names(&desired.changes).await;
         let applied = self.dataplane.apply(changes, generation).await;
         if applied.is_ok() {
+            self.settle_egress_names(&desired.changes).await;
             self.legs.follow(&desired.changes).await;
         }
         if let Some(sent) = &desired.bgp {

@@ -87,6 +87,10 @@ named_enum! {
         UpstreamTruncated = "upstream_truncated",
         /// Responses truncated to fit a datagram. The client retries over TCP.
         Truncated = "truncated",
+        /// Addresses for names in egress rules that the node had no space for. Connections to them are denied.
+        NamesRefused = "policy_addresses_refused",
+        /// Addresses that a client lost before they expired, because it had exceeded its share.
+        NamesDisplaced = "policy_addresses_displaced",
         /// Responses with the code NOERROR.
         NoError = "responses_noerror",
         /// Responses with the code NXDOMAIN.

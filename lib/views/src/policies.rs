@@ -65,3 +65,21 @@ named_enum! {
         Egress = "egress",
     }
 }
+
+/// An address that a name in an egress rule stands for. A name without addresses has one entry that holds only `pattern`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LearnedName {
+    /// The name as rules spell it, such as `*.example.com`.
+    pub pattern: String,
+    /// The name that a client last asked for. A DNS server that has restarted knows only the address.
+    pub name: Option<String>,
+    /// The address.
+    pub address: Option<IpAddr>,
+    /// The VNI of the VPC whose pods may use the address.
+    pub vpc: Option<u32>,
+    /// The time for which new connections may still use the address.
+    pub expires_in_seconds: Option<u64>,
+    /// The clients that got the address, as the node sees them.
+    pub clients: Vec<IpAddr>,
+}

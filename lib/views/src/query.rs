@@ -189,6 +189,9 @@ views! {
         pod,
     }
 
+    /// The names in the egress rules of the node's pods, with the addresses that its DNS has given for them.
+    PolicyNames = "policy-names" -> Vec<policies::LearnedName> {}
+
     /// The agent's configuration, generation and map usage.
     Status = "status" -> status::AgentStatus {}
 
@@ -284,7 +287,13 @@ impl View {
     pub fn is_of_dataplane(self) -> bool {
         !matches!(
             self,
-            Self::Dns | Self::FlowHistory | Self::Images | Self::Http | Self::HttpTrace | Self::Bgp
+            Self::Dns
+                | Self::PolicyNames
+                | Self::FlowHistory
+                | Self::Images
+                | Self::Http
+                | Self::HttpTrace
+                | Self::Bgp
         )
     }
 }

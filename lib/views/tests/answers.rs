@@ -51,6 +51,7 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Nodes>(),
         check::<query::Endpoints>(),
         check::<query::Policies>(),
+        check::<query::PolicyNames>(),
         check::<query::Status>(),
         check::<query::Trace>(),
         check::<query::Events>(),

@@ -1,9 +1,10 @@
-//! `netctl dns`: the nodes' DNS servers.
+//! `netctl dns` and `netctl policy names`: the nodes' DNS servers.
 
 use anyhow::bail;
 use fairlead_views::{
     dns::{Counter, Summary},
-    merge::OnNode,
+    merge::{self, OnNode},
+    policies::LearnedName,
     query,
 };
 use serde::Serialize;
@@ -39,6 +40,18 @@ const ANSWERS: &[Column<RecordRow>] = &[
     column("STATUS", |row| cell(&row.status)),
     column("SECTION", |row| cell(&row.section)),
     column("RECORD", |row| cell(&row.record)),
+];
+
+const LEARNED: &[Column<OnNode<LearnedName>>] = &[
+    column("NODE", |row| cell(&row.node)),
+    column("PATTERN", |row| cell(&row.body.pattern)),
+    column("NAME", |row| cell(&row.body.name)),
+    column("ADDRESS", |row| cell(&row.body.address)),
+    column("EXPIRES", |row| {
+        cell(&row.body.expires_in_seconds.map(|left| format!("{left}s")))
+    }),
+    wide("VPC", |row| cell(&row.body.vpc)),
+    wide("CLIENTS", |row| cell(&row.body.clients)),
 ];
 
 /// A node's DNS server, with the counters that have their own column.
@@ -108,6 +121,18 @@ pub(crate) async fn counters(source: &Source, all: bool, output: Output) -> anyh
         }
     }
     print_rows(output, COUNTERS, &rows, "Nothing was asked yet.")
+}
+
+/// Lists the names in egress rules, with the addresses that each node has learned.
+pub(crate) async fn policy_names(source: &Source, output: Output) -> anyhow::Result<()> {
+    let mut rows = Vec::from_iter(merge::by_node(source.view(&query::PolicyNames {}).await?));
+    rows.sort_by(|a, b| (&a.body.pattern, &a.node).cmp(&(&b.body.pattern, &b.node)));
+    print_rows(
+        output,
+        LEARNED,
+        &rows,
+        "No pod has an egress rule with names.",
+    )
 }
 
 /// Shows the reply that each node would give to a pod in `vpc`.

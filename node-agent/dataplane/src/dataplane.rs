@@ -84,6 +84,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// The pin of the map into which the node's DNS writes the addresses of names in egress rules.
+    pub fn names_map(&self) -> PathBuf {
+        self.place().map_pins().join(maps::POLICY_NAMES)
+    }
+
     fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         [Some(self.address), self.other_address]
             .into_iter()

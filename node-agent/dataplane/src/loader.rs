@@ -74,6 +74,11 @@ impl Place {
         self.folder().root()
     }
 
+    /// The directory of the pinned maps.
+    pub(crate) fn map_pins(&self) -> PathBuf {
+        self.folder().maps()
+    }
+
     fn folder(&self) -> Folder {
         Folder::new(&self.bpffs, self.version)
     }
@@ -101,7 +106,7 @@ pub struct Loaded {
 impl Loaded {
     /// The directory of the pinned maps.
     pub(crate) fn map_pins(&self) -> PathBuf {
-        self.place.folder().maps()
+        self.place.map_pins()
     }
 
     /// Loads the programs, adopts the pins at `place`, and attaches each program to its hooks. If

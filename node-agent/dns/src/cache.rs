@@ -8,7 +8,7 @@ use std::{
 
 use hickory_proto::{
     op::{Message, Query, ResponseCode},
-    rr::{LowerName, RData, RecordType},
+    rr::{LowerName, Name, RData, Record, RecordType},
 };
 
 use crate::answer::Reply;
@@ -18,7 +18,7 @@ pub(crate) const ANSWERS_MAX: usize = 10_000;
 /// A larger answer is not kept: the cache is bounded in bytes as well.
 const RECORDS_MAX: usize = 64;
 /// Nothing is kept for longer than an hour, whatever it says.
-const TTL_MAX: u32 = 3_600;
+pub(crate) const TTL_MAX: u32 = 3_600;
 /// Nor that something does not exist, for longer than this: what is about to be made is asked for.
 const NEGATIVE_TTL_MAX: u32 = 300;
 
@@ -48,6 +48,23 @@ struct Entry {
     seconds: u32,
 }
 
+impl Entry {
+    /// The reply with the TTLs that are left at `now`, unless it has expired.
+    fn at(&self, now: Instant) -> Option<Reply> {
+        let age = now.saturating_duration_since(self.taken);
+        if age >= Duration::from_secs(self.seconds.into()) {
+            return None;
+        }
+        let mut reply = self.reply.clone();
+        let age = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
+        let records = reply.answers.iter_mut().chain(&mut reply.authorities);
+        for record in records.chain(&mut reply.additionals) {
+            record.ttl = record.ttl.min(TTL_MAX).saturating_sub(age);
+        }
+        Some(reply)
+    }
+}
+
 /// Answers by question. Those that nobody asked for in the longest time go first: of two halves the
 /// older is dropped when the newer is full, and what is asked for moves to the newer.
 #[derive(Default)]
@@ -62,19 +79,23 @@ impl Cache {
         if let Some(entry) = self.older.remove(key) {
             self.put(key.clone(), entry);
         }
-        let entry = self.newer.get(key)?;
-        let age = now.saturating_duration_since(entry.taken);
-        if age >= Duration::from_secs(entry.seconds.into()) {
+        let reply = self.newer.get(key)?.at(now);
+        if reply.is_none() {
             self.newer.remove(key);
-            return None;
         }
-        let mut reply = entry.reply.clone();
-        let age = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let records = reply.answers.iter_mut().chain(&mut reply.authorities);
-        for record in records.chain(&mut reply.additionals) {
-            record.ttl = record.ttl.min(TTL_MAX).saturating_sub(age);
-        }
-        Some(reply)
+        reply
+    }
+
+    /// The names that `is_wanted`, once for each live reply, with its answers.
+    pub(crate) fn answers(
+        &self,
+        is_wanted: impl Fn(&Name) -> bool,
+        now: Instant,
+    ) -> Vec<(Name, Vec<Record>)> {
+        let all = self.newer.iter().chain(&self.older);
+        all.filter(|(key, _)| is_wanted(&key.name))
+            .filter_map(|(key, entry)| Some((Name::from(&key.name), entry.at(now)?.answers)))
+            .collect()
     }
 
     /// Keeps an answer, if it says for how long.

@@ -20,6 +20,9 @@ pub struct Changes {
     /// All clients that are in another VPC than the default one, by the addresses that the node knows
     /// them by; `None` if they are as before. The agent says so, not the control plane.
     pub clients: Option<BTreeMap<IpAddr, u32>>,
+    /// All name patterns of the node's egress rules, with their ids in the maps; `None` if they are as before. They
+    /// come from the agent too.
+    pub patterns: Option<BTreeMap<String, u64>>,
 }
 
 impl Changes {
@@ -53,11 +56,16 @@ impl Changes {
     /// Adds what came later.
     pub fn merge(&mut self, later: Self) {
         let clients = later.clients.clone().or_else(|| self.clients.take());
+        let patterns = later.patterns.clone().or_else(|| self.patterns.take());
         if later.is_whole {
-            *self = Self { clients, ..later };
+            *self = Self {
+                clients,
+                patterns,
+                ..later
+            };
             return;
         }
-        self.clients = clients;
+        (self.clients, self.patterns) = (clients, patterns);
         if later.parameters.is_some() {
             self.parameters = later.parameters;
         }

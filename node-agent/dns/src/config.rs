@@ -27,6 +27,12 @@ pub struct Config {
     pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
     /// Names outside the cluster that the node answers itself.
     pub hosts: BTreeMap<String, Vec<IpAddr>>,
+    /// The pin of the dataplane's map for the addresses of names in egress rules.
+    #[serde(default)]
+    pub names_map: PathBuf,
+    /// How long such an address stays open after its TTL.
+    #[serde(default)]
+    pub grace_seconds: u32,
 }
 
 /// An address at which one VPC's names are answered for.

@@ -38,7 +38,7 @@ type Metric = (
 );
 
 #[rustfmt::skip]
-const METRICS: [Metric; 4] = [
+const METRICS: [Metric; 5] = [
     ("fairlead_dns_queries_total", "Queries.", "protocol",
         &[("udp", Counter::QueriesUdp), ("tcp", Counter::QueriesTcp)]),
     ("fairlead_dns_answers_total", "Queries by the source of their answer.", "source",
@@ -47,6 +47,8 @@ const METRICS: [Metric; 4] = [
         &[("malformed", Counter::Malformed), ("stranger", Counter::Strangers), ("overloaded", Counter::Overloaded)]),
     ("fairlead_dns_forward_errors_total", "Attempts that got no usable answer from an upstream server.", "reason",
         &[("timeout", Counter::UpstreamTimeouts), ("failure", Counter::UpstreamErrors)]),
+    ("fairlead_dns_policy_addresses_lost_total", "Addresses of names in egress rules that found no space.", "reason",
+        &[("refused", Counter::NamesRefused), ("displaced", Counter::NamesDisplaced)]),
 ];
 
 /// All counters.

@@ -33,6 +33,9 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const VIEW_MAX: Duration = Duration::from_secs(6);
 /// How long a scrape waits for the process. Scrapers wait for 10 s.
 const METRICS_MAX: Duration = Duration::from_secs(2);
+/// How long new rules wait for the process to learn their names.
+const PATTERNS_MAX: Duration = Duration::from_secs(1);
+const AWAY: &str = "the DNS of this node does not run: the agent's log says why";
 /// The most views and scrapes that wait for the process.
 const VIEWS_MAX: usize = 16;
 
@@ -56,6 +59,8 @@ struct Names {
     cluster: Option<ClusterDns>,
     /// Once the agent knows them.
     clients: Option<BTreeMap<IpAddr, u32>>,
+    /// Once the agent knows them. Until then the process goes by those that it has kept.
+    patterns: Option<BTreeMap<String, u64>>,
 }
 
 struct Asked {
@@ -120,6 +125,51 @@ impl DnsHandle {
         self.held.changed.notify_one();
     }
 
+    /// Replaces the name patterns of the node's egress rules. Each comes with its id in the maps. If one is new, this
+    /// waits up to a second until the process has opened its known addresses.
+    pub async fn set_patterns(&self, patterns: BTreeMap<String, u64>) {
+        let has_new = {
+            let mut names = self.held.names();
+            let before = names.patterns.replace(patterns.clone());
+            if before.as_ref() == Some(&patterns) {
+                return;
+            }
+            let before = before.unwrap_or_default();
+            let has_new = patterns.keys().any(|text| !before.contains_key(text));
+            names.untold.patterns = Some(patterns);
+            has_new
+        };
+        self.held.changed.notify_one();
+        if has_new {
+            // A process that is away gets the patterns when it is back.
+            self.ask(Command::default(), PATTERNS_MAX).await;
+        }
+    }
+
+    /// The view `policy-names`: the patterns, and the addresses that are open for them.
+    ///
+    /// # Errors
+    /// A sentence for people.
+    pub async fn policy_names(&self) -> Result<Value, String> {
+        let command = Command {
+            policy_names: true,
+            ..Command::default()
+        };
+        read(&self.ask(command, VIEW_MAX).await.ok_or(AWAY)?)
+    }
+
+    /// Describes the last address of a pattern that found no space since the previous call.
+    pub async fn shortage(&self) -> Option<String> {
+        if self.held.names().patterns.as_ref()?.is_empty() {
+            return None;
+        }
+        let command = Command {
+            shortage: true,
+            ..Command::default()
+        };
+        self.ask(command, VIEW_MAX).await?.shortage
+    }
+
     /// How names of the cluster are resolved, as far as anybody has said.
     pub fn cluster(&self) -> Option<ClusterDns> {
         self.held.names().cluster.clone()
@@ -150,8 +200,7 @@ impl DnsHandle {
             view: Some(Bytes::from(parameters.to_string())),
             ..Command::default()
         };
-        let away = "the DNS of this node does not run: the agent's log says why";
-        read(&self.ask(command, VIEW_MAX).await.ok_or(away)?)
+        read(&self.ask(command, VIEW_MAX).await.ok_or(AWAY)?)
     }
 
     /// The process's metrics in Prometheus' format, and whether it answered.
@@ -233,6 +282,7 @@ async fn talk(
         names.untold = Changes::default();
         Changes {
             clients: names.clients.clone(),
+            patterns: names.patterns.clone(),
             ..names.whole.clone().unwrap_or_default()
         }
     };
@@ -240,17 +290,18 @@ async fn talk(
         tell(connection, known).await?;
     }
     supervisor.retire_predecessor().await?;
+    // The configuration makes the process read its map, to which a predecessor has written until now.
+    let _: Response = connection.request(&command).await?;
     loop {
-        let untold = std::mem::take(&mut held.names().untold);
-        if !untold.is_empty() {
-            tell(connection, untold).await?;
-        }
+        tell_untold(held, connection).await?;
         tokio::select! {
             () = held.changed.notified() => {}
             question = asked.recv() => {
                 let Some(question) = question else {
                     return Ok(());
                 };
+                // A reply covers all changes from before its question.
+                tell_untold(held, connection).await?;
                 let response = connection.request(&question.command).await?;
                 // Whoever asked may be gone.
                 let _nobody_waits = question.answer.send(response);
@@ -265,6 +316,14 @@ fn read(view: &Response) -> Result<Value, String> {
         return Err(view.error.clone());
     }
     serde_json::from_slice(&view.view).map_err(|error| error.to_string())
+}
+
+async fn tell_untold(held: &Held, connection: &mut Connection) -> io::Result<()> {
+    let untold = std::mem::take(&mut held.names().untold);
+    if untold.is_empty() {
+        return Ok(());
+    }
+    tell(connection, untold).await
 }
 
 async fn tell(connection: &mut Connection, changes: Changes) -> io::Result<()> {

@@ -8,7 +8,9 @@
 //! Names follow the Kubernetes DNS specification, version 1.1.0
 //! (<https://github.com/kubernetes/dns/blob/master/docs/specification.md>).
 //!
-//! Refuses to know: pods, maps, and where the control plane is.
+//! If egress rules have names, the process writes their addresses into one map of the dataplane before it replies.
+//!
+//! Refuses to know: pods, rules, and where the control plane is.
 
 #![forbid(unsafe_code)]
 
@@ -18,6 +20,7 @@ mod changes;
 mod check;
 mod config;
 mod counters;
+mod egress;
 #[cfg(test)]
 mod examples;
 mod handle;

@@ -2,6 +2,7 @@
 //! a file, so that it answers after a start before anybody has told it anything.
 
 use std::{
+    collections::BTreeSet,
     ffi::OsString,
     io,
     sync::{Arc, Mutex, PoisonError},
@@ -17,6 +18,7 @@ use crate::{
     Changes,
     config::{Config, Listen},
     counters::Counters,
+    egress::Egress,
     protocol::{self, Command, Response, Update},
     server::{Resolver, Sockets},
     upstream::{Servers, Upstream},
@@ -69,8 +71,14 @@ async fn serve(config: Config) -> io::Result<()> {
     let counters = Arc::new(Counters::default());
     let upstream = Upstream::new(Servers::of(&config), Arc::clone(&counters));
     upstream.configure(&config);
+    let egress = Egress::new(&config, Arc::clone(&counters));
     let process = Arc::new(Process {
-        resolver: Arc::new(Resolver::new(upstream, counters, config.node.clone())),
+        resolver: Arc::new(Resolver::new(
+            upstream,
+            egress,
+            counters,
+            config.node.clone(),
+        )),
         whole: Mutex::default(),
         changed: Notify::new(),
         config,
@@ -92,6 +100,7 @@ async fn serve(config: Config) -> io::Result<()> {
     let obeying = Arc::clone(&process);
     tokio::select! {
         () = process.keep() => {}
+        () = process.resolver.egress.keep_swept() => {}
         () = listener.serve(move |request| Arc::clone(&obeying).obey(request)) => {}
     }
     tracing::info!("stopped");
@@ -129,7 +138,10 @@ impl Process {
             Err(error) => return failed(error.to_string()),
         };
         match command.config.map(|json| serde_json::from_slice(&json)) {
-            Some(Ok(config)) => self.resolver.upstream.configure(&config),
+            Some(Ok(config)) => {
+                self.resolver.upstream.configure(&config);
+                self.resolver.egress.configure(&config);
+            }
             Some(Err(error)) => return failed(error.to_string()),
             None => {}
         }
@@ -143,6 +155,21 @@ impl Process {
             return Response {
                 metrics: self.resolver.counters.page(cached),
                 ..Response::default()
+            };
+        }
+        if command.shortage {
+            return Response {
+                shortage: self.resolver.egress.take_shortage(),
+                ..Response::default()
+            };
+        }
+        if command.policy_names {
+            return match serde_json::to_vec(&self.resolver.egress.view()) {
+                Ok(view) => Response {
+                    view: view.into(),
+                    ..Response::default()
+                },
+                Err(error) => failed(error.to_string()),
             };
         }
         let Some(asked) = command.view else {
@@ -171,10 +198,24 @@ impl Process {
             zones.cluster().map(|cluster| cluster.addresses.clone())
         };
         self.resolver.upstream.set_own(own.unwrap_or_default());
+        if let Some(patterns) = &changes.patterns {
+            let Resolver {
+                egress, upstream, ..
+            } = &*self.resolver;
+            egress.set_patterns(patterns, &self.vpcs(), upstream);
+        }
         let mut whole = self.whole.lock().unwrap_or_else(PoisonError::into_inner);
         whole.merge(changes);
         whole.forget_removed();
         Ok(())
+    }
+
+    /// The VPCs that have clients on this node.
+    fn vpcs(&self) -> BTreeSet<u32> {
+        let zones = self.resolver.zones.read();
+        let zones = zones.unwrap_or_else(PoisonError::into_inner);
+        let own = self.config.listen.iter().map(|listen| listen.vpc);
+        own.chain(zones.clients.values().copied()).collect()
     }
 
     /// Writes the names down whenever they have changed.

@@ -1,7 +1,7 @@
 //! The agent's requests to the DNS process, and the file in which that keeps its names. Either side may be older,
 //! and ignores fields that it does not know.
 
-use std::{fs, io, net::IpAddr, path::Path};
+use std::{collections::BTreeMap, fs, io, net::IpAddr, path::Path};
 
 use bytes::Bytes;
 use fairlead_proto::node::{DnsKey, DnsName, DnsNamespace, Parameters};
@@ -23,6 +23,12 @@ pub(crate) struct Command {
     /// Asks for [`Response::metrics`].
     #[prost(bool, tag = "5")]
     pub(crate) metrics: bool,
+    /// Asks for the view `policy-names`.
+    #[prost(bool, tag = "6")]
+    pub(crate) policy_names: bool,
+    /// Asks for [`Response::shortage`].
+    #[prost(bool, tag = "7")]
+    pub(crate) shortage: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -36,6 +42,9 @@ pub(crate) struct Response {
     /// In Prometheus' format, which the agent passes on unread. A process of an earlier release sends none.
     #[prost(string, tag = "3")]
     pub(crate) metrics: String,
+    /// The last address of an egress rule's name that found no space since the previous request, as a sentence.
+    #[prost(string, optional, tag = "4")]
+    pub(crate) shortage: Option<String>,
 }
 
 /// [`Changes`] on their way; whole ones also as they are kept in a file.
@@ -55,6 +64,15 @@ pub(crate) struct Update {
     pub(crate) removed_names: Vec<DnsKey>,
     #[prost(message, optional, tag = "7")]
     pub(crate) clients: Option<Clients>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) patterns: Option<Patterns>,
+}
+
+/// All name patterns of the node's egress rules.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Patterns {
+    #[prost(btree_map = "string, fixed64", tag = "1")]
+    pub(crate) ids: BTreeMap<String, u64>,
 }
 
 /// All of them.
@@ -87,6 +105,7 @@ impl From<Changes> for Update {
             is_whole: changes.is_whole,
             parameters: changes.parameters,
             clients,
+            patterns: changes.patterns.map(|ids| Patterns { ids }),
             ..Self::default()
         };
         for ((vpc, name), is_there) in changes.namespaces {
@@ -121,6 +140,7 @@ impl From<Update> for Changes {
             is_whole: update.is_whole,
             parameters: update.parameters,
             clients,
+            patterns: update.patterns.map(|patterns| patterns.ids),
             ..Self::default()
         };
         changes.put_namespaces(update.removed_namespaces, false);
@@ -167,6 +187,19 @@ mod tests {
     struct Earlier {
         #[prost(bytes = "bytes", tag = "2")]
         view: Bytes,
+    }
+
+    #[test]
+    fn file_of_an_earlier_release_has_no_patterns() {
+        // `is_whole`, the namespace `a`, and an empty list of clients.
+        let earlier = b"\x08\x01\x1a\x03\x12\x01a\x3a\x00";
+        let mut kept = Changes::from(Update::decode(&earlier[..]).unwrap());
+        assert_eq!((kept.namespaces.len(), &kept.patterns), (1, &None));
+        assert_eq!(Update::from(kept.clone()).encode_to_vec(), earlier);
+        kept.patterns = Some([("*.example.com".to_owned(), 7)].into());
+        let later = Update::from(kept.clone()).encode_to_vec();
+        assert!(later.starts_with(earlier));
+        assert_eq!(Changes::from(Update::decode(&later[..]).unwrap()), kept);
     }
 
     #[test]

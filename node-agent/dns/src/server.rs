@@ -28,6 +28,7 @@ use tokio::{
 use crate::{
     answer::{ANSWERS_MAX, Answer, Reply},
     counters::Counters,
+    egress::{Client, Egress},
     message::{Request, Transport, Unanswered},
     upstream::Upstream,
     zone::Zones,
@@ -45,6 +46,7 @@ const QUERY_MAX: usize = 4_096;
 pub(crate) struct Resolver {
     pub(crate) zones: RwLock<Zones>,
     pub(crate) upstream: Upstream,
+    pub(crate) egress: Egress,
     pub(crate) counters: Arc<Counters>,
     /// Who may ask besides pods: this node.
     pub(crate) node: Vec<IpAddr>,
@@ -113,12 +115,12 @@ async fn datagrams(socket: Arc<UdpSocket>, vpc: u32, resolver: Arc<Resolver>) {
                 continue;
             }
         };
-        let Some(vpc) = resolver.vpc_of(client.ip(), vpc) else {
+        let Some(asker) = resolver.client(client.ip(), vpc) else {
             resolver.counters.add(Counter::Strangers);
             continue;
         };
         resolver.counters.add(Counter::QueriesUdp);
-        let step = resolver.begin(vpc, &buffer[..size], Transport::Udp);
+        let step = resolver.begin(asker, &buffer[..size], Transport::Udp);
         match step {
             Step::Nothing => {}
             Step::Response(bytes) => send(&socket, &bytes, client).await,
@@ -149,7 +151,7 @@ async fn connections(listener: TcpListener, vpc: u32, resolver: Arc<Resolver>) {
                 continue;
             }
         };
-        let Some(vpc) = resolver.vpc_of(client.ip(), vpc) else {
+        let Some(asker) = resolver.client(client.ip(), vpc) else {
             resolver.counters.add(Counter::Strangers);
             continue;
         };
@@ -159,7 +161,7 @@ async fn connections(listener: TcpListener, vpc: u32, resolver: Arc<Resolver>) {
                 resolver.counters.add(Counter::Overloaded);
                 return;
             };
-            if let Err(error) = converse(stream, vpc, &resolver).await {
+            if let Err(error) = converse(stream, asker, &resolver).await {
                 tracing::debug!(%client, %error, "a connection broke");
             }
         });
@@ -167,7 +169,7 @@ async fn connections(listener: TcpListener, vpc: u32, resolver: Arc<Resolver>) {
 }
 
 /// Answers one question after the other, until the client is silent for too long.
-async fn converse(mut stream: TcpStream, vpc: u32, resolver: &Resolver) -> io::Result<()> {
+async fn converse(mut stream: TcpStream, client: Client, resolver: &Resolver) -> io::Result<()> {
     loop {
         let Ok(size) = timeout(IDLE_MAX, stream.read_u16()).await else {
             return Ok(());
@@ -185,7 +187,7 @@ async fn converse(mut stream: TcpStream, vpc: u32, resolver: &Resolver) -> io::R
             return Ok(());
         }
         resolver.counters.add(Counter::QueriesTcp);
-        let response = match resolver.begin(vpc, &bytes, Transport::Tcp) {
+        let response = match resolver.begin(client, &bytes, Transport::Tcp) {
             Step::Nothing => return Ok(()),
             Step::Response(response) => response,
             Step::Ask(question) => resolver.finish(question, Transport::Tcp).await,
@@ -209,34 +211,41 @@ enum Step {
 
 /// What others are to be asked.
 struct Question {
+    client: Client,
     request: Request,
     query: Query,
     aliases: Vec<Record>,
 }
 
 impl Resolver {
-    pub(crate) fn new(upstream: Upstream, counters: Arc<Counters>, node: Vec<IpAddr>) -> Self {
+    pub(crate) fn new(
+        upstream: Upstream,
+        egress: Egress,
+        counters: Arc<Counters>,
+        node: Vec<IpAddr>,
+    ) -> Self {
         Self {
             zones: RwLock::default(),
             upstream,
+            egress,
             counters,
             node,
             connections: Semaphore::new(CONNECTIONS_MAX),
         }
     }
 
-    /// Whose names a client is told that asks a socket of VPC `own`. `None`: nobody's. Pods may ask, and the
-    /// node itself; a resolver that is open to all is a weapon (RFC 5358).
-    fn vpc_of(&self, client: IpAddr, own: u32) -> Option<u32> {
+    /// The client at `address`, if it may ask a socket of the VPC `own`. Only pods and the node itself may, because a
+    /// resolver that is open to all is a weapon (RFC 5358).
+    fn client(&self, address: IpAddr, own: u32) -> Option<Client> {
         let zones = self.zones.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(vpc) = zones.clients.get(&client) {
-            return Some(*vpc);
+        if let Some(&vpc) = zones.clients.get(&address) {
+            return Some(Client { address, vpc });
         }
         let mut ranges = zones.settings.iter().flat_map(|known| &known.pod_ranges);
-        let is_known = client.is_loopback()
-            || self.node.contains(&client)
-            || ranges.any(|range: &IpNetwork| range.contains(client));
-        is_known.then_some(own)
+        let is_known = address.is_loopback()
+            || self.node.contains(&address)
+            || ranges.any(|range: &IpNetwork| range.contains(address));
+        is_known.then_some(Client { address, vpc: own })
     }
 
     /// The answer to a question of this node's own.
@@ -256,7 +265,7 @@ impl Resolver {
     }
 
     /// As far as it goes without waiting.
-    fn begin(&self, vpc: u32, bytes: &[u8], transport: Transport) -> Step {
+    fn begin(&self, client: Client, bytes: &[u8], transport: Transport) -> Step {
         let request = match Request::read(bytes) {
             Ok(request) => request,
             Err(Unanswered::Ignored) => {
@@ -270,11 +279,13 @@ impl Resolver {
         };
         let answer = {
             let zones = self.zones.read().unwrap_or_else(PoisonError::into_inner);
-            zones.answer(vpc, &request.query)
+            zones.answer(client.vpc, &request.query)
         };
         match answer {
-            Answer::Here(reply) => {
+            Answer::Here(mut reply) => {
                 self.counters.add(Counter::Cluster);
+                self.egress
+                    .open(client, request.query.name(), &mut reply.answers);
                 Step::Response(self.respond(&request, reply, transport))
             }
             Answer::Elsewhere { name, aliases } => {
@@ -291,6 +302,7 @@ impl Resolver {
                 let mut query = request.query.clone();
                 query.set_name(name);
                 Step::Ask(Box::new(Question {
+                    client,
                     request,
                     query,
                     aliases,
@@ -301,11 +313,19 @@ impl Resolver {
 
     async fn finish(&self, question: Box<Question>, transport: Transport) -> Vec<u8> {
         let Question {
+            client,
             request,
             query,
             aliases,
         } = *question;
-        let reply = self.ask(&request, &query, aliases).await;
+        let is_external_name = !aliases.is_empty();
+        let mut reply = self.ask(&request, &query, aliases).await;
+        self.egress
+            .open(client, request.query.name(), &mut reply.answers);
+        if is_external_name {
+            // The node itself has asked for the Service's target, so that name counts too.
+            self.egress.open(client, query.name(), &mut reply.answers);
+        }
         self.respond(&request, reply, transport)
     }
 

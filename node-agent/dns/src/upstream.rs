@@ -10,7 +10,10 @@ use std::{
 
 use fairlead_config::ResolvConf;
 use fairlead_views::dns::Counter;
-use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::{
+    op::{Message, Query, ResponseCode},
+    rr::{Name, Record},
+};
 use tokio::{
     net::{TcpStream, UdpSocket},
     sync::Semaphore,
@@ -111,6 +114,14 @@ impl Upstream {
     /// How many answers are kept.
     pub(crate) fn cached(&self) -> usize {
         self.cache().len()
+    }
+
+    /// The cached answers for the names that `is_wanted`.
+    pub(crate) fn cached_answers(
+        &self,
+        is_wanted: impl Fn(&Name) -> bool,
+    ) -> Vec<(Name, Vec<Record>)> {
+        self.cache().answers(is_wanted, now())
     }
 
     /// The servers for names outside all stub domains, in order.

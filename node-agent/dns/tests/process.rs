@@ -57,6 +57,8 @@ impl Node {
             resolv_conf: self.folder.path().join("resolv.conf"),
             stub_domains: [].into(),
             hosts: [].into(),
+            names_map: self.folder.path().join("pins/policy_names"),
+            grace_seconds: 30,
         }
     }
 

@@ -111,6 +111,7 @@ impl Dataplane {
             View::Events => reply(params, |query| self.events(query)),
             // Other parts of the agent answer these views. A standalone balancer lacks them.
             View::Dns
+            | View::PolicyNames
             | View::FlowHistory
             | View::Images
             | View::Http

@@ -1,0 +1,275 @@
+//! Opens the addresses of an answer for the egress rules that allow its name, before the client gets the answer.
+//!
+//! The pinned map holds each address with its patterns and their ends. It therefore needs neither this process nor
+//! the agent, and a new process takes its entries over.
+
+mod chain;
+mod ledger;
+mod map;
+mod openings;
+mod patterns;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use fairlead_views::{dns::Counter, policies::LearnedName};
+use hickory_proto::rr::{Name, Record};
+use tokio::sync::Notify;
+
+use self::{
+    ledger::Key,
+    openings::Openings,
+    patterns::{Patterns, spelling},
+};
+use crate::{Config, cache::TTL_MAX, counters::Counters, upstream::Upstream};
+
+const SWEEP_PERIOD: Duration = Duration::from_secs(5);
+
+/// The sender of a query.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Client {
+    pub(crate) address: IpAddr,
+    pub(crate) vpc: u32,
+}
+
+/// See the [module](self).
+pub(crate) struct Egress {
+    /// Without patterns, a query costs only a read of this flag.
+    has_patterns: AtomicBool,
+    state: Mutex<State>,
+    /// Wakes [`Self::keep_swept`].
+    used: Notify,
+}
+
+struct State {
+    openings: Openings,
+    pin: PathBuf,
+    grace_seconds: u32,
+    counters: Arc<Counters>,
+    /// The last address that was refused or displaced, as a sentence, until the agent fetches it.
+    shortage: Option<String>,
+}
+
+impl Egress {
+    pub(crate) fn new(config: &Config, counters: Arc<Counters>) -> Self {
+        Self {
+            has_patterns: AtomicBool::new(false),
+            state: Mutex::new(State {
+                openings: Openings::default(),
+                pin: config.names_map.clone(),
+                grace_seconds: config.grace_seconds,
+                counters,
+                shortage: None,
+            }),
+            used: Notify::new(),
+        }
+    }
+
+    /// Takes over an agent's settings. The map may be another one now, even at the same path.
+    pub(crate) fn configure(&self, config: &Config) {
+        let mut state = self.state();
+        state.pin.clone_from(&config.names_map);
+        state.grace_seconds = config.grace_seconds;
+        if state.openings.has_map() || !state.openings.patterns.is_empty() {
+            state.attach();
+        }
+    }
+
+    /// Replaces the patterns. A client may hold an address already, so the new ones also get the addresses of other
+    /// patterns' names, and those in the cache. The cache does not know who asked, so those count in all `vpcs`.
+    pub(crate) fn set_patterns(
+        &self,
+        ids: &BTreeMap<String, u64>,
+        vpcs: &BTreeSet<u32>,
+        upstream: &Upstream,
+    ) {
+        let mut state = self.state();
+        let mut new = ids.clone();
+        new.retain(|_, id| !state.openings.patterns.has(*id));
+        let new = Patterns::new(&new);
+        state.openings.patterns = Patterns::new(ids);
+        // A query fills the cache before it reads the flag, so either it or the search below finds its answer.
+        self.has_patterns.store(!ids.is_empty(), Ordering::SeqCst);
+        if new.is_empty() {
+            return;
+        }
+        if !state.openings.has_map() {
+            state.attach();
+        }
+        state.extend_leases(&new);
+        let is_wanted = |name: &Name| !new.matching(&spelling(name)).is_empty();
+        for (name, answers) in upstream.cached_answers(is_wanted) {
+            let text: Arc<str> = spelling(&name).into();
+            let (patterns, addresses) = (new.matching(&text), chain::addresses(&answers, &name));
+            for &vpc in vpcs {
+                state.open_all(vpc, None, &text, &patterns, &addresses);
+            }
+        }
+        self.used.notify_one();
+    }
+
+    /// Opens the addresses that `answers` give for `name`. If a pattern matches, TTLs are capped, so that no client
+    /// keeps an address for longer than it is open.
+    pub(crate) fn open(&self, client: Client, name: &Name, answers: &mut [Record]) {
+        if !self.has_patterns.load(Ordering::SeqCst) || answers.is_empty() {
+            return;
+        }
+        let text = spelling(name);
+        let patterns = self.state().openings.patterns.matching(&text);
+        if patterns.is_empty() {
+            return;
+        }
+        for record in &mut *answers {
+            record.ttl = record.ttl.min(TTL_MAX);
+        }
+        let (text, addresses) = (text.into(), chain::addresses(answers, name));
+        self.state().open_all(
+            client.vpc,
+            Some(client.address),
+            &text,
+            &patterns,
+            &addresses,
+        );
+    }
+
+    /// Forgets expired addresses, for ever.
+    pub(crate) async fn keep_swept(&self) {
+        loop {
+            self.used.notified().await;
+            while self.sweep() {
+                tokio::time::sleep(SWEEP_PERIOD).await;
+            }
+        }
+    }
+
+    /// Describes the last address that was refused or displaced since the previous call.
+    pub(crate) fn take_shortage(&self) -> Option<String> {
+        self.state().shortage.take()
+    }
+
+    /// The view `policy-names`, sorted by pattern, VPC and address.
+    pub(crate) fn view(&self) -> Vec<LearnedName> {
+        let (state, now) = (self.state(), map::now());
+        let texts = state.openings.patterns.texts();
+        let mut rows = BTreeMap::<_, LearnedName>::new();
+        let mut unused = texts.clone();
+        for (key, lease) in state.openings.ledger.iter() {
+            let Some(pattern) = texts.get(&key.pattern).filter(|_| lease.until > now) else {
+                continue;
+            };
+            unused.remove(&key.pattern);
+            let row = rows.entry((pattern.clone(), Some(key.place))).or_default();
+            let left = Some(map::seconds_until(lease.until));
+            row.expires_in_seconds = row.expires_in_seconds.max(left);
+            if let Some(name) = &lease.name {
+                row.name = Some(name.to_string());
+            }
+            row.clients.extend(key.client);
+        }
+        for pattern in unused.into_values() {
+            rows.insert((pattern, None), LearnedName::default());
+        }
+        let rows = rows.into_iter().map(|((pattern, place), row)| LearnedName {
+            pattern,
+            vpc: place.map(|(vpc, _)| vpc),
+            address: place.map(|(_, address)| address),
+            ..row
+        });
+        rows.collect()
+    }
+
+    /// Returns whether another sweep is needed.
+    fn sweep(&self) -> bool {
+        let mut state = self.state();
+        let has_patterns = !state.openings.patterns.is_empty();
+        if has_patterns && !state.openings.has_map() {
+            state.attach();
+        }
+        if let Err(error) = state.openings.sweep() {
+            tracing::warn!(%error, "cannot remove the expired addresses of names");
+        }
+        has_patterns || !state.openings.is_idle()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn attach(&mut self) {
+        if let Err(error) = self.openings.attach(&self.pin) {
+            tracing::error!(pin = %self.pin.display(), %error, "names in egress rules may be denied");
+        }
+    }
+
+    /// Gives the patterns `new` the addresses of the names that clients have asked for.
+    fn extend_leases(&mut self, new: &Patterns) {
+        let (mut more, now) = (Vec::new(), map::now());
+        for (key, lease) in self.openings.ledger.iter() {
+            let Some(name) = lease.name.as_ref().filter(|_| lease.until > now) else {
+                continue;
+            };
+            for pattern in new.matching(name) {
+                more.push((Key { pattern, ..*key }, Arc::clone(name), lease.until));
+            }
+        }
+        for (key, name, until) in more {
+            self.open(key, &name, until);
+        }
+    }
+
+    /// Each of `addresses` comes with its TTL.
+    fn open_all(
+        &mut self,
+        vpc: u32,
+        client: Option<IpAddr>,
+        name: &Arc<str>,
+        patterns: &[u64],
+        addresses: &[(IpAddr, u32)],
+    ) {
+        for &(address, ttl) in addresses {
+            let place = (vpc, address);
+            let until = map::deadline(ttl.saturating_add(self.grace_seconds));
+            for &pattern in patterns {
+                self.open(
+                    Key {
+                        place,
+                        pattern,
+                        client,
+                    },
+                    name,
+                    until,
+                );
+            }
+        }
+    }
+
+    fn open(&mut self, key: Key, name: &Arc<str>, until: u32) {
+        let (_, address) = key.place;
+        let (counter, shortage) = match (self.openings.open(key, name, until), key.client) {
+            (Ok(Some(lost)), Some(client)) => (
+                Counter::NamesDisplaced,
+                format!(
+                    "the client {client} has used up its share of addresses, and has lost {lost} for {address} of \
+                     {name}; use narrower wildcards, or a shorter dns_grace_seconds"
+                ),
+            ),
+            (Ok(_), _) => return,
+            (Err(why), _) => (
+                Counter::NamesRefused,
+                format!("connections to {address} of {name} are denied: {why}"),
+            ),
+        };
+        self.counters.add(counter);
+        self.shortage = Some(shortage);
+    }
+}

@@ -1,0 +1,175 @@
+//! Records which client got which address, and until when. The map's entries follow from these leases.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    net::IpAddr,
+    sync::Arc,
+};
+
+/// A client may hold one in this many of the leases that other clients leave free.
+const SHARE_DIVISOR: usize = 8;
+/// While any lease is free, a client may hold this many. A name must hold at least 100 addresses of each family.
+const SHARE_MIN: usize = 256;
+
+/// A VPC and an address in it.
+pub(super) type Place = (u32, IpAddr);
+
+/// Identifies a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub(super) place: Place,
+    /// The id of the pattern that the name matches.
+    pub(super) pattern: u64,
+    /// `None` if the address was found in the cache or in the map.
+    pub(super) client: Option<IpAddr>,
+}
+
+/// A client's claim to an address.
+#[derive(Debug)]
+pub(super) struct Lease {
+    /// The name that was last asked for. `None` if the address was found in the map.
+    pub(super) name: Option<Arc<str>>,
+    /// The tick of the map's clock at which the lease ends.
+    pub(super) until: u32,
+    /// The number of its last grant.
+    turn: u64,
+}
+
+/// The outcome of [`Ledger::grant`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Granted {
+    Yes,
+    /// The client had used up its share, and has lost its oldest lease, which was at this place.
+    Instead(Place),
+    No,
+}
+
+/// All leases. No client's request ends another client's lease.
+#[derive(Debug)]
+pub(super) struct Ledger {
+    capacity: usize,
+    leases: BTreeMap<Key, Lease>,
+    /// Each client's leases, by their turns.
+    of_clients: HashMap<Option<IpAddr>, BTreeMap<u64, Key>>,
+    turn: u64,
+}
+
+impl Ledger {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            leases: BTreeMap::new(),
+            of_clients: HashMap::new(),
+            turn: 0,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.leases.len()
+    }
+
+    /// All leases, sorted by place and pattern.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Lease)> {
+        self.leases.iter()
+    }
+
+    /// Makes or extends a lease.
+    pub(super) fn grant(&mut self, key: Key, name: &Arc<str>, until: u32) -> Granted {
+        let mut granted = Granted::Yes;
+        if !self.leases.contains_key(&key) && !self.has_space_for(key.client) {
+            // Leases without a client may serve any pod, so none of them yields.
+            let own = key.client.and(self.of_clients.get(&key.client));
+            let Some(oldest) = own.and_then(|own| own.values().next().copied()) else {
+                return Granted::No;
+            };
+            self.remove(&oldest);
+            granted = Granted::Instead(oldest.place);
+        }
+        self.insert(key, Some(Arc::clone(name)), until);
+        granted
+    }
+
+    /// Takes over the patterns that the map holds at a place, unless leases cover them. Another process wrote those.
+    pub(super) fn adopt(&mut self, place: Place, held: &Slots) {
+        let known = self.slots(place);
+        for (&pattern, &until) in held {
+            if known.get(&pattern).is_none_or(|known| *known < until) {
+                let client = None;
+                self.insert(
+                    Key {
+                        place,
+                        pattern,
+                        client,
+                    },
+                    None,
+                    until,
+                );
+            }
+        }
+    }
+
+    /// The patterns that have a lease at a place.
+    pub(super) fn slots(&self, place: Place) -> Slots {
+        let mut slots = Slots::new();
+        for (key, lease) in self.at(place) {
+            let until = slots.entry(key.pattern).or_default();
+            *until = lease.until.max(*until);
+        }
+        slots
+    }
+
+    /// Removes the leases that have ended at the tick `now`, and returns their places.
+    pub(super) fn expire(&mut self, now: u32) -> BTreeSet<Place> {
+        let ended = self.iter().filter(|(_, lease)| lease.until <= now);
+        let ended = Vec::from_iter(ended.map(|(key, _)| *key));
+        for key in &ended {
+            self.remove(key);
+        }
+        ended.iter().map(|key| key.place).collect()
+    }
+
+    fn at(&self, place: Place) -> impl Iterator<Item = (&Key, &Lease)> {
+        let (pattern, client) = (0, None);
+        let from = self.leases.range(
+            Key {
+                place,
+                pattern,
+                client,
+            }..,
+        );
+        from.take_while(move |(key, _)| key.place == place)
+    }
+
+    fn has_space_for(&self, client: Option<IpAddr>) -> bool {
+        let own = self.of_clients.get(&client).map_or(0, BTreeMap::len);
+        let left_by_others = self.capacity.saturating_sub(self.len() - own);
+        own < left_by_others.min(SHARE_MIN.max(left_by_others / SHARE_DIVISOR))
+    }
+
+    /// An earlier answer may have promised a longer time, so a lease never gets shorter.
+    fn insert(&mut self, key: Key, name: Option<Arc<str>>, until: u32) {
+        let before = self.remove(&key);
+        let until = before.map_or(until, |before| before.until.max(until));
+        self.turn += 1;
+        let turn = self.turn;
+        self.leases.insert(key, Lease { name, until, turn });
+        let own = self.of_clients.entry(key.client).or_default();
+        own.insert(turn, key);
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<Lease> {
+        let lease = self.leases.remove(key)?;
+        let own = self.of_clients.get_mut(&key.client)?;
+        own.remove(&lease.turn);
+        if own.is_empty() {
+            self.of_clients.remove(&key.client);
+        }
+        Some(lease)
+    }
+}
+
+/// The patterns of one place, each with the tick at which it ends.
+pub(super) type Slots = BTreeMap<u64, u32>;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,224 @@
+//! Keeps the map equal to the leases.
+
+use std::{cmp::Reverse, collections::BTreeMap, error::Error, net::IpAddr, path::Path, sync::Arc};
+
+use aya::maps::MapError;
+use fairlead_dataplane_common::{maps::POLICY_NAMES_MAX, named::SLOTS};
+
+use super::{
+    ledger::{Granted, Key, Ledger, Place, Slots},
+    map::{self, Map},
+    patterns::Patterns,
+};
+
+/// Half of the map is for addresses with leases, and half for lapsed ones. A write therefore always finds space.
+const LEASES_MAX: usize = POLICY_NAMES_MAX as usize / 2;
+/// How long an address stays in the map after its last lease, in ticks: about a day. It admits no new connection then,
+/// but still covers an open one that the node's table of flows has evicted.
+const LAPSED_TICKS: u32 = 80_000;
+
+/// Why a client may be denied an address that it was given.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Shortage {
+    #[error(
+        "the node's table of addresses is full; use narrower wildcards, or a shorter dns_grace_seconds"
+    )]
+    Full,
+    #[error(
+        "the address already serves {SLOTS} names of egress rules; replace some of them by a wildcard"
+    )]
+    Slots,
+    #[error("the map cannot be used ({0}); restart the agent")]
+    Map(String),
+}
+
+impl From<MapError> for Shortage {
+    fn from(error: MapError) -> Self {
+        let cause = error.source().map(|cause| format!(": {cause}"));
+        Self::Map(format!("{error}{}", cause.unwrap_or_default()))
+    }
+}
+
+/// The addresses that are open for the patterns of egress rules.
+pub(super) struct Openings {
+    pub(super) patterns: Patterns,
+    pub(super) ledger: Ledger,
+    /// The places that have an entry but no lease, each with the tick at which it lost its last.
+    lapsed: BTreeMap<Place, u32>,
+    map: Result<Map, String>,
+}
+
+impl Default for Openings {
+    fn default() -> Self {
+        Self {
+            patterns: Patterns::default(),
+            ledger: Ledger::new(LEASES_MAX),
+            lapsed: BTreeMap::new(),
+            map: Err("it is not open".to_owned()),
+        }
+    }
+}
+
+impl Openings {
+    pub(super) fn has_map(&self) -> bool {
+        self.map.is_ok()
+    }
+
+    /// Whether [`Self::sweep`] has nothing to do.
+    pub(super) fn is_idle(&self) -> bool {
+        self.ledger.len() == 0 && self.lapsed.is_empty()
+    }
+
+    /// Opens the map at `pin`. Takes over what other processes have written there, and writes all leases, because it
+    /// may be a new map.
+    pub(super) fn attach(&mut self, pin: &Path) -> Result<(), Shortage> {
+        let map = Map::open(pin).inspect_err(|error| {
+            if !self.has_map() {
+                self.map = Err(format!("{}: {error}", pin.display()));
+            }
+        })?;
+        let mut places = map.places()?;
+        self.map = Ok(map);
+        places.extend(self.ledger.iter().map(|(key, _)| key.place));
+        places.sort_unstable();
+        places.dedup();
+        let now = map::now();
+        for place in places {
+            let held = self.adopt(place, now)?;
+            if self.ledger.slots(place).is_empty() {
+                self.lapsed
+                    .extend(held.values().max().map(|at| (place, *at)));
+            } else {
+                self.write(place, &held, now)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens `place` for a pattern until the tick `until`. Returns the address that the client lost for it, if any.
+    pub(super) fn open(
+        &mut self,
+        key: Key,
+        name: &Arc<str>,
+        until: u32,
+    ) -> Result<Option<IpAddr>, Shortage> {
+        let now = map::now();
+        let held = self.adopt(key.place, now)?;
+        let leased = self.ledger.slots(key.place);
+        let others = leased.iter().filter(|(pattern, until)| {
+            **pattern != key.pattern && **until > now && self.patterns.has(**pattern)
+        });
+        if others.count() >= SLOTS {
+            return Err(Shortage::Slots);
+        }
+        let lost = match self.ledger.grant(key, name, until) {
+            Granted::No => return Err(Shortage::Full),
+            Granted::Yes => None,
+            Granted::Instead(place) => Some(place),
+        };
+        if let Some(place) = lost.filter(|place| *place != key.place) {
+            let slots = arrange(
+                &self.ledger.slots(place),
+                &Slots::new(),
+                &self.patterns,
+                now,
+            );
+            self.map()?.put(place, &slots)?;
+        }
+        self.write(key.place, &held, now)?;
+        Ok(lost.map(|(_, address)| address))
+    }
+
+    /// Forgets the leases that have ended, and removes the oldest lapsed entries. The programs compare the time
+    /// themselves, so a late sweep allows nothing.
+    pub(super) fn sweep(&mut self) -> Result<(), Shortage> {
+        let now = map::now();
+        for place in self.ledger.expire(now) {
+            if self.ledger.slots(place).is_empty() {
+                self.lapsed.insert(place, now);
+            }
+        }
+        for place in to_forget(&self.lapsed, LEASES_MAX, now) {
+            self.lapsed.remove(&place);
+            self.map()?.put(place, &Slots::new())?;
+        }
+        Ok(())
+    }
+
+    /// Returns the map's slots for a place, and gives the live ones a lease. During an upgrade two processes write.
+    fn adopt(&mut self, place: Place, now: u32) -> Result<Slots, Shortage> {
+        let held = self.map()?.get(place)?;
+        let mut live = held.clone();
+        live.retain(|_, until| *until > now);
+        self.ledger.adopt(place, &live);
+        Ok(held)
+    }
+
+    fn write(&mut self, place: Place, held: &Slots, now: u32) -> Result<(), Shortage> {
+        self.lapsed.remove(&place);
+        let slots = arrange(&self.ledger.slots(place), held, &self.patterns, now);
+        if slots != *held {
+            self.map()?.put(place, &slots)?;
+        }
+        Ok(())
+    }
+
+    fn map(&mut self) -> Result<&mut Map, Shortage> {
+        self.map.as_mut().map_err(|why| Shortage::Map(why.clone()))
+    }
+}
+
+/// The slots for one address: those of its leases, and the expired ones that it holds. If they do not all fit,
+/// patterns that no rule has yield first, and then those that end soonest.
+fn arrange(leased: &Slots, held: &Slots, patterns: &Patterns, now: u32) -> Slots {
+    let mut all = held.clone();
+    all.retain(|_, until| *until <= now);
+    all.extend(leased);
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|&(pattern, until)| Reverse((patterns.has(pattern), until)));
+    all.into_iter().take(SLOTS).collect()
+}
+
+/// The lapsed places that are too old, or the oldest beyond `count_max`.
+fn to_forget(lapsed: &BTreeMap<Place, u32>, count_max: usize, now: u32) -> Vec<Place> {
+    let mut all = Vec::from_iter(lapsed.iter().map(|(place, since)| (*since, *place)));
+    let is_old = |(since, _): &&(u32, Place)| now.saturating_sub(*since) > LAPSED_TICKS;
+    let count = all.iter().filter(is_old).count();
+    let count = count.max(all.len().saturating_sub(count_max));
+    if count > 0 {
+        all.sort_unstable();
+    }
+    all[..count].iter().map(|(_, place)| *place).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expired_slots_stay_until_live_ones_need_the_space() {
+        let ids = (1..100).map(|id| (format!("{id}.example"), id));
+        let patterns = Patterns::new(&ids.collect());
+        // The second is live, but has lost its lease.
+        let held = Slots::from([(1, 5), (2, 50), (3, 5)]);
+        let arranged = arrange(&[(3, 60), (100, 90)].into(), &held, &patterns, 10);
+        assert_eq!(arranged, [(1, 5), (3, 60), (100, 90)].into());
+        let many = Slots::from_iter((10..).take(SLOTS).map(|id| (id, 20)));
+        let mut leased = many.clone();
+        leased.insert(100, 90);
+        assert_eq!(arrange(&leased, &held, &patterns, 10), many);
+    }
+
+    #[test]
+    fn oldest_lapsed_addresses_go_first() {
+        let place = |last: u8| (0, IpAddr::from([192, 0, 2, last]));
+        let lapsed = [(place(1), 30), (place(2), 10), (place(3), 20)].into();
+        for (count_max, now, expected) in [
+            (3, 40, vec![]),
+            (1, 40, vec![place(2), place(3)]),
+            (3, LAPSED_TICKS + 11, vec![place(2)]),
+        ] {
+            assert_eq!(to_forget(&lapsed, count_max, now), expected);
+        }
+    }
+}
