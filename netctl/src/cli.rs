@@ -6,7 +6,8 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::{
     commands::{
-        console, doctor, flows, images, import, logs, lvs, observe, trace, triggers, upgrade,
+        console, doctor, flows, images, import, logs, lvs, observe, suggest, trace, triggers,
+        upgrade,
     },
     output::Output,
 };
@@ -287,6 +288,11 @@ pub(crate) enum PolicyCommand {
         /// node, and `node` selects every node that has a policy.
         pod: String,
     },
+    /// Print NetworkPolicies that allow just the recorded flows of a namespace, for `kubectl apply -f -`.
+    ///
+    /// Each workload gets one policy. Comments name the peers, and the flows that no rule covers. `-o json` prints a
+    /// List.
+    Suggest(suggest::Options),
 }
 
 #[derive(Subcommand)]

@@ -18,6 +18,7 @@ pub(crate) mod observe;
 pub(crate) mod policies;
 pub(crate) mod prefixes;
 pub(crate) mod services;
+pub(crate) mod suggest;
 pub(crate) mod trace;
 pub(crate) mod triggers;
 pub(crate) mod upgrade;

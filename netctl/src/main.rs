@@ -28,7 +28,7 @@ use crate::{
     },
     commands::{
         backends, bgp, console, dns, doctor, drops, flows, http, images, import, logs, lvs,
-        networks, nodes, observe, policies, services, trace, triggers, upgrade,
+        networks, nodes, observe, policies, services, suggest, trace, triggers, upgrade,
     },
     source::Source,
 };
@@ -125,6 +125,7 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
             PolicyCommand::Ls => policies::list(&source, output).await,
             PolicyCommand::Names => dns::policy_names(&source, output).await,
             PolicyCommand::Show { pod } => policies::show(&source, &pod, output).await,
+            PolicyCommand::Suggest(options) => suggest::run(&source, &options, output).await,
         },
         ViewCommand::Counter { all } => drops::counters(&source, all, output).await,
     }

@@ -146,6 +146,13 @@ impl Flow {
         self.protocol.is_none() || self.from.name == Peer::OTHERS || self.to.name == Peer::OTHERS
     }
 
+    /// Whether one end is `node`, which counted the flow. A pod and its own node need no rule.
+    pub fn is_with_own_node(&self, node: &str) -> bool {
+        let is_node =
+            |peer: &Peer| peer.namespace.is_none() && peer.name.strip_prefix("node/") == Some(node);
+        is_node(&self.from) || is_node(&self.to)
+    }
+
     /// The end at which the packets were counted.
     pub fn own(&self) -> &Peer {
         match self.direction {

@@ -95,7 +95,7 @@ pub(crate) async fn run(source: &Source, options: Options, output: Output) -> an
 }
 
 /// The reasons why a node's reply may be incomplete.
-fn gaps(history: &History) -> Vec<String> {
+pub(crate) fn gaps(history: &History) -> Vec<String> {
     let overflows = [
         (
             history.summarized_packets,

@@ -1,0 +1,142 @@
+//! `netctl policy suggest`: writes the NetworkPolicies that allow just the recorded flows of a namespace.
+
+mod manifest;
+mod plan;
+mod selectors;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use anyhow::{bail, ensure};
+use clap::Args;
+use fairlead_api::names;
+use fairlead_views::{history::History, merge::OnNode, moment, query};
+use ipnetwork::IpNetwork;
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use self::plan::Input;
+use super::flows::history::gaps;
+use crate::{
+    objects::Metadata,
+    output::{self, Output},
+    source::{Source, ask_agent, progress},
+};
+
+/// The options of `policy suggest`.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The namespace whose pods get policies.
+    #[arg(value_parser = namespace)]
+    namespace: String,
+    /// Only traffic after this time: an age such as 12h, or a time such as 2026-12-28T22:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    since: Option<Timestamp>,
+    /// Write the policies in audit mode, in which they report flows instead of denying them.
+    #[arg(long)]
+    audit: bool,
+    /// Add a policy that isolates all other pods of the namespace, including future ones.
+    #[arg(long)]
+    default_deny: bool,
+    /// Write the policies even if some nodes give no history. They may deny the traffic of those nodes' pods.
+    #[arg(long)]
+    partial: bool,
+}
+
+#[derive(Deserialize)]
+struct Node {
+    metadata: Metadata,
+}
+
+pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> anyhow::Result<()> {
+    let namespace = &options.namespace;
+    source.ensure_exists("namespace", namespace).await?;
+    let query = query::FlowHistory {
+        since: options.since.map(|time| time.to_string()),
+        namespace: Some(namespace.clone()),
+        ..query::FlowHistory::default()
+    };
+    let replies = source.view(&query).await?;
+    let mut warnings = Vec::new();
+    let silent = silent_nodes(source, &replies).await?.join(", ");
+    if !silent.is_empty() {
+        let risk = format!(
+            "no history came from {silent}, so the policies may deny the traffic of pods there"
+        );
+        ensure!(
+            options.partial,
+            "{risk}: see `netctl status`, or accept that with --partial"
+        );
+        warnings.push(risk);
+    }
+    for OnNode { body, node } in &replies {
+        warnings.extend(gaps(body).iter().map(|gap| format!("node {node}: {gap}")));
+    }
+    let mut suggestion = plan::suggest(&Input {
+        namespace,
+        replies: &replies,
+        pod_ranges: &pod_ranges(source, &replies).await,
+        denies_by_default: options.default_deny,
+    });
+    suggestion.warnings.splice(..0, warnings);
+    for warning in suggestion.all_warnings() {
+        eprintln!("warning: {}", manifest::printable(&warning));
+    }
+    if suggestion.period.is_none() {
+        let hint = if options.since.is_some() {
+            ", or give an earlier --since"
+        } else {
+            ""
+        };
+        bail!("no flow of a pod in {namespace} is recorded: let its workloads run first{hint}");
+    }
+    ensure!(
+        !suggestion.policies.is_empty(),
+        "no workload of {namespace} can get a policy"
+    );
+    match output {
+        Output::Json => output::document(output, &manifest::list(&suggestion, options.audit)),
+        Output::Table | Output::Wide | Output::Yaml => {
+            output::write(&manifest::yaml(&suggestion, options.audit))
+        }
+    }
+}
+
+fn namespace(text: &str) -> Result<String, String> {
+    match names::dns_1123_label(text) {
+        Some(_) => Err("give a namespace's name (see `kubectl get namespaces`)".to_owned()),
+        None => Ok(text.to_owned()),
+    }
+}
+
+/// The cluster's nodes that gave no reply, including those that `--node` left out. An agent's socket knows none.
+async fn silent_nodes(source: &Source, replies: &[OnNode<History>]) -> anyhow::Result<Vec<String>> {
+    let Source::Cluster { client, .. } = source else {
+        return Ok(Vec::new());
+    };
+    let mut names = BTreeSet::from_iter(progress(client).await?.into_iter().map(|one| one.node));
+    // A new leader knows only the nodes that have reached it. The user may lack the right to list the others.
+    let nodes = source.objects::<Node>("/api/v1/nodes").await;
+    names.extend(nodes.into_iter().flatten().map(|node| node.metadata.name));
+    for reply in replies {
+        names.remove(&reply.node);
+    }
+    Ok(Vec::from_iter(names))
+}
+
+/// The default VPC's ranges, as one node knows them. A tenant's may overlap those of outside hosts.
+async fn pod_ranges(source: &Source, replies: &[OnNode<History>]) -> Vec<IpNetwork> {
+    let vpcs = match (source, replies.first()) {
+        (Source::Agent(agent), _) => ask_agent(agent, &query::Vpcs {}).await,
+        (Source::Cluster { .. }, Some(reply)) => source.ask(&reply.node, &query::Vpcs {}).await,
+        (Source::Cluster { .. }, None) => Ok(Vec::new()),
+    };
+    // Without them a wide rule only lacks its exceptions.
+    let default = vpcs
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|vpc| vpc.vni == 0);
+    let cidrs = default.flat_map(|vpc| vpc.cidrs);
+    cidrs.filter_map(|cidr| cidr.parse().ok()).collect()
+}
