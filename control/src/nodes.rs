@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_api::{Generation, NodeName, status::Status};
-use fairlead_apiserver::Nodes;
-use fairlead_publisher::Publisher;
+use fairlead_api::{Generation, NodeName, resource::Resource, status::Status};
+use fairlead_apiserver::{Forecaster, Nodes, Permissions};
+use fairlead_objects::DryRun;
+use fairlead_publisher::{Publisher, has_forecast};
 use fairlead_stream::Stream;
 use fairlead_views::status::NodeProgress;
 use serde_json::Value;
@@ -31,5 +32,21 @@ impl Nodes for ConnectedNodes {
             .applied(generation, wait)
             .await
             .map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl Forecaster for ConnectedNodes {
+    fn covers(&self, resource: &Resource) -> bool {
+        has_forecast(resource)
+    }
+
+    async fn warnings(
+        &self,
+        writes: &[DryRun],
+        may: &Permissions<'_>,
+        wait: Duration,
+    ) -> Vec<String> {
+        self.0.forecast(writes, may, wait).await
     }
 }

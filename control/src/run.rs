@@ -192,6 +192,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         registry,
         service_cidr: config.cluster.service_cidr,
         version: API_VERSION.to_owned(),
+        forecaster: Some(Arc::new(ConnectedNodes(publisher.clone()))),
         write_metrics: Box::new(move |page| {
             scheduler_metrics.write(page);
             queues.write(page);

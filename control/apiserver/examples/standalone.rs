@@ -90,6 +90,7 @@ async fn main() -> anyhow::Result<()> {
         version: concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION")).to_owned(),
         kind_in_list_items: false,
         audit: None,
+        forecaster: None,
         findings: Box::new(|_| Some(Vec::new())),
         oidc: None,
         join: None,

@@ -51,6 +51,7 @@ pub(crate) struct Api {
     pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,
     pub(crate) state_pages: Option<StatePages>,
     pub(crate) findings: crate::Findings,
+    pub(crate) forecaster: Option<Arc<dyn crate::Forecaster>>,
     /// Cancelled at shutdown: watches and followed logs end then.
     pub(crate) stopping: CancellationToken,
 }

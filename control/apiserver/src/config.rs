@@ -36,6 +36,8 @@ pub struct Config {
     pub informer: Option<Informer>,
     /// Answers `/fairlead/v1/findings`.
     pub findings: Findings,
+    /// Adds warnings to dry runs.
+    pub forecaster: Option<Arc<dyn crate::Forecaster>>,
     /// Whether the items of every list have `kind` and `apiVersion`. Kubernetes gives them only to custom kinds.
     pub kind_in_list_items: bool,
     /// Where requests are recorded, if anywhere.

@@ -19,6 +19,7 @@ mod discovery;
 mod document;
 mod encoding;
 mod fairness;
+mod forecast;
 mod forwarding;
 mod front_proxy;
 mod handlers;
@@ -38,6 +39,7 @@ mod write;
 
 pub use config::{Config, Findings};
 pub use fairlead_outbound::Nodes;
+pub use forecast::{Forecaster, Permissions};
 pub use front_proxy::FRONT_PROXY_USER;
 pub use handlers::authorities::AUTHORITIES_PATH;
 pub use handlers::join::{JoinTarget, TOKEN_NAMESPACE, secret_name, token_secret};

@@ -33,6 +33,7 @@ pub(crate) struct Request {
     pub(crate) session: Option<OpenSession>,
     /// The warnings and annotations of admission.
     pub(crate) notes: Notes,
+    pub(crate) dry_runs: crate::forecast::DryRuns,
 }
 
 impl Request {

@@ -21,7 +21,7 @@ use crate::{
     audit::Trail,
     body, catalog, console,
     encoding::{self, Encoding},
-    fairness,
+    fairness, forecast,
     front_proxy::{self, Sender},
     handlers::{
         authorities, bind, connect, create, delete, delete_collection, evict, findings, get,
@@ -182,6 +182,7 @@ async fn try_answer(
         upgrade: parts.extensions.get().cloned(),
         session: parts.extensions.get().cloned(),
         notes: Notes::default(),
+        dry_runs: forecast::DryRuns::default(),
     };
     let work = pin!(async {
         match target {
@@ -207,11 +208,15 @@ async fn try_answer(
         trail.handled(&request);
     }
     // A refusal carries the warnings of admission too.
-    let response = fairness::mark(&flow, answered);
-    Ok(response::with_warnings(
-        response,
-        &request.notes.take_warnings(),
-    ))
+    let mut warnings = request.notes.take_warnings();
+    let mut response = fairness::mark(&flow, answered);
+    let writes = request.dry_runs.take();
+    if !writes.is_empty() && response.status().is_success() {
+        fairness::release(&mut response);
+        let time_left = timeout.map(|limit| limit.saturating_sub(begun.elapsed()));
+        warnings.extend(Box::pin(forecast::warnings(api, &request.user, writes, time_left)).await);
+    }
+    Ok(response::with_warnings(response, &warnings))
 }
 
 async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response, Status> {
@@ -233,6 +238,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if request.method == Method::POST && path == join::PATH {
         return join::command(api, request).await;
+    }
+    if request.method == Method::POST && path == forecast::PATH {
+        return Box::pin(forecast::answer(api, request)).await;
     }
     if let Some(route) = trigger::Route::of_run(path) {
         return Box::pin(trigger::run(api, request, route)).await;

@@ -101,6 +101,7 @@ async fn run(
         trust: config.trust,
         join: config.join,
         findings: config.findings,
+        forecaster: config.forecaster,
         store,
         nodes,
         service_cidr: config.service_cidr,

@@ -9,6 +9,7 @@ use fairlead_api::{
     resource::Resource,
     status::Status,
 };
+use fairlead_objects::DryRun;
 use fairlead_registry::{Author, Context, Decision, Deletion, Draft, Effect, Part, Subject};
 use fairlead_store::{CommitError, Entry, Snapshot};
 use http::StatusCode;
@@ -17,8 +18,9 @@ use serde_json::Value;
 pub(crate) use options::{APPLY_PATCH, Options, is_apply, is_dry_run};
 
 use crate::{
-    access,
+    access, admission,
     api::{Api, unavailable},
+    request::Request,
     response::{self, Presentation, Response},
 };
 
@@ -180,21 +182,22 @@ pub(crate) async fn apply(
     Ok((code, written))
 }
 
-/// Removes an object, or marks it as deleted.
+/// Removes an object, or marks it as deleted. Without a `request`, it passes no webhooks and policies.
 pub(crate) async fn delete(
     api: &Api,
     subject: &Subject<'_>,
     deletion: &Deletion,
     dry_run: bool,
-    admission: Option<fairlead_admission::Request<'_>>,
+    request: Option<&Request>,
 ) -> Result<Outcome, Status> {
     // A deletion changes no owners, so it needs no manager.
     let options = Options {
         grantor: None,
         dry_run,
         manager: Manager::named(""),
+        dry_runs: request.map(|request| &request.dry_runs),
         force: false,
-        admission,
+        admission: request.map(|request| admission::request(request, "", dry_run)),
     };
     let written = change(api, subject, options, |_| Ok(Intent::Delete(deletion)));
     Ok(written.await?.outcome)
@@ -309,6 +312,17 @@ async fn commit(
     let view = api.view(context.subject.resource);
     let entry = if options.dry_run {
         decision.charges(context, &api.store, context.snapshot)?;
+        let resource = context.subject.resource;
+        if let Some((dry_runs, forecaster)) = options.dry_runs.zip(api.forecaster.as_ref())
+            && forecaster.covers(resource)
+        {
+            let object = decision.as_stored().into_owned();
+            dry_runs.push(DryRun::new(
+                resource,
+                object,
+                decision.effect == Effect::Remove,
+            ));
+        }
         None
     } else {
         let transaction = view.transaction(context, &decision).await?;

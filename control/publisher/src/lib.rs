@@ -21,6 +21,7 @@ mod config;
 mod delta;
 mod departures;
 mod digest;
+mod forecast;
 mod identities;
 mod legs;
 mod liveness;
@@ -55,6 +56,7 @@ mod update;
 mod vitals;
 
 pub use config::Config;
+pub use forecast::has_forecast;
 pub use publisher::{Publisher, WaitError};
 pub use service::{Enrollment, NodeService};
 pub use tunnel::OpenError;

@@ -90,6 +90,20 @@ pub(crate) fn is_news(changed: &Changed) -> bool {
     }
 }
 
+/// The guard of a LogPipeline's leg on `node`, by the pods that are there now.
+pub(crate) fn guard(
+    cache: &Cache,
+    name: &ObjectName,
+    node: &str,
+) -> Option<crate::policies::Guard> {
+    let object = cache.log_pipelines.get(name)?;
+    let pipeline = Pipeline::read(cache, &object.metadata, &object.spec);
+    let pods = cache.pods_on(node).map(|pod| &**pod);
+    let pods = Vec::from_iter(pods.filter(|pod| pipeline.follows(pod)));
+    let labels = legs::followed_labels(&pods, None);
+    pipeline.policies.guard(&name.name, labels.into_iter())
+}
+
 /// Whether two versions of an object differ in more than their status and their labels.
 pub(crate) fn differ<K: Object>(one: Option<&Arc<K>>, other: Option<&Arc<K>>) -> bool {
     let version = |object: &Arc<K>| (object.uid().to_owned(), object.metadata().generation);

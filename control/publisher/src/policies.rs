@@ -31,6 +31,7 @@ use group::Group;
 pub(crate) use guard::{EgressPolicies, Guard};
 use matched::Matched;
 use policy::{Direction, Policy, Source};
+pub(crate) use workload::recorded_name as workload_name;
 
 use crate::{addresses::is_usable, legs::Leg, log_pipelines::PipelineLeg, networks::DEFAULT_VPC};
 

@@ -66,6 +66,16 @@ impl Publisher {
         self.shared.open(node.as_str(), kind, &request).await
     }
 
+    /// Warnings about the recorded flows that `writes` would deny. It shows only flows that `may` lets the writer read.
+    pub fn forecast<'a>(
+        &'a self,
+        writes: &'a [fairlead_objects::DryRun],
+        may: &'a (dyn Fn(&fairlead_access::Action<'_>) -> bool + Sync + 'a),
+        wait: Duration,
+    ) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(crate::forecast::warnings(&self.shared, writes, may, wait))
+    }
+
     /// How far each node is.
     pub fn status(&self) -> Vec<NodeProgress> {
         self.shared.progress.list(self.generation())

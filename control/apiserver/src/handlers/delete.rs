@@ -4,7 +4,6 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::{
-    admission,
     api::Api,
     body,
     request::Request,
@@ -91,8 +90,7 @@ impl DeleteOptions {
         subject: &Subject<'_>,
         request: &Request,
     ) -> Result<Outcome, Status> {
-        let admission = Some(admission::request(request, "", self.dry_run));
-        write::delete(api, subject, &self.deletion, self.dry_run, admission).await
+        write::delete(api, subject, &self.deletion, self.dry_run, Some(request)).await
     }
 }
 

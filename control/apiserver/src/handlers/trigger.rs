@@ -106,6 +106,7 @@ pub(crate) async fn hook(
         upgrade: None,
         session: None,
         notes: Notes::default(),
+        dry_runs: crate::forecast::DryRuns::default(),
     };
     let work = pin!(async {
         // All of these give the same answer, so that a stranger does not learn which Triggers exist.

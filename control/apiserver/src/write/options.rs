@@ -7,7 +7,7 @@ use fairlead_api::{
 };
 use http::{Method, header::USER_AGENT};
 
-use crate::{admission, body, request::Request};
+use crate::{admission, body, forecast::DryRuns, request::Request};
 
 /// The media type of server-side apply. Its bodies may be JSON too.
 pub(crate) const APPLY_PATCH: &str = "application/apply-patch+yaml";
@@ -18,6 +18,8 @@ pub(crate) struct Options<'a> {
     /// The user whose permissions limit what the object may grant; `None` for a deletion.
     pub(crate) grantor: Option<&'a User>,
     pub(crate) dry_run: bool,
+    /// Collects the writes of a dry run for its forecast.
+    pub(crate) dry_runs: Option<&'a DryRuns>,
     pub(crate) manager: Manager<'a>,
     /// Whether an apply takes conflicting fields from their owners.
     pub(crate) force: bool,
@@ -59,6 +61,7 @@ impl<'a> Options<'a> {
         Ok(Self {
             grantor: Some(&request.user),
             dry_run,
+            dry_runs: Some(&request.dry_runs),
             manager: Manager { name, subresource },
             force: force == Some(true),
             admission: Some(admission::request(request, subresource, dry_run)),

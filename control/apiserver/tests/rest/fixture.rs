@@ -265,6 +265,7 @@ impl Server {
                 server: address.ip(),
                 ranges: vec!["10.244.0.0/16".parse().unwrap()],
             }),
+            forecaster: None,
             findings: Box::new(|namespace| Some(vec![finding(namespace)])),
         };
         let (stop, stopped) = oneshot::channel();

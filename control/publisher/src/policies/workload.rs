@@ -1,6 +1,7 @@
 //! Describes a pod's workload for flow history.
 
 use bytes::Bytes;
+use fairlead_proto::node::Endpoint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::group::{Group, Labels};
@@ -25,6 +26,17 @@ const LEFT_OUT: [&str; 11] = [
 pub(super) fn describe(group: &Group, owner: &str) -> Bytes {
     let [own, of_namespace] = [&group.labels, &group.namespace_labels].map(label_text);
     Bytes::from(format!("{own} {of_namespace} {owner}"))
+}
+
+/// The name that flow history gives to the endpoint with this namespace and name.
+pub(crate) fn recorded_name((_, name): &(String, String), endpoint: &Endpoint) -> String {
+    match String::from_utf8_lossy(&endpoint.workload)
+        .splitn(3, ' ')
+        .nth(2)
+    {
+        Some("") | None => format!("pod/{name}"),
+        Some(owner) => owner.to_owned(),
+    }
 }
 
 /// `KIND/NAME` of the pod's controller, or of the Deployment or CronJob behind that. Empty without one.

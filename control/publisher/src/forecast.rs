@@ -1,0 +1,240 @@
+//! Tells which recorded flows a change of policies would deny.
+//!
+//! It asks the nodes for their flow history, and compiles the policies twice for the ends of those flows: as they are,
+//! and as they would be. The compiler is the one whose rules the nodes get.
+
+mod ends;
+mod flows;
+mod outcome;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use fairlead_access::{Action, Objects};
+use fairlead_api::{cluster_network_policy, resource::Resource};
+use fairlead_objects::{Cache, DryRun, Object};
+use fairlead_registry::step_aside;
+use fairlead_views::{
+    Query,
+    history::History,
+    query::{FlowHistory, Relayed},
+};
+use futures::{StreamExt, stream};
+use serde_json::json;
+use tokio::{
+    sync::Semaphore,
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
+
+use self::{
+    ends::{Endpoints, Ends},
+    flows::Flows,
+    report::Report,
+};
+use crate::shared::Shared;
+
+const NODES_AT_ONCE: usize = 32;
+/// A node sends at most 5,000 records, which usually take less than 3 MiB.
+const REPLY_BYTES_MAX: usize = 16 << 20;
+const SILENT: &str = "no answer in time";
+
+/// Each forecast makes every node read a day of history, so further ones wait.
+static TURNS: Semaphore = Semaphore::const_new(4);
+
+/// Tells whether the writer has a permission.
+pub(crate) type Permissions<'a> = dyn Fn(&Action<'_>) -> bool + Sync + 'a;
+
+/// Whether a write of this kind can deny recorded flows. History lacks most of the traffic that a NodePolicy decides.
+pub fn has_forecast(resource: &Resource) -> bool {
+    matches!(
+        (resource.group.as_str(), resource.kind.as_str()),
+        ("networking.k8s.io", "NetworkPolicy")
+            | (cluster_network_policy::GROUP, "ClusterNetworkPolicy")
+    )
+}
+
+/// The warnings about `writes`, which are of one kind and one namespace.
+pub(crate) async fn warnings(
+    shared: &Shared,
+    writes: &[DryRun],
+    may: &Permissions<'_>,
+    wait: Duration,
+) -> Vec<String> {
+    let mut report = Report::new(writes);
+    match fill(&mut report, shared, writes, may, wait).await {
+        Ok(()) => report.lines(),
+        Err(why) => vec![report.unchecked(&why)],
+    }
+}
+
+async fn fill(
+    report: &mut Report,
+    shared: &Shared,
+    writes: &[DryRun],
+    may: &Permissions<'_>,
+    wait: Duration,
+) -> Result<(), String> {
+    let begun = Instant::now();
+    let (replies_by, deadline) = (begun + wait * 4 / 5, begun + wait);
+    let namespace = report.namespace.clone();
+    let state = shared.states.borrow().clone();
+    let endpoints = state.map(|state| state.dataplane.endpoints.clone());
+    let endpoints = endpoints.ok_or("the leader is still starting; try again")?;
+    let mut nodes = Vec::from_iter(
+        shared
+            .informer
+            .cache()
+            .nodes
+            .iter()
+            .map(|node| node.object_name().name),
+    );
+
+    let reads_nodes = nodes.iter().all(|node| {
+        let path = format!("/fairlead/v1/nodes/{node}/{}", FlowHistory::VIEW.name());
+        may(&Action::Path("get", &path))
+    });
+    if !reads_nodes && !reads_flows_of(may, &namespace) {
+        if !namespace.is_empty() {
+            return Err(format!(
+                "you need `get` on pods/log in {namespace} to read them"
+            ));
+        }
+        report.is_restricted = true;
+    }
+
+    let waiting = async {
+        shared
+            .informer
+            .reached(shared.store.snapshot().revision())
+            .await;
+        TURNS.acquire().await.ok()
+    };
+    let turn = timeout_at(replies_by, waiting).await.ok().flatten();
+    let turn = turn.ok_or("the leader is busy; try again")?;
+    let before = shared.informer.cache();
+    let (mut after, catalog) = (before.clone(), shared.informer.registry().catalog());
+    for write in writes {
+        let applied = write.apply_to(&mut after, &catalog);
+        applied.map_err(|error| format!("it cannot be read: {error}"))?;
+    }
+
+    // If time runs out, the nodes that matter most have been asked.
+    let homes = nodes_of(&before, &namespace);
+    nodes.sort_by_key(|node| !homes.contains(node));
+    let asking = stream::iter(nodes).map(|node| ask(shared, node, &namespace, replies_by));
+    let mut replies = asking.buffer_unordered(NODES_AT_ONCE);
+    let (mut flows, mut readable) = (Flows::default(), HashMap::new());
+    while let Some((node, reply)) = replies.next().await {
+        let mut history = match reply {
+            Ok(history) => history,
+            Err(why) => {
+                report.misses(node, why);
+                continue;
+            }
+        };
+        history.records.retain(|record| {
+            let own = &record.flow.own().namespace;
+            reads_nodes
+                || *readable
+                    .entry(own.clone())
+                    .or_insert_with(|| reads_flows_of(may, own.as_deref().unwrap_or_default()))
+        });
+        let is_whole = step_aside(|| flows.add(&node, history.records));
+        if !is_whole || history.lost_packets > 0 || !history.unreadable.is_empty() {
+            report.misses(node, "the history has gaps".to_owned());
+        }
+    }
+
+    let mut judged = report.clone();
+    let judging = spawn_blocking(move || {
+        let is_late = || Instant::now() >= deadline;
+        judge(&mut judged, (&before, &after), &endpoints, flows, is_late);
+        drop(turn);
+        judged
+    });
+    *report = judging.await.map_err(|error| error.to_string())?;
+    Ok(())
+}
+
+/// Adds the flows that the change harms to `report`. It begins with the busiest, and stops once `is_late`.
+fn judge(
+    report: &mut Report,
+    (before, after): (&Cache, &Cache),
+    endpoints: &Endpoints,
+    flows: Flows,
+    is_late: impl Fn() -> bool,
+) {
+    let flows = flows.busiest_first();
+    let ends = Ends::compile((before, after), endpoints, &flows);
+    for flow in flows {
+        if is_late() {
+            report.left_out += 1;
+        } else if let Some(harm) = outcome::harm(&ends, &flow) {
+            report.harmed.push((harm, flow));
+        }
+    }
+}
+
+/// A LogPipeline gives the records of a namespace's pods to a user with this permission. "" is all namespaces.
+fn reads_flows_of(may: &Permissions<'_>, namespace: &str) -> bool {
+    let logs = Objects {
+        resource: "pods",
+        subresource: "log",
+        namespace,
+        ..Objects::default()
+    };
+    may(&Action::Resource("get", logs))
+}
+
+fn nodes_of(cache: &Cache, namespace: &str) -> BTreeSet<String> {
+    let pods = cache.pods.in_namespace(namespace).map(Arc::as_ref);
+    pods.filter_map(|pod| pod.spec.as_ref()?.node_name.clone())
+        .collect()
+}
+
+/// Returns the node with its history, or with a reason that does not name it.
+async fn ask(
+    shared: &Shared,
+    node: String,
+    namespace: &str,
+    deadline: Instant,
+) -> (String, Result<History, String>) {
+    let reading = async {
+        if Instant::now() >= deadline {
+            return Err(SILENT.to_owned());
+        }
+        let query = json!(Relayed {
+            view: FlowHistory::VIEW.name().to_owned(),
+            params: match namespace {
+                "" => json!({}),
+                namespace => json!({ "namespace": namespace }),
+            },
+        });
+        let opened = shared.open(&node, "query", &query).await;
+        let mut stream = opened.map_err(|_| "the agent is not connected")?;
+        stream.sender.finish();
+        let mut json = Vec::new();
+        while let Some(chunk) = stream
+            .receiver
+            .recv()
+            .await
+            .map_err(|error| error.to_string())?
+        {
+            json.extend_from_slice(&chunk.data);
+            if json.len() > REPLY_BYTES_MAX {
+                return Err("the history is too large".to_owned());
+            }
+        }
+        step_aside(|| serde_json::from_slice(&json))
+            .map_err(|_| "the answer cannot be read".to_owned())
+    };
+    let reply = timeout_at(deadline, reading).await;
+    (node, reply.unwrap_or_else(|_| Err(SILENT.to_owned())))
+}
