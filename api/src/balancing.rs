@@ -3,6 +3,7 @@
 
 mod guard;
 mod health_check;
+mod slow_start;
 mod text;
 mod wish;
 
@@ -16,6 +17,10 @@ pub use guard::{
     SYN_COOKIES_FEATURE, guard,
 };
 pub use health_check::{BrokenRule, HealthCheck};
+pub use slow_start::{
+    Percents, SLOW_START, SLOW_START_PERCENTS, percents_of_slice, percents_text, slow_start,
+    slow_start_errors,
+};
 pub use wish::{
     ADDRESS_POOL, LOAD_BALANCER_IPS, named_addresses, named_pool, sharing_key, wish_errors,
 };

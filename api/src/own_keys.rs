@@ -24,6 +24,8 @@ const ANNOTATIONS: Keys = &[
     balancing::HEALTH_CHECK,
     balancing::WEIGHTS,
     balancing::WEIGHT,
+    balancing::SLOW_START,
+    balancing::SLOW_START_PERCENTS,
     balancing::ANNOUNCE_EXTERNAL_IPS,
     balancing::SHARED_ADDRESS,
     balancing::READINESS_GATE,

@@ -4,6 +4,7 @@ mod gate;
 pub(crate) mod mirror;
 mod node_dns;
 mod slices;
+mod slow_start;
 mod subsets;
 mod target;
 mod topology;
@@ -15,6 +16,7 @@ use std::{
 
 use fairlead_api::{balancing::ZONE_LABEL, kinds, metadata, object::without_managed_fields};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
+use jiff::Timestamp;
 use k8s_openapi::api::{
     core::v1::{Endpoints, Node, Pod, Service},
     discovery::v1::EndpointSlice,
@@ -135,7 +137,12 @@ impl Controller for EndpointsController {
                     .filter_map(|node| topology::capacity(node)),
             )
         });
-        for action in slices::plan(service, &pods, &zone_of, shares.as_ref(), &present) {
+        let ramps = slow_start::plan(service, &pods, Timestamp::now());
+        if let Some(delay) = ramps.next_step {
+            outcome.again_after(delay);
+        }
+        let (shares, percents) = (shares.as_ref(), &ramps.percents);
+        for action in slices::plan(service, &pods, &zone_of, shares, percents, &present) {
             outcome.wrote(apply(context, action).await?);
         }
         outcome.wrote(write_endpoints(context, &cache, service, &pods).await?);

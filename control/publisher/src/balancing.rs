@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use fairlead_api::balancing::{self, Balancing, Weights, weights_of_slice};
+use fairlead_api::balancing::{
+    self, Balancing, Percents, Weights, percents_of_slice, weights_of_slice,
+};
 use fairlead_proto::node::{self, BackendState};
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
@@ -83,6 +85,14 @@ pub(crate) fn weights(service: &Service, slices: &[&Arc<EndpointSlice>]) -> Weig
         weights.extend(weights_of_slice(slice.metadata.annotations.as_ref()).0);
     }
     weights
+}
+
+/// The percentages of the slices' endpoints that are in their slow start.
+pub(crate) fn percents(slices: &[&Arc<EndpointSlice>]) -> Percents {
+    let slices = slices.iter();
+    slices
+        .flat_map(|slice| percents_of_slice(slice.metadata.annotations.as_ref()).0)
+        .collect()
 }
 
 /// A backend with weight 0 drains. If no other backend is left, terminating backends that still serve take new

@@ -90,6 +90,9 @@ pub struct Endpoint {
     pub active: u64,
     /// The nodes whose proxies avoid it now, because it kept failing.
     pub ejected_by: Vec<String>,
+    /// During its slow start, the percentage of its weight that counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_start_percent: Option<u32>,
 }
 
 /// The way of a request through a node's proxy.

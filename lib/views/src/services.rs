@@ -144,6 +144,9 @@ pub struct Backend {
     pub state: BackendState,
     /// The configured weight.
     pub weight: Option<u32>,
+    /// During its slow start, the percentage of its weight that counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_start_percent: Option<u32>,
     /// The number of table slots that point to the backend.
     pub slots: u32,
     /// `slots` as a fraction of the table, from 0 to 1.

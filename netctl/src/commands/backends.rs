@@ -24,7 +24,7 @@ const LIST: &[Column<BackendRow>] = &[
     column("MODE", |row| cell(&row.modes)),
     wide("WHY", |row| cell(&row.reasons)),
     column("STATE", |row| cell(&row.backend.state)),
-    column("WEIGHT", |row| cell(&row.backend.weight)),
+    column("WEIGHT", |row| weight(&row.backend)),
     column("SLOTS", |row| cell(&row.backend.slots)),
     column("CONNECTIONS", |row| {
         cell(&row.backend.totals.map(|totals| totals.connections))
@@ -39,6 +39,17 @@ const LIST: &[Column<BackendRow>] = &[
         cell(&row.backend.rates.map(|rates| rates.bytes_per_second))
     }),
 ];
+
+/// The weight that counts now. During a slow start the full weight follows: `0.3 of 1`.
+pub(super) fn weight(backend: &MergedBackend) -> String {
+    match backend.weight.zip(backend.slow_start_percent) {
+        Some((full, percent)) => {
+            let present = f64::from(full) * f64::from(percent) / 100.0;
+            format!("{present} of {full}")
+        }
+        None => cell(&backend.weight),
+    }
+}
 
 const BY_NODE: &[Column<BackendOnNode>] = &[
     column("  SEEN FROM", |row| format!("  {}", row.node)),

@@ -35,7 +35,10 @@ const ROUTES: &[Column<Route>] = &[
 ];
 
 const ENDPOINTS: &[Column<Endpoint>] = &[
-    column("ENDPOINT", |row| cell(&row.name)),
+    column("ENDPOINT", |row| match row.slow_start_percent {
+        Some(percent) => format!("{} (slow start, {percent}%)", row.name),
+        None => cell(&row.name),
+    }),
     column("ADDRESS", |row| cell(&row.address)),
     column("NODE", |row| cell(&row.node)),
     column("REQUESTS", |row| cell(&row.requests)),

@@ -53,7 +53,7 @@ const BACKENDS: &[Column<BackendRow>] = &[
     column("MODE", |row| cell(&row.modes)),
     wide("WHY", |row| cell(&row.reasons)),
     column("STATE", |row| cell(&row.backend.state)),
-    column("WEIGHT", |row| cell(&row.backend.weight)),
+    column("WEIGHT", |row| super::backends::weight(&row.backend)),
     wide("SLOTS", |row| cell(&row.backend.slots)),
     column("SHARE", |row| cell(&row.percent)),
     column("CONNECTIONS", |row| {

@@ -143,10 +143,17 @@ fn endpoints(
 ) -> Vec<http::Endpoint> {
     let unused = EndpointTraffic::default();
     let pods = upstream.endpoints.iter();
-    let pods = pods.filter_map(|pod| Some((&pod.name, address(pod)?, pod.node.as_str())));
+    let pods = pods.filter_map(|pod| {
+        Some((
+            &pod.name,
+            address(pod)?,
+            pod.node.as_str(),
+            pod.slow_start_percent,
+        ))
+    });
     let external = Some(&upstream.external).filter(|host| !host.is_empty());
-    let all = pods.chain(external.map(|host| (host, host.clone(), "")));
-    all.map(|(name, address, node)| {
+    let all = pods.chain(external.map(|host| (host, host.clone(), "", 0)));
+    all.map(|(name, address, node, percent)| {
         let counts = counts
             .get(&(key, name.as_str()))
             .copied()
@@ -159,6 +166,7 @@ fn endpoints(
             failures: counts.failures,
             active: counts.active.into(),
             ejected_by: Vec::from_iter(counts.ejected.then(|| own_node.to_owned())),
+            slow_start_percent: (percent > 0).then_some(percent),
         }
     })
     .collect()

@@ -78,6 +78,7 @@ fn shop() -> Items {
             port: 8080,
             name: "web-1".into(),
             node: "b".into(),
+            ..Endpoint::default()
         }],
         ..Upstream::default()
     };

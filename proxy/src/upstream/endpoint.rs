@@ -26,6 +26,8 @@ const EJECTION_MS: u64 = 10_000;
 
 pub(crate) struct Upstream {
     endpoints: Vec<Arc<Endpoint>>,
+    /// Each endpoint's weight, up to 100. Empty unless one is in its slow start.
+    percents: Vec<u32>,
     transport: Arc<Transport>,
     pub(super) is_http2: bool,
     pub(super) sends_proxy_protocol: bool,
@@ -95,8 +97,18 @@ impl Upstream {
             let address = Address::External(spec.external.clone());
             endpoints.push(endpoint(&spec.external, address));
         }
+        let percent = |pod: &proto::Endpoint| match pod.slow_start_percent {
+            0 => 100,
+            percent => percent.min(100),
+        };
+        let mut percents = Vec::new();
+        if spec.endpoints.iter().any(|pod| percent(pod) < 100) {
+            percents.extend(spec.endpoints.iter().map(percent));
+            percents.resize(endpoints.len(), 100);
+        }
         Ok(Self {
             endpoints,
+            percents,
             transport,
             is_http2: spec.http2,
             sends_proxy_protocol: spec.sends_proxy_protocol,
@@ -140,6 +152,11 @@ impl Upstream {
         if let Some(preferred) = preferred.filter(is_fit) {
             return Some(preferred);
         }
+        if !self.percents.is_empty()
+            && let Some(chosen) = self.choose_by_percent(is_fit)
+        {
+            return Some(chosen);
+        }
         let mut pair = two_of(&self.endpoints)?;
         if !pair.iter().all(is_fit) {
             let mut rest: Vec<_> = all().filter(is_fit).collect();
@@ -149,6 +166,28 @@ impl Upstream {
             pair = two_of(&rest)?.map(|endpoint| *endpoint);
         }
         pair.into_iter().min_by_key(|e| e.active.load(Relaxed))
+    }
+
+    /// Draws a fit endpoint by weight. It yields to a less busy one that is at least as warm, but never to a colder
+    /// one: a starting endpoint has few requests, and would win most comparisons.
+    fn choose_by_percent(
+        &self,
+        is_fit: impl Fn(&&Arc<Endpoint>) -> bool,
+    ) -> Option<&Arc<Endpoint>> {
+        let all = self.endpoints.iter().zip(self.percents.iter().copied());
+        let mut fit = Vec::from_iter(all.filter(|(endpoint, _)| is_fit(endpoint)));
+        let total: u32 = fit.iter().map(|(_, percent)| percent).sum();
+        let point = fastrand::u32(..total.max(1));
+        let mut so_far = 0;
+        let drawn = fit.iter().position(|(_, percent)| {
+            so_far += percent;
+            point < so_far
+        })?;
+        let (drawn, own) = fit.swap_remove(drawn);
+        fit.retain(|(_, percent)| *percent >= own);
+        let rival = fastrand::choice(fit).map(|(endpoint, _)| endpoint);
+        let pair = [drawn].into_iter().chain(rival);
+        pair.min_by_key(|e| e.active.load(Relaxed))
     }
 
     /// Also returns the address that answered.
@@ -310,7 +349,7 @@ mod tests {
             address: vec![10, 0, 0, name as u8].into(),
             port: 80,
             name: name.into(),
-            node: String::new(),
+            ..Default::default()
         };
         let spec = proto::Upstream {
             endpoints: names.chars().map(endpoint).collect(),
@@ -347,6 +386,27 @@ mod tests {
         assert_eq!(chosen(&upstream, None, &[a.id, c.id]), "b");
         b.count(None);
         assert_eq!(chosen(&upstream, None, &[]), "abc");
+    }
+
+    #[test]
+    fn starting_endpoint_gets_its_percentage_even_if_it_is_idle() {
+        let mut upstream = upstream("abc", None);
+        upstream.percents = vec![100, 100, 20];
+        let [a, b, c] = &upstream.endpoints[..] else {
+            unreachable!()
+        };
+        let of_c = |tried: &[u64]| {
+            let choices = (0..22_000).filter_map(|_| upstream.choose(None, tried));
+            choices.filter(|chosen| chosen.id == c.id).count()
+        };
+        assert!((1_700..2_300).contains(&of_c(&[])));
+        let busy = [Lease::new(a), Lease::new(b)];
+        assert!((1_700..2_300).contains(&of_c(&[])));
+        assert_eq!(of_c(&[a.id, b.id]), 22_000);
+        assert_eq!(chosen(&upstream, Some(c.token), &[]), "c");
+        drop(busy);
+        let _overloaded = Lease::new(c);
+        assert_eq!(of_c(&[]), 0);
     }
 
     #[test]

@@ -293,7 +293,7 @@ pub(crate) fn upstream(pods: &[&Pod]) -> Upstream {
         address: fairlead_proto::octets(pod.address.ip()),
         port: pod.address.port().into(),
         name: pod.name.to_owned(),
-        node: String::new(),
+        ..Endpoint::default()
     };
     Upstream {
         endpoints: pods.iter().map(endpoint).collect(),

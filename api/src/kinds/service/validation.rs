@@ -68,6 +68,11 @@ pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors.extend(external_traffic(spec));
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(Balancing::of_service(Some(&annotations)).1);
+    let has_selector = !label_map(spec, "/selector").is_empty() && spec["type"] != "ExternalName";
+    errors.extend(crate::balancing::slow_start_errors(
+        Some(&annotations),
+        has_selector,
+    ));
     errors.extend(crate::balancing::wish_errors(Some(&annotations)));
     errors.extend(crate::balancing::guard(Some(&annotations)).1);
     if let Some(status) = status_rules::changed(new, old) {

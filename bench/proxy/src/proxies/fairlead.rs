@@ -62,7 +62,7 @@ impl Agent {
                 address: fairlead_proto::octets(Ipv4Addr::LOCALHOST.into()),
                 port: backend::PORT.into(),
                 name: "web".to_owned(),
-                node: String::new(),
+                ..Endpoint::default()
             }],
             ..Upstream::default()
         });

@@ -215,6 +215,7 @@ mod tests {
             &Vec::from_iter(is_published.then_some(pod)),
             &|_| None,
             None,
+            &Default::default(),
             &[],
         ) {
             let slices::Action::Create(mut slice) = action else {

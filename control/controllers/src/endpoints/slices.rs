@@ -3,7 +3,9 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_api::balancing::{WEIGHTS, Weights, weight_of_pod, weights_text};
+use fairlead_api::balancing::{
+    Percents, SLOW_START_PERCENTS, WEIGHTS, Weights, percents_text, weight_of_pod, weights_text,
+};
 use fairlead_objects::{Object, ObjectName, pod_state};
 use k8s_openapi::{
     api::{
@@ -76,6 +78,7 @@ pub(super) fn plan(
     pods: &[&Pod],
     zone_of: &dyn Fn(&str) -> Option<String>,
     shares: Option<&Shares>,
+    percents: &Percents,
     present: &[&EndpointSlice],
 ) -> Vec<Action> {
     let mut wanted = desired(service, pods, zone_of);
@@ -126,7 +129,7 @@ pub(super) fn plan(
         let is_first = slices.is_empty();
         let mut full = 0;
         for (slice, mut next) in slices {
-            annotate(&mut next, &weights);
+            annotate(&mut next, &weights, percents);
             // Keep one slice, even an empty one, to show that the Service was reconciled.
             if count(&next) == 0 && (full > 0 || !left.is_empty()) {
                 actions.push(delete(slice));
@@ -147,7 +150,7 @@ pub(super) fn plan(
             let endpoints = std::mem::replace(&mut left, rest);
             full += 1;
             let mut slice = slice(service, &kind.0, &ports, endpoints, &labels);
-            annotate(&mut slice, &weights);
+            annotate(&mut slice, &weights, percents);
             actions.push(Action::Create(Box::new(slice)));
         }
     }
@@ -169,20 +172,28 @@ fn weights(pods: &[&Pod]) -> Weights {
     weights
 }
 
-/// Writes the endpoints' weights into a slice.
-fn annotate(slice: &mut EndpointSlice, weights: &Weights) {
-    let addresses = slice.endpoints.iter().flatten();
-    let addresses = addresses.flat_map(|endpoint| &endpoint.addresses);
-    let own: Weights = addresses
-        .filter_map(|address| {
-            let address: IpAddr = address.parse().ok()?;
-            Some((address, *weights.get(&address)?))
-        })
-        .collect();
+/// Writes the endpoints' weights into a slice, and the progress of their slow starts.
+fn annotate(slice: &mut EndpointSlice, weights: &Weights, percents: &Percents) {
+    let own = |all: &BTreeMap<IpAddr, u32>| -> BTreeMap<IpAddr, u32> {
+        let endpoints = slice.endpoints.iter().flatten();
+        let addresses = endpoints.flat_map(|endpoint| &endpoint.addresses);
+        addresses
+            .filter_map(|address| {
+                let address: IpAddr = address.parse().ok()?;
+                Some((address, *all.get(&address)?))
+            })
+            .collect()
+    };
+    let texts = [
+        (WEIGHTS, weights_text(&own(weights))),
+        (SLOW_START_PERCENTS, percents_text(&own(percents))),
+    ];
     let annotations = slice.metadata.annotations.get_or_insert_default();
-    match weights_text(&own) {
-        Some(text) => drop(annotations.insert(WEIGHTS.to_owned(), text)),
-        None => drop(annotations.remove(WEIGHTS)),
+    for (key, text) in texts {
+        match text {
+            Some(text) => drop(annotations.insert(key.to_owned(), text)),
+            None => drop(annotations.remove(key)),
+        }
     }
     if annotations.is_empty() {
         slice.metadata.annotations = None;

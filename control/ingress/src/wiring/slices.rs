@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use fairlead_api::{
-    balancing::{self, Balancing, Weights},
+    balancing::{self, Balancing, Percents, Weights},
     network::ENTRANCE_LABEL,
 };
-use fairlead_objects::{Cache, Object};
+use fairlead_objects::{Cache, Object, ObjectName};
 use fairlead_proto::node::Protocol;
 use k8s_openapi::{
     api::{
@@ -49,7 +49,7 @@ pub(super) fn of(
         .and_then(|spec| spec.ip_families.as_ref());
     let mut slices = Vec::new();
     for (&(protocol, number), port_use) in &entrance.ports {
-        let mut groups = Groups::new();
+        let (mut groups, mut percents) = (Groups::new(), Percents::new());
         match port_use {
             PortUse::Proxy(listener) => add_proxies(&mut groups, wiring, listener),
             PortUse::Direct(backends) => {
@@ -58,6 +58,7 @@ pub(super) fn of(
                 for (backend, weight) in backends {
                     if cache.vpc_name_of(&backend.service.namespace) == home {
                         add_pods(&mut groups, wiring, cache, (backend, protocol), *weight);
+                        percents.extend(wiring.percents(&backend.service));
                     }
                 }
             }
@@ -80,8 +81,12 @@ pub(super) fn of(
                 let own_weights = chunk
                     .iter()
                     .map(|(address, _)| (*address, weights[address]));
+                let own_percents = chunk
+                    .iter()
+                    .filter_map(|(address, _)| Some((*address, *percents.get(address)?)));
+                let (own_weights, own_percents) = (own_weights.collect(), own_percents.collect());
                 slices.push(Arc::new(EndpointSlice {
-                    metadata: metadata(service, &suffix, &own_weights.collect()),
+                    metadata: metadata(service, &suffix, &own_weights, &own_percents),
                     address_type: family.to_owned(),
                     endpoints: Some(chunk.iter().map(|(_, (one, _))| one.clone()).collect()),
                     ports: Some(vec![port.clone()]),
@@ -142,11 +147,20 @@ fn add_pods(
     {
         found.insert((address, port), (endpoint, own));
     }
+    // Nodes scale a starting pod's weight down. The total allows for that, so the backend keeps its share.
+    let percents = wiring.percents(&backend.service);
+    let part = |address: &IpAddr| {
+        percents
+            .get(address)
+            .map_or(1.0, |it| f64::from(*it) / 100.0)
+    };
     let total = |is_ipv6: bool, is_counted: fn(&Endpoint) -> bool| -> f64 {
         let counted = found.iter().filter(|((address, _), (endpoint, _))| {
             address.is_ipv6() == is_ipv6 && is_counted(endpoint)
         });
-        counted.map(|(_, (_, own))| f64::from(*own)).sum()
+        counted
+            .map(|((address, _), (_, own))| f64::from(*own) * part(address))
+            .sum()
     };
     let totals = [false, true].map(|is_ipv6| {
         let of_ready = total(is_ipv6, is_ready);
@@ -203,7 +217,7 @@ fn gcd(one: u32, other: u32) -> u32 {
     }
 }
 
-fn metadata(service: &Service, suffix: &str, weights: &Weights) -> ObjectMeta {
+fn metadata(service: &Service, suffix: &str, weights: &Weights, percents: &Percents) -> ObjectMeta {
     let own = service.object_name();
     let labels = [
         (SERVICE_LABEL, own.name.as_str()),
@@ -214,11 +228,20 @@ fn metadata(service: &Service, suffix: &str, weights: &Weights) -> ObjectMeta {
         (ENTRANCE_LABEL, "true"),
     ];
     let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let weights = balancing::weights_text(weights);
+    let texts = [
+        (balancing::WEIGHTS, balancing::weights_text(weights)),
+        (
+            balancing::SLOW_START_PERCENTS,
+            balancing::percents_text(percents),
+        ),
+    ];
+    let texts = texts.into_iter();
+    let annotations =
+        BTreeMap::from_iter(texts.filter_map(|(key, text)| Some((key.to_owned(), text?))));
     ObjectMeta {
         name: Some(format!("{}.{suffix}", own.name)),
         labels: Some(labels.into()),
-        annotations: weights.map(|text| [(balancing::WEIGHTS.to_owned(), text)].into()),
+        annotations: (!annotations.is_empty()).then_some(annotations),
         owner_references: Some(vec![OwnerReference {
             api_version: "v1".to_owned(),
             kind: "Service".to_owned(),
@@ -233,6 +256,15 @@ fn metadata(service: &Service, suffix: &str, weights: &Weights) -> ObjectMeta {
 }
 
 impl Wiring {
+    /// The percentages of a Service's endpoints that are in their slow start.
+    pub fn percents(&self, service: &ObjectName) -> Percents {
+        let mut percents = Percents::new();
+        for slice in self.stored(service) {
+            percents.extend(balancing::percents_of_slice(slice.metadata.annotations.as_ref()).0);
+        }
+        percents
+    }
+
     /// The endpoints of a Service's port in its stored slices: address, port number, endpoint and weight. Ready ones
     /// come last, because an address may be listed twice.
     pub fn endpoints(

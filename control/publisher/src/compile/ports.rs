@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use fairlead_api::balancing::Weights;
+use fairlead_api::balancing::{Percents, Weights};
 use fairlead_ingress::PROXY_PORT_PREFIX;
 use fairlead_objects::Object;
 use fairlead_proto::{node, octets};
@@ -79,7 +79,7 @@ pub(super) fn compile_ports(
         }
     }
     let own = slices.get(&name).map_or(&[][..], Vec::as_slice);
-    let weights = balancing::weights(service, own);
+    let weights = (balancing::weights(service, own), balancing::percents(own));
     let ports = port_keys(service).into_iter().filter_map(|(key, port)| {
         let protocol = protocol(Some(&key.protocol))?;
         let number = u32::try_from(port.port).ok()?;
@@ -87,7 +87,7 @@ pub(super) fn compile_ports(
         let of_port = place
             .is_entrance
             .then(|| weights_of_port(service, own, &key.name));
-        let weights = of_port.as_ref().unwrap_or(&weights);
+        let (weights, percents) = of_port.as_ref().unwrap_or(&weights);
         let backends = endpoints(slices, &name, &key).filter_map(|(address, number, endpoint)| {
             let target = endpoint
                 .target_ref
@@ -103,6 +103,7 @@ pub(super) fn compile_ports(
                 } else {
                     0
                 },
+                slow_start_percent: percents.get(&address).copied().unwrap_or(0),
                 state: backend_state(endpoint)?.into(),
                 name: target.unwrap_or_else(|| address.to_string()),
                 for_zones: hinted(endpoint, |hints| {
@@ -148,13 +149,20 @@ pub(super) fn compile_ports(
     Ok(ports.collect())
 }
 
-fn weights_of_port(service: &Service, slices: &[&Arc<EndpointSlice>], name: &str) -> Weights {
+fn weights_of_port(
+    service: &Service,
+    slices: &[&Arc<EndpointSlice>],
+    name: &str,
+) -> (Weights, Percents) {
     let mut slices = slices.to_vec();
     slices.retain(|slice| {
         let mut ports = slice.ports.iter().flatten();
         ports.any(|port| port.name.as_deref() == Some(name))
     });
-    balancing::weights(service, &slices)
+    (
+        balancing::weights(service, &slices),
+        balancing::percents(&slices),
+    )
 }
 
 /// Describes the first address of a Service or its endpoints that the ports leave out as unusable.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use fairlead_api::balancing::Percents;
 use fairlead_ingress::{ServicePort, Wiring};
 use fairlead_objects::Cache;
 use fairlead_proto::{
@@ -35,7 +36,7 @@ pub(super) fn complete(
     }
     Upstream {
         vpc: vpc.0,
-        endpoints: choose(listed, prefers_ipv6),
+        endpoints: choose(listed, prefers_ipv6, &wiring.percents(&port.service)),
         ..bare.clone()
     }
 }
@@ -49,7 +50,11 @@ fn is_inside(address: IpAddr, subnets: &[IpNetwork]) -> bool {
 
 /// The ready endpoints, or else the terminating ones that still serve (KEP-1669). They are of one family, because a
 /// pod is listed in each. The weight 0 drains an endpoint.
-fn choose(listed: Vec<(IpAddr, u16, &Endpoint, u32)>, prefers_ipv6: bool) -> Vec<proxy::Endpoint> {
+fn choose(
+    listed: Vec<(IpAddr, u16, &Endpoint, u32)>,
+    prefers_ipv6: bool,
+    percents: &Percents,
+) -> Vec<proxy::Endpoint> {
     let mut by_rank: BTreeMap<(bool, bool), BTreeMap<_, &Endpoint>> = BTreeMap::new();
     for (address, port, endpoint, weight) in listed {
         let conditions = endpoint.conditions.clone().unwrap_or_default();
@@ -74,6 +79,7 @@ fn choose(listed: Vec<(IpAddr, u16, &Endpoint, u32)>, prefers_ipv6: bool) -> Vec
             port: port.into(),
             name: pod.unwrap_or_else(|| address.to_string()),
             node: endpoint.node_name.clone().unwrap_or_default(),
+            slow_start_percent: percents.get(&address).copied().unwrap_or(0),
         }
     });
     endpoints.collect()
@@ -125,7 +131,7 @@ mod tests {
             let listed = listed.iter().zip(&endpoints);
             let listed = listed
                 .map(|((address, _, weight), one)| (address.parse().unwrap(), 80, one, *weight));
-            let chosen = choose(listed.collect(), false);
+            let chosen = choose(listed.collect(), false, &Percents::new());
             assert_eq!(
                 Vec::from_iter(chosen.iter().map(|one| one.name.as_str())),
                 expected

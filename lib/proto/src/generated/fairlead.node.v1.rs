@@ -1203,6 +1203,9 @@ pub struct Backend {
     pub max_connections: u32,
     #[prost(uint32, tag = "12")]
     pub resume_below: u32,
+    /// During its slow start, the part of `weight` that counts: 1 to 99. 0: all of it.
+    #[prost(uint32, tag = "13")]
+    pub slow_start_percent: u32,
 }
 /// Where a node is reached by the other nodes.
 #[allow(clippy::all)]

@@ -558,6 +558,9 @@ pub struct Endpoint {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub node: ::prost::alloc::string::String,
+    /// During its slow start, its share of requests relative to a warm endpoint's: 1 to 99. 0: it is warm.
+    #[prost(uint32, tag = "5")]
+    pub slow_start_percent: u32,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -28,6 +28,8 @@ pub struct MergedBackend {
     pub state: BackendState,
     /// The configured weight.
     pub weight: Option<u32>,
+    /// During its slow start, the percentage of its weight that counts.
+    pub slow_start_percent: Option<u32>,
     /// The number of table slots that point to the backend.
     pub slots: u32,
     /// `slots` as a fraction of the table, from 0 to 1.
@@ -123,6 +125,7 @@ impl MergedBackend {
             owner,
             state: backend.state,
             weight: backend.weight,
+            slow_start_percent: backend.slow_start_percent,
             slots: backend.slots,
             share: backend.share,
             totals: report.totals,
@@ -185,6 +188,9 @@ impl Serialize for MergedBackend {
         }
         map.serialize_entry("state", &self.state)?;
         map.serialize_entry("weight", &self.weight)?;
+        if let Some(percent) = &self.slow_start_percent {
+            map.serialize_entry("slowStartPercent", percent)?;
+        }
         map.serialize_entry("slots", &self.slots)?;
         map.serialize_entry("share", &self.share)?;
         if self.location.is_none() {

@@ -280,6 +280,7 @@ fn backends_of(
             }),
             state: backend_state(entry),
             weight: named.map(|backend| backend.weight),
+            slow_start_percent: named.and_then(|backend| backend.slow_start),
             slots: *elements,
             share: f64::from(*elements) / f64::from(service.lut_length.max(1)),
             stats: Some(BackendStats {
@@ -317,6 +318,7 @@ fn backends_of(
                     BackendState::Drained
                 },
                 weight: Some(named.weight),
+                slow_start_percent: named.slow_start,
                 slots: 0,
                 share: 0.0,
                 stats: None,

@@ -124,6 +124,8 @@ pub struct Backend {
     pub node: NodeName,
     /// Its share of new connections, relative to the service's other backends.
     pub weight: u32,
+    /// During its slow start, the percentage of `weight` that counts: 1 to 99.
+    pub slow_start: Option<u32>,
     /// Whether it is draining, and so gets no new connections.
     pub draining: bool,
     /// Whether it is a sorry server, which gets new connections only below the service's quorum.
@@ -146,6 +148,12 @@ impl Backend {
 }
 
 impl Service {
+    /// Whether any backend is in its slow start.
+    pub fn has_slow_start(&self) -> bool {
+        let mut backends = self.backends.values();
+        self.scheduler.uses_weights() && backends.any(|backend| backend.slow_start.is_some())
+    }
+
     /// Whether the service accepts packets from outside, at a VIP or a node port.
     pub fn is_external(&self) -> bool {
         self.node_port.is_some() || self.frontends.iter().any(|one| one.external)
@@ -444,6 +452,7 @@ fn check_backend(at: &str, backend: &proto::Backend) -> Result<Backend, Invalid>
         },
         node: NodeName::new(&backend.node),
         weight: backend.weight,
+        slow_start: Some(backend.slow_start_percent).filter(|percent| (1..100).contains(percent)),
         draining,
         is_sorry: backend.sorry,
         limit: Limit::of(backend),

@@ -205,6 +205,7 @@ fn backend(pod: &Connected<'_>, port: &HostPort, address: IpAddr, node: &NodeNam
         port: port.pod_port,
         node: node.clone(),
         weight: 1,
+        slow_start: None,
         draining: false,
         is_sorry: false,
         limit: None,

@@ -108,14 +108,20 @@ impl Planner<'_> {
             };
             let owner = self.desired.backends[id];
             let service = &self.desired.services[&owner];
-            let ring = rings.entry(owner).or_insert_with(|| self.ring(service));
+            let (ring, has_slow_start) = rings
+                .entry(owner)
+                .or_insert_with(|| (self.ring(service), service.has_slow_start()));
             let backend = &service.backends[id];
             // A limited service has only real servers, and thus no ring.
             let limit = backend.limit.map(|limit| limit.max);
             let next = limit.or(ring.get(id).copied()).unwrap_or(0);
+            let scale = match *has_slow_start {
+                true => backend.slow_start.unwrap_or(100),
+                false => 1,
+            };
             let load = if service.counts_connections() {
                 Load {
-                    weight: backend.weight,
+                    weight: backend.weight.saturating_mul(scale),
                     elsewhere: self.local.loads_elsewhere.get(id).copied().unwrap_or(0),
                     next,
                 }

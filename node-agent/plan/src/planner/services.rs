@@ -11,7 +11,7 @@ use fairlead_dataplane_common::{
     SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash,
     maps, protocol, recent,
 };
-use fairlead_types::balancing::{Forwarding, SynCookies, Tunnel};
+use fairlead_types::balancing::{Forwarding, Scheduler, SynCookies, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
 
 use super::Planner;
@@ -208,14 +208,16 @@ impl Planner<'_> {
         let mut tables = recipe.tables();
         let packet_table = match recipe.local {
             LocalList::Full => &mut tables.local,
-            LocalList::Absent | LocalList::Each => &mut tables.all,
+            LocalList::Absent | LocalList::Each | LocalList::Ramped => &mut tables.all,
         };
         let next = self.next_table(packet_table, &recipe, held.as_ref(), id, service, flags);
         let next = self.after_time(next, id, service, flags);
         let next = self.with_room(next, tables.all.len() + tables.local.len());
         let (all, local) = match recipe.local {
             LocalList::Full => (tables.all.as_slice(), next.elements()),
-            LocalList::Absent | LocalList::Each => (next.elements(), tables.local.as_slice()),
+            LocalList::Absent | LocalList::Each | LocalList::Ramped => {
+                (next.elements(), tables.local.as_slice())
+            }
         };
         let elements = [all, local, next.base(), next.formers()].concat();
         let mut placed = Placed {
@@ -411,10 +413,14 @@ impl Planner<'_> {
         };
         let some_are_here = || picked().any(|(_, backend)| is_here(backend));
         let all_are_here = || picked().all(|(_, backend)| is_here(backend));
+        let serves_sockets = matches!(close, PreferredBackends::Listed(_))
+            || service.internal_local && (some_are_here() || stand_ins().next().is_some());
+        let has_slow_start = service.has_slow_start();
         let local = if service.external_local {
             LocalList::Full
-        } else if matches!(close, PreferredBackends::Listed(_))
-            || service.internal_local && (some_are_here() || stand_ins().next().is_some())
+        } else if serves_sockets && has_slow_start {
+            LocalList::Ramped
+        } else if serves_sockets
             // If all backends or none are local, dr needs no separate list.
             || service.forwarding.may_pass_on() && service.is_external() && some_are_here() && !all_are_here()
         {
@@ -432,6 +438,7 @@ impl Planner<'_> {
                     1
                 },
             },
+            percent: backend.slow_start.filter(|_| has_slow_start).unwrap_or(100),
             slot: self.backend_slots[&id],
             is_here: match close {
                 PreferredBackends::Listed(close) => close.contains(&id),
@@ -503,7 +510,13 @@ impl Planner<'_> {
 
 /// The `SERVICE_*` flags of a service.
 fn flags(service: &Service) -> u32 {
-    let scheduler = scheduler_flags::encode(service.scheduler);
+    let scheduler = scheduler_flags::encode(match service.scheduler {
+        // While the others are idle, `sed` would give a lighter backend nothing, and then all at once.
+        Scheduler::ShortestExpectedDelay if service.has_slow_start() => {
+            Scheduler::WeightedLeastConnections
+        }
+        scheduler => scheduler,
+    });
     let is_udp = service.protocol == protocol::UDP;
     let conditional = [
         (service.forwarding.may_pass_on(), SERVICE_DR),

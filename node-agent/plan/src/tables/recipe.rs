@@ -29,7 +29,8 @@ pub enum Form {
     Hashed,
     /// A round-robin sequence. Each backend appears in proportion to its weight.
     InTurn,
-    /// A list that the scheduler scans in full. Each backend appears once.
+    /// A list that the scheduler scans. Each backend appears once, except during a slow start: the
+    /// scan begins at a hash and the first backend wins a tie, so repetitions divide the ties.
     Each,
 }
 
@@ -41,6 +42,8 @@ pub enum LocalList {
     /// Each backend appears once. The list serves the exceptional traffic that must stay on this
     /// node.
     Each,
+    /// Each backend appears in proportion to its [`Share::percent`], for sockets that pick from it.
+    Ramped,
     /// A table of the same form as the main one. All packets from outside pick from it.
     Full,
 }
@@ -50,6 +53,8 @@ pub enum LocalList {
 pub struct Share {
     /// The backend's id and weight.
     pub candidate: Candidate,
+    /// The percentage of that weight that counts: 100, or less during the backend's slow start.
+    pub percent: u32,
     /// Its slot in `backends`, which the table stores.
     pub slot: u32,
     /// Whether it belongs in the local list: it is on this node, or close by topology hints.
@@ -65,6 +70,16 @@ pub struct Tables {
     pub all: Vec<u32>,
     /// The local list.
     pub local: Vec<u32>,
+}
+
+impl Share {
+    /// The candidate with its present weight, in hundredths.
+    fn present(&self) -> Candidate {
+        Candidate {
+            id: self.candidate.id,
+            weight: self.candidate.weight.saturating_mul(self.percent),
+        }
+    }
 }
 
 impl Form {
@@ -90,7 +105,7 @@ impl Form {
         let heard = if heard.is_empty() { shares } else { &heard };
         match self {
             Self::Hashed => hashed(shares, heard),
-            Self::InTurn => in_turn(heard),
+            Self::InTurn => in_turn(heard, |share| share.present().weight),
             Self::Each => least_load(heard),
         }
     }
@@ -101,7 +116,7 @@ impl Recipe {
     pub fn tables(&self) -> Tables {
         let mut here: Vec<Share> = match self.local {
             LocalList::Absent => Vec::new(),
-            LocalList::Each | LocalList::Full => {
+            LocalList::Each | LocalList::Ramped | LocalList::Full => {
                 let here = self.shares.iter().filter(|share| share.is_here);
                 here.copied().collect()
             }
@@ -115,6 +130,7 @@ impl Recipe {
                 LocalList::Absent | LocalList::Each => {
                     here.iter().map(|share| share.slot).collect()
                 }
+                LocalList::Ramped => by_percent(&here),
                 LocalList::Full => self.form.table(&here),
             },
         }
@@ -123,7 +139,9 @@ impl Recipe {
     /// Builds the table that packets from outside pick from.
     pub fn packet_table(&self) -> Vec<u32> {
         match self.local {
-            LocalList::Absent | LocalList::Each => self.form.table(&self.shares),
+            LocalList::Absent | LocalList::Each | LocalList::Ramped => {
+                self.form.table(&self.shares)
+            }
             LocalList::Full => self.tables().local,
         }
     }
@@ -132,12 +150,11 @@ impl Recipe {
 /// Builds the Maglev table of `shares`, then gives the silent backends' slots to those in `heard`.
 /// No other slot changes owner when a backend falls silent or returns.
 fn hashed(shares: &[Share], heard: &[Share]) -> Vec<u32> {
-    let candidates = |shares: &[Share]| -> Vec<Candidate> {
-        shares.iter().map(|share| share.candidate).collect()
-    };
-    let all = candidates(shares);
-    let size = maglev::size(&all);
-    let mut owners = maglev::populate(size, &all);
+    let candidates =
+        |shares: &[Share]| -> Vec<Candidate> { shares.iter().map(Share::present).collect() };
+    // Another size would move nearly every slot, so the steps of a slow start must not change it.
+    let size = maglev::size(&Vec::from_iter(shares.iter().map(|share| share.candidate)));
+    let mut owners = maglev::populate(size, &candidates(shares));
     if heard.len() < shares.len() {
         let covers = maglev::populate(size, &candidates(heard));
         for (owner, cover) in owners.iter_mut().zip(covers) {
@@ -158,8 +175,8 @@ fn hashed(shares: &[Share], heard: &[Share]) -> Vec<u32> {
 
 /// Smooth weighted round robin, as in nginx. Each turn goes to the backend with the most credit,
 /// which spreads a heavy backend's turns over the round.
-fn in_turn(shares: &[Share]) -> Vec<u32> {
-    let weights = rounded(shares);
+fn in_turn(shares: &[Share], weight_of: fn(&Share) -> u32) -> Vec<u32> {
+    let weights = rounded(shares, weight_of);
     let round: i64 = weights.iter().sum();
     let mut owed = vec![0_i64; shares.len()];
     let mut table = Vec::with_capacity(round as usize);
@@ -178,8 +195,8 @@ fn in_turn(shares: &[Share]) -> Vec<u32> {
 
 /// Divides the weights by their greatest common divisor. If their sum still exceeds [`TURNS_MAX`],
 /// they are scaled down, but none below 1.
-fn rounded(shares: &[Share]) -> Vec<i64> {
-    let weights = || shares.iter().map(|share| u64::from(share.candidate.weight));
+fn rounded(shares: &[Share], weight_of: fn(&Share) -> u32) -> Vec<i64> {
+    let weights = || shares.iter().map(|share| u64::from(weight_of(share)));
     let divisor = weights().fold(0, greatest_common_divisor).max(1);
     let turns = weights().sum::<u64>() / divisor;
     let most = u64::from(TURNS_MAX).max(shares.len() as u64);
@@ -201,19 +218,27 @@ fn greatest_common_divisor(a: u64, b: u64) -> u64 {
     }
 }
 
-/// Lists each backend once. If there are more than [`LEAST_LOAD_BACKENDS_MAX`], a hash of the ids
+/// Lists each backend once, or during a slow start in proportion to its percentage.
+fn by_percent(shares: &[Share]) -> Vec<u32> {
+    if shares.iter().all(|share| share.percent == 100) {
+        return shares.iter().map(|share| share.slot).collect();
+    }
+    in_turn(shares, |share| share.percent)
+}
+
+/// Lists the backends [`by_percent`]. If there are more than [`LEAST_LOAD_BACKENDS_MAX`], a hash of the ids
 /// selects that many, so every node selects the same ones.
 fn least_load(shares: &[Share]) -> Vec<u32> {
     let most = LEAST_LOAD_BACKENDS_MAX as usize;
     if shares.len() <= most {
-        return shares.iter().map(|share| share.slot).collect();
+        return by_percent(shares);
     }
-    let mut ranked: Vec<&Share> = shares.iter().collect();
+    let mut ranked = shares.to_vec();
     ranked.sort_unstable_by_key(|share| {
         let id = share.candidate.id;
         (maglev::mix(id.0.into()), id)
     });
-    ranked[..most].iter().map(|share| share.slot).collect()
+    by_percent(&ranked[..most])
 }
 
 #[cfg(test)]
@@ -232,6 +257,7 @@ mod tests {
                     id: BackendId(id),
                     weight,
                 },
+                percent: 100,
                 slot: 100 + id,
                 is_here: id % 2 == 1,
                 is_silent: false,

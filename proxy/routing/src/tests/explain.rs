@@ -26,6 +26,7 @@ fn shop() -> Vec<Item> {
             port: 8080,
             name: "web-1".into(),
             node: "node-1".into(),
+            slow_start_percent: 0,
         }],
         ..Default::default()
     };

@@ -33,6 +33,7 @@ fn check(service: &Service, pods: &[Pod], present: &[EndpointSlice]) -> Vec<Acti
         &pods.iter().collect::<Vec<_>>(),
         &|node| (node == "n1").then(|| "east".to_owned()),
         None,
+        &Percents::new(),
         &present.iter().collect::<Vec<_>>(),
     )
 }
