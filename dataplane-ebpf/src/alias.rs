@@ -6,7 +6,7 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::{DropReason, alias};
+use fairlead_dataplane_common::{DropReason, PodEntry, alias};
 
 use crate::frame::{Frame, pull};
 use crate::lookup;
@@ -17,8 +17,7 @@ use crate::verdict::{Pack, Packed, Unpack};
 
 /// Replaces the alias in a packet that the host's stack sends to a pod.
 #[inline(always)]
-pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
-    let pod = lookup::pod(ctx.ifindex());
+pub fn receive(ctx: &TcContext, pod: Option<&PodEntry>) -> Result<Next, DropReason> {
     if pod.is_none_or(|pod| pod.alias == 0) {
         return Ok(Next::PASS);
     }

@@ -30,6 +30,7 @@ mod affinity;
 pub mod alias;
 mod announce;
 mod atomic;
+pub mod bandwidth;
 mod border;
 mod congestion;
 mod cookie;
@@ -91,4 +92,5 @@ pub mod verdict;
 mod vlan;
 mod wire;
 
+pub use lookup::pod as pod_behind;
 pub use parse::Family;

@@ -43,6 +43,16 @@ pub fn left() {
     }
 }
 
+/// Forgets the captured packet, because the program will see it again.
+#[inline(always)]
+pub fn postpone() {
+    if sample_interval() != 0
+        && let Some(event) = pending()
+    {
+        event.hook = 0;
+    }
+}
+
 /// Reports a packet from an uplink if it was redirected.
 #[inline(always)]
 pub fn arrived(ctx: &TcContext, next: Next) {

@@ -2,6 +2,7 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::bandwidth::POD_LIMITS_EGRESS;
 use fairlead_dataplane_common::{
     Address, CONFIG_ADDRESSES, CONFIG_TRANSLATED, CONFIG_VPCS, Config, DropReason, FlowKey,
     PodEntry, ROUTE_GATEWAY, ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_NODE_HOST, ROUTE_OUTSIDE,
@@ -14,8 +15,8 @@ use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
-    alias, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port, pod_service,
-    policy, receiver, reply, shortcut, snat, source_ranges, track,
+    alias, bandwidth, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port,
+    pod_service, policy, receiver, reply, shortcut, snat, source_ranges, track,
 };
 
 /// ff02::16.
@@ -40,6 +41,9 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(next);
     }
     let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
+    if let Some(queued) = bandwidth::queue_sent(ctx, pod) {
+        return Ok(queued);
+    }
     if policy::check_pod_egress(ctx, pod)?.is(Stage::PickForPolicy) {
         // This path skips the check of the source below.
         return match pod.owns(&track::current_flow()?.source) {
@@ -139,7 +143,9 @@ fn try_check_and_route(
         Shape::Error => return Ok(Stage::ReplyError.into()),
         _ => true,
     };
-    let may_cache = is_as_sent && shortcut::applies_to(&packet);
+    // A shortcut would lead past the pod's queue.
+    let may_cache =
+        is_as_sent && shortcut::applies_to(&packet) && pod.flags & POD_LIMITS_EGRESS == 0;
     route(ctx, config, packet, may_cache, is_as_sent && is_own)
 }
 

@@ -32,7 +32,7 @@ use crate::maps::{
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{fragment, history, kernel, lookup, nat, receiver, snat, track};
+use crate::{bandwidth, fragment, history, kernel, lookup, nat, receiver, snat, track};
 
 /// The idle timeout of a connectionless flow. It equals Linux's timeout for UDP flows with replies
 /// (`nf_conntrack_udp_timeout_stream`).
@@ -100,7 +100,7 @@ pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
         return Err(reason);
     }
     history::delivered(ctx);
-    Ok(kernel::redirect_to_peer(receiver::ifindex(ctx)))
+    Ok(bandwidth::deliver(ctx))
 }
 
 /// Runs [`Stage::AdmitNode`]: checks the node's policies for a packet to the host's stack.
@@ -110,11 +110,11 @@ pub fn admit_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(Next::PASS)
 }
 
-/// [`admit`] for a program without the policies' maps. If a policy selects the receiver,
+/// [`admit`] for a program without the policies' maps. If the receiver is a subject or limited,
 /// [`Stage::Admit`] remains. Any other `next` remains too.
 #[inline(always)]
 pub fn admit_or_defer(ctx: &TcContext, next: Next) -> Next {
-    if next.is(Stage::Admit) && !receiver::is_subject(ctx) {
+    if next.is(Stage::Admit) && receiver::is_plain(ctx) {
         history::received(ctx, &Ok(()));
         kernel::redirect_to_peer(receiver::ifindex(ctx))
     } else {

@@ -2,6 +2,7 @@
 //! check, for shortcuts and for flow events.
 
 use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::bandwidth::POD_LIMITS_INGRESS;
 use fairlead_dataplane_common::{DropReason, EndpointEntry, POD_SUBJECT};
 
 use crate::frame::Frame;
@@ -71,7 +72,24 @@ pub fn ifindex(ctx: &TcContext) -> u32 {
 /// Whether policies apply to the pod that was given to [`deliver_to_pod`].
 #[inline(always)]
 pub fn is_subject(ctx: &TcContext) -> bool {
+    has_any(ctx, POD_SUBJECT)
+}
+
+/// Whether packets for that pod go through a queue.
+#[inline(always)]
+pub fn is_limited(ctx: &TcContext) -> bool {
+    has_any(ctx, POD_LIMITS_INGRESS)
+}
+
+/// Whether that pod is neither a subject nor limited.
+#[inline(always)]
+pub fn is_plain(ctx: &TcContext) -> bool {
+    !has_any(ctx, POD_SUBJECT | POD_LIMITS_INGRESS)
+}
+
+#[inline(always)]
+fn has_any(ctx: &TcContext, wanted: u16) -> bool {
     // SAFETY: as in `set`.
     let flags = unsafe { (*ctx.skb.skb).cb[FLAGS] };
-    flags & u32::from(POD_SUBJECT) != 0
+    flags & u32::from(wanted) != 0
 }

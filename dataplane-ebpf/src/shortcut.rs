@@ -174,6 +174,10 @@ pub extern "C" fn record_pod_to_node(skb: *mut __sk_buff, node: u32, vpc: u32) -
 
 #[inline(always)]
 fn receiving_pod(ctx: &TcContext, sent: Ticket) -> Option<Target> {
+    // A shortcut would lead past the pod's queue.
+    if receiver::is_limited(ctx) {
+        return None;
+    }
     let ethernet: Ethernet = read!(ctx, 0, else return None);
     Some(Target {
         ifindex: receiver::ifindex(ctx),

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bandwidth;
 mod bgp;
 mod cleanup;
 mod config;

@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use crate::{
+    bandwidth,
     bgp::Bgp,
     config::Layout,
     cut_off,
@@ -124,6 +125,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         node.bgp.judged(),
         move |event| tell_health(event),
     );
+    let not_limited = bandwidth::report(dataplane.not_limited(), Arc::clone(&tell));
     let cut_off = cut_off::follow(dataplane.cut_off(), Arc::clone(&tell));
     let ports = health_port::follow(
         Arc::clone(&dataplane),
@@ -150,6 +152,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.pods.monitor() => {}
         () = shutdown::guard(&node) => {}
         () = cut_off => {}
+        () = not_limited => {}
         () = node.watch_network() => {}
         () = node.watch_source_ports() => {}
         () = node.watch_egress_names() => {}

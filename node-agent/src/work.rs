@@ -362,6 +362,8 @@ impl Node {
             let error = error_chain(&error);
             tracing::error!(error, "what policies say of pods could not be put in force");
         }
+        let limits = crate::bandwidth::of(&pods);
+        self.dataplane.set_pod_bandwidths(limits).await;
         if let Some(sent) = &workload.log_pipelines {
             self.log_pipelines.follow(sent, &pods, mirrors);
         }

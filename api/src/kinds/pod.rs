@@ -31,7 +31,7 @@ pub(super) use placement::node_selector as validate_node_selector;
 pub use section::{EPHEMERAL_CONTAINERS, RESIZE};
 pub(super) use support::refusals as refused_pod_fields;
 pub(super) use validation::{pod_spec as validate_pod_spec, tolerations as validate_tolerations};
-pub(super) use warnings::of_spec as pod_warnings;
+pub(super) use warnings::of_pod as pod_warnings;
 
 use super::definition::{Builtin, builtin, field, flag};
 use crate::generation;
@@ -69,7 +69,7 @@ pub static POD: Builtin = Builtin::new(|| {
         columns: columns::COLUMNS.to_vec(),
         default: Box::new(defaults::pod),
         validate: Box::new(validation::pod),
-        warnings: Box::new(|pod| pod_warnings(&pod["spec"], "spec")),
+        warnings: Box::new(|pod| pod_warnings(pod, "")),
         prepare: Box::new(lifecycle::prepare),
         grace_seconds: Box::new(lifecycle::grace_seconds),
         answers_delete_with_object: true,

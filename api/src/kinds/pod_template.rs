@@ -19,7 +19,7 @@ pub static POD_TEMPLATE: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         generation: Some(generation::content),
         default: Box::new(default_template),
-        warnings: Box::new(|new| pod_warnings(&new["template"]["spec"], "template.spec")),
+        warnings: Box::new(|new| pod_warnings(&new["template"], "template.")),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
         answers_delete_with_object: true,

@@ -102,7 +102,7 @@ pub(super) fn validate_deployment(new: &Value, old: Option<&Value>) -> Vec<Field
 
 /// What a template asks for and its pods do not get.
 pub(super) fn workload_warnings(workload: &Value) -> Vec<String> {
-    pod_warnings(&workload["spec"]["template"]["spec"], "spec.template.spec")
+    pod_warnings(&workload["spec"]["template"], "spec.template.")
 }
 
 /// Checks the counts in a status that an update changes. `own_part` is the one that differs between kinds.
@@ -184,6 +184,11 @@ pub(super) fn long_running(template: &Value, old: Option<&Value>, kind: &str) ->
 pub(super) fn validate_template(new: &Value, old: Option<&Value>, at: &str) -> Vec<FieldError> {
     let mut errors = labels(new, "/metadata/labels", &format!("{at}.labels"));
     errors.extend(annotations(new, &format!("{at}.annotations")));
+    errors.extend(crate::bandwidth::errors(
+        new,
+        old,
+        &format!("{at}.metadata"),
+    ));
     let (spec, old_spec) = (&new["spec"], old.map(|old| &old["spec"]));
     let at = format!("{at}.spec");
     errors.extend(validate_pod_spec(spec, &at));

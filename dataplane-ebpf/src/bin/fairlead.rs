@@ -6,7 +6,8 @@
 use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
-    Family, alias, host, ingress, policy, receiver, socket, tail, uplink, verdict,
+    Family, alias, bandwidth, host, ingress, pod_behind, policy, receiver, socket, tail, uplink,
+    verdict,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -63,10 +64,18 @@ pub fn tc_refuse(ctx: TcContext) -> i32 {
 #[classifier]
 pub fn tc_to_pod(ctx: TcContext) -> i32 {
     receiver::set_to_attached_pod(&ctx);
-    let next = alias::receive(&ctx)
+    let pod = pod_behind(receiver::ifindex(&ctx));
+    let next = alias::receive(&ctx, pod)
         .and_then(|_| host::send(&ctx))
-        .and_then(|next| policy::from_host(&ctx, next));
+        .and_then(|next| policy::from_host(&ctx, next))
+        .map(|next| bandwidth::deliver_from_host(&ctx, pod, next));
     verdict::of_skb(&ctx, next.map_err(Into::into))
+}
+
+/// Runs on the packets that leave the queues of a pod with limited bandwidth.
+#[classifier]
+pub fn tc_from_queue(ctx: TcContext) -> i32 {
+    verdict::of_skb(&ctx, Ok(bandwidth::release(&ctx)))
 }
 
 /// `connect(2)` of IPv4 sockets: replaces a service's address by a backend's.

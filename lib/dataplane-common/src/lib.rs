@@ -44,6 +44,7 @@ macro_rules! map_struct {
 
 mod address;
 mod backend;
+pub mod bandwidth;
 pub mod checksum;
 mod config;
 pub mod cookie;

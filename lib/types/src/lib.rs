@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod balancing;
+mod bandwidth;
 mod error_chain;
 pub mod floods;
 pub mod health_check;
@@ -13,6 +14,7 @@ mod identity;
 mod index;
 mod stamp;
 
+pub use bandwidth::Bandwidth;
 pub use error_chain::error_chain;
 pub use identity::{BackendId, Generation, NodeName, Revision, ServiceId, VpcId};
 pub use index::{Index, Pairs};

@@ -9,5 +9,6 @@ pub mod packet_socket;
 pub(crate) mod requests;
 pub(crate) mod socket_diag;
 pub(crate) mod sys;
+pub(crate) mod token_bucket;
 
 pub use sys::register_socket;

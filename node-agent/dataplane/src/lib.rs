@@ -45,5 +45,6 @@ pub use hooks::links::Tc;
 pub use loader::default_capacities;
 pub use maps_only::MapsOnly;
 pub use memory::{return_unused_memory, share_heaps};
+pub use state::bandwidth::NotLimited;
 pub use state::traits::PodTraits;
 pub use view::gauges::Gauges;

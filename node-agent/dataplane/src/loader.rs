@@ -21,7 +21,7 @@ mod tails;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -371,6 +371,13 @@ impl Loaded {
             }
         }
         Ok(())
+    }
+
+    /// The program for the links that limit a pod's bandwidth. It uses no map, so any version may stay there.
+    pub(crate) fn queue_program(&self) -> Result<OwnedFd, Error> {
+        let name = "tc_from_queue";
+        let copy = self.programs.fd(name)?.try_clone_to_owned();
+        copy.map_err(files("duplicate the descriptor of", Path::new(name)))
     }
 
     /// Detaches the programs from a pod's veth. Succeeds if they or the veth are already gone.

@@ -11,6 +11,7 @@
 mod host_side;
 pub mod ipam;
 mod link;
+mod queues;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,6 +84,23 @@ pub enum Error {
     /// No netlink socket could be opened in the pod's namespace.
     #[error("open netlink socket in a pod's namespace")]
     Socket(#[source] io::Error),
+    /// The kernel cannot limit a pod's bandwidth.
+    #[error("the node's kernel lacks the {part}: install {module}, or run the pod on another node")]
+    Unsupported {
+        /// The missing feature.
+        part: &'static str,
+        /// The kernel modules that provide it.
+        module: &'static str,
+    },
+    /// The kernel refused a part of a pod's queues.
+    #[error("set the {part} of the pod's queue")]
+    Queue {
+        /// The refused part.
+        part: &'static str,
+        /// The kernel's error.
+        #[source]
+        source: io::Error,
+    },
     /// Another process removed a link that was just created.
     #[error("link {name} has vanished")]
     Vanished {
@@ -206,7 +224,9 @@ impl PodNetwork {
             self.establish(&fact).await?;
         }
         if let Some(namespace) = pod.host.peer_namespace {
-            self.netlink.wait_until_running(namespace, POD_LINK).await?;
+            self.netlink
+                .wait_until_running(Some(namespace), POD_LINK)
+                .await?;
         }
         Ok(())
     }
@@ -338,6 +358,7 @@ impl PodNetwork {
         if let Some(host) = self.netlink.link(&Names::of(uid).host).await? {
             self.netlink.delete_link(host.index).await?;
         }
+        self.remove_queues(uid).await?;
         netns::remove(namespace)?;
         self.ipam().release(uid).map_err(in_address(uid))
     }
@@ -357,6 +378,8 @@ impl PodNetwork {
             match links.iter().position(|link| link.name == names.host) {
                 Some(found) => {
                     pods.push(pod_link(&uid, lease, links.swap_remove(found)).await?);
+                    let queue = names.host + queues::INGRESS_SUFFIX;
+                    links.retain(|link| link.name != queue);
                 }
                 None => {
                     tracing::info!(
@@ -428,9 +451,13 @@ fn link_of(uid: &str, lease: Lease, host: Link) -> PodLink {
     }
 }
 
+/// The host ends of pods' veths, and one end of each pair of queues.
 async fn own_links(netlink: &Netlink) -> Result<Vec<Link>, netlink::Error> {
     let mut links = netlink.links().await?;
-    links.retain(|link| link.is_veth && is_host_link(&link.name));
+    links.retain(|link| {
+        let name = link.name.strip_suffix(queues::INGRESS_SUFFIX);
+        link.is_veth && is_host_link(name.unwrap_or(&link.name))
+    });
     Ok(links)
 }
 

@@ -1,6 +1,7 @@
 //! The agent's state and its copy of the maps' contents, under one lock. Code that changes a map
 //! records the change here.
 
+pub(crate) mod bandwidth;
 mod cookies;
 pub(crate) mod history;
 mod host_ports;
@@ -34,6 +35,7 @@ use fairlead_plan::tables::moving::Seconds;
 use fairlead_types::{Generation, NodeName, ServiceId};
 use tokio::sync::{Notify, watch};
 
+use self::bandwidth::Limits;
 use self::cookies::Acceptors;
 use self::history::Departed;
 use self::traits::PodTraits;
@@ -74,6 +76,8 @@ pub(crate) struct State {
     pod_names: HashMap<String, (String, String)>,
     /// The traits of pods, by uid.
     pod_traits: HashMap<String, PodTraits>,
+    /// The limits on pods' bandwidth.
+    pub(crate) limits: Limits,
     /// The pods that have gone since the last drain of flow history, and those of the period before.
     departed: [Departed; 2],
     /// The program for SYN cookies in pods.
@@ -127,6 +131,7 @@ impl State {
             revision: RandomState::new().hash_one(()) as u32,
             pod_names: HashMap::new(),
             pod_traits: HashMap::new(),
+            limits: Limits::default(),
             departed: Default::default(),
             acceptors: Acceptors::default(),
             host_ports: HostPorts::default(),

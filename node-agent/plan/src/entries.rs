@@ -147,6 +147,8 @@ pub struct PodEntries {
     pub is_subject: bool,
     /// Whether it redirects its own traffic; see [`POD_REDIRECTS`].
     pub redirects: bool,
+    /// Its flags of [`bandwidth`](fairlead_dataplane_common::bandwidth): the directions that go through a queue.
+    pub limits: u16,
 }
 
 impl PodEntries {
@@ -158,7 +160,7 @@ impl PodEntries {
     /// The `POD_*` flags of its entries.
     pub fn flags(&self) -> u16 {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        flag(self.is_subject, POD_SUBJECT) | flag(self.redirects, POD_REDIRECTS)
+        flag(self.is_subject, POD_SUBJECT) | flag(self.redirects, POD_REDIRECTS) | self.limits
     }
 
     /// Its keys in `endpoints`, one for each address.

@@ -3,7 +3,7 @@
 //! A runtime of the CRI calls this program as its plugin (`plugin`), which passes the call to the agent
 //! ([`server`]). For the embedded runtime, the agent calls the plugins that follow ours in the list ([`chain`]).
 
-pub mod capabilities;
+mod capabilities;
 pub mod chain;
 mod plugin;
 pub mod server;

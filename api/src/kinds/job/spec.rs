@@ -54,8 +54,8 @@ pub(in crate::kinds) fn warnings(object: &Value, path: &str) -> Vec<String> {
             "{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"
         ));
     }
-    let pod = spec.get("template.spec");
-    warnings.extend(pod_warnings(pod.value, &pod.path));
+    let pod = spec.get("template");
+    warnings.extend(pod_warnings(pod.value, &format!("{}.", pod.path)));
     warnings
 }
 

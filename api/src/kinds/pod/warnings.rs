@@ -9,8 +9,17 @@ use serde_json::Value;
 use super::support;
 use crate::kinds::located::Located;
 
-/// The warnings for the spec of a pod or of a template, whose path is `at`.
-pub(in crate::kinds) fn of_spec(spec: &Value, at: &str) -> Vec<String> {
+/// The warnings for a pod or a template. `prefix` begins the paths of its fields: `spec.template.`.
+pub(in crate::kinds) fn of_pod(pod: &Value, prefix: &str) -> Vec<String> {
+    let mut warnings = of_spec(&pod["spec"], &format!("{prefix}spec"));
+    warnings.extend(crate::bandwidth::warnings(
+        pod,
+        &format!("{prefix}metadata"),
+    ));
+    warnings
+}
+
+fn of_spec(spec: &Value, at: &str) -> Vec<String> {
     let mut warnings = support::warnings(spec, at);
     let spec = Located::root(spec).called(at);
     let mut containers = spec.get("initContainers").items();

@@ -7,12 +7,14 @@ use std::sync::{MutexGuard, PoisonError};
 
 use fairlead_plan::local::host_ports::HostPort;
 use fairlead_plan::policies::CutOff;
+use fairlead_types::Bandwidth;
 use ipnetwork::IpNetwork;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
 use super::Dataplane;
 use crate::Error;
 use crate::pod_network::ipam::Subnet;
+use crate::state::bandwidth::{NotLimited, follow_limits};
 use crate::state::pods::connect;
 use crate::state::shared::settle_soon;
 use crate::state::traits::PodTraits;
@@ -69,6 +71,25 @@ impl Dataplane {
     ) -> Result<(), Error> {
         self.with_state(move |state| state.set_pod_names(names))
             .await
+    }
+
+    /// Sets the limits on pods' bandwidth, by uid. A pod that is not listed keeps those that it has. Call it after
+    /// [`Self::set_pod_names`], and before the pods are connected.
+    pub async fn set_pod_bandwidths(&self, wanted: HashMap<String, Bandwidth>) {
+        let is_due = {
+            let mut state = self.state();
+            state.limits.wanted = wanted;
+            !state.due_limits().is_empty()
+        };
+        if is_due {
+            let _turn = self.pod_changes.lock().await;
+            follow_limits(&self.pods, &self.state).await;
+        }
+    }
+
+    /// Subscribes to the pods whose bandwidth the node fails to limit.
+    pub fn not_limited(&self) -> broadcast::Receiver<NotLimited> {
+        self.state().limits.failures.subscribe()
     }
 
     /// Subscribes to lasting host faults that cut off some or all pods: configuration that another

@@ -23,7 +23,7 @@ use super::tails;
 use crate::maps::{EventMaps, HistoryMaps, Tables};
 
 /// All programs, ordered by verification time, slowest first.
-const PROGRAMS: [&str; 17] = [
+const PROGRAMS: [&str; 18] = [
     "tc_from_pod",
     "tc_uplink_in",
     "xdp_ingress",
@@ -41,6 +41,7 @@ const PROGRAMS: [&str; 17] = [
     "sock_recvmsg6",
     "sock_getpeername4",
     "sock_getpeername6",
+    "tc_from_queue",
 ];
 
 /// The maximum number of loader threads. More would not help: the slowest program sets the time.

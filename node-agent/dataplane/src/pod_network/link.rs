@@ -55,6 +55,7 @@ impl From<&PodLink> for PodEntries {
             namespace: pod.host.peer_namespace,
             is_subject: false,
             redirects: false,
+            limits: 0,
         }
     }
 }

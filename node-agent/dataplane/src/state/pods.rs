@@ -7,6 +7,7 @@ use fairlead_plan::desired::Scope;
 use fairlead_plan::entries::PodEntries;
 
 use super::State;
+use super::bandwidth::follow_limits;
 use super::shared::{lock, settle_soon};
 use crate::Error;
 use crate::pod_network::ipam::Subnet;
@@ -54,6 +55,7 @@ pub(crate) async fn connect(
         }
     }
     settle_soon(state);
+    follow_limits(pods, state).await;
     pods.raise(&pod).await?;
     Ok(pod)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use fairlead_dataplane_common::bandwidth::{POD_LIMITS_EGRESS, POD_LIMITS_INGRESS};
 use fairlead_dataplane_common::{POD_REDIRECTS, POD_SUBJECT};
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::Desired;
@@ -28,6 +29,10 @@ impl State {
                 None => name.is_some() && !traits.is_static || had(POD_SUBJECT),
             },
             redirects: traits.redirects.unwrap_or_else(|| had(POD_REDIRECTS)),
+            limits: [POD_LIMITS_INGRESS, POD_LIMITS_EGRESS]
+                .into_iter()
+                .filter(|flag| had(*flag))
+                .sum(),
             ..PodEntries::from(pod)
         };
         let tables = &mut self.loaded.tables;
@@ -61,6 +66,7 @@ impl State {
                 .tables
                 .change(|tables| tables.remove_pod(&entries))?;
             self.observed.policies.pods.remove(&interface);
+            self.limits.forget(interface);
             self.loaded.detach_pod_veth(interface)?;
         }
         Ok(redirected)
@@ -77,6 +83,7 @@ impl State {
         tables.change(|tables| tables.remove_pod(&PodEntries::from(pod)))?;
         self.note_departure(pod.host.index);
         self.acceptors.remove_pod(&pod.uid);
+        self.limits.forget(pod.host.index);
         self.observed.policies.pods.remove(&pod.host.index);
         self.follow_redirects(|_| false)?;
         self.follow_policies()?;

@@ -20,6 +20,7 @@ use crate::kernel::netlink::{Link, Netlink};
 use crate::kernel::netns;
 use crate::pod_network::PodNetwork;
 use crate::state::State;
+use crate::state::bandwidth::follow_limits;
 use crate::state::pods::connect;
 use crate::state::shared::lock;
 
@@ -112,6 +113,7 @@ impl Upkeep {
         let pods;
         {
             let _turn = self.pod_changes.lock().await;
+            self.restore_limits().await;
             match self.pods.restore().await {
                 Ok(restored) => {
                     pods = restored.pods;
@@ -156,6 +158,15 @@ impl Upkeep {
                 trouble(&self.addresses, &present, &self.uplinks, &links, &failures)
             }
             (Err(error), _) | (_, Err(error)) => Some(fairlead_types::error_chain(&error)),
+        }
+    }
+
+    /// Makes the queues again that another process has removed, and retries those that failed.
+    async fn restore_limits(&self) {
+        let are_used = lock(&self.state).limits.are_used();
+        if are_used && let Ok(links) = self.netlink.links().await {
+            lock(&self.state).limits.notice(&links);
+            follow_limits(&self.pods, &self.state).await;
         }
     }
 

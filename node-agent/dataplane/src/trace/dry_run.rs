@@ -10,6 +10,7 @@ use std::path::Path;
 use aya::maps::{Array, HashMap, MapData, MapError, PerCpuArray};
 use aya::programs::{Program, TestRun, TestRunOptions};
 use aya::{Ebpf, Pod};
+use fairlead_dataplane_common::bandwidth::QUEUED_MARK;
 use fairlead_dataplane_common::recent::{self, Mark, RecentCount};
 use fairlead_dataplane_common::{
     AffinityEntry, AffinityKey, BackendStats, Counter, DropReason, DropStats, FlowCount, FlowEntry,
@@ -492,9 +493,9 @@ fn xdp_context(length: usize, ifindex: u32) -> Vec<u8> {
     fields.into_iter().flat_map(u32::to_ne_bytes).collect()
 }
 
-/// Builds a `struct __sk_buff` up to its field `ifindex`.
+/// Builds a `struct __sk_buff` up to its field `ifindex`. The mark lets a limited pod's packet skip its queue.
 fn skb_context(ifindex: u32) -> Vec<u8> {
-    let fields = [0, 0, 0, 0, 0, 0, 0, 0, 0, ifindex, ifindex];
+    let fields = [0, 0, QUEUED_MARK, 0, 0, 0, 0, 0, 0, ifindex, ifindex];
     fields.into_iter().flat_map(u32::to_ne_bytes).collect()
 }
 

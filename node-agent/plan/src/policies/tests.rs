@@ -64,6 +64,7 @@ fn pod(name: Option<&str>, address: &str) -> LocalPod {
             namespace: Some(3),
             is_subject: name.is_some(),
             redirects: false,
+            limits: 0,
         },
         is_static: false,
         name: name.map(|name| ("shop".to_owned(), name.to_owned())),

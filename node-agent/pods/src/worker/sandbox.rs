@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::fs;
 
+use fairlead_api::bandwidth;
 use fairlead_files::Tmpfs;
-use fairlead_runtime::cni;
 use fairlead_shim::protocol::{STEPS, Sandbox};
 use jiff::{SignedDuration, Timestamp};
 
@@ -146,7 +146,7 @@ async fn start(
     for (name, content) in files {
         fs::write(cx.data_dir().join(name), content).map_err(failed)?;
     }
-    if let Some(message) = cni::capabilities::unmet(pod) {
+    if let Some(message) = bandwidth::unmet(pod) {
         cx.events.warning("BandwidthNotLimited", message).await;
     }
     let ran = cx

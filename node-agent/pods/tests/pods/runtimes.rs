@@ -272,8 +272,6 @@ fn chained_plugin_gets_its_capabilities_at_add_and_del() {
             Some([("kubernetes.io/egress-bandwidth".to_owned(), "1M".to_owned())].into());
         node.assign(&[&pod]).await;
         node.wait_until_ready(&pod).await;
-        node.wait_for_event("BandwidthNotLimited", "egress-bandwidth")
-            .await;
         node.restart_agent().await;
         node.assign(&[&pod]).await;
         node.wait_until_ready(&pod).await;

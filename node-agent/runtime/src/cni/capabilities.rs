@@ -3,11 +3,6 @@
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Map, Value, json};
 
-const BANDWIDTH_ANNOTATIONS: [&str; 2] = [
-    "kubernetes.io/ingress-bandwidth",
-    "kubernetes.io/egress-bandwidth",
-];
-
 /// The pod's value for each capability that it has one for.
 pub(super) fn values(pod: &Pod, cgroup: &str) -> Map<String, Value> {
     let ports =
@@ -48,18 +43,6 @@ pub(super) fn grant(plugin: &mut Value, values: &Map<String, Value>) {
     if !granted.is_empty() {
         plugin["runtimeConfig"] = granted.into();
     }
-}
-
-/// The warning for a pod that asks for the capability `bandwidth`. Its plugin shapes the node's end of the pod's
-/// link, where the eBPF programs take the packets first.
-pub fn unmet(pod: &Pod) -> Option<String> {
-    let annotations = pod.metadata.annotations.as_ref()?;
-    let asked = BANDWIDTH_ANNOTATIONS
-        .into_iter()
-        .find(|name| annotations.contains_key(*name))?;
-    Some(format!(
-        "the node does not limit a pod's bandwidth: remove the annotation {asked}"
-    ))
 }
 
 #[cfg(test)]

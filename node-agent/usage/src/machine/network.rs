@@ -76,8 +76,11 @@ fn write_bonds(page: &mut Page, links: &Path) {
     }
 }
 
-/// The dataplane names a pod's link `fl` and 11 hexadecimal digits. Other runtimes begin theirs with `veth`.
+/// The dataplane names a pod's link `fl` and 11 hexadecimal digits, and adds `-i` or `-e` for the links of its
+/// bandwidth limits. Other runtimes begin theirs with `veth`.
 fn is_of_pod(name: &str) -> bool {
+    let queued = name.strip_suffix("-i").or(name.strip_suffix("-e"));
+    let name = queued.unwrap_or(name);
     let is_hash = |rest: &str| rest.len() == 11 && rest.bytes().all(|it| it.is_ascii_hexdigit());
     name.starts_with("veth") || name.strip_prefix("fl").is_some_and(is_hash)
 }

@@ -89,6 +89,24 @@ impl Netlink {
         done.map_err(Error::of(format!("add veth {}", host.0)))
     }
 
+    /// Makes a veth pair with both ends here, and down. Each end takes the index, name, MTU and address of a [`Link`].
+    pub(crate) async fn add_local_veth(&self, [near, far]: [&Link; 2]) -> Result<(), Error> {
+        let peer = LinkUnspec::new_with_index(far.index)
+            .name(far.name.as_str())
+            .address(far.mac.to_vec())
+            .mtu(far.mtu)
+            .build();
+        let pair = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
+            .index(near.index)
+            .name(near.name.as_str())
+            .address(near.mac.to_vec())
+            .mtu(near.mtu)
+            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+            .build();
+        let done = self.handle.link().add(pair).execute().await;
+        done.map_err(Error::of(format!("add veth {}", near.name)))
+    }
+
     /// Brings a link up, with this MTU.
     pub async fn raise(&self, index: u32, mtu: Option<u32>) -> Result<(), Error> {
         let mut change = LinkUnspec::new_with_index(index).up();
@@ -99,15 +117,20 @@ impl Netlink {
         done.map_err(Error::of(format!("bring up link {index}")))
     }
 
-    /// Waits until the link `name` in the namespace with the id `namespace` can send, unless it is down or gone.
+    /// Waits until the link `name` can send, unless it is down or gone. `namespace` is the id of its namespace,
+    /// unless that is our own.
     ///
     /// If a link comes up before its carrier, it drops what it should send until a kernel worker has seen the carrier.
-    pub async fn wait_until_running(&self, namespace: u32, name: &str) -> Result<(), Error> {
+    pub async fn wait_until_running(
+        &self,
+        namespace: Option<u32>,
+        name: &str,
+    ) -> Result<(), Error> {
         let deadline = Instant::now() + CARRIER_WAIT_MAX;
         while Instant::now() < deadline {
             let mut request = self.handle.link().get().match_name(name);
-            let place = LinkAttribute::IfNetnsId(namespace.cast_signed());
-            request.message_mut().attributes.push(place);
+            let place = namespace.map(|id| LinkAttribute::IfNetnsId(id.cast_signed()));
+            request.message_mut().attributes.extend(place);
             let flags = match std::pin::pin!(request.execute()).try_next().await {
                 Ok(message) => message.map_or(LinkFlags::empty(), |link| link.header.flags),
                 Err(e) if is(&e, libc::ENODEV) || is(&e, libc::EINVAL) => break,

@@ -55,6 +55,7 @@ fn directory() -> Directory {
                 namespace: None,
                 is_subject: true,
                 redirects: false,
+                limits: 0,
             },
             name: Some(name("db-0")),
             is_static: false,
