@@ -3,7 +3,7 @@
 
 #[expect(
     missing_docs,
-    reason = "kinds/gateway_api/schema.txt describes the fields"
+    reason = "kinds/preinstalled/gateway_api.txt describes the fields"
 )]
 mod spec;
 

@@ -95,10 +95,10 @@ mod definition;
 mod device;
 #[cfg(test)]
 mod fixture;
-mod gateway_api;
 mod located;
 mod network;
 mod policy_binding;
+mod preinstalled;
 mod rbac;
 mod receiver;
 mod resource_names;
@@ -112,7 +112,7 @@ mod workload;
 use std::sync::LazyLock;
 
 pub use definition::{Builtin, plain};
-pub use gateway_api::preinstalled;
+pub use preinstalled::preinstalled;
 pub use resource_names::is_extended;
 pub use review::TOKEN_REQUEST;
 

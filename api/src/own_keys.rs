@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::{balancing, decode::REPORTED_FIELDS_MAX, network};
+use crate::{balancing, decode::REPORTED_FIELDS_MAX, network, traffic_policy};
 
 const PREFIX: &str = "net.fairlead.io/";
 
@@ -42,8 +42,8 @@ const ANNOTATIONS: Keys = &[
     crate::acme::DIGEST,
     network::PROXY_PORTS,
     crate::notifier::TEST,
-    crate::traffic_policy::MODE,
-    crate::traffic_policy::EGRESS_NAMES,
+    traffic_policy::MODE,
+    traffic_policy::EGRESS_NAMES,
 ];
 /// How alike two names are that may be meant for each other, of 1.
 const ALIKE: f64 = 0.6;
@@ -75,8 +75,24 @@ pub(crate) fn warnings(object: &Value) -> Vec<String> {
     );
     labels
         .chain(annotations)
+        .chain(misplaced(object))
         .take(REPORTED_FIELDS_MAX)
         .collect()
+}
+
+/// Somebody who puts audit mode on a namespace must learn that its policies are enforced all the same.
+fn misplaced(object: &Value) -> impl Iterator<Item = String> {
+    let is_other = object["kind"].as_str().is_some_and(|kind| {
+        !matches!(
+            kind,
+            "NetworkPolicy" | "ClusterNetworkPolicy" | "NodePolicy"
+        )
+    });
+    let keys = [traffic_policy::MODE, traffic_policy::EGRESS_NAMES].into_iter();
+    keys.filter(move |key| is_other && object["metadata"]["annotations"][*key].is_string())
+        .map(|key| {
+            format!("metadata.annotations[{key}]: it has no effect here: put it on a policy")
+        })
 }
 
 fn nearest(key: &str, known: &[&'static str]) -> Option<&'static str> {
@@ -128,5 +144,12 @@ mod tests {
             let told = warnings(&json!({"metadata": metadata}));
             assert_eq!(told.join("\n"), expected);
         }
+    }
+
+    #[test]
+    fn audit_mode_on_another_kind_gets_a_warning() {
+        let metadata = json!({"annotations": {traffic_policy::MODE: "audit"}});
+        let count = |kind: &str| warnings(&json!({"kind": kind, "metadata": metadata})).len();
+        assert_eq!((count("Namespace"), count("NetworkPolicy")), (1, 0));
     }
 }

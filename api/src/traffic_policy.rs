@@ -128,7 +128,7 @@ pub struct Rule {
 /// A range of addresses, as CIDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// Its address may have bits set behind the prefix.
+    /// The whole range.
     pub cidr: String,
     /// Parts of it that do not match.
     pub except: Vec<String>,
@@ -197,11 +197,15 @@ impl Direction {
 impl Pods {
     /// Whether a pod with `labels` is among them.
     pub fn select(&self, namespace: &str, namespace_labels: &Labels, labels: &Labels) -> bool {
-        let is_there = match &self.namespaces {
+        self.may_be_in(namespace, namespace_labels) && self.pods.selects(labels)
+    }
+
+    /// Whether that namespace is among theirs.
+    pub fn may_be_in(&self, namespace: &str, namespace_labels: &Labels) -> bool {
+        match &self.namespaces {
             Namespaces::Named(name) => name == namespace,
             Namespaces::Selected(selector) => selector.selects(namespace_labels),
-        };
-        is_there && self.pods.selects(labels)
+        }
     }
 }
 

@@ -1,10 +1,12 @@
 //! Who may reach the pods of a namespace, and whom they may reach.
 
+mod annotations;
 mod rules;
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use serde_json::Value;
 
+pub(super) use annotations::validate as validate_annotations;
 pub(super) use rules::{default as default_rules, validate as validate_rules};
 
 use super::columns::{AGE, NAME, column, selector};
@@ -50,6 +52,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let (pointer, field) = ("/spec/podSelector", "spec.podSelector");
     label_selector(new, pointer, field, &mut errors);
     errors.extend(validate_rules(new));
+    errors.extend(validate_annotations(new, None));
     errors
 }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::columns::{AGE, NAME, column, list, selector};
 use super::defaults::object;
 use super::definition::{Builtin, builtin, through};
-use super::network_policy::{default_rules, validate_rules};
+use super::network_policy::{default_rules, validate_annotations, validate_rules};
 use super::validation::{label_selector, metadata};
 use crate::generation;
 use crate::names;
@@ -46,6 +46,8 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let (pointer, field) = ("/spec/nodeSelector", "spec.nodeSelector");
     label_selector(new, pointer, field, &mut errors);
     errors.extend(validate_rules(new));
+    let no_names = "a node's own processes may resolve names elsewhere: list an ipBlock instead";
+    errors.extend(validate_annotations(new, Some(no_names)));
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         let rules = list(new, &format!("/spec/{direction}"));
         for (position, rule) in rules.iter().enumerate() {

@@ -128,9 +128,10 @@ fn add_peer(rule: &mut Rule, peer: &written::Peer, direction: Direction) -> Opti
         rule.nodes.push(selector(Some(nodes))?);
     } else if !peer.networks.is_empty() {
         for cidr in &peer.networks {
-            cidr.parse::<ipnetwork::IpNetwork>().ok()?;
+            // Upstream's schema allows bits behind the prefix.
+            let range = cidr.parse::<ipnetwork::IpNetwork>().ok()?;
             rule.blocks.push(Block {
-                cidr: cidr.clone(),
+                cidr: format!("{}/{}", range.network(), range.prefix()),
                 except: Vec::new(),
             });
         }

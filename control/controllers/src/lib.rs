@@ -11,6 +11,7 @@ mod aggregation;
 mod api_address;
 mod autoscaler;
 mod bootstrap;
+mod cluster_network_policy;
 mod controller;
 mod cron_job;
 mod custom_resource_definition;

@@ -6,6 +6,7 @@ use fairlead_api::{
     address_pool::AddressPool,
     bgp::{BGPAdvertisement, BGPPeer},
     catalog::Catalog,
+    cluster_network_policy::ClusterNetworkPolicy,
     gateway::{
         BackendTLSPolicy, GRPCRoute, Gateway, GatewayClass, HTTPRoute, ListenerSet, ReferenceGrant,
         TCPRoute, TLSRoute, UDPRoute,
@@ -415,6 +416,8 @@ cache! {
     backend_tls_policies: BackendTLSPolicy,
     /// NetworkPolicies.
     network_policies: NetworkPolicy,
+    /// ClusterNetworkPolicies.
+    cluster_network_policies: ClusterNetworkPolicy,
     /// NodePolicies.
     node_policies: NodePolicy,
     /// PrefixLists.

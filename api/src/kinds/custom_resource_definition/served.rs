@@ -183,6 +183,7 @@ fn enforce(
         (version.api_version.clone(), definition.subresources.clone());
     // A kind that nobody writes costs no compilation.
     let rules = OnceLock::new();
+    let own_checks = kinds::preinstalled::checks(&kind.name);
     Definition {
         normalize: Box::new(move |given| {
             check_depth(given)?;
@@ -203,6 +204,9 @@ fn enforce(
             let mut errors = validate(&validating, &subresources, new, old);
             let rules = rules.get_or_init(|| Rules::compile(&validating, &patterns));
             errors.extend(rules.validate(&validating, new, old, &errors));
+            if errors.is_empty() {
+                errors = own_checks(new, old);
+            }
             errors
         }),
         warnings: Box::new(finalizer_warnings),

@@ -19,7 +19,7 @@ use super::{control_plane::MEMBERS_PATH, redact};
 use crate::source::progress;
 
 /// Each API's path, its namespaced kinds, and its other kinds. Secrets and ConfigMaps are never fetched.
-const KINDS: [(&str, &str, &str); 9] = [
+const KINDS: [(&str, &str, &str); 10] = [
     (
         "api/v1",
         "pods services events persistentvolumeclaims resourcequotas",
@@ -43,6 +43,11 @@ const KINDS: [(&str, &str, &str); 9] = [
         "apis/gateway.networking.k8s.io/v1",
         "gateways httproutes",
         "",
+    ),
+    (
+        "apis/policy.networking.k8s.io/v1alpha2",
+        "",
+        "clusternetworkpolicies",
     ),
     (
         "apis/net.fairlead.io/v1alpha1",

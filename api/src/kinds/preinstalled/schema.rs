@@ -1,10 +1,14 @@
-//! Expands the types of `schema.txt` into OpenAPI schemas. That file begins with its notation.
+//! Expands the types of the text files beside it into OpenAPI schemas. `common.txt` begins with their notation.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde_json::{Value, json};
 
-const TYPES: &str = include_str!("schema.txt");
+const TYPES: &str = concat!(
+    include_str!("common.txt"),
+    include_str!("gateway_api.txt"),
+    include_str!("policy.txt")
+);
 
 /// Changes whenever a schema does.
 pub(super) fn stamp() -> u64 {
@@ -16,11 +20,11 @@ pub(super) fn stamp() -> u64 {
 /// The schema of a type.
 ///
 /// # Panics
-/// If the file lacks the type or is malformed. The tests expand all of it.
+/// If the files lack the type or are malformed. The tests expand all of them.
 pub(super) fn of(name: &str) -> Value {
     let mut lines = TYPES.lines();
     let head = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    let mut schema = declared(head.unwrap_or_else(|| panic!("schema.txt lacks the type {name}")));
+    let mut schema = declared(head.unwrap_or_else(|| panic!("no file has the type {name}")));
     for line in lines.map_while(|line| line.strip_prefix("  ")) {
         let (first, rest) = line.split_once(' ').expect("a field has a type");
         if first == "?" {
@@ -103,5 +107,19 @@ fn push(list: &mut Value, item: Value) {
     match list {
         Value::Array(items) => items.push(item),
         _ => *list = json!([item]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_two_types_have_one_name() {
+        let heads = super::TYPES
+            .lines()
+            .filter(|line| line.starts_with(char::is_alphabetic));
+        let mut names = std::collections::BTreeSet::new();
+        for head in heads {
+            assert!(names.insert(head.split(' ').next()), "{head}");
+        }
     }
 }

@@ -1,8 +1,10 @@
-use super::*;
+use fairlead_cel::Patterns;
+use serde_json::{Value, json};
+
 use crate::decode::yaml_value;
 use crate::gateway::HTTPRoute;
-use crate::kinds::fixture::Sample;
-use crate::resource::Schema;
+use crate::kinds::{fixture::Sample, preinstalled};
+use crate::resource::{Resource, Schema};
 use crate::structural;
 
 fn kind(name: &str) -> &'static Resource {
@@ -23,7 +25,8 @@ fn every_schema_would_pass_as_a_definition() {
         };
         assert_eq!(structural::check(schema, "", &patterns).err(), None);
         assert!(schema["description"].is_string(), "{resource:?}");
-        assert_eq!(resource.stored().version, "v1");
+        let is_gateways = resource.group == super::GROUP;
+        assert_eq!(resource.stored().version == "v1", is_gateways);
         assert_eq!(
             resource.has_status(),
             schema["properties"]["status"].is_object()

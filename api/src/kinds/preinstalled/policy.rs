@@ -1,0 +1,172 @@
+//! ClusterNetworkPolicy, and the checks that its schema leaves out.
+
+use serde_json::Value;
+
+use super::{AGE, Api, Kind};
+use crate::cluster_network_policy::GROUP;
+use crate::json::list;
+use crate::kinds::network_policy::validate_annotations;
+use crate::kinds::validation::{label_selector, port_or_name};
+use crate::status::FieldError;
+use crate::traffic_policy::domain_name;
+
+pub(super) const API: Api = Api {
+    group: GROUP,
+    stored_version: "v1alpha2",
+    categories: &[],
+    kinds: &[Kind {
+        name: "ClusterNetworkPolicy",
+        plural: "clusternetworkpolicies",
+        short_names: &["cnp"],
+        older: &[],
+        columns: &[
+            ("Tier", "string", ".spec.tier", false),
+            ("Priority", "string", ".spec.priority", false),
+            AGE,
+            (
+                "Status",
+                "string",
+                r#".status.conditions[?(@.type=="Accepted")].reason"#,
+                true,
+            ),
+        ],
+    }],
+};
+
+type Checks = fn(&Value, Option<&Value>) -> Vec<FieldError>;
+
+/// Fairlead's own checks for the objects of the definition `name`. They also hold if that definition is stored, because
+/// a rule that passes upstream's schema but cannot be read would deny everything.
+pub(in crate::kinds) fn checks(name: &str) -> Checks {
+    match name {
+        "clusternetworkpolicies.policy.networking.k8s.io" => validate,
+        _ => |_, _| Vec::new(),
+    }
+}
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let is_changed = |pointer| old.is_none_or(|old| old.pointer(pointer) != new.pointer(pointer));
+    let mut errors = Vec::new();
+    if is_changed("/metadata/annotations") {
+        let no_names = "list the names in a rule's domainNames instead";
+        errors.extend(validate_annotations(new, Some(no_names)));
+    }
+    if !is_changed("/spec") {
+        return errors;
+    }
+    selectors(&new["spec"]["subject"], "spec.subject", &mut errors);
+    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
+        for (index, rule) in list(new, &format!("/spec/{direction}")).iter().enumerate() {
+            for (position, protocol) in list(rule, "/protocols").iter().enumerate() {
+                if let Some(name) = protocol.get("destinationNamedPort") {
+                    let at = format!("spec.{direction}[{index}].protocols[{position}]");
+                    errors.extend(port_or_name(name, &format!("{at}.destinationNamedPort")));
+                }
+            }
+            for (position, peer) in list(rule, &format!("/{peers}")).iter().enumerate() {
+                let at = format!("spec.{direction}[{index}].{peers}[{position}]");
+                selectors(peer, &at, &mut errors);
+                errors.extend(names(rule, peer, &format!("{at}.domainNames")));
+            }
+        }
+    }
+    errors
+}
+
+fn selectors(peer: &Value, at: &str, errors: &mut Vec<FieldError>) {
+    for pointer in [
+        "/namespaces",
+        "/nodes",
+        "/pods/namespaceSelector",
+        "/pods/podSelector",
+    ] {
+        let field = format!("{at}{}", pointer.replace('/', "."));
+        label_selector(peer, pointer, &field, errors);
+    }
+}
+
+fn names(rule: &Value, peer: &Value, at: &str) -> Vec<FieldError> {
+    let names = list(peer, "/domainNames");
+    if !names.is_empty() && rule["action"] != "Accept" {
+        let why = "only a rule with the action Accept can list names: accept the allowed ones, and deny networks in a later rule";
+        return vec![FieldError::forbidden(at, why)];
+    }
+    let errors = names.iter().enumerate().filter_map(|(index, name)| {
+        let why = domain_name(name.as_str()?).err()?;
+        Some(FieldError::invalid(
+            format!("{at}[{index}]"),
+            name.clone(),
+            why,
+        ))
+    });
+    errors.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster_network_policy::ClusterNetworkPolicy;
+    use crate::decode::yaml_value;
+    use crate::kinds::{self, fixture::Sample};
+    use crate::traffic_policy::{EGRESS_NAMES, MODE, Policy};
+
+    fn spec(text: &str) -> Value {
+        json!({"apiVersion": "policy.networking.k8s.io/v1alpha2", "spec": yaml_value(text.as_bytes()).unwrap()})
+    }
+
+    fn sample() -> Sample<'static> {
+        let all = "{tier: Admin, priority: 7, subject: {pods: {podSelector: {}}}, \
+            ingress: [{name: a, action: Pass, from: [{namespaces: {}}], protocols: [{destinationNamedPort: web}]}], \
+            egress: [{action: Accept, to: [{nodes: {}}, {networks: ['::/0']}, {domainNames: ['*.Example.com.']}], \
+            protocols: [{sctp: {destinationPort: {number: 1}}}, {udp: {destinationPort: {range: {start: 1, end: 2}}}}]}]}";
+        Sample::new(kinds::of::<ClusterNetworkPolicy>(), spec(all))
+    }
+
+    #[test]
+    fn policy_with_every_field_is_read_whole() {
+        let sample = sample();
+        assert_eq!(sample.cells(), json!(["x", "Admin", "7", null]));
+        let typed: ClusterNetworkPolicy = serde_json::from_value(sample.object).unwrap();
+        assert_eq!(Policy::from(&typed).faults, [""; 0]);
+        assert_eq!(kinds::of::<ClusterNetworkPolicy>().deprecation, None);
+    }
+
+    #[test]
+    fn invalid_policies_are_refused() {
+        let sample = sample();
+        sample.refuses(spec("{tier: Platform}"), "spec.tier");
+        sample.refuses(spec("{priority: 1001}"), "spec.priority");
+        sample.refuses(spec("{subject: {namespaces: {}}}"), "spec.subject");
+        let annotated = |key: &str| json!({"metadata": {"annotations": {key: "a.test"}}});
+        sample.refuses(annotated(MODE), r#""audit", "enforce""#);
+        sample.refuses(annotated(EGRESS_NAMES), "domainNames instead");
+        let ports = |protocol: &str| format!("to: [{{nodes: {{}}}}], protocols: [{protocol}]");
+        for (rule, expected) in [
+            ("to: []", "spec.egress[0].to"),
+            ("to: [{}]", "spec.egress[0].to[0]"),
+            ("to: [{networks: [10.0.0.1]}]", "must be a CIDR"),
+            ("to: [{domainNames: [a.test]}]", "the action Accept"),
+            (
+                "to: [{nodes: {matchExpressions: [{key: a, operator: Near}]}}]",
+                "to[0].nodes.matchExpressions[0].operator",
+            ),
+            (
+                "to: [{namespaces: {}}], protocols: [{destinationNamedPort: ''}]",
+                "protocols[0].destinationNamedPort",
+            ),
+            (&ports("{tcp: {}}"), "protocols[0].tcp"),
+            (&ports("{destinationNamedPort: a}"), "needs port numbers"),
+            (
+                &ports("{tcp: {destinationPort: {range: {start: 2, end: 2}}}}"),
+                "less than end",
+            ),
+        ] {
+            let change = spec(&format!("{{egress: [{{action: Deny, {rule}}}]}}"));
+            sample.refuses(change, expected);
+        }
+        let name = spec("{egress: [{action: Accept, to: [{domainNames: ['a*.test']}]}]}");
+        sample.refuses(name, "domainNames[0]");
+    }
+}
