@@ -21,7 +21,7 @@ use crate::{
 /// The whole state.
 pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
     let workload = &state.workload;
-    let policies = workload.policies.values();
+    let policies = workload.policies.iter();
     let own = node::Snapshot {
         generation: state.generation.0,
         dataplane: None,
@@ -30,7 +30,7 @@ pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
         pod_cidrs: workload.pod_cidrs.clone(),
         pod_blocks: workload.pod_blocks.iter().map(pod_blocks).collect(),
         policies: policies
-            .map(|one| node::SubjectPolicy::clone(one))
+            .map(|(identity, rules)| rules.of(*identity))
             .collect(),
         proxy: None,
         log_pipelines: Some(node::LogPipelines::clone(&workload.log_pipelines)),
@@ -218,7 +218,9 @@ pub(crate) fn diff(
             .chain(gone.map(|key| (key, const { &Vec::new() })))
             .map(pod_blocks)
             .collect();
-        delta.policies = replaced(&old.policies, &new.policies).collect();
+        delta.policies = changed(&old.policies, &new.policies)
+            .map(|(identity, rules)| rules.of(*identity))
+            .collect();
         delta.removed_policies = removed(&old.policies, &new.policies).copied().collect();
         if old.bgp != new.bgp {
             delta.bgp = Some(node::Bgp::clone(&new.bgp));
@@ -259,21 +261,6 @@ fn differences<K: Clone + Ord, V: Clone + PartialEq, M, G>(
         }
     }
     (changed, removed)
-}
-
-/// Copies of the entries that changed. `Arc` skips comparing its content only for types with total equality, which
-/// messages do not implement.
-fn replaced<'a, K: Ord, V: Clone + PartialEq>(
-    old: &'a BTreeMap<K, Arc<V>>,
-    new: &'a BTreeMap<K, Arc<V>>,
-) -> impl Iterator<Item = V> + use<'a, K, V> {
-    let is_same = |(key, one): &(&K, &Arc<V>)| {
-        let before = old.get(key);
-        before.is_some_and(|before| Arc::ptr_eq(before, one) || before == *one)
-    };
-    new.iter()
-        .filter(move |entry| !is_same(entry))
-        .map(|(_, one)| V::clone(one))
 }
 
 fn changed<'a, K: Ord, V: PartialEq>(

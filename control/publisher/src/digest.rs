@@ -74,8 +74,8 @@ pub(crate) fn of_proxy(before: &ProxyState, now: &OrdMap<String, Arc<Item>>) -> 
 pub(crate) fn of_workload(workload: &Workload) -> u64 {
     let policies = workload
         .policies
-        .values()
-        .map(|policy| policy.encode_to_vec());
+        .iter()
+        .map(|(identity, rules)| (identity, rules.digest));
     hash(&(
         &workload.pods,
         &workload.objects,

@@ -131,7 +131,10 @@ impl Memory {
             || self.uses_changes(&before.others, &cache.others)
             || (!self.pipelines.is_empty()
                 && (!cache.namespaces.is_same(&before.namespaces)
-                    || !cache.network_policies.is_same(&before.network_policies)));
+                    || !cache.network_policies.is_same(&before.network_policies)
+                    || !cache
+                        .cluster_network_policies
+                        .is_same(&before.cluster_network_policies)));
         if is_stale {
             self.read_pipelines(cache);
         }

@@ -4,16 +4,20 @@
 //! [`Group`], and have one identity. The identity is a hash, so nothing has to be allocated or stored.
 //!
 //! Policies are matched against groups. After a change, only the added and removed groups and the changed policies
-//! are examined. A group's rules are rebuilt only if the result of one of its policies changed.
+//! are examined. A group's rules are rebuilt only if the peers of one of its policies changed, and groups with the same
+//! policies share them.
 
 mod group;
 mod guard;
 mod matched;
 mod node_rules;
-mod policy;
+mod resolved;
+mod rules;
 mod workload;
+mod written;
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
@@ -30,8 +34,11 @@ use k8s_openapi::api::core::v1::Pod;
 use group::Group;
 pub(crate) use guard::{EgressPolicies, Guard};
 use matched::Matched;
-use policy::{Direction, Policy, Source};
+use resolved::{Resolved, addresses_of};
+use rules::Recipe;
+pub(crate) use rules::Rules;
 pub(crate) use workload::recorded_name as workload_name;
+use written::Written;
 
 use crate::{addresses::is_usable, legs::Leg, log_pipelines::PipelineLeg, networks::DEFAULT_VPC};
 
@@ -60,7 +67,7 @@ pub(crate) struct Policies {
 }
 
 /// One node's policies, by identity.
-type OfNode = Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>;
+type OfNode = Arc<BTreeMap<u64, Arc<Rules>>>;
 
 impl Policies {
     /// What concerns the pods of a node, and the node itself.
@@ -83,15 +90,11 @@ pub(crate) struct Memory {
     groups: BTreeMap<u64, Arc<Group>>,
     members: HashMap<u64, u32>,
     of_nodes: OrdMap<String, OfNode>,
-    policies: BTreeMap<(Source, ObjectName), Arc<Matched>>,
-    subjects: BTreeMap<u64, Subject>,
-    nodes: BTreeMap<String, Arc<node::SubjectPolicy>>,
-}
-
-/// A subject, and the combined rules of its policies.
-struct Subject {
-    policies: Vec<Arc<Matched>>,
-    message: Arc<node::SubjectPolicy>,
+    policies: BTreeMap<written::Key, Matched>,
+    subjects: BTreeMap<u64, Arc<Rules>>,
+    /// The distinct rules of `subjects`. `None` stands for policies that have no effect.
+    recipes: HashMap<Recipe, Option<Arc<Rules>>>,
+    nodes: BTreeMap<String, Arc<Rules>>,
 }
 
 /// Compiles what the cluster's policies say.
@@ -315,7 +318,7 @@ impl Memory {
         let identities = self.on_nodes.get(&node).into_iter();
         let subjects = identities.flat_map(BTreeMap::keys).filter_map(|identity| {
             let subject = self.subjects.get(identity)?;
-            Some((*identity, Arc::clone(&subject.message)))
+            Some((*identity, Arc::clone(subject)))
         });
         let own = self.nodes.get(&node);
         let own = own.map(|message| (NODE, Arc::clone(message)));
@@ -383,27 +386,33 @@ fn match_policies(
     came: &[u64],
     went: &[u64],
 ) -> bool {
+    let has_other_nodes = now.nodes.since(&before.nodes).any(|(_, then, now)| {
+        then.zip(now).is_none_or(|(then, now)| {
+            then.metadata.labels != now.metadata.labels || !addresses_of(then).eq(addresses_of(now))
+        })
+    });
     let mut is_same = came.is_empty() && went.is_empty();
-    if is_same
-        && now.network_policies.is_same(&before.network_policies)
-        && now.node_policies.is_same(&before.node_policies)
-    {
+    if is_same && !has_other_nodes && Written::are_same(before, now) {
         return true;
     }
     let groups = &memory.groups;
     let came: Vec<(u64, &Group)> = came.iter().map(|one| (*one, &*groups[one])).collect();
+    let all = LazyCell::new(|| Vec::from_iter(groups.iter().map(|(one, group)| (*one, &**group))));
     let mut known = std::mem::take(&mut memory.policies);
-    for policy in policy::all(now) {
-        let key = policy.key();
-        let matched = match known.remove(&key) {
-            Some(mut matched) if matched.policy.is_of(&policy) => {
-                Matched::update(&mut matched, &came, went);
+    for written in Written::all(now) {
+        let key = written.key();
+        let mut matched = known.remove(&key);
+        let matched = match matched.take_if(|matched| matched.follow(&written)) {
+            Some(mut matched) => {
+                matched.update(&came, went);
+                if has_other_nodes && Resolved::update_nodes(&mut matched.resolved, &now.nodes) {
+                    is_same = false;
+                }
                 matched
             }
-            _ => {
+            None => {
                 is_same = false;
-                let all = groups.iter().map(|(identity, group)| (*identity, &**group));
-                Arc::new(Matched::new(Policy::read(policy), all))
+                Matched::new(written, &all, &now.nodes)
             }
         };
         memory.policies.insert(key, matched);
@@ -413,86 +422,39 @@ fn match_policies(
 
 /// Combines the rules of each group's policies.
 fn put_together(memory: &mut Memory) {
-    let mut of_subjects: BTreeMap<u64, Vec<Arc<Matched>>> = BTreeMap::new();
+    let groups = &memory.groups;
     // A guard isolates a leg even if no policy selects it.
-    let guarded = memory
-        .groups
-        .iter()
-        .filter(|(_, group)| group.guard.is_some());
-    of_subjects.extend(guarded.map(|(identity, _)| (*identity, Vec::new())));
-    for matched in memory.policies.values() {
+    let guarded = groups.iter().filter(|(_, group)| group.guard.is_some());
+    let mut of_subjects: BTreeMap<u64, Vec<&Arc<Resolved>>> =
+        guarded.map(|(one, _)| (*one, Vec::new())).collect();
+    let mut ranked = Vec::from_iter(memory.policies.values());
+    ranked.sort_by(|one, other| {
+        one.resolved
+            .policy
+            .rank()
+            .cmp(&other.resolved.policy.rank())
+    });
+    for matched in ranked {
         for identity in &matched.subjects {
             let policies = of_subjects.entry(*identity).or_default();
-            policies.push(Arc::clone(matched));
+            policies.push(&matched.resolved);
         }
     }
-    let mut before = std::mem::take(&mut memory.subjects);
-    let groups = &memory.groups;
-    let subjects = of_subjects.into_iter().map(|(identity, policies)| {
-        let subject = before
-            .remove(&identity)
-            .filter(|subject| subject.is_by(&policies))
-            .unwrap_or_else(|| {
-                let message = subject_policy(identity, groups.get(&identity), &policies, groups);
-                Subject {
-                    policies,
-                    message: Arc::new(message),
-                }
-            });
-        (identity, subject)
-    });
-    memory.subjects = subjects.collect();
-}
-
-impl Subject {
-    fn is_by(&self, policies: &[Arc<Matched>]) -> bool {
-        self.policies.len() == policies.len()
-            && self
-                .policies
-                .iter()
-                .zip(policies)
-                .all(|(one, other)| Arc::ptr_eq(one, other))
-    }
-}
-
-/// The combined rules of `policies` for a group, or for a node, which has no group.
-fn subject_policy(
-    identity: u64,
-    subject: Option<&Arc<Group>>,
-    policies: &[Arc<Matched>],
-    groups: &BTreeMap<u64, Arc<Group>>,
-) -> node::SubjectPolicy {
-    let isolates = |direction| {
-        let mut policies = policies.iter();
-        policies.any(|matched| matched.policy.isolates(direction))
-    };
-    let rules = |direction| {
-        let policies = policies.iter();
-        let rules = policies.flat_map(|matched| match direction {
-            Direction::Ingress => matched.ingress(subject.map(|group| &**group)),
-            Direction::Egress => {
-                match subject.and_then(|group| group.is_allowed_by(&matched.policy.name)) {
-                    Some(false) => Vec::new(),
-                    Some(true) | None => matched.egress(groups),
-                }
-            }
+    let mut before = std::mem::take(&mut memory.recipes);
+    memory.subjects.clear();
+    for (identity, policies) in of_subjects {
+        let group = &*groups[&identity];
+        let entry = memory.recipes.entry(Recipe::new(group, &policies));
+        let rules = entry.or_insert_with_key(|recipe| {
+            before.remove(recipe).unwrap_or_else(|| {
+                let message = rules::combine(Some(group), &policies, groups);
+                // A subject pays for tracking its flows, even without rules.
+                (message != node::SubjectPolicy::default()).then(|| Arc::new(Rules::new(message)))
+            })
         });
-        Vec::from_iter(rules)
-    };
-    let guard = subject.and_then(|group| group.guard.as_ref());
-    let mut egress = rules(Direction::Egress);
-    if let Some(guard) = guard.filter(|_| egress.is_empty()) {
-        egress.push(node::PolicyRule {
-            policy: guard.cause.clone(),
-            ..node::PolicyRule::default()
-        });
-    }
-    node::SubjectPolicy {
-        identity,
-        isolates_ingress: isolates(Direction::Ingress),
-        isolates_egress: guard.is_some() || isolates(Direction::Egress),
-        ingress: rules(Direction::Ingress),
-        egress,
+        if let Some(rules) = rules {
+            memory.subjects.insert(identity, Arc::clone(rules));
+        }
     }
 }
 

@@ -101,7 +101,7 @@ pub(crate) struct Workload {
     /// The node's blocks in other VPCs, by VPC and subnet.
     pub(crate) pod_blocks: BTreeMap<(u32, String), Vec<String>>,
     /// The policies of the node and its pods, by identity.
-    pub(crate) policies: Arc<BTreeMap<u64, Arc<node::SubjectPolicy>>>,
+    pub(crate) policies: Arc<BTreeMap<u64, Arc<crate::policies::Rules>>>,
     pub(crate) log_pipelines: Arc<node::LogPipelines>,
     pub(crate) bgp: Arc<node::Bgp>,
 }

@@ -283,6 +283,7 @@ fn concerns_nodes(change: &Change) -> bool {
     match &change.changed {
         Changed::Service(_)
         | Changed::ServiceCIDR(_)
+        | Changed::ClusterNetworkPolicy(_)
         | Changed::EndpointSlice(_)
         | Changed::Namespace(_)
         | Changed::NetworkPolicy(_)

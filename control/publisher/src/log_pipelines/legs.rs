@@ -73,7 +73,7 @@ impl PipelineLeg {
             vpc,
             addresses: addresses.collect(),
             peers: BTreeSet::new(),
-            guard: pipeline.policies.guard(name, pods.iter().cloned()),
+            guard: pipeline.policies.guard(name, pods),
         }
     }
 

@@ -231,6 +231,40 @@ fn leg_may_do_no_more_than_each_followed_pod() {
 }
 
 #[test]
+fn cluster_policy_for_some_followed_pods_only_restricts() {
+    use fairlead_proto::node::RuleAction::{Accept, Deny, Pass};
+    let among = |apps: &[&str]| json!({"matchExpressions": [{"key": "app", "operator": "In", "values": apps}]});
+    for (selector, expected) in [
+        (among(&["unfollowed"]), &[][..]),
+        (among(&["web"]), &[Deny, Deny]),
+        (among(&["web", "job"]), &[Accept, Pass, Deny]),
+        (
+            json!({"matchLabels": {LABEL: "logs"}}),
+            &[Accept, Pass, Deny],
+        ),
+    ] {
+        let mut cluster = Cluster::new(&[("shop", "web", "n1")]);
+        cluster.claim(&[], &["job"]);
+        cluster.compile();
+        let rules = ["Accept", "Pass", "Deny"]
+            .map(|action| json!({"action": action, "to": [{"networks": ["::/0"]}]}));
+        let spec = json!({"tier": "Admin", "subject": {"pods": {"podSelector": selector}}, "egress": rules});
+        let policy = json!({"metadata": {"name": "admin"}, "spec": spec});
+        set(&mut cluster.cache.cluster_network_policies, policy);
+        let compiled = cluster.compile();
+        let rules = compiled.workloads["n1"]
+            .policies
+            .get(&leg(&compiled).identity);
+        let rules = rules.iter().flat_map(|rules| &rules.admin_egress);
+        assert_eq!(
+            Vec::from_iter(rules.map(|rule| rule.action())),
+            expected,
+            "{selector}"
+        );
+    }
+}
+
+#[test]
 fn tenants_leg_gets_an_address_and_a_route() {
     let mut cluster = Cluster::new(&[("shop", "web", "n1")]);
     let cache = &mut cluster.cache;

@@ -3,7 +3,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use fairlead_api::{legs, log_pipeline};
+use fairlead_api::{legs, log_pipeline, traffic_policy::Pods};
 use fairlead_objects::ObjectName;
 use fairlead_proto::node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
@@ -77,9 +77,8 @@ impl Group {
         }
     }
 
-    /// Whether the group's guard lets the egress rules of the policy `name` count. `None` without a guard.
-    pub(super) fn is_allowed_by(&self, name: &ObjectName) -> Option<bool> {
-        Some(self.guard.as_ref()?.allowing.contains(&name.name))
+    pub(super) fn is_among(&self, pods: &Pods) -> bool {
+        pods.select(&self.namespace, &self.namespace_labels, &self.labels)
     }
 
     /// The identity of the group's pods. The hash may differ between releases. That is safe, because a node gets all

@@ -7,12 +7,17 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_api::traffic_policy::Subjects;
 use fairlead_ingress::NodePorts;
 use fairlead_objects::{Object, ObjectName};
-use fairlead_proto::node::{IpBlock, PolicyRule, PortRange, Protocol, SubjectPolicy};
+use fairlead_proto::node::{PolicyRule, PortRange, Protocol, SubjectPolicy};
 use k8s_openapi::api::core::v1::Node;
 
-use super::{Input, Memory, NODE, matched::Matched, subject_policy};
+use super::{
+    Input, Memory, Rules,
+    resolved::{addresses_of, single_address},
+    rules::combine,
+};
 
 /// The name of these rules, for users.
 const CONTROL_PLANE: &str = "the control plane's own";
@@ -20,32 +25,38 @@ const CONTROL_PLANE: &str = "the control plane's own";
 /// The rules of each node that a policy selects, by node name. Unchanged rules are reused from `before`.
 pub(super) fn of_nodes(
     input: &Input<'_>,
-    before: &BTreeMap<String, Arc<SubjectPolicy>>,
+    before: &BTreeMap<String, Arc<Rules>>,
     memory: &Memory,
-) -> BTreeMap<String, Arc<SubjectPolicy>> {
-    let policies = memory.policies.values();
-    let policies: Vec<&Arc<Matched>> = policies
-        .filter(|matched| matched.policy.is_for_nodes())
-        .collect();
+) -> BTreeMap<String, Arc<Rules>> {
+    let policies = memory.policies.values().map(|matched| &matched.resolved);
+    let policies = Vec::from_iter(policies.filter_map(|one| match &one.policy.subjects {
+        Subjects::Nodes(selector) => Some((selector, one)),
+        Subjects::Pods(_) => None,
+    }));
     if policies.is_empty() {
         return BTreeMap::new();
     }
     let (members, to_proxy) = (members(input), to_proxy(input));
     let nodes = input.cache.nodes.iter().filter_map(|node| {
         let labels = node.metadata.labels.clone().unwrap_or_default();
-        let own = policies.iter().copied();
-        let own = own.filter(|matched| matched.policy.subjects.selects(&labels));
-        let policies: Vec<Arc<Matched>> = own.cloned().collect();
+        let own = policies.iter().filter(|(nodes, _)| nodes.selects(&labels));
+        let policies = Vec::from_iter(own.map(|(_, policy)| *policy));
         if policies.is_empty() {
             return None;
         }
         let name = node.object_name().name;
-        let mut message = subject_policy(NODE, None, &policies, &memory.groups);
-        protect(&mut message, node, &members, input.node_port);
-        message.ingress.extend(to_proxy.clone());
-        let message = match before.get(&name).filter(|before| ***before == message) {
+        let mut message = combine(None, &policies, &memory.groups);
+        let keep_open = |message: &mut SubjectPolicy| {
+            protect(message, node, &members, input.node_port);
+            message.ingress.extend(to_proxy.clone());
+        };
+        keep_open(&mut message);
+        if let Some(audited) = &mut message.audited {
+            keep_open(audited);
+        }
+        let message = match before.get(&name).filter(|before| before.has(&message)) {
             Some(before) => Arc::clone(before),
-            None => Arc::new(message),
+            None => Arc::new(Rules::new(message)),
         };
         Some((name, message))
     });
@@ -95,10 +106,7 @@ fn protect(
     if members.is_empty() {
         return;
     }
-    let blocks = members.iter().map(|(address, _)| IpBlock {
-        cidr: format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 }),
-        except: Vec::new(),
-    });
+    let blocks = members.iter().map(|(address, _)| single_address(*address));
     let with_members = PolicyRule {
         policy: CONTROL_PLANE.to_owned(),
         blocks: blocks.collect(),
@@ -106,12 +114,7 @@ fn protect(
     };
     policy.ingress.push(with_members.clone());
     policy.egress.push(with_members);
-    let status = node.status.as_ref();
-    let addresses = status.and_then(|status| status.addresses.as_deref());
-    let addresses = addresses.unwrap_or_default().iter();
-    let own: BTreeSet<IpAddr> = addresses
-        .filter_map(|address| address.address.parse().ok())
-        .collect();
+    let own = BTreeSet::from_iter(addresses_of(node));
     let api = members.iter().find(|(address, _)| own.contains(address));
     if let Some((_, api_port)) = api {
         // Users, and nodes that are about to join.

@@ -1,11 +1,14 @@
 use std::net::IpAddr;
 
+use fairlead_api::traffic_policy::{Direction, EGRESS_NAMES, MODE};
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
 
 use k8s_openapi::api::core::v1::Namespace;
 
 use super::*;
+
+mod tiers;
 
 const NAMESPACES: [&str; 3] = ["x", "y", "z"];
 const PODS: [&str; 3] = ["a", "b", "c"];
@@ -68,6 +71,8 @@ fn cluster(policies: &[Value]) -> Cache {
         }
         if policy["kind"] == "NodePolicy" {
             set(&mut cache.node_policies, policy);
+        } else if policy["spec"]["tier"].is_string() {
+            set(&mut cache.cluster_network_policies, policy);
         } else {
             set(&mut cache.network_policies, policy);
         }
@@ -92,7 +97,7 @@ fn with_legs(cache: &Cache, legs: &[Leg], memory: &mut Memory) -> Policies {
 
 /// Evaluates the rules as a node would.
 fn allows(
-    policy: Option<&Arc<node::SubjectPolicy>>,
+    policy: Option<&Arc<Rules>>,
     direction: Direction,
     peer: &node::Endpoint,
     (protocol, port): (node::Protocol, u32),
@@ -100,9 +105,23 @@ fn allows(
     let Some(policy) = policy else {
         return true;
     };
-    let (isolates, rules) = match direction {
-        Direction::Ingress => (policy.isolates_ingress, &policy.ingress),
-        Direction::Egress => (policy.isolates_egress, &policy.egress),
+    let (isolates, [admin, rules, baseline]) = match direction {
+        Direction::Ingress => (
+            policy.isolates_ingress,
+            [
+                &policy.admin_ingress,
+                &policy.ingress,
+                &policy.baseline_ingress,
+            ],
+        ),
+        Direction::Egress => (
+            policy.isolates_egress,
+            [
+                &policy.admin_egress,
+                &policy.egress,
+                &policy.baseline_egress,
+            ],
+        ),
     };
     let address = <[u8; 4]>::try_from(&peer.addresses[0][..]).unwrap();
     let address = IpAddr::from(address);
@@ -117,10 +136,19 @@ fn allows(
         range.protocol() == protocol
             && (range.first == 0 || (range.first..=range.last).contains(&port))
     };
-    let is_allowed = |rule: &node::PolicyRule| {
+    let matches = |rule: &node::PolicyRule| {
         is_peer(rule) && (rule.ports.is_empty() || rule.ports.iter().any(is_port))
     };
-    !isolates || rules.iter().any(is_allowed)
+    let decide = |tier: &[node::PolicyRule]| match tier.iter().find(|rule| matches(rule))?.action()
+    {
+        node::RuleAction::Accept => Some(true),
+        node::RuleAction::Deny => Some(false),
+        node::RuleAction::Pass => None,
+    };
+    decide(admin)
+        .or_else(|| isolates.then(|| rules.iter().any(matches)))
+        .or_else(|| decide(baseline))
+        .unwrap_or(true)
 }
 
 /// Asserts which pods reach which others.

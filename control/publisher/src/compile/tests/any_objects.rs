@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 
 use fairlead_api::{
+    cluster_network_policy::ClusterNetworkPolicy,
     kinds,
     network::{FloatingIp, NatGateway, Subnet, VpcPeering, VpcRoute},
     node_policy::NodePolicy,
@@ -118,6 +119,15 @@ impl Author {
             5 => {
                 let spec = json!({"nodeSelector": {}, "ingress": [self.rule()]});
                 self.write::<NodePolicy>(&mut cache.node_policies, global(spec));
+                let to = json!([{"networks": RANGES}, {"nodes": {}}, {"namespaces": {}}]);
+                let action = ["Accept", "Deny", "Pass"][index % 3];
+                let rule = json!({"action": action, "to": to});
+                let tier = ["Admin", "Baseline"][index % 2];
+                let spec = json!({"tier": tier, "priority": 0, "subject": {"namespaces": {}}, "egress": [rule]});
+                self.write::<ClusterNetworkPolicy>(
+                    &mut cache.cluster_network_policies,
+                    global(spec),
+                );
             }
             6 => {
                 let via = match self.random.random_range(0..4) {
@@ -243,7 +253,7 @@ fn every_node_accepts_its_state_for_any_admitted_objects() {
     }
     let expected = ["AddressInUse", "UnusableAddress", "UnusableName"];
     assert!(reasons.iter().eq(&expected), "only {reasons:?} came up");
-    assert_eq!(kinds.len(), 9, "only {kinds:?} were admitted");
+    assert_eq!(kinds.len(), 10, "only {kinds:?} were admitted");
 }
 
 #[test]
