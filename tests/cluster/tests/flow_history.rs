@@ -1,5 +1,7 @@
 //! Flow history tells who talked to a database on another node, and what was denied.
 
+mod advice;
+
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Scenario, Step, check_contains, netctl, netctl_json};
 use serde_json::json;
@@ -8,10 +10,16 @@ use testbed::cluster::{Cluster, Spec};
 
 #[test]
 fn history_tells_who_talked_to_the_database() {
-    const STEPS: &[Step] = &[Step {
-        name: "allowed_and_denied_flows_are_listed_once",
-        check: talk,
-    }];
+    const STEPS: &[Step] = &[
+        Step {
+            name: "allowed_and_denied_flows_are_listed_once",
+            check: talk,
+        },
+        Step {
+            name: "dry_run_warns_and_suggested_policies_fit",
+            check: advice::warn_and_suggest,
+        },
+    ];
     Scenario::new(Spec::named("flows").nodes(2), STEPS).run();
 }
 

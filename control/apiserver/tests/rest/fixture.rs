@@ -265,7 +265,7 @@ impl Server {
                 server: address.ip(),
                 ranges: vec!["10.244.0.0/16".parse().unwrap()],
             }),
-            forecaster: None,
+            forecaster: Some(Arc::new(crate::forecast::Echo)),
             findings: Box::new(|namespace| Some(vec![finding(namespace)])),
         };
         let (stop, stopped) = oneshot::channel();

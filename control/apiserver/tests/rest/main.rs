@@ -16,6 +16,7 @@ mod external_ips;
 mod fairness;
 mod findings;
 mod fixture;
+mod forecast;
 mod front_proxy;
 mod gateway_api;
 mod kinds;
