@@ -27,7 +27,7 @@ pub use netctl::{check_netctl, netctl, netctl_json};
 pub use outage::{Revive, take_away, wait_until_heard};
 pub use running::Running;
 pub use scenario::{Scenario, Step};
-pub use upstream::{LARGE, NameServer};
+pub use upstream::{LARGE, NAMED_HOSTS, NameServer};
 pub use webhook::Webhook;
 
 use std::net::IpAddr;

@@ -8,14 +8,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use anyhow::{Context, Result};
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType, rdata::SOA};
-use testbed::cluster::{CLIENT, Cluster, Host};
+use testbed::cluster::{CLIENT, CLIENT_V6, Cluster, Host};
 
 const PORT: u16 = 53;
 /// How many addresses the large name has: too many for a datagram.
 pub const LARGE: u8 = 150;
+/// The range in which `N.hosts.example.org` and `N.others.example.org` have the Nth address. `short.example.org` has
+/// one there too, with a TTL of 2 s.
+pub const NAMED_HOSTS: &str = "198.19.0.0/16";
 
-/// The nodes' upstream name server, on the client's host. Below `example.org` it knows only `www.example.org` and
-/// `large.example.org`, and queries for other domains fail. It runs until the test's process ends.
+/// The nodes' upstream name server, on the client's host. Below `example.org` it knows `www`, `large`, `six` (the
+/// client's IPv6 address) and the [`NAMED_HOSTS`]. Queries for other domains fail. It runs until the test's process ends.
 #[derive(Clone, Debug, Default)]
 pub struct NameServer {
     asked: Arc<AtomicUsize>,
@@ -84,7 +87,19 @@ impl NameServer {
             let data = RData::A(Ipv4Addr::new(192, 0, 2, last).into());
             Record::from_rdata(query.name().clone(), 60, data)
         };
+        let record = |ttl, data| vec![Record::from_rdata(query.name().clone(), ttl, data)];
+        let host = |number: u16| {
+            let [high, low] = number.to_be_bytes();
+            RData::A(Ipv4Addr::new(198, 19, high, low).into())
+        };
         match (name.as_str(), query.query_type()) {
+            ("short.example.org.", RecordType::A) => message.answers = record(2, host(0xff01)),
+            ("six.example.org.", RecordType::AAAA) => {
+                message.answers = record(600, RData::AAAA(CLIENT_V6.into()));
+            }
+            (name, RecordType::A) if let Some(number) = host_number(name) => {
+                message.answers = record(600, host(number));
+            }
             ("www.example.org.", RecordType::A) => message.answers = vec![address(80)],
             ("large.example.org.", RecordType::A) if is_datagram => {
                 message.metadata.truncation = true;
@@ -104,4 +119,10 @@ impl NameServer {
         }
         message.to_vec().ok()
     }
+}
+
+fn host_number(name: &str) -> Option<u16> {
+    let (number, domain) = name.split_once('.')?;
+    let is_known = matches!(domain, "hosts.example.org." | "others.example.org.");
+    number.parse().ok().filter(|_| is_known)
 }

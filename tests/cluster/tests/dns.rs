@@ -1,6 +1,8 @@
 //! Names, asked for with `dig` from pods and from a node: every kind of record, every error, over
 //! UDP and TCP, and what changes when the control plane or an agent is gone.
 
+mod egress_names;
+
 use std::fs;
 use std::net::IpAddr;
 use std::sync::OnceLock;
@@ -47,6 +49,18 @@ const STEPS: &[Step] = &[
     Step {
         name: "agent_killed_changes_nothing_and_its_successor_adopts_the_dns",
         check: agent_is_killed,
+    },
+    Step {
+        name: "egress_rule_allows_only_the_resolved_addresses_of_its_names",
+        check: egress_names::only_resolved_names_are_reached,
+    },
+    Step {
+        name: "restarts_of_agent_and_dns_deny_no_allowed_name",
+        check: egress_names::restarts_deny_nothing,
+    },
+    Step {
+        name: "connection_outlives_its_answer_and_a_change_of_policy",
+        check: egress_names::connection_outlives_its_answer,
     },
     Step {
         name: "names_are_answered_without_a_control_plane_also_by_agents_that_restart",

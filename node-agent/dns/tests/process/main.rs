@@ -1,5 +1,7 @@
 //! The process on real sockets: what it answers, what its end and the agent's end change.
 
+mod egress;
+
 use std::{
     collections::BTreeSet,
     io::{Read, Write},
