@@ -101,7 +101,7 @@ pub(crate) fn guard(
     let pods = cache.pods_on(node).map(|pod| &**pod);
     let pods = Vec::from_iter(pods.filter(|pod| pipeline.follows(pod)));
     let labels = legs::followed_labels(&pods, None);
-    pipeline.policies.guard(&name.name, labels.into_iter())
+    pipeline.policies.guard(&name.name, &labels)
 }
 
 /// Whether two versions of an object differ in more than their status and their labels.

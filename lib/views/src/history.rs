@@ -146,7 +146,7 @@ impl Flow {
         self.protocol.is_none() || self.from.name == Peer::OTHERS || self.to.name == Peer::OTHERS
     }
 
-    /// Whether one end is `node`, which counted the flow. A pod and its own node need no rule.
+    /// Whether one end is `node`, which counted the flow. No NetworkPolicy denies such a flow.
     pub fn is_with_own_node(&self, node: &str) -> bool {
         let is_node =
             |peer: &Peer| peer.namespace.is_none() && peer.name.strip_prefix("node/") == Some(node);

@@ -11,10 +11,7 @@ use std::{
 
 use fairlead_api::legs;
 use fairlead_objects::{Cache, Object, ObjectName, Table};
-use fairlead_proto::{
-    from_octets,
-    node::{Endpoint, SubjectPolicy},
-};
+use fairlead_proto::{from_octets, node::Endpoint};
 use fairlead_views::history::Peer;
 use imbl::OrdMap;
 use k8s_openapi::{
@@ -26,7 +23,7 @@ use super::flows::Flow;
 use crate::{
     legs::Leg,
     log_pipelines::{self, PipelineLeg},
-    policies::{self, Input, Memory, Policies},
+    policies::{self, Input, Memory, Policies, Rules},
 };
 
 /// A flow is judged for each pair of its ends' pods.
@@ -41,7 +38,7 @@ pub(super) type Endpoints = OrdMap<(String, String), Arc<Endpoint>>;
 pub(super) struct Standing {
     pub(super) identity: u64,
     /// `None` if no policy selects it.
-    pub(super) policy: Option<Arc<SubjectPolicy>>,
+    pub(super) policy: Option<Arc<Rules>>,
 }
 
 /// A pod or a leg that stands for a workload.

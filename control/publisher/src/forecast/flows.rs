@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use fairlead_api::cluster_dns;
 use fairlead_views::history::{Direction, Peer, Record};
 use jiff::Timestamp;
 
@@ -16,6 +17,8 @@ pub(super) struct Flow {
     /// "TCP". `None` in a summary of several protocols and ports.
     pub(super) protocol: Option<String>,
     pub(super) port: Option<u16>,
+    /// Whether the server is the node of all its clients. Only a cluster policy can deny such a flow.
+    pub(super) is_to_own_node: bool,
     /// The end of the last minute with traffic.
     pub(super) time: Timestamp,
     sent_packets: u64,
@@ -36,14 +39,18 @@ type End = (String, Option<IpAddr>);
 pub(super) struct Flows(BTreeMap<(End, End, Option<String>, Option<u16>), Flow>);
 
 impl Flows {
-    /// Adds the records of `node`. Returns whether all found space.
+    /// Adds the records of `node`. Returns whether all found space. No policy denies probes or the node's DNS.
     pub(super) fn add(&mut self, node: &str, records: Vec<Record>) -> bool {
         let mut is_whole = true;
         for Record {
             time, flow, counts, ..
         } in records
         {
-            if flow.is_with_own_node(node) {
+            let is_to_own_node = flow.is_with_own_node(node);
+            if is_to_own_node
+                && (flow.direction == Direction::Ingress
+                    || flow.port == Some(cluster_dns::NODE_PORT))
+            {
                 continue;
             }
             let end = |peer: &Peer| (peer.to_string(), peer.address);
@@ -58,10 +65,12 @@ impl Flows {
                 to: Arc::clone(&flow.to),
                 protocol,
                 port: flow.port,
+                is_to_own_node,
                 time,
                 sent_packets: 0,
                 received_packets: 0,
             });
+            sum.is_to_own_node &= is_to_own_node;
             if time > sum.time {
                 (sum.time, sum.from, sum.to) = (time, flow.from, flow.to);
             }

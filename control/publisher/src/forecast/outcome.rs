@@ -137,10 +137,11 @@ fn effect(flow: &Flow, (client, server): (End<'_>, End<'_>), with_audited: bool)
             let policy = own
                 .member
                 .and_then(|member| member.standings[when].policy.as_deref());
+            let policy = policy.map(|rules| &**rules);
             let audited = policy.and_then(|policy| policy.audited.as_deref());
             let identity = peer.member.map(|member| member.standings[when].identity);
             let policy = audited.filter(|_| with_audited).or(policy);
-            decide(policy, direction, |rule| {
+            decide(policy, direction, flow.is_to_own_node, |rule| {
                 matches(rule, flow, identity, peer.address)
             })
         });
@@ -170,6 +171,7 @@ fn compare<'a>(before: &Outcome<'a>, after: &Outcome<'a>) -> Effect {
 fn decide<'a>(
     policy: Option<&'a SubjectPolicy>,
     direction: Direction,
+    is_to_own_node: bool,
     matches: impl Fn(&'a PolicyRule) -> Match<'a>,
 ) -> Outcome<'a> {
     let mut outcome = Outcome {
@@ -193,6 +195,7 @@ fn decide<'a>(
             &policy.baseline_egress,
         ),
     };
+    let isolates = isolates && !is_to_own_node;
     for tier in [admin, if isolates { own } else { baseline }] {
         for rule in tier {
             match (matches(rule), rule.action()) {

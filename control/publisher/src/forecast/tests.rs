@@ -266,6 +266,19 @@ fn all_tiers_decide_together() {
 }
 
 #[test]
+fn only_cluster_policies_deny_a_call_to_the_own_node() {
+    let (call, dns) = (("web", "n1", 9100), ("web", "n1", 6453));
+    let denial = |tier| {
+        let mut policy = of_cluster(tier, "Accept");
+        policy["spec"]["egress"] = json!([{"action": "Deny", "to": [{"networks": ["0.0.0.0/0"]}]}]);
+        write(policy, false)
+    };
+    check(&[], denial("Admin"), &[(call, Some(Denied)), (dns, None)]);
+    check(&[], denial("Baseline"), &[(call, Some(Denied))]);
+    check(&[], write(closed("Egress"), false), &[(call, None)]);
+}
+
+#[test]
 fn names_leave_a_flow_to_the_outside_open() {
     let names = |list: &str| annotated(closed("Egress"), EGRESS_NAMES, list);
     let call = ("web", "192.0.2.7", 443);

@@ -51,7 +51,6 @@ impl Rules {
     }
 }
 
-#[cfg(test)]
 impl std::ops::Deref for Rules {
     type Target = SubjectPolicy;
 
