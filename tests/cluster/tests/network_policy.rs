@@ -1,6 +1,8 @@
 //! NetworkPolicies and NodePolicies: reachability between real pods for every kind of rule. The cases follow
 //! Kubernetes' own suite for network policies.
 
+mod tiers;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,6 +32,14 @@ const STEPS: &[Step] = &[
     Step {
         name: "kubectl_and_netctl_tell_what_is_allowed",
         check: tools_tell,
+    },
+    Step {
+        name: "cluster_policies_decide_around_a_namespaces_own",
+        check: tiers::tiers,
+    },
+    Step {
+        name: "audited_policy_denies_nothing_until_it_is_enforced",
+        check: tiers::audit,
     },
     Step {
         name: "refused_policy_changes_nothing",
