@@ -13,6 +13,7 @@ mod policies;
 mod report;
 mod scale;
 mod site;
+mod tiers;
 
 use std::path::{PathBuf, absolute};
 use std::time::Duration;
@@ -54,7 +55,7 @@ struct Options {
     /// How many of its pods are changed, one after the other.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(8..=10_000))]
     changes: u32,
-    /// The folder with Fairlead's programs, in the part `ingress` [default: this program's].
+    /// The folder with Fairlead's programs, in the parts that start a cluster [default: this program's].
     #[arg(long, value_name = "FOLDER")]
     programs: Option<PathBuf>,
     #[command(flatten)]
@@ -70,6 +71,8 @@ enum Part {
     Services,
     /// Pods to pods with a thousand rules of policies, and without.
     Policies,
+    /// The same with a thousand cluster rules and a thousand names, in a whole cluster.
+    Tiers,
     /// How soon a pod's change is in the maps of all nodes of a large cluster.
     Changes,
     /// How soon a changed route of an Ingress is live on all nodes, among 10 and among 10,000 routes.
@@ -101,6 +104,15 @@ fn main() -> Result<()> {
         let rows = policies::measure(time, rounds)?;
         results.push(("policies", json!(rows)));
         tables.push(policies::table(&rows));
+    }
+    if is_wanted(Part::Tiers) {
+        let mut workspace = Workspace::locate()?;
+        if let Some(folder) = &options.programs {
+            workspace = workspace.with_binaries(absolute(folder)?);
+        }
+        let rows = tiers::measure(&workspace, time, rounds)?;
+        results.push(("tiers", json!(rows)));
+        tables.push(tiers::table(&rows));
     }
     if is_wanted(Part::Changes) {
         let outcome = scale::measure(scale::Size {

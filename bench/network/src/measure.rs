@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -59,6 +60,12 @@ fn stay_on(side: End) {
     let mut set = CpuSet::new();
     let _ = set.set(side as usize % cpus);
     let _ = sched_setaffinity(Pid::from_raw(0), &set);
+}
+
+/// Keeps the calling thread, and both ends of all that it measures, on one CPU. Every cost of a packet then slows the
+/// measurement, and no wait for another CPU hides it.
+pub(crate) fn share_one_cpu() {
+    stay_on(End::Client);
 }
 
 /// An end of what is measured.
@@ -205,6 +212,41 @@ pub(crate) fn new_connections(pair: &Pair, to: SocketAddr) -> Result<f64> {
     }
     joined(accepter)?.context("accept connections")?;
     Ok(median_us(times))
+}
+
+/// Connections per second that a client opens and the server closes, one after the other.
+pub(crate) fn connection_rate(pair: &Pair, time: Duration) -> Result<f64> {
+    let listener = listen(pair)?;
+    let enough = Arc::new(AtomicBool::new(false));
+    let is_last = Arc::clone(&enough);
+    let closer = thread::spawn(move || -> std::io::Result<()> {
+        loop {
+            let _stream = listener.accept()?;
+            if is_last.load(Ordering::SeqCst) {
+                return Ok(());
+            }
+        }
+    });
+    let rate = pair.client.run(|| -> std::io::Result<f64> {
+        // The server closes first, so that no port of the client has to wait before its next use.
+        let once = || {
+            let mut stream = TcpStream::connect_timeout(&pair.server_at, TIMEOUT)?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.read(&mut [0])
+        };
+        let (mut count, began) = (0_u32, Instant::now());
+        while began.elapsed() < time {
+            once()?;
+            count += 1;
+        }
+        let rate = f64::from(count) / began.elapsed().as_secs_f64();
+        enough.store(true, Ordering::SeqCst);
+        once()?;
+        Ok(rate)
+    })?;
+    let rate = rate.context("open connections")?;
+    joined(closer)?.context("accept connections")?;
+    Ok(rate)
 }
 
 fn listen(pair: &Pair) -> Result<TcpListener> {

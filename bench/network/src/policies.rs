@@ -29,7 +29,7 @@ const RULES: u32 = 1_000;
 /// Pods that one of them names.
 const PODS_PER_RULE: u32 = 5;
 /// What is left of speed where there are rules, at least.
-const KEPT_MIN: f64 = 0.95;
+pub(crate) const KEPT_MIN: f64 = 0.95;
 
 /// What is compared.
 const FIGURES: [Figure; 4] = [
