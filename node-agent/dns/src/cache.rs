@@ -48,23 +48,6 @@ struct Entry {
     seconds: u32,
 }
 
-impl Entry {
-    /// The reply with the TTLs that are left at `now`, unless it has expired.
-    fn at(&self, now: Instant) -> Option<Reply> {
-        let age = now.saturating_duration_since(self.taken);
-        if age >= Duration::from_secs(self.seconds.into()) {
-            return None;
-        }
-        let mut reply = self.reply.clone();
-        let age = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let records = reply.answers.iter_mut().chain(&mut reply.authorities);
-        for record in records.chain(&mut reply.additionals) {
-            record.ttl = record.ttl.min(TTL_MAX).saturating_sub(age);
-        }
-        Some(reply)
-    }
-}
-
 /// Answers by question. Those that nobody asked for in the longest time go first: of two halves the
 /// older is dropped when the newer is full, and what is asked for moves to the newer.
 #[derive(Default)]
@@ -79,23 +62,34 @@ impl Cache {
         if let Some(entry) = self.older.remove(key) {
             self.put(key.clone(), entry);
         }
-        let reply = self.newer.get(key)?.at(now);
-        if reply.is_none() {
+        let entry = self.newer.get(key)?;
+        let age = now.saturating_duration_since(entry.taken);
+        if age >= Duration::from_secs(entry.seconds.into()) {
             self.newer.remove(key);
+            return None;
         }
-        reply
+        let mut reply = entry.reply.clone();
+        let age = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
+        let records = reply.answers.iter_mut().chain(&mut reply.authorities);
+        for record in records.chain(&mut reply.additionals) {
+            record.ttl = record.ttl.min(TTL_MAX).saturating_sub(age);
+        }
+        Some(reply)
     }
 
-    /// The names that `is_wanted`, once for each live reply, with its answers.
+    /// The replies for the names that `is_wanted`, even expired ones, each as its name, answers and age.
     pub(crate) fn answers(
         &self,
         is_wanted: impl Fn(&Name) -> bool,
         now: Instant,
-    ) -> Vec<(Name, Vec<Record>)> {
+    ) -> Vec<(Name, Vec<Record>, Duration)> {
         let all = self.newer.iter().chain(&self.older);
-        all.filter(|(key, _)| is_wanted(&key.name))
-            .filter_map(|(key, entry)| Some((Name::from(&key.name), entry.at(now)?.answers)))
-            .collect()
+        let wanted = all.filter(|(key, _)| is_wanted(&key.name));
+        let answers = wanted.map(|(key, entry)| {
+            let age = now.saturating_duration_since(entry.taken);
+            (Name::from(&key.name), entry.reply.answers.clone(), age)
+        });
+        answers.collect()
     }
 
     /// Keeps an answer, if it says for how long.

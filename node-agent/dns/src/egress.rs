@@ -106,9 +106,9 @@ impl Egress {
         }
         state.extend_leases(&new);
         let is_wanted = |name: &Name| !new.matching(&spelling(name)).is_empty();
-        for (name, answers) in upstream.cached_answers(is_wanted) {
+        for (name, answers, age) in upstream.cached_answers(is_wanted) {
             let text: Arc<str> = spelling(&name).into();
-            let (patterns, addresses) = (new.matching(&text), chain::addresses(&answers, &name));
+            let (patterns, addresses) = (new.matching(&text), state.ends(&answers, &name, age));
             for &vpc in vpcs {
                 state.open_all(vpc, None, &text, &patterns, &addresses);
             }
@@ -130,11 +130,12 @@ impl Egress {
         for record in &mut *answers {
             record.ttl = record.ttl.min(TTL_MAX);
         }
-        let (text, addresses) = (text.into(), chain::addresses(answers, name));
-        self.state().open_all(
+        let mut state = self.state();
+        let addresses = state.ends(answers, name, Duration::ZERO);
+        state.open_all(
             client.vpc,
             Some(client.address),
-            &text,
+            &text.into(),
             &patterns,
             &addresses,
         );
@@ -213,13 +214,18 @@ impl State {
 
     /// Gives the patterns `new` the addresses of the names that clients have asked for.
     fn extend_leases(&mut self, new: &Patterns) {
-        let (mut more, now) = (Vec::new(), map::now());
-        for (key, lease) in self.openings.ledger.iter() {
-            let Some(name) = lease.name.as_ref().filter(|_| lease.until > now) else {
-                continue;
-            };
+        let mut more = Vec::new();
+        for (place, client, name, until) in self.openings.named() {
             for pattern in new.matching(name) {
-                more.push((Key { pattern, ..*key }, Arc::clone(name), lease.until));
+                more.push((
+                    Key {
+                        place,
+                        pattern,
+                        client,
+                    },
+                    Arc::clone(name),
+                    until,
+                ));
             }
         }
         for (key, name, until) in more {
@@ -227,7 +233,15 @@ impl State {
         }
     }
 
-    /// Each of `addresses` comes with its TTL.
+    /// The addresses for `name` in an answer that is `age` old, each with the tick at which it closes.
+    fn ends(&self, answers: &[Record], name: &Name, age: Duration) -> Vec<(IpAddr, u32)> {
+        let end = |ttl: u32| map::deadline(age, ttl.min(TTL_MAX) + self.grace_seconds);
+        let addresses = chain::addresses(answers, name).into_iter();
+        addresses
+            .map(|(address, ttl)| (address, end(ttl)))
+            .collect()
+    }
+
     fn open_all(
         &mut self,
         vpc: u32,
@@ -236,9 +250,8 @@ impl State {
         patterns: &[u64],
         addresses: &[(IpAddr, u32)],
     ) {
-        for &(address, ttl) in addresses {
+        for &(address, until) in addresses {
             let place = (vpc, address);
-            let until = map::deadline(ttl.saturating_add(self.grace_seconds));
             for &pattern in patterns {
                 self.open(
                     Key {

@@ -116,11 +116,11 @@ impl Upstream {
         self.cache().len()
     }
 
-    /// The cached answers for the names that `is_wanted`.
+    /// See [`Cache::answers`].
     pub(crate) fn cached_answers(
         &self,
         is_wanted: impl Fn(&Name) -> bool,
-    ) -> Vec<(Name, Vec<Record>)> {
+    ) -> Vec<(Name, Vec<Record>, Duration)> {
         self.cache().answers(is_wanted, now())
     }
 

@@ -1,7 +1,7 @@
 //! Records which client got which address, and until when. The map's entries follow from these leases.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::Arc,
 };
@@ -118,14 +118,15 @@ impl Ledger {
         slots
     }
 
-    /// Removes the leases that have ended at the tick `now`, and returns their places.
-    pub(super) fn expire(&mut self, now: u32) -> BTreeSet<Place> {
+    /// Removes the leases that have ended at the tick `now`. Returns their places, each with one of its names.
+    pub(super) fn expire(&mut self, now: u32) -> BTreeMap<Place, Option<Arc<str>>> {
         let ended = self.iter().filter(|(_, lease)| lease.until <= now);
-        let ended = Vec::from_iter(ended.map(|(key, _)| *key));
-        for key in &ended {
-            self.remove(key);
+        let mut places = BTreeMap::new();
+        for key in Vec::from_iter(ended.map(|(key, _)| *key)) {
+            let name = self.remove(&key).and_then(|lease| lease.name);
+            places.insert(key.place, name);
         }
-        ended.iter().map(|key| key.place).collect()
+        places
     }
 
     fn at(&self, place: Place) -> impl Iterator<Item = (&Key, &Lease)> {

@@ -60,12 +60,13 @@ impl Map {
 
 /// The present time in [`ticks`].
 pub(super) fn now() -> u32 {
-    tick_after(Duration::ZERO)
+    ticks(monotonic().as_nanos() as u64)
 }
 
-/// The first tick that begins after `seconds` from now.
-pub(super) fn deadline(seconds: u32) -> u32 {
-    tick_after(Duration::from_secs(seconds.into())) + 1
+/// The first tick that begins `seconds` after a moment that is `age` ago.
+pub(super) fn deadline(age: Duration, seconds: u32) -> u32 {
+    let time = monotonic().saturating_sub(age) + Duration::from_secs(seconds.into());
+    ticks(time.as_nanos() as u64) + 1
 }
 
 /// The seconds from now until a tick begins.
@@ -73,10 +74,6 @@ pub(super) fn seconds_until(tick: u32) -> u64 {
     let ns_per_tick = (1_u64 << 40) / u64::from(ticks(1 << 40));
     let begins = Duration::from_nanos(u64::from(tick) * ns_per_tick);
     begins.saturating_sub(monotonic()).as_secs()
-}
-
-fn tick_after(wait: Duration) -> u32 {
-    ticks((monotonic() + wait).as_nanos() as u64)
 }
 
 fn monotonic() -> Duration {

@@ -14,7 +14,7 @@ use super::{
 /// Half of the map is for addresses with leases, and half for lapsed ones. A write therefore always finds space.
 const LEASES_MAX: usize = POLICY_NAMES_MAX as usize / 2;
 /// How long an address stays in the map after its last lease, in ticks: about a day. It admits no new connection then,
-/// but still covers an open one that the node's table of flows has evicted.
+/// but still covers open ones that the programs check again.
 const LAPSED_TICKS: u32 = 80_000;
 
 /// Why a client may be denied an address that it was given.
@@ -39,12 +39,19 @@ impl From<MapError> for Shortage {
     }
 }
 
+/// An address that has an entry in the map, but no lease.
+struct Lapsed {
+    /// The tick at which its last lease ended.
+    since: u32,
+    /// That lease's name.
+    name: Option<Arc<str>>,
+}
+
 /// The addresses that are open for the patterns of egress rules.
 pub(super) struct Openings {
     pub(super) patterns: Patterns,
     pub(super) ledger: Ledger,
-    /// The places that have an entry but no lease, each with the tick at which it lost its last.
-    lapsed: BTreeMap<Place, u32>,
+    lapsed: BTreeMap<Place, Lapsed>,
     map: Result<Map, String>,
 }
 
@@ -85,17 +92,28 @@ impl Openings {
         let now = map::now();
         for place in places {
             let held = self.adopt(place, now)?;
-            if self.ledger.slots(place).is_empty() {
-                self.lapsed
-                    .extend(held.values().max().map(|at| (place, *at)));
-            } else {
+            if !self.ledger.slots(place).is_empty() {
                 self.write(place, &held, now)?;
+            } else if let Some(&since) = held.values().max() {
+                let name = None;
+                self.lapsed.entry(place).or_insert(Lapsed { since, name });
             }
         }
         Ok(())
     }
 
-    /// Opens `place` for a pattern until the tick `until`. Returns the address that the client lost for it, if any.
+    /// The leases and lapsed addresses whose names are known, each as its place, client, name and end.
+    pub(super) fn named(&self) -> impl Iterator<Item = (Place, Option<IpAddr>, &Arc<str>, u32)> {
+        let leased = self.ledger.iter().filter_map(|(key, lease)| {
+            Some((key.place, key.client, lease.name.as_ref()?, lease.until))
+        });
+        let lapsed = self.lapsed.iter();
+        leased.chain(
+            lapsed.filter_map(|(place, one)| Some((*place, None, one.name.as_ref()?, one.since))),
+        )
+    }
+
+    /// Opens a place for a pattern until the tick `until`. Returns the address that the client lost for it, if any.
     pub(super) fn open(
         &mut self,
         key: Key,
@@ -104,6 +122,10 @@ impl Openings {
     ) -> Result<Option<IpAddr>, Shortage> {
         let now = map::now();
         let held = self.adopt(key.place, now)?;
+        if until <= now {
+            self.recall(key, name, &held, now)?;
+            return Ok(None);
+        }
         let leased = self.ledger.slots(key.place);
         let others = leased.iter().filter(|(pattern, until)| {
             **pattern != key.pattern && **until > now && self.patterns.has(**pattern)
@@ -133,16 +155,39 @@ impl Openings {
     /// themselves, so a late sweep allows nothing.
     pub(super) fn sweep(&mut self) -> Result<(), Shortage> {
         let now = map::now();
-        for place in self.ledger.expire(now) {
+        for (place, name) in self.ledger.expire(now) {
             if self.ledger.slots(place).is_empty() {
-                self.lapsed.insert(place, now);
+                self.lapsed.insert(place, Lapsed { since: now, name });
             }
         }
-        for place in to_forget(&self.lapsed, LEASES_MAX, now) {
+        let lapsed = self.lapsed.iter().map(|(place, one)| (one.since, *place));
+        for place in to_forget(lapsed.collect(), LEASES_MAX, now) {
             self.lapsed.remove(&place);
             self.map()?.put(place, &Slots::new())?;
         }
         Ok(())
+    }
+
+    /// Adds an expired slot if there is space, for connections that are older than the pattern.
+    fn recall(
+        &mut self,
+        key: Key,
+        name: &Arc<str>,
+        held: &Slots,
+        now: u32,
+    ) -> Result<(), Shortage> {
+        if held.is_empty() {
+            if self.lapsed.len() >= LEASES_MAX {
+                return Ok(());
+            }
+            let name = Some(Arc::clone(name));
+            self.lapsed.insert(key.place, Lapsed { since: now, name });
+        }
+        let mut wanted = held.clone();
+        // The programs' coarse clock may still be in the previous tick.
+        wanted.entry(key.pattern).or_insert(now - 1);
+        let slots = arrange(&self.ledger.slots(key.place), &wanted, &self.patterns, now);
+        Ok(self.map()?.put(key.place, &slots)?)
     }
 
     /// Returns the map's slots for a place, and gives the live ones a lease. During an upgrade two processes write.
@@ -179,9 +224,8 @@ fn arrange(leased: &Slots, held: &Slots, patterns: &Patterns, now: u32) -> Slots
     all.into_iter().take(SLOTS).collect()
 }
 
-/// The lapsed places that are too old, or the oldest beyond `count_max`.
-fn to_forget(lapsed: &BTreeMap<Place, u32>, count_max: usize, now: u32) -> Vec<Place> {
-    let mut all = Vec::from_iter(lapsed.iter().map(|(place, since)| (*since, *place)));
+/// Of places with the ticks at which they lapsed, those that are too old, or the oldest beyond `count_max`.
+fn to_forget(mut all: Vec<(u32, Place)>, count_max: usize, now: u32) -> Vec<Place> {
     let is_old = |(since, _): &&(u32, Place)| now.saturating_sub(*since) > LAPSED_TICKS;
     let count = all.iter().filter(is_old).count();
     let count = count.max(all.len().saturating_sub(count_max));
@@ -212,13 +256,13 @@ mod tests {
     #[test]
     fn oldest_lapsed_addresses_go_first() {
         let place = |last: u8| (0, IpAddr::from([192, 0, 2, last]));
-        let lapsed = [(place(1), 30), (place(2), 10), (place(3), 20)].into();
+        let lapsed = [(30, place(1)), (10, place(2)), (20, place(3))];
         for (count_max, now, expected) in [
             (3, 40, vec![]),
             (1, 40, vec![place(2), place(3)]),
             (3, LAPSED_TICKS + 11, vec![place(2)]),
         ] {
-            assert_eq!(to_forget(&lapsed, count_max, now), expected);
+            assert_eq!(to_forget(lapsed.to_vec(), count_max, now), expected);
         }
     }
 }

@@ -24,6 +24,7 @@ struct Site {
     node: Node,
     pins: tempfile::TempDir,
     upstream: SocketAddr,
+    grace_seconds: u32,
 }
 
 impl Site {
@@ -42,6 +43,7 @@ impl Site {
                 .tempdir_in("/sys/fs/bpf")
                 .unwrap(),
             upstream: socket.local_addr().unwrap(),
+            grace_seconds: 30,
         };
         std::thread::spawn(move || serve(&socket));
         site.pin_new_map();
@@ -64,6 +66,7 @@ impl Site {
             upstreams: vec![self.upstream],
             hosts: [("db.example.com".to_owned(), vec![[192, 0, 2, 7].into()])].into(),
             names_map: self.pin(),
+            grace_seconds: self.grace_seconds,
             ..self.node.config()
         };
         let handle = DnsHandle::start(PROGRAM.into(), config);
@@ -157,6 +160,7 @@ fn serve(socket: &UdpSocket) {
                 ]
             }
             ("lasting.example.com.", _) => vec![record(&own, 1_000_000, address(3))],
+            ("short.example.com.", _) => vec![record(&own, 1, address(4))],
             (many, _) if many.starts_with("many") => {
                 next += MANY_COUNT;
                 let addresses = (next - MANY_COUNT..next).map(Ipv4Addr::from_bits);
@@ -246,6 +250,25 @@ async fn later_pattern_covers_the_answers_that_clients_hold() {
     )
     .await;
     assert_eq!(site.open(), ["0 192.0.2.2 [1, 3]", "0 192.0.2.7 [2, 3]"]);
+    site.node.end(handle).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_pattern_gets_an_expired_answer_as_expired() {
+    let Some(mut site) = Site::new() else { return };
+    site.grace_seconds = 0;
+    let handle = site.agent_with(&["many.example.org"]).await;
+    site.ask(POD, "short.example.com.");
+    let asked = Instant::now();
+    let deadline = testbed::Deadline::after(TIMEOUT);
+    let has_expired = || asked.elapsed() > Duration::from_millis(2_100);
+    deadline.until("the TTL and one tick", has_expired).unwrap();
+    tell(&handle, &["many.example.org", "*.example.com"]).await;
+    assert_eq!(site.slots()["0 192.0.2.4"], [(2, 0)].into());
+    assert_eq!(
+        handle.policy_names().await.unwrap()[0]["address"],
+        json!(null)
+    );
     site.node.end(handle).await;
 }
 

@@ -160,17 +160,23 @@ pub(super) fn connection_outlives_its_answer(cluster: &mut Cluster) -> Result<()
         let names = netctl(cluster, "policy names")?;
         Ok((!names.contains(&address)).then_some(()))
     })?;
-    // A rule goes, so the node checks every open connection again.
-    allow(cluster, "plain", "short.example.org:8088")?;
-    cluster.wait_for(Deadline::seconds(30), "the narrower policy", || {
-        let shown = netctl(cluster, "policy show plain/client")?;
-        Ok((!shown.contains("hosts.example.org")).then_some(()))
-    })?;
-    check_reach(cluster, &pod, &address, false).context("after the expiry")?;
+    // Each change removes a pattern, so the node checks every open connection again. The second change leaves only a
+    // pattern that the connection was not opened for.
+    for (names, gone) in [
+        ("short.example.org:8088", "*.hosts"),
+        ("*.example.org:8088", "short"),
+    ] {
+        allow(cluster, "plain", names)?;
+        cluster.wait_for(Deadline::seconds(30), names, || {
+            let shown = netctl(cluster, "policy show plain/client")?;
+            Ok((!shown.contains(gone)).then_some(()))
+        })?;
+        check_reach(cluster, &pod, &address, false).context("after the expiry")?;
+    }
     let report = kept.finish()?;
     check_lives(&report, |_| true)?;
     ensure!(report.connections.iter().all(|one| one.answers > 0));
-    check_reach(cluster, &pod, "198.19.0.100", false).context("without its rule")
+    Ok(())
 }
 
 fn apply(cluster: &Cluster, manifest: &str) -> Result<()> {
