@@ -26,16 +26,16 @@ use crate::site::{PORT, Pair, Path, SERVICE_PORT, Segment, Site, cluster_ip, hos
 const NOBODY: [u8; 4] = [10, 244, 2, 250];
 
 pub(crate) struct Fairlead {
-    nodes: Vec<Node>,
+    pub(crate) nodes: Vec<Node>,
     server_at: SocketAddr,
     path: Path,
-    _segment: Segment,
+    pub(crate) segment: Segment,
 }
 
-struct Node {
-    host: NetNs,
+pub(crate) struct Node {
+    pub(crate) host: NetNs,
     config: Config,
-    pods: [PathBuf; 2],
+    pub(crate) pods: [PathBuf; 2],
     _files: tempfile::TempDir,
 }
 
@@ -80,7 +80,7 @@ impl Fairlead {
             nodes: nodes.into(),
             server_at: (server, PORT).into(),
             path,
-            _segment: segment,
+            segment,
         })
     }
 }
@@ -132,7 +132,7 @@ impl Node {
         })
     }
 
-    fn agent<T: Send, F: Future<Output = Result<T>>>(
+    pub(crate) fn agent<T: Send, F: Future<Output = Result<T>>>(
         &self,
         work: impl FnOnce(Dataplane) -> F + Send,
     ) -> Result<T> {
@@ -194,7 +194,7 @@ impl Drop for Fairlead {
     }
 }
 
-fn state(path: Path, server: IpAddr, services: u32) -> DataplaneState {
+pub(crate) fn state(path: Path, server: IpAddr, services: u32) -> DataplaneState {
     let service = |number: u32| {
         let (address, node) = match (number, server) {
             (1, IpAddr::V4(server)) => (server.octets(), path.server_node()),

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bandwidth;
 mod fairlead;
 mod ingress;
 mod kernel;
@@ -73,6 +74,8 @@ enum Part {
     Policies,
     /// The same with a thousand cluster rules and a thousand names, in a whole cluster.
     Tiers,
+    /// How closely pods keep their limits on bandwidth.
+    Bandwidth,
     /// How soon a pod's change is in the maps of all nodes of a large cluster.
     Changes,
     /// How soon a changed route of an Ingress is live on all nodes, among 10 and among 10,000 routes.
@@ -113,6 +116,11 @@ fn main() -> Result<()> {
         let rows = tiers::measure(&workspace, time, rounds)?;
         results.push(("tiers", json!(rows)));
         tables.push(tiers::table(&rows));
+    }
+    if is_wanted(Part::Bandwidth) {
+        let rows = bandwidth::measure()?;
+        results.push(("bandwidth", json!(rows)));
+        tables.push(bandwidth::table(&rows));
     }
     if is_wanted(Part::Changes) {
         let outcome = scale::measure(scale::Size {

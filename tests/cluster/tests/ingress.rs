@@ -1,5 +1,7 @@
 //! The way from an Ingress or a Gateway to the nodes' proxies, and from a client through its VIP to pods.
 
+mod pace;
+
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
@@ -46,6 +48,14 @@ const STEPS: &[Step] = &[
     Step {
         name: "gateway_serves_an_http_route_and_a_tcp_route_at_one_address",
         check: gateway_answers,
+    },
+    Step {
+        name: "new_pod_starts_slowly_at_both_layers",
+        check: pace::new_pod_starts_slowly,
+    },
+    Step {
+        name: "annotation_limits_a_running_pods_bandwidth",
+        check: pace::annotation_limits_bandwidth,
     },
     Step {
         name: "no_proxy_and_no_service_outlives_the_last_listener",

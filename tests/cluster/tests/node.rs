@@ -183,13 +183,10 @@ fn containerd(cluster: &mut Cluster) -> Result<()> {
         &json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "foreign"}, "handler": "containerd"}),
     )?;
     let container = json!({"name": "web", "image": Cluster::FOREIGN_HELLO, "env": [{"name": "PORT", "value": "8081"}], "readinessProbe": {"httpGet": {"port": 8081}}});
-    create(
-        cluster,
-        &pod(
-            "foreign",
-            &json!({"runtimeClassName": "foreign", "containers": [container]}),
-        ),
-    )?;
+    let spec = json!({"runtimeClassName": "foreign", "containers": [container]});
+    let mut foreign = pod("foreign", &spec);
+    foreign["metadata"]["annotations"] = json!({"kubernetes.io/egress-bandwidth": "10M"});
+    create(cluster, &foreign)?;
     let checked = (|| {
         shows(cluster, "get pod foreign", "1/1")?;
         shows(cluster, "get pod foreign -o yaml", "containerd://")?;
@@ -197,6 +194,11 @@ fn containerd(cluster: &mut Cluster) -> Result<()> {
             cluster,
             "get --raw /api/v1/namespaces/default/pods/foreign:8081/proxy/",
             "foreign",
+        )?;
+        shows(
+            cluster,
+            &format!("get --raw /api/v1/nodes/{NODE}/proxy/metrics"),
+            "bandwidth_dropped_packets_total{namespace=\"default\",pod=\"foreign\"",
         )?;
         shows(cluster, "top pod", "foreign")
     })();

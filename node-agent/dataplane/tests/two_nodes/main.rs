@@ -1,5 +1,6 @@
 //! End-to-end traffic over IPv4 and IPv6, with two real dataplanes and a client on one segment.
 
+mod bandwidth;
 mod cookies;
 mod family;
 mod full;

@@ -11,6 +11,7 @@ mod local_policy;
 mod nodes;
 mod real_servers;
 mod services;
+mod slow_start;
 mod states;
 
 use std::net::IpAddr;
