@@ -138,6 +138,8 @@ impl Dataplane {
             selection.read(&state, &activity)?
         };
         traffic.write(&mut page);
+        let queues = metrics::bandwidth::queues(&lock(&self.state));
+        metrics::bandwidth::write(&mut page, &queues)?;
         Ok(page.finish())
     }
 

@@ -1,10 +1,11 @@
 //! The qdisc `tbf`, which delays an interface's packets to a rate: see tc-tbf(8).
 
+use std::collections::HashMap;
 use std::io;
 
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::tc::{TcAttribute, TcHandle, TcMessage, TcOption};
-use rtnetlink::packet_core::{DefaultNla, NLM_F_CREATE, NLM_F_REPLACE};
+use rtnetlink::packet_core::{DefaultNla, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE};
 
 use super::requests::Requests;
 
@@ -86,6 +87,24 @@ impl TokenBucket {
             Ok(_) | Err(_) => Ok(()),
         }
     }
+}
+
+/// The packets that each of our qdiscs has dropped, by interface.
+pub(crate) fn drops() -> io::Result<HashMap<u32, u32>> {
+    let request = RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default());
+    let mut drops = HashMap::new();
+    for reply in Requests::open()?.ask(request, NLM_F_DUMP)? {
+        if let RouteNetlinkMessage::NewQueueDiscipline(qdisc) = reply
+            && qdisc.header.handle == HANDLE
+        {
+            for attribute in &qdisc.attributes {
+                if let TcAttribute::Stats(stats) = attribute {
+                    drops.insert(qdisc.header.index.cast_unsigned(), stats.drops);
+                }
+            }
+        }
+    }
+    Ok(drops)
 }
 
 fn root(ifindex: u32) -> TcMessage {

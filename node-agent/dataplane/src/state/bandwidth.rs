@@ -61,6 +61,12 @@ impl Limits {
         self.attempts.remove(&veth);
     }
 
+    /// The limits that this agent has set for the pod behind `veth`.
+    pub(crate) fn in_force(&self, veth: u32) -> Option<Bandwidth> {
+        let attempt = self.attempts.get(&veth)?;
+        attempt.retry_at.is_none().then_some(attempt.bandwidth)
+    }
+
     /// Whether any pod has or wants a limit.
     pub(crate) fn are_used(&self) -> bool {
         let mut attempts = self.attempts.values();

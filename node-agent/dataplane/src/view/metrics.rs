@@ -1,5 +1,6 @@
 //! The packet path's metrics, for Prometheus.
 
+pub(crate) mod bandwidth;
 mod selection;
 pub(super) mod tables;
 mod traffic;

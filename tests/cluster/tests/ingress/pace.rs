@@ -147,6 +147,9 @@ pub(super) fn annotation_limits_bandwidth(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_for(Deadline::seconds(30), "the limit", || {
         Ok((has_queues()? && rate.measure()? < 1.1 * LIMIT as f64).then_some(()))
     })?;
+    let node = all[0]["spec"]["nodeName"].as_str().context("no node")?;
+    let page = kubectl.ok(&format!("get --raw /api/v1/nodes/{node}/proxy/metrics"))?;
+    check_contains(&page, &["fairlead_pod_bandwidth_dropped_packets_total{"])?;
     annotate("-")?;
     cluster.wait_for(Deadline::seconds(30), "the end of the limit", || {
         Ok((!has_queues()? && rate.measure()? > 2.0 * LIMIT as f64).then_some(()))
