@@ -88,6 +88,11 @@ async fn default_roles_build_on_each_other() {
             ("GET", "/api/v1/pods", 5),
             ("GET", "/api/v1/namespaces/kube-public/pods", 5),
             ("GET", "/api/v1/nodes/default", 5),
+            (
+                "GET",
+                "/apis/policy.networking.k8s.io/v1alpha2/clusternetworkpolicies",
+                5,
+            ),
             ("GET", "/fairlead/v1/status", 5),
             ("GET", "/apiserver", 5),
         ] {
