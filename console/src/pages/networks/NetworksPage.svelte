@@ -110,6 +110,11 @@
           })),
         },
         {
+          label: 'Cluster policies',
+          resource: 'policy.networking.k8s.io/v1alpha2/clusternetworkpolicies',
+          hint: "A ClusterNetworkPolicy decides before or after the namespaces' own policies.",
+        },
+        {
           label: 'Node policies',
           resource: `${OWN}/nodepolicies`,
           hint: "A NodePolicy protects the nodes' own ports.",
