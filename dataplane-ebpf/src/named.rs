@@ -7,7 +7,6 @@ use crate::maps::POLICY_NAMES;
 
 /// The patterns of an address, as the pods of one VPC have resolved it. Some may have expired.
 #[inline(always)]
-#[expect(dead_code, reason = "policies do not ask yet")]
 pub fn patterns(peer: &EndpointKey) -> Option<&'static Patterns> {
     // SAFETY: no writer changes an element in place, and the kernel keeps a removed one readable
     // until the program has ended.

@@ -6,14 +6,15 @@
 use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::programs::{TcContext, XdpContext};
 use fairlead_dataplane_common::{
-    Counter, DropReason, FlowEvent, OBSERVED_AT_UPLINK, OBSERVED_FROM_POD, protocol,
+    Counter, DropReason, FlowEvent, OBSERVED_AT_UPLINK, OBSERVED_FROM_POD, OBSERVED_IN_AUDIT,
+    protocol,
 };
 
 use crate::frame::{Frame, pull};
 use crate::maps::{FLOW_EVENTS, OBSERVING};
 use crate::parse::{self, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{kernel, lookup, receiver, scratch, stats};
+use crate::{kernel, lookup, receiver, scratch, stats, track};
 
 /// `BPF_RB_NO_WAKEUP` of linux/bpf.h. The reader polls.
 const NO_WAKEUP: u64 = 1;
@@ -66,6 +67,14 @@ pub fn arrived(ctx: &TcContext, next: Next) {
 pub fn dropped_skb(skb: *mut __sk_buff, reason: u32) {
     if sample_interval() != 0 {
         emit_dropped_skb(skb, reason);
+    }
+}
+
+/// Reports that a policy in audit mode would deny the saved flow, whose source is the subject.
+#[inline(always)]
+pub fn audited(reason: DropReason) {
+    if sample_interval() != 0 {
+        emit_audited(reason as u32);
     }
 }
 
@@ -176,6 +185,23 @@ extern "C" fn emit_dropped_xdp(ctx: *mut xdp_md, reason: u32) -> u32 {
     event.reason = reason;
     emit(event);
     event.hook = 0;
+    0
+}
+
+#[inline(never)]
+#[unsafe(export_name = "observe_emit_audited")]
+extern "C" fn emit_audited(reason: u32) -> u32 {
+    let Ok(flow) = track::current_flow() else {
+        return 0;
+    };
+    let is_egress = reason == DropReason::PolicyEgress as u32;
+    emit(&FlowEvent {
+        seen_ns: kernel::coarse_ns(),
+        flow: if is_egress { *flow } else { flow.reversed() },
+        reason,
+        hook: OBSERVED_IN_AUDIT,
+        ifindex: 0,
+    });
     0
 }
 

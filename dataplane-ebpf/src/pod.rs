@@ -46,7 +46,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     }
     if policy::check_pod_egress(ctx, pod)?.is(Stage::PickForPolicy) {
         // This path skips the check of the source below.
-        return match pod.owns(&track::current_flow()?.source) {
+        return match may_send_saved_flow(pod) {
             true => Ok(Stage::PickForPolicy.into()),
             false => Err(DropReason::PolicyEgress),
         };
@@ -80,6 +80,14 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         shortcut::record_pod_to_pod(skb);
     }
     Ok(action)
+}
+
+/// Whether `pod` may use the source of the saved flow.
+#[inline(never)]
+fn may_send_saved_flow(pod: &PodEntry) -> bool {
+    track::current_flow().is_ok_and(|FlowKey { source, .. }| {
+        pod.owns(source) || lookup::is_router(pod.vpc, *pod.address(source.is_v4()))
+    })
 }
 
 /// Continues with a local pod's packet for a service, in `tc_balance`.

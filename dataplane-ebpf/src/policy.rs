@@ -9,13 +9,16 @@
 //! is picked, as they do for a socket that was translated.
 //!
 //! [`recognize`] finds the flow and its entry, then [`evaluate`] looks for a rule. A pod without
-//! policies pays for one flag test.
+//! policies pays for one flag test. [`tiers`] decides for subjects with cluster rules, names or audit mode.
+
+mod tiers;
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY, BPF_F_CURRENT_NETNS, BPF_NOEXIST, bpf_sock_tuple};
 use aya_ebpf::helpers::{bpf_sk_release, bpf_skc_lookup_tcp};
 use aya_ebpf::maps::lpm_trie::Key;
 use aya_ebpf::programs::TcContext;
 use core::mem;
+use fairlead_dataplane_common::tiers::{SUBJECT_CHECKS_NODE, SUBJECT_TIERED, TAG_MASK};
 use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BEGUN_AT_SHIFT, BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT,
     CONFIG_NODE_SUBJECT, DropReason, EndpointKey, FLOW_OUTSIDE, FlowKey, POD_SUBJECT,
@@ -24,6 +27,7 @@ use fairlead_dataplane_common::{
     SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, protocol,
 };
 
+pub(crate) use self::tiers::Inquiry;
 use crate::frame::{Frame, pull};
 use crate::maps::{
     BACKENDS, IDENTITIES, NEWCOMERS, POLICIES, POLICY_BLOCKS, POLICY_COUNTS, POLICY_FLOWS, REPLIES,
@@ -54,6 +58,8 @@ const RECORD: u32 = 8;
 const MIDWAY: u32 = 16;
 /// If the rules refuse a ClusterIP, a backend may be picked for them to decide on.
 const MAY_PICK: u32 = 32;
+/// The flow has an entry of an earlier revision.
+const KNOWN: u32 = 64;
 /// The bits that hold the slot of that backend.
 const BACKEND: u32 = u32::MAX << BEGUN_AT_SHIFT;
 
@@ -165,8 +171,11 @@ fn decide_from_host(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
     // SAFETY: the context is the program's own.
     if request == ALLOWED || unsafe { (*skb).ingress_ifindex } != 0 {
         evaluate_if_needed(skb, ifindex, request)?;
-    } else {
-        record_flow(SUBJECTS.get_ptr(ifindex), BEGUN_BY_NODE)?;
+    } else if request & (MIDWAY | KNOWN) == 0
+        || !lookup::config()?.is_own(&track::current_flow()?.destination)
+    {
+        // Otherwise the node may be replying on a flow that a rule now denies to the pod.
+        record_flow(SUBJECTS.get_ptr(ifindex), BEGUN_BY_NODE, 0)?;
     }
     Ok(next)
 }
@@ -213,8 +222,10 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     let is_exempt = if subject_id == SUBJECT_NODE {
         !config.is_own(own) || lookup::is_node(*peer)
     } else {
+        let checks_node = subject.is_some_and(|subject| subject.flags & SUBJECT_CHECKS_NODE != 0)
+            && packet.shape != Shape::Error;
         // Only link-scoped messages lack an address. The spoofing check drops any others.
-        config.is_own(peer) || own == peer || own.is_unspecified()
+        config.is_own(peer) && !checks_node || own == peer || own.is_unspecified()
     };
     if is_exempt {
         return Ok(ALLOWED);
@@ -274,12 +285,12 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
         return Ok(request);
     }
     if idle > SEEN_EVERY_NS {
-        entry.seen_ns = now;
+        entry.seen_ns = with_tag(now, entry.seen_ns as u32);
     }
     if entry.revision == subject.revision || entry.begun_by == BEGUN_BY_NODE {
         return Ok(ALLOWED);
     }
-    Ok(EVALUATE | RECORD | entry.begun_by & (BEGUN_BY_PEER | BACKEND))
+    Ok(EVALUATE | RECORD | KNOWN | entry.begun_by & (BEGUN_BY_PEER | BACKEND))
 }
 
 /// Looks for a rule that allows the saved flow, and records the flow.
@@ -328,7 +339,14 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
             DropReason::PolicyIngress,
         )
     };
-    if subject.flags & isolated != 0 && !is_exempt {
+    let mut tag = 0;
+    if subject.flags & SUBJECT_TIERED != 0 {
+        let request = request & !BEGUN_BY_PEER | begun_by;
+        tag = tiers::judge(&subject, peer, port_be, request).unpack()?;
+        if tag == tiers::PICK {
+            return Ok(Stage::PickForPolicy.into());
+        }
+    } else if subject.flags & isolated != 0 && !is_exempt {
         let key = PolicyKey {
             subject: subject.identity,
             peer: [0; 2],
@@ -351,7 +369,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         }
     }
     if request & RECORD != 0 {
-        record_flow(Some(&raw const subject), begun_by | request & BACKEND)?;
+        record_flow(Some(&raw const subject), begun_by | request & BACKEND, tag)?;
     }
     Ok(Next::PASS)
 }
@@ -411,7 +429,11 @@ fn is_from_outside(flow: &FlowKey) -> bool {
 
 /// Records the saved flow as allowed at the subject's revision.
 #[inline(always)]
-fn record_flow(subject: Option<*const SubjectEntry>, begun_by: u32) -> Result<(), DropReason> {
+fn record_flow(
+    subject: Option<*const SubjectEntry>,
+    begun_by: u32,
+    tag: u32,
+) -> Result<(), DropReason> {
     let Some(subject) = subject else {
         return Ok(());
     };
@@ -419,11 +441,17 @@ fn record_flow(subject: Option<*const SubjectEntry>, begun_by: u32) -> Result<()
         // SAFETY: the kernel keeps a removed element readable until the program has ended.
         revision: unsafe { (*subject).revision },
         begun_by,
-        seen_ns: kernel::coarse_ns(),
+        seen_ns: with_tag(kernel::coarse_ns(), tag),
     };
     // An LRU map evicts when full. If the insert still fails, the next packet is evaluated again.
     let _ = POLICY_FLOWS.insert(&*track::current_flow()?, &flow, u64::from(BPF_ANY));
     Ok(())
+}
+
+/// [`PolicyFlow::seen_ns`] for a time and a name's tag.
+#[inline(always)]
+fn with_tag(now_ns: u64, tag: u32) -> u64 {
+    now_ns & !u64::from(TAG_MASK) | u64::from(tag & TAG_MASK)
 }
 
 /// Counts a connection for the rule that decided it.

@@ -8,7 +8,7 @@ use aya_ebpf::macros::map;
 use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::FlowEvent;
 
-use crate::{cookie, nat, prefix, snat, tail, track};
+use crate::{cookie, nat, policy, prefix, snat, tail, track};
 
 /// Each field belongs to the module of its type, which alone makes references to it.
 #[repr(C)]
@@ -18,6 +18,7 @@ pub(crate) struct Scratch {
     pub handover: tail::Handover,
     pub prefix_query: prefix::Query,
     pub port_search: snat::Search,
+    pub inquiry: policy::Inquiry,
     /// A pod's packet for [`observe`](crate::observe), until its verdict is known.
     pub event: FlowEvent,
     /// The jiffy, the service and the reason of the last drop, for [`verdict`](crate::verdict).

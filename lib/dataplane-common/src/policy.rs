@@ -123,7 +123,8 @@ pub struct PolicyFlow {
     /// [`BEGUN_BY_SUBJECT`], [`BEGUN_BY_PEER`] or [`BEGUN_BY_NODE`], and a backend's slot at
     /// [`BEGUN_AT_SHIFT`].
     pub begun_by: u32,
-    /// `CLOCK_MONOTONIC_COARSE` at the flow's last packet, accurate to a second.
+    /// `CLOCK_MONOTONIC_COARSE` at the flow's last packet, accurate to a second. The bits of
+    /// [`TAG_MASK`](crate::tiers::TAG_MASK) hold the tag of the name that the flow was opened for, or 0.
     pub seen_ns: u64,
 }
 map_struct!(PolicyFlow, 16);

@@ -14,7 +14,7 @@ use crate::{Address, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS};
 pub const SUBJECT_TIERED: u32 = 1 << 2;
 /// A flag of a tiered subject: its table has the views with [`VIEW_AUDITED`].
 pub const SUBJECT_AUDITED: u32 = 1 << 3;
-/// A flag of a tiered subject: an admin rule denies some egress, so traffic with its own node is checked.
+/// A flag of a tiered subject: a rule denies some egress, so traffic with its own node is checked.
 pub const SUBJECT_CHECKS_NODE: u32 = 1 << 6;
 /// The position of the isolation flags of the audited views, relative to those of the enforced ones.
 const AUDITED_SHIFT: u32 = 4;
@@ -50,6 +50,27 @@ pub const fn has_shift(view: u32) -> u32 {
     HAS_SHIFT + 4 * view
 }
 
+/// The isolation and the `HAS_*` flags of a view. Without any of them, the view allows everything.
+#[inline(always)]
+pub const fn all_flags(view: u32) -> u32 {
+    isolation(view) | 0xf << has_shift(view)
+}
+
+/// [`RuleKey::subject`](crate::RuleKey::subject) for the decisions of a view. Audit mode counts under the
+/// complement of the subject's identity.
+#[inline(always)]
+pub const fn counted_as([high, low]: [u32; 2], view: u32) -> [u32; 2] {
+    let mask = (view >> 1).wrapping_neg();
+    [high ^ mask, low ^ mask]
+}
+
+/// Stands for the identity of an address in the pods' ranges that has none yet. Every rule that denies or passes
+/// some identities denies this one, so a new pod cannot slip through before its identity reaches the node.
+pub const UNKNOWN_POD: u64 = 0;
+
+/// The port of the node's DNS, which no rule denies.
+pub const NODE_DNS_PORT: u16 = 6453;
+
 /// The meaning of [`Key::data`].
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,8 +87,6 @@ pub enum Kind {
     Pattern = 4,
     /// The [`tag`] of a name pattern, and ports.
     Tag = 5,
-    /// The ports of the node's DNS, which no rule denies. Only the enforced egress view has them.
-    NodeDns = 6,
 }
 
 /// The key of `policy_tiers`, matched by prefix.

@@ -4,28 +4,33 @@
 //! The programs may read any map at any time, and no two maps change atomically. A plan therefore
 //! has this order:
 //!
-//! 1. It adds new rules, blocks and identities.
-//! 2. It writes the subjects.
-//! 3. It removes stale entries.
-//! 4. If any permission may have narrowed, it gives the subjects a new revision. The programs then
+//! 1. It adds new rules, and changes the identities.
+//! 2. It writes the tiered subjects.
+//! 3. It changes the address blocks, which only the other subjects read, and then writes those subjects.
+//! 4. It removes stale rules.
+//! 5. If any permission may have narrowed, it gives the subjects a new revision. The programs then
 //!    check every known flow again.
 //!
-//! Between these steps, the programs see the old state, the new state or a stricter one.
+//! Between these steps, a tiered subject decides as in the old or in the new state. The others may also be
+//! stricter than both.
 
 mod blocks;
 mod identities;
 pub mod names;
 mod room;
 mod rules;
+mod table;
+mod tiered;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use fairlead_dataplane_common::tiers::{self, SUBJECT_TIERED};
 use fairlead_dataplane_common::{
     Address, PolicyKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE,
-    SubjectEntry, identity_words, maps,
+    SubjectEntry, identity_of, identity_words, maps,
 };
 use imbl::ordmap::DiffItem;
 
@@ -41,6 +46,8 @@ use crate::entries::PodEntries;
 pub type BlockPrefix = (Reverse<u32>, Address);
 /// A prefix of `policies`.
 pub type RulePrefix = (PolicyKey, u32);
+/// A prefix of `policy_tiers`: its length in bits, and its key. The longest sort first.
+pub type TierPrefix = (Reverse<u32>, tiers::Key);
 
 /// A pod that is connected on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +73,8 @@ pub struct Held {
     pub blocks: BTreeMap<BlockPrefix, u64>,
     /// `policies`, by subject.
     pub rules: BTreeMap<u64, BTreeMap<RulePrefix, u64>>,
+    /// `policy_tiers`, by subject.
+    pub tiers: BTreeMap<u64, BTreeMap<TierPrefix, tiers::Value>>,
     /// `subjects`.
     pub subjects: BTreeMap<u32, SubjectEntry>,
     /// The connected pods, by the ifindex of the host's end of their veth.
@@ -79,12 +88,18 @@ pub struct Held {
 pub struct Source {
     subject: Arc<Subject>,
     classes: Arc<Classes>,
+    seed: [u64; 2],
+    /// The flags of the subject's entries.
+    flags: u32,
 }
 
 impl Source {
+    fn is_of(&self, subject: &Arc<Subject>) -> bool {
+        Arc::ptr_eq(&self.subject, subject) || self.subject == *subject
+    }
+
     fn is(&self, subject: &Arc<Subject>, classes: &Arc<Classes>) -> bool {
-        let is_same = Arc::ptr_eq(&self.subject, subject) || self.subject == *subject;
-        is_same && (subject.blocks().next().is_none() || self.classes == *classes)
+        self.is_of(subject) && (subject.blocks().next().is_none() || self.classes == *classes)
     }
 }
 
@@ -127,6 +142,21 @@ pub enum Action {
         /// The traffic that the prefix allowed.
         prefix: RulePrefix,
     },
+    /// Adds a prefix to `policy_tiers`, or changes its value.
+    SetMatch {
+        /// The prefix.
+        prefix: TierPrefix,
+        /// The first rules that match it.
+        value: tiers::Value,
+    },
+    /// Removes a prefix from `policy_tiers`.
+    RemoveMatch {
+        /// The prefix.
+        prefix: TierPrefix,
+    },
+    /// Waits until the running programs have ended. One that has read an old entry of `subjects` or `identities`
+    /// would otherwise miss a rule that denies.
+    AwaitPrograms,
     /// Records that a subject's rules are complete. Writes no map.
     Settle {
         /// The subject.
@@ -178,7 +208,7 @@ pub enum CutOff {
 
 /// The policy status of a local pod.
 enum Standing {
-    /// No policy isolates the pod.
+    /// No policy applies to the pod.
     Free,
     /// The rules of this identity apply.
     Subject(u64),
@@ -232,34 +262,48 @@ pub const REVISIONS: u32 = 2;
 pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> Plan {
     let mut steps = Steps::default();
     let mut everything;
+    let mut blocks = Vec::new();
     let mut identities = Identities {
         held: &held.identities,
         changed: BTreeMap::new(),
     };
     match extent {
         Extent::Everything => {
-            steps.fit_blocks(desired, held);
-            let subjects = desired.subjects.iter();
-            let subjects = subjects.filter(|(identity, _)| !steps.full.contains(*identity));
-            let classes = Arc::new(Classes::of(&desired.seed, subjects.map(|(_, one)| one)));
-            let blocks = classes.prefixes();
-            steps.rules(desired, held, &classes);
-            steps.change(
+            let subjects = desired
+                .subjects
+                .iter()
+                .map(|(&identity, one)| (identity, one));
+            let (tiered, plain): (Vec<_>, Vec<_>) = subjects.partition(|(_, one)| one.is_tiered());
+            steps.fit_blocks(&plain, held);
+            let fitting = plain
+                .iter()
+                .filter(|(identity, _)| !steps.full.contains(identity));
+            let classes = Arc::new(Classes::of(&desired.seed, fitting.map(|(_, one)| *one)));
+            steps.rules(desired, held, &plain, &classes);
+            everything = identities::identities(desired, held);
+            steps.fit_identities(held, &mut everything);
+            steps.tables(desired, held, tiered, &everything);
+            steps.identities(held, &held.identities, &everything);
+            identities.held = &everything;
+            let (set, removed) = steps.change(
                 &held.blocks,
-                &blocks,
+                &classes.prefixes(),
                 |&block, &class| Action::SetBlock { block, class },
                 |&block| Action::RemoveBlock { block },
             );
-            everything = identities::identities(desired, held);
-            steps.fit_identities(held, &mut everything);
-            steps.change(&held.identities, &everything, set_identity, remove_identity);
-            identities.held = &everything;
+            blocks = [set, removed].concat();
         }
         Extent::Pods(pods) => {
-            let subjects = desired.subjects.keys().copied();
-            steps.full = subjects
-                .filter(|one| !held.whole.contains_key(one))
-                .collect();
+            for (&identity, subject) in &desired.subjects {
+                match held
+                    .whole
+                    .get(&identity)
+                    .filter(|source| source.is_of(subject))
+                {
+                    Some(source) => drop(steps.flags.insert(identity, source.flags)),
+                    None => drop(steps.full.insert(identity)),
+                }
+            }
             let now = pods.iter().map(|at| (*at, identity_at(desired, held, *at)));
             identities.changed = now.collect();
             let of = |sides: &dyn Fn(&(u32, Address)) -> Option<u64>| {
@@ -269,10 +313,15 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
             let before = of(&|at| held.identities.get(at).copied());
             let mut now = of(&|at| identities.changed[at]);
             steps.fit_identities(held, &mut now);
-            steps.change(&before, &now, set_identity, remove_identity);
+            steps.identities(held, &before, &now);
         }
     }
     let is_whole = |identity: &u64| !steps.full.contains(identity);
+    let subject_entry = |identity: u64| SubjectEntry {
+        identity: identity_words(identity),
+        flags: steps.flags[&identity],
+        ..SubjectEntry::default()
+    };
     let mut plan = Plan::default();
     let mut subjects = BTreeMap::new();
     let (mut flagged, mut cleared) = (Vec::new(), Vec::new());
@@ -286,7 +335,7 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
             Standing::Free => {}
             Standing::CutOff(why) => drop(plan.cut_off.insert(*whom, why)),
             Standing::Subject(identity) => {
-                let entry = subject_entry(identity, &desired.subjects[&identity]);
+                let entry = subject_entry(identity);
                 subjects.insert(
                     *whom,
                     SubjectEntry {
@@ -311,10 +360,8 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
             writes.push(Action::WritePod { pod });
         }
     }
-    if let Some(node) = desired.subjects.get(&NODE_IDENTITY)
-        && is_whole(&NODE_IDENTITY)
-    {
-        subjects.insert(SUBJECT_NODE, subject_entry(NODE_IDENTITY, node));
+    if desired.subjects.contains_key(&NODE_IDENTITY) && is_whole(&NODE_IDENTITY) {
+        subjects.insert(SUBJECT_NODE, subject_entry(NODE_IDENTITY));
     }
     let Steps {
         comes,
@@ -330,15 +377,32 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
         let before = held.subjects.get(whom);
         before.is_none_or(|before| with_revision(before, 0) != *entry)
     };
+    let set = |is_tiered: bool| {
+        let others = subjects
+            .iter()
+            .filter(|(whom, entry)| is_other(whom, entry));
+        let others = others.filter(|(_, entry)| (entry.flags & SUBJECT_TIERED != 0) == is_tiered);
+        Vec::from_iter(others.map(|(&whom, entry)| {
+            let entry = with_revision(entry, revision);
+            Action::SetSubject { whom, entry }
+        }))
+    };
     plan.actions = comes;
-    for (whom, entry) in subjects
-        .iter()
-        .filter(|(whom, entry)| is_other(whom, entry))
-    {
-        let (whom, entry) = (*whom, with_revision(entry, revision));
-        plan.actions.push(Action::SetSubject { whom, entry });
-    }
+    plan.actions.extend(set(true));
+    plan.actions.extend(blocks);
+    plan.actions.extend(set(false));
     plan.actions.extend(flagged);
+    plan.actions.extend(cleared);
+    let gone = held.subjects.keys();
+    let gone = gone.filter(|whom| !subjects.contains_key(whom));
+    plan.actions
+        .extend(gone.map(|&whom| Action::RemoveSubject { whom }));
+    if goes
+        .iter()
+        .any(|one| matches!(one, Action::RemoveMatch { .. }))
+    {
+        plan.actions.push(Action::AwaitPrograms);
+    }
     plan.actions.extend(goes);
     if narrows {
         for (&whom, entry) in &subjects {
@@ -346,16 +410,11 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
             plan.actions.push(Action::SetSubject { whom, entry });
         }
     }
-    plan.actions.extend(cleared);
-    let gone = held.subjects.keys();
-    let gone = gone.filter(|whom| !subjects.contains_key(whom));
-    plan.actions
-        .extend(gone.map(|&whom| Action::RemoveSubject { whom }));
     plan.actions.extend(settled);
     plan
 }
 
-/// The planned changes of `policies`, `policy_blocks` and `identities`.
+/// The planned changes of `policies`, `policy_tiers` and `identities`.
 #[derive(Default)]
 struct Steps {
     comes: Vec<Action>,
@@ -365,6 +424,8 @@ struct Steps {
     narrows: bool,
     /// Subjects whose rules or blocks do not fit their map.
     full: BTreeSet<u64>,
+    /// The flags of all other subjects.
+    flags: BTreeMap<u64, u32>,
     left_out: LeftOut,
 }
 
@@ -377,20 +438,20 @@ impl Steps {
     }
 
     /// Cuts off the subjects whose address blocks do not fit.
-    fn fit_blocks(&mut self, desired: &Desired, held: &Held) {
-        let subjects = desired.subjects.iter();
-        let subjects = subjects.map(|(identity, one)| (blocks::prefixes_of(one), *identity));
+    fn fit_blocks(&mut self, subjects: &[(u64, &Arc<Subject>)], held: &Held) {
+        let subjects = subjects.iter();
+        let subjects = subjects.map(|&(identity, one)| (blocks::prefixes_of(one), identity, one));
         let mut subjects = Vec::from_iter(subjects);
-        subjects.sort_by_key(|(prefixes, _)| prefixes.len());
+        subjects.sort_by_key(|(prefixes, ..)| prefixes.len());
         let mut room = Room::new(trie_capacity(maps::POLICY_BLOCKS_MAX), held.blocks.len());
         let mut shared = BTreeSet::new();
-        for (prefixes, identity) in subjects {
+        for (prefixes, identity, subject) in subjects {
             let own = Vec::from_iter(prefixes.into_iter().filter(|one| !shared.contains(one)));
             let new = own.iter().filter(|one| !held.blocks.contains_key(one));
             if room.take(own.len(), new.count()) {
                 shared.extend(own);
             } else {
-                self.cut_off("address blocks", identity, &desired.subjects[&identity]);
+                self.cut_off("address blocks", identity, subject);
             }
         }
     }
@@ -422,10 +483,16 @@ impl Steps {
         });
     }
 
-    fn rules(&mut self, desired: &Desired, held: &Held, classes: &Arc<Classes>) {
+    fn rules(
+        &mut self,
+        desired: &Desired,
+        held: &Held,
+        plain: &[(u64, &Arc<Subject>)],
+        classes: &Arc<Classes>,
+    ) {
         const NONE: &BTreeMap<RulePrefix, u64> = &BTreeMap::new();
         let capacity = trie_capacity(maps::POLICIES_MAX);
-        let mut subjects = Vec::from_iter(desired.subjects.iter().map(|(&identity, subject)| {
+        let mut subjects = Vec::from_iter(plain.iter().map(|&(identity, subject)| {
             let whole = held.whole.get(&identity);
             let is_written = whole.is_some_and(|source| source.is(subject, classes));
             (identity, subject, is_written)
@@ -436,6 +503,7 @@ impl Steps {
             let before = held.rules.get(&identity).unwrap_or(NONE);
             let mut wanted = BTreeMap::new();
             if !self.full.contains(&identity) {
+                self.flags.insert(identity, isolation(subject));
                 if is_written && room.take(before.len(), 0) {
                     continue;
                 }
@@ -448,60 +516,75 @@ impl Steps {
                     None => self.cut_off("policy rules", identity, subject),
                 }
             }
-            self.change(
+            let (set, removed) = self.change(
                 before,
                 &wanted,
                 |&prefix, &rule| Action::Allow { prefix, rule },
                 |&prefix| Action::Forbid { prefix },
             );
+            self.comes.extend(set);
+            self.goes.extend(removed);
             if !self.full.contains(&identity) {
                 let source = Source {
                     subject: Arc::clone(subject),
                     classes: Arc::clone(classes),
+                    seed: desired.seed,
+                    flags: isolation(subject),
                 };
                 self.settled.push(Action::Settle { identity, source });
             }
         }
+        let plain = BTreeSet::from_iter(plain.iter().map(|(identity, _)| identity));
         for (identity, before) in &held.rules {
-            if !desired.subjects.contains_key(identity) {
+            if !plain.contains(identity) {
                 let prefixes = before.keys();
                 let gone = prefixes.map(|&prefix| Action::Forbid { prefix });
                 self.goes.extend(gone);
-                // No new revision is needed: these pods have another identity now, or are no longer
-                // subjects.
+                // No new revision is needed: these pods have a new entry in `subjects`, or none.
             }
         }
     }
 
+    fn identities(
+        &mut self,
+        held: &Held,
+        before: &BTreeMap<(u32, Address), u64>,
+        now: &BTreeMap<(u32, Address), u64>,
+    ) {
+        let (set, removed) = self.change(
+            before,
+            now,
+            |&at, &identity| Action::SetIdentity { at, identity },
+            |&at| Action::RemoveIdentity { at },
+        );
+        // A rule may deny the new identity of an address.
+        let mut subjects = held.subjects.values();
+        self.narrows |= !set.is_empty() && subjects.any(|entry| entry.flags & SUBJECT_TIERED != 0);
+        self.comes.extend(set.into_iter().chain(removed));
+    }
+
+    /// The actions that set entries, and those that remove entries in the reverse order of their keys.
     fn change<K: Ord, V: PartialEq>(
         &mut self,
         held: &BTreeMap<K, V>,
         wanted: &BTreeMap<K, V>,
         set: impl Fn(&K, &V) -> Action,
         remove: impl Fn(&K) -> Action,
-    ) {
+    ) -> (Vec<Action>, Vec<Action>) {
+        let mut comes = Vec::new();
         for (key, value) in wanted {
             match held.get(key) {
                 Some(before) if before == value => continue,
                 Some(_) => self.narrows = true,
                 None => {}
             }
-            self.comes.push(set(key, value));
+            comes.push(set(key, value));
         }
         let gone = held.keys().rev();
-        let gone = gone.filter(|key| !wanted.contains_key(key));
-        let before = self.goes.len();
-        self.goes.extend(gone.map(remove));
-        self.narrows |= self.goes.len() > before;
+        let goes = Vec::from_iter(gone.filter(|key| !wanted.contains_key(key)).map(remove));
+        self.narrows |= !goes.is_empty();
+        (comes, goes)
     }
-}
-
-fn set_identity(&at: &(u32, Address), &identity: &u64) -> Action {
-    Action::SetIdentity { at, identity }
-}
-
-fn remove_identity(&at: &(u32, Address)) -> Action {
-    Action::RemoveIdentity { at }
 }
 
 fn standing(desired: &Desired, pod: &LocalPod, identities: &Identities<'_>) -> Standing {
@@ -515,15 +598,14 @@ fn standing(desired: &Desired, pod: &LocalPod, identities: &Identities<'_>) -> S
         };
     };
     let subject = desired.subjects.get(&identity);
-    let isolates = |subject: &Arc<Subject>| subject.isolates_ingress || subject.isolates_egress;
-    if subject.is_some_and(isolates) {
+    if subject.is_some_and(|subject| isolation(subject) != 0 || subject.is_tiered()) {
         Standing::Subject(identity)
     } else {
         Standing::Free
     }
 }
 
-fn subject_entry(identity: u64, subject: &Subject) -> SubjectEntry {
+fn isolation(subject: &Subject) -> u32 {
     let mut flags = 0;
     if subject.isolates_ingress {
         flags |= SUBJECT_ISOLATED_INGRESS;
@@ -531,11 +613,7 @@ fn subject_entry(identity: u64, subject: &Subject) -> SubjectEntry {
     if subject.isolates_egress {
         flags |= SUBJECT_ISOLATED_EGRESS;
     }
-    SubjectEntry {
-        identity: identity_words(identity),
-        flags,
-        ..SubjectEntry::default()
-    }
+    flags
 }
 
 impl Held {
@@ -565,6 +643,24 @@ impl Held {
                     self.rules.remove(&subject_of(prefix));
                 }
             }
+            Action::SetMatch { prefix, value } => {
+                let identity = identity_of(prefix.1.subject);
+                self.whole.remove(&identity);
+                self.tiers
+                    .entry(identity)
+                    .or_default()
+                    .insert(*prefix, *value);
+            }
+            Action::RemoveMatch { prefix } => {
+                let identity = identity_of(prefix.1.subject);
+                self.whole.remove(&identity);
+                let entries = self.tiers.entry(identity).or_default();
+                entries.remove(prefix);
+                if entries.is_empty() {
+                    self.tiers.remove(&identity);
+                }
+            }
+            Action::AwaitPrograms => {}
             Action::Settle { identity, source } => {
                 self.whole.insert(*identity, source.clone());
             }
@@ -591,7 +687,7 @@ impl Held {
 }
 
 fn subject_of((key, _): &RulePrefix) -> u64 {
-    fairlead_dataplane_common::identity_of(key.subject)
+    identity_of(key.subject)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use fairlead_plan::policies::{Action, Held};
 use super::Tables;
 use super::access::{absent_is_fine, insert, remove};
 use super::error::Error;
+use crate::kernel::sys;
 
 impl Tables {
     /// Reads the policy maps. The result's list of local pods is left empty.
@@ -28,6 +29,12 @@ impl Tables {
             of_subject
                 .or_default()
                 .insert((key.data(), key.prefix_len()), identity_of(words));
+        }
+        for entry in self.policy_tiers.iter() {
+            let (key, value) = entry.map_err(Error::of("read", names::POLICY_TIERS))?;
+            let of_subject = held.tiers.entry(identity_of(key.data().subject));
+            let prefix = (Reverse(key.prefix_len()), key.data());
+            of_subject.or_default().insert(prefix, value);
         }
         for subject in self.subjects.iter() {
             let (whom, entry) = subject.map_err(Error::of("read", names::SUBJECTS))?;
@@ -69,6 +76,20 @@ impl Tables {
                 let (key, bits) = *prefix;
                 let removed = self.policies.remove(&Key::new(bits, key));
                 absent_is_fine(removed, names::POLICIES)
+            }
+            Action::SetMatch { prefix, value } => {
+                let (Reverse(bits), key) = *prefix;
+                let written = self.policy_tiers.insert(&Key::new(bits, key), value, 0);
+                written.map_err(Error::of("write", names::POLICY_TIERS))
+            }
+            Action::RemoveMatch { prefix } => {
+                let (Reverse(bits), key) = *prefix;
+                let removed = self.policy_tiers.remove(&Key::new(bits, key));
+                absent_is_fine(removed, names::POLICY_TIERS)
+            }
+            Action::AwaitPrograms => {
+                sys::wait_for_programs();
+                Ok(())
             }
             Action::Settle { .. } => Ok(()),
             Action::SetSubject { whom, entry } => {

@@ -309,12 +309,13 @@ impl Subject {
         }
     }
 
-    /// Decides on a connection with the subject's own node, other than to its DNS. Only an admin rule can deny it,
+    /// Decides on a connection with the subject's own node, other than to its DNS. Only a rule can deny it,
     /// and only if the subject opens it.
     pub fn decide_for_own_node(&self, connection: &Connection<'_>) -> Decision<'_> {
-        let rule = self.decide(connection).rule.filter(|rule| {
-            rule.is_egress && rule.tier == Tier::Admin && rule.action == RuleAction::Deny
-        });
+        let rule = self
+            .decide(connection)
+            .rule
+            .filter(|rule| rule.is_egress && rule.action == RuleAction::Deny);
         Decision {
             is_allowed: rule.is_none(),
             rule,

@@ -88,13 +88,13 @@ pub(super) fn prefixes_of(subject: &Subject) -> BTreeSet<BlockPrefix> {
     prefixes
 }
 
-fn key(range: IpNetwork) -> BlockPrefix {
+pub(super) fn key(range: IpNetwork) -> BlockPrefix {
     let family = if range.is_ipv4() { 96 } else { 0 };
     let bits = family + u32::from(range.prefix());
     (Reverse(bits), range.network().into())
 }
 
-fn everything() -> [IpNetwork; 2] {
+pub(super) fn everything() -> [IpNetwork; 2] {
     let v4 = IpNetwork::new(Ipv4Addr::UNSPECIFIED.into(), 0);
     let v6 = IpNetwork::new(Ipv6Addr::UNSPECIFIED.into(), 0);
     [v4, v6].map(|range| range.expect("zero is a prefix length"))

@@ -74,7 +74,7 @@ fn peers(rule: &Rule, classes: &Classes) -> Vec<(u8, u64)> {
 }
 
 /// A rule's port prefixes: protocol, port, and prefix length over the whole key.
-fn ports(rule: &Rule) -> Vec<(u8, u16, u32)> {
+pub(super) fn ports(rule: &Rule) -> Vec<(u8, u16, u32)> {
     if rule.ports.is_empty() {
         return vec![(0, 0, PolicyKey::PEER_BITS)];
     }

@@ -1,7 +1,7 @@
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, identity_of, protocol,
+    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, protocol,
 };
 use fairlead_proto::node as proto;
 
@@ -144,10 +144,10 @@ fn rule(peers: &[u64], blocks: &[(&str, &[&str])], ports: &[(u8, u32, u32)]) -> 
         });
     proto::PolicyRule {
         policy: "shop/web".to_owned(),
-        anyone: false,
         identities: peers.to_vec(),
         blocks: blocks.collect(),
         ports: ports.collect(),
+        ..proto::PolicyRule::default()
     }
 }
 

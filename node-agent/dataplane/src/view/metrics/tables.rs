@@ -34,6 +34,7 @@ pub(crate) fn planned(state: &State) -> Result<Vec<Fill>, Error> {
     let (growing, policies) = (TableSizes::used_in(observed), &observed.policies);
     let frontends = observed.frontends(observed.active()).iter().count();
     let rules = policies.rules.values().map(|rules| rules.len()).sum();
+    let tiers = policies.tiers.values().map(|table| table.len()).sum();
     // Slot 0 of `services`, `backends` and `nodes` is never given out.
     #[rustfmt::skip]
     let all = vec![
@@ -52,6 +53,7 @@ pub(crate) fn planned(state: &State) -> Result<Vec<Fill>, Error> {
         (names::FLOATING, observed.floating.len(), names::FLOATING_MAX),
         (names::IDENTITIES, policies.identities.len(), names::IDENTITIES_MAX),
         (names::POLICIES, rules, names::POLICIES_MAX),
+        (names::POLICY_TIERS, tiers, names::POLICY_TIERS_MAX),
         (names::POLICY_BLOCKS, policies.blocks.len(), names::POLICY_BLOCKS_MAX),
     ];
     Ok(all)

@@ -1,0 +1,304 @@
+//! Decides on a flow of a subject with cluster rules, names or audit mode.
+//! [`fairlead_dataplane_common::tiers`] describes the table.
+//!
+//! The state of a decision is in [`Inquiry`] and not on the stack. The verifier does not track a map's
+//! content, so the paths through the lookups merge again.
+
+use aya_ebpf::maps::lpm_trie::Key;
+use fairlead_dataplane_common::tiers::{
+    self, ACCEPT, DENY, HAS_ANYONE, HAS_BLOCKS, HAS_IDENTITIES, HAS_NAMES, Kind, Match,
+    NODE_DNS_PORT, PASS, SUBJECT_AUDITED, SUBJECT_CHECKS_NODE, TAG_MASK, UNKNOWN_POD, VIEW_AUDITED,
+    VIEW_EGRESS, Value,
+};
+use fairlead_dataplane_common::{
+    Address, BEGUN_BY_PEER, DropReason, EndpointKey, ROUTE_LOCAL, ROUTE_PODS, RULE_DENIED, RuleKey,
+    SubjectEntry, identity_words, named, protocol,
+};
+
+use super::{BACKEND, KNOWN, MAY_PICK, MIDWAY, RECORD, count, identity, is_for_cluster_ip};
+use crate::maps::{POLICY_FLOWS, POLICY_TIERS};
+use crate::verdict::{Pack, Packed};
+use crate::{kernel, lookup, observe, scratch, track};
+
+/// A result of [`judge`] that is no tag: the rules must decide on a backend of the flow's ClusterIP.
+pub(super) const PICK: u32 = TAG_MASK + 1;
+
+/// The flow that is being decided, and the matches so far.
+#[repr(C)]
+pub(crate) struct Inquiry {
+    /// The orders of the matches for [`Self::tag`], the admin tier's in the upper half.
+    tag_order: u64,
+    key: Key<tiers::Key>,
+    /// The subject's flags.
+    flags: u32,
+    peer: EndpointKey,
+    identity: [u32; 2],
+    /// Whether `identity` is valid.
+    is_pod: u32,
+    /// Whether the peer is the subject's own node, from which only a rule can keep it.
+    is_node: u32,
+    /// Whether the peer is a backend of the flow's ClusterIP.
+    is_backend: u32,
+    /// The flow's protocol and port, see [`tiers::ports`].
+    ports: u32,
+    /// The time by which names expire.
+    now: u32,
+    /// The tag of the name that the flow was opened for, or 0.
+    former_tag: u32,
+    /// The tag of the first name that matches, or 0.
+    tag: u32,
+    best: Value,
+}
+
+/// Decides on the saved flow with `peer` at its other end. The lowest bit of `request` names the initiator.
+/// Returns [`PICK`], or the tag for the flow's entry.
+#[inline(never)]
+pub(super) fn judge(subject: &SubjectEntry, peer: &Address, port_be: u16, request: u32) -> Packed {
+    try_judge(subject, peer, port_be, request).pack()
+}
+
+#[inline(always)]
+fn try_judge(
+    subject: &SubjectEntry,
+    peer: &Address,
+    port_be: u16,
+    request: u32,
+) -> Result<u32, DropReason> {
+    let view = !request & BEGUN_BY_PEER;
+    const _: () = assert!(BEGUN_BY_PEER == VIEW_EGRESS);
+    if subject.flags & (tiers::all_flags(view) | tiers::all_flags(view | VIEW_AUDITED)) == 0 {
+        return Ok(0);
+    }
+    let inquiry = inquiry().ok_or(DropReason::PolicyUnknown)?;
+    let flow = track::current_flow()?;
+    let is_node = lookup::config()?.is_own(peer);
+    if is_node {
+        let is_dns = port_be == NODE_DNS_PORT.to_be()
+            && matches!(flow.protocol, protocol::TCP | protocol::UDP);
+        if view != VIEW_EGRESS || is_dns || subject.flags & SUBJECT_CHECKS_NODE == 0 {
+            return Ok(0);
+        }
+    } else if peer.difference(&flow.source) == 0 {
+        return Ok(0);
+    }
+    inquiry.is_node = is_node.into();
+    inquiry.key.prefix_len = tiers::Key::BITS;
+    inquiry.key.data.subject = subject.identity;
+    inquiry.flags = subject.flags;
+    inquiry.peer = EndpointKey {
+        address: *peer,
+        vpc: flow.vpc,
+    };
+    inquiry.ports = tiers::ports(flow.protocol, port_be);
+    inquiry.is_backend = request & BACKEND;
+    if prepare(inquiry, request) == PICK {
+        return Ok(PICK);
+    }
+    if decide(inquiry, view) == DENY {
+        if request & BACKEND != 0 && may_pick(request) {
+            return Ok(PICK);
+        }
+        count_matches(inquiry, view, DENY);
+        return Err(reason(view));
+    }
+    count_matches(inquiry, view, ACCEPT);
+    if inquiry.flags & SUBJECT_AUDITED != 0 {
+        if inquiry.tag != 0 {
+            inquiry.tag_order = 0;
+        }
+        let verdict = decide(inquiry, view | VIEW_AUDITED);
+        count_matches(inquiry, view | VIEW_AUDITED, verdict);
+        if verdict == DENY {
+            observe::audited(reason(view));
+        }
+    }
+    Ok(inquiry.tag & TAG_MASK)
+}
+
+#[inline(always)]
+fn may_pick(request: u32) -> bool {
+    request & (MAY_PICK | RECORD | BEGUN_BY_PEER) == MAY_PICK | RECORD
+}
+
+#[inline(always)]
+fn reason(view: u32) -> DropReason {
+    match view & VIEW_EGRESS {
+        0 => DropReason::PolicyIngress,
+        _ => DropReason::PolicyEgress,
+    }
+}
+
+/// Finds the peer's identity and the flow's former name. Returns [`PICK`] or 0.
+#[inline(never)]
+fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
+    let Ok(flow) = track::current_flow() else {
+        return 0;
+    };
+    inquiry.is_pod = 1;
+    if let Some(identity) = identity(flow, &inquiry.peer.address) {
+        inquiry.identity = identity;
+    } else if request & BACKEND == 0 && may_pick(request) && is_for_cluster_ip(flow) {
+        // A rule may deny the backend, so the ClusterIP alone allows nothing.
+        return PICK;
+    } else {
+        let route = lookup::route(flow.vpc, inquiry.peer.address);
+        let is_pod = route.is_some_and(|route| matches!(route.kind, ROUTE_LOCAL | ROUTE_PODS));
+        inquiry.is_pod = (is_pod && (flow.vpc == 0 || !super::is_from_outside(flow))).into();
+        inquiry.identity = identity_words(UNKNOWN_POD);
+    }
+    (inquiry.tag, inquiry.former_tag, inquiry.tag_order) = (0, 0, u64::MAX);
+    // A segment from the middle of a connection opens none, so even an expired name matches it.
+    inquiry.now = 0;
+    if request & (MIDWAY | KNOWN) != MIDWAY {
+        inquiry.now = named::ticks(kernel::coarse_ns());
+    }
+    if request & KNOWN != 0
+        && let Some(entry) = POLICY_FLOWS.get_ptr(&*flow)
+    {
+        // SAFETY: the kernel keeps a removed element readable until the program has ended.
+        inquiry.former_tag = unsafe { (*entry).seen_ns } as u32 & TAG_MASK;
+    }
+    0
+}
+
+/// Finds the first matches of one view. Returns [`ACCEPT`] or [`DENY`].
+#[inline(never)]
+fn decide(inquiry: &mut Inquiry, view: u32) -> u32 {
+    inquiry.best = Value::NONE;
+    let has = |inquiry: &Inquiry, what: u32| inquiry.flags >> tiers::has_shift(view) & what != 0;
+    if has(inquiry, HAS_ANYONE) {
+        consult(inquiry, view, Kind::Anyone, 0, 0);
+    }
+    if has(inquiry, HAS_IDENTITIES) && inquiry.is_pod != 0 {
+        let [high, low] = inquiry.identity;
+        consult(inquiry, view, Kind::Identity, high, low);
+    }
+    if has(inquiry, HAS_BLOCKS) {
+        inquiry.key.data.data = inquiry.peer.address.words;
+        let class = class(inquiry, view);
+        if class != 0 {
+            consult(inquiry, view, Kind::Class, 0, class);
+        }
+        if inquiry.is_backend != 0 && inquiry.flags & tiers::isolation(view) != 0 {
+            consult_cluster_ip(inquiry, view);
+        }
+    }
+    if has(inquiry, HAS_NAMES) {
+        consult_names(inquiry, view);
+    }
+    let admin = inquiry.best.admin.action();
+    if admin < PASS {
+        return admin;
+    }
+    let lower = inquiry.best.lower.action();
+    if lower < PASS {
+        lower
+    } else if inquiry.flags & tiers::isolation(view) != 0 && inquiry.is_node == 0 {
+        DENY
+    } else {
+        ACCEPT
+    }
+}
+
+/// The class of the address in the inquiry's key, or 0.
+#[inline(always)]
+fn class(inquiry: &mut Inquiry, view: u32) -> u32 {
+    inquiry.key.data.scope = tiers::scope(inquiry.flags, view, Kind::Address);
+    POLICY_TIERS.get(&inquiry.key).map_or(0, Value::class)
+}
+
+/// Lets the namespace's rules match the ClusterIP itself, as they do for a subject without tiers.
+#[inline(never)]
+fn consult_cluster_ip(inquiry: &mut Inquiry, view: u32) -> u32 {
+    let Ok(flow) = track::current_flow() else {
+        return 0;
+    };
+    inquiry.key.data.data = flow.destination.words;
+    let class = class(inquiry, view);
+    let ports = tiers::ports(flow.protocol, flow.destination_port_be);
+    inquiry.key.data.scope = tiers::scope(inquiry.flags, view, Kind::Class);
+    inquiry.key.data.data = [0, class, ports, 0];
+    if let Some(value) = POLICY_TIERS.get(&inquiry.key) {
+        keep_first(&mut inquiry.best.lower, &value.lower);
+    }
+    0
+}
+
+#[inline(never)]
+fn consult_names(inquiry: &mut Inquiry, view: u32) -> u32 {
+    if inquiry.former_tag != 0 {
+        consult(inquiry, view, Kind::Tag, 0, inquiry.former_tag);
+    }
+    let Some(patterns) = crate::named::patterns(&inquiry.peer) else {
+        return 0;
+    };
+    for slot in &patterns.slots {
+        if slot.until == 0 {
+            break;
+        }
+        if slot.until > inquiry.now {
+            let [high, low] = slot.pattern;
+            consult(inquiry, view, Kind::Pattern, high, low);
+        }
+    }
+    0
+}
+
+/// Adds the matches for one way to know the peer.
+#[inline(never)]
+fn consult(inquiry: &mut Inquiry, view: u32, kind: Kind, high: u32, low: u32) -> u32 {
+    inquiry.key.data.scope = tiers::scope(inquiry.flags, view, kind);
+    inquiry.key.data.data = [high, low, inquiry.ports, 0];
+    let Some(value) = POLICY_TIERS.get(&inquiry.key) else {
+        return 0;
+    };
+    keep_first(&mut inquiry.best.admin, &value.admin);
+    keep_first(&mut inquiry.best.lower, &value.lower);
+    let order = u64::from(value.admin.order) << 32 | u64::from(value.lower.order);
+    if kind as u32 >= Kind::Pattern as u32 && order < inquiry.tag_order {
+        (inquiry.tag, inquiry.tag_order) = (tiers::tag([high, low]), order);
+    }
+    0
+}
+
+#[inline(always)]
+fn keep_first(best: &mut Match, other: &Match) {
+    if other.order < best.order {
+        *best = *other;
+    }
+}
+
+/// Counts the connection for the rules that led to `verdict`.
+#[inline(never)]
+fn count_matches(inquiry: &Inquiry, view: u32, verdict: u32) -> u32 {
+    if inquiry.is_node != 0 && verdict == ACCEPT {
+        return 0;
+    }
+    let Value { admin, lower } = &inquiry.best;
+    let mut key = RuleKey {
+        subject: tiers::counted_as(inquiry.key.data.subject, view),
+        rule: admin.rule,
+    };
+    if admin.order != Match::NONE.order {
+        count(&key);
+    }
+    if admin.action() < PASS {
+        return 0;
+    }
+    if lower.order != Match::NONE.order {
+        key.rule = lower.rule;
+    } else if verdict == DENY {
+        key.rule = [RULE_DENIED, view & VIEW_EGRESS];
+    } else {
+        return 0;
+    }
+    count(&key);
+    0
+}
+
+#[inline(always)]
+fn inquiry() -> Option<&'static mut Inquiry> {
+    let scratch = scratch::get()?;
+    // SAFETY: the element is this CPU's own, and programs of one CPU do not interleave here.
+    Some(unsafe { &mut (*scratch).inquiry })
+}

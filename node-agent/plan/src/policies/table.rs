@@ -1,0 +1,261 @@
+//! Compiles the ordered rules of a tiered subject into the entries of `policy_tiers`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use fairlead_dataplane_common::tiers::{
+    self, HAS_ANYONE, HAS_BLOCKS, HAS_IDENTITIES, HAS_NAMES, Key, Kind, Match, SUBJECT_AUDITED,
+    SUBJECT_CHECKS_NODE, SUBJECT_TIERED, UNKNOWN_POD, VERSION_SHIFT, VIEW_AUDITED, VIEW_EGRESS,
+    Value,
+};
+use fairlead_dataplane_common::{Address, PolicyKey, identity_words};
+
+use super::{BlockPrefix, TierPrefix, blocks, names, rules};
+use crate::desired::{Block, Peers, Rule, RuleAction, Subject, Tier};
+
+/// A protocol, a port, and the number of their bits that count. A prefix sorts before those that it contains.
+type PortPrefix = (u8, u16, u32);
+
+/// A subject's table.
+#[derive(Debug)]
+pub(super) struct Table {
+    /// The subject's flags, with the table's version.
+    pub(super) flags: u32,
+    pub(super) entries: BTreeMap<TierPrefix, Value>,
+}
+
+/// The inputs of a table.
+#[derive(Clone, Copy)]
+pub(super) struct Inputs<'a> {
+    pub(super) identity: u64,
+    pub(super) enforced: &'a Subject,
+    pub(super) audited: Option<&'a Subject>,
+    pub(super) seed: &'a [u64; 2],
+}
+
+impl Table {
+    /// Compiles version 0 of a table. Gives up beyond `count_max` entries, because one policy can name billions.
+    pub(super) fn of(inputs: Inputs<'_>, count_max: usize) -> Option<Self> {
+        let mut table = Self {
+            flags: SUBJECT_TIERED | inputs.audited.map_or(0, |_| SUBJECT_AUDITED),
+            entries: BTreeMap::new(),
+        };
+        let audited = inputs.audited.map(|subject| (VIEW_AUDITED, subject));
+        for (mode, subject) in [(0, inputs.enforced)].into_iter().chain(audited) {
+            for view in [mode, mode | VIEW_EGRESS] {
+                table.add_view(inputs, subject, view, count_max)?;
+            }
+        }
+        Some(table)
+    }
+
+    /// The same table of version 0 under another version.
+    pub(super) fn with_version(self, version: u8) -> Self {
+        let bits = u32::from(version) << VERSION_SHIFT;
+        let entries = self.entries.into_iter().map(|((length, mut key), value)| {
+            key.scope |= bits;
+            ((length, key), value)
+        });
+        Self {
+            flags: self.flags | bits,
+            entries: entries.collect(),
+        }
+    }
+
+    fn add_view(
+        &mut self,
+        inputs: Inputs<'_>,
+        subject: &Subject,
+        view: u32,
+        count_max: usize,
+    ) -> Option<()> {
+        let is_egress = view & VIEW_EGRESS != 0;
+        let rules = Vec::from_iter(subject.rules_in_force(is_egress));
+        if subject.isolates(is_egress) {
+            self.flags |= tiers::isolation(view);
+        }
+        if is_egress && rules.iter().any(|rule| rule.action == RuleAction::Deny) {
+            self.flags |= SUBJECT_CHECKS_NODE;
+        }
+        let key = |kind, data| Key {
+            subject: identity_words(inputs.identity),
+            scope: tiers::scope(0, view, kind),
+            data,
+        };
+        let mut peers = peers(&rules, inputs.seed, view);
+        let mut classes = HashMap::from([(Vec::new(), 0)]);
+        for ((Reverse(bits), address), matching) in ranges(&rules) {
+            let next = classes.len() as u32;
+            let class = *classes.entry(matching).or_insert(next);
+            let prefix = (
+                Reverse(Key::SCOPE_BITS + bits),
+                key(Kind::Address, address.words),
+            );
+            self.entries.insert(prefix, Value::of_class(class));
+        }
+        let classes = classes.into_iter().filter(|(_, class)| *class != 0);
+        peers.extend(classes.map(|(matching, class)| ((Kind::Class, class.into()), matching)));
+        // The identities of one selector match the same rules.
+        let mut compiled = HashMap::new();
+        for ((kind, peer), matching) in &peers {
+            let has = match kind {
+                Kind::Anyone => HAS_ANYONE,
+                Kind::Identity => HAS_IDENTITIES,
+                Kind::Address | Kind::Class => HAS_BLOCKS,
+                Kind::Pattern | Kind::Tag => HAS_NAMES,
+            };
+            self.flags |= has << tiers::has_shift(view);
+            let is_unknown = (*kind, *peer) == (Kind::Identity, UNKNOWN_POD);
+            let ports = compiled.entry((matching, is_unknown));
+            let ports = ports.or_insert_with(|| by_port(&rules, matching, is_unknown));
+            let [high, low] = identity_words(*peer);
+            for &((protocol, port, bits), value) in &*ports {
+                let data = [high, low, tiers::ports(protocol, port.to_be()), 0];
+                let prefix = (Reverse(Key::PEER_BITS + bits), key(*kind, data));
+                self.entries.insert(prefix, value);
+            }
+            if self.entries.len() > count_max {
+                return None;
+            }
+        }
+        Some(())
+    }
+}
+
+/// A measure of a table's size, which takes no time to compute.
+pub(super) fn weight(subject: &Subject) -> usize {
+    let of_rule = |rule: &Rule| {
+        let peers = match &rule.peers {
+            Peers::Anyone => 1,
+            Peers::Some {
+                identities,
+                blocks,
+                names,
+            } => identities.len() + blocks.len() + names.len(),
+        };
+        peers * rule.ports.len().max(1)
+    };
+    subject.rules.iter().map(of_rule).sum::<usize>() + subject.audited.as_deref().map_or(0, weight)
+}
+
+/// The positions of the rules that match each peer, except for classes of addresses.
+fn peers(rules: &[&Rule], seed: &[u64; 2], view: u32) -> BTreeMap<(Kind, u64), Vec<usize>> {
+    let mut peers = BTreeMap::<_, Vec<_>>::new();
+    for (position, rule) in rules.iter().enumerate() {
+        let mut add = |kind, peer| peers.entry((kind, peer)).or_default().push(position);
+        let Peers::Some {
+            identities, names, ..
+        } = &rule.peers
+        else {
+            add(Kind::Anyone, 0);
+            continue;
+        };
+        for identity in identities.iter().filter(|one| **one != UNKNOWN_POD) {
+            add(Kind::Identity, *identity);
+        }
+        let is_enforced = view & VIEW_AUDITED == 0;
+        if is_enforced && rule.action != RuleAction::Accept && !identities.is_empty() {
+            add(Kind::Identity, UNKNOWN_POD);
+        }
+        for id in names.iter().map(|pattern| names::id(seed, pattern)) {
+            add(Kind::Pattern, id);
+            add(Kind::Tag, tiers::tag(identity_words(id)).into());
+        }
+    }
+    peers
+}
+
+/// The positions of the rules that match the addresses whose longest prefix is the key.
+fn ranges(rules: &[&Rule]) -> BTreeMap<BlockPrefix, Vec<usize>> {
+    let mut starts = BTreeMap::<BlockPrefix, Vec<(usize, &Block)>>::new();
+    for (position, rule) in rules.iter().enumerate() {
+        let Peers::Some { blocks, .. } = &rule.peers else {
+            continue;
+        };
+        for block in blocks {
+            let start = starts.entry(blocks::key(block.range)).or_default();
+            start.push((position, block));
+            for part in &block.except {
+                starts.entry(blocks::key(*part)).or_default();
+            }
+        }
+    }
+    if !starts.is_empty() {
+        // The map stores IPv4 inside IPv6, but ::/0 must not match IPv4 addresses.
+        starts
+            .entry(blocks::key(blocks::everything()[0]))
+            .or_default();
+    }
+    let matching = |&(Reverse(bits), address): &BlockPrefix| {
+        let at = |bits| (Reverse(bits), address.masked(&Address::mask(bits)));
+        let covers = |range| {
+            let prefix @ (Reverse(length), _) = blocks::key(range);
+            length <= bits && at(length) == prefix
+        };
+        let around = (0..=bits)
+            .filter_map(|bits| starts.get(&at(bits)))
+            .flatten();
+        let around = around.filter(|(_, block)| {
+            block.range.is_ipv4() == address.is_v4() && !block.except.iter().copied().any(covers)
+        });
+        let mut positions = Vec::from_iter(around.map(|(position, _)| *position));
+        positions.sort_unstable();
+        positions.dedup();
+        positions
+    };
+    starts
+        .keys()
+        .map(|prefix| (*prefix, matching(prefix)))
+        .collect()
+}
+
+/// The first matches at each port among the rules at `positions`. The trie yields only the longest prefix, so each
+/// includes the matches of the shorter ones. If `denies`, every rule counts as a denial.
+fn by_port(rules: &[&Rule], positions: &[usize], denies: bool) -> Vec<(PortPrefix, Value)> {
+    let first = |one: Value, other: Value| Value {
+        admin: one.admin.min(other.admin),
+        lower: one.lower.min(other.lower),
+    };
+    let mut own = BTreeMap::new();
+    for &position in positions {
+        let rule = rules[position];
+        let action = match rule.action {
+            _ if denies => tiers::DENY,
+            RuleAction::Accept => tiers::ACCEPT,
+            RuleAction::Deny => tiers::DENY,
+            RuleAction::Pass => tiers::PASS,
+        };
+        let mut value = Value::NONE;
+        let of_tier = match rule.tier {
+            Tier::Admin => &mut value.admin,
+            Tier::Namespace | Tier::Baseline => &mut value.lower,
+        };
+        *of_tier = Match::new(position as u32, action, identity_words(rule.id));
+        for (protocol, port, bits) in rules::ports(rule) {
+            let best = own.entry((protocol, port, bits - PolicyKey::PEER_BITS));
+            best.and_modify(|best| *best = first(*best, value))
+                .or_insert(value);
+        }
+    }
+    let (mut all, mut around) = (Vec::new(), Vec::<(PortPrefix, Value)>::new());
+    for (prefix, value) in own {
+        while around
+            .last()
+            .is_some_and(|(outer, _)| !contains(*outer, prefix))
+        {
+            around.pop();
+        }
+        let outer = around.last().map_or(Value::NONE, |(_, value)| *value);
+        let value = first(outer, value);
+        if value != outer {
+            around.push((prefix, value));
+            all.push((prefix, value));
+        }
+    }
+    all
+}
+
+fn contains(outer: PortPrefix, inner: PortPrefix) -> bool {
+    let number = |(protocol, port, _): PortPrefix| u32::from(protocol) << 16 | u32::from(port);
+    outer.2 <= inner.2 && (number(outer) ^ number(inner)) >> (24 - outer.2) == 0
+}
