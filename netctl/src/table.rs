@@ -10,6 +10,7 @@ pub(crate) struct Column<T> {
     heading: &'static str,
     cell: fn(&T) -> String,
     wide: bool,
+    sparse: bool,
 }
 
 /// A column that is always shown.
@@ -18,6 +19,7 @@ pub(crate) const fn column<T>(heading: &'static str, cell: fn(&T) -> String) -> 
         heading,
         cell,
         wide: false,
+        sparse: false,
     }
 }
 
@@ -27,6 +29,17 @@ pub(crate) const fn wide<T>(heading: &'static str, cell: fn(&T) -> String) -> Co
         heading,
         cell,
         wide: true,
+        sparse: false,
+    }
+}
+
+/// A column that is shown only if some row has a value in it.
+pub(crate) const fn sparse<T>(heading: &'static str, cell: fn(&T) -> String) -> Column<T> {
+    Column {
+        heading,
+        cell,
+        wide: false,
+        sparse: true,
     }
 }
 
@@ -52,6 +65,7 @@ pub(crate) fn table<T>(columns: &[Column<T>], rows: &[T], is_wide: bool) -> Stri
     let columns: Vec<&Column<T>> = columns
         .iter()
         .filter(|column| is_wide || !column.wide)
+        .filter(|column| !column.sparse || rows.iter().any(|row| (column.cell)(row) != "-"))
         .collect();
     let mut lines = vec![
         columns

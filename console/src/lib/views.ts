@@ -77,7 +77,7 @@ export interface FlowRecord {
   to: Peer;
   protocol: string | number | null;
   port: number | null;
-  verdict: 'allowed' | 'denied';
+  verdict: 'allowed' | 'audited' | 'denied';
   policies: string[];
   packets: number;
   bytes: number;

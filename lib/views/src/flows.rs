@@ -97,6 +97,8 @@ named_enum! {
         Forwarded = "forwarded",
         /// A program dropped the packet.
         Dropped = "dropped",
+        /// The packet went on, but a policy in audit mode would drop it.
+        Audited = "audited",
     }
 }
 

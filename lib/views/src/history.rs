@@ -80,7 +80,7 @@ pub struct Flow {
     pub port: Option<u16>,
     /// The decision at the counting end.
     pub verdict: Verdict,
-    /// The policies that allow the flow or, if it was denied, those that isolate the pod.
+    /// The policies that decide on the flow. If it is denied for want of a rule, those that isolate the pod.
     pub policies: Vec<String>,
 }
 
@@ -101,6 +101,8 @@ named_enum! {
     pub enum Verdict {
         /// A policy dropped the packets, or the pod's policies were not known yet.
         Denied = "denied",
+        /// The packets passed, but a policy in audit mode would drop them.
+        Audited = "audited",
         /// The packets passed.
         Allowed = "allowed",
     }

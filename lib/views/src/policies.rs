@@ -38,9 +38,34 @@ pub struct Subject {
     /// The rules, if a policy applies and the query names this subject.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<Vec<Rule>>,
+    /// The directions in which cluster rules apply.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cluster_rules: Vec<Direction>,
+    /// The effect that the policies in audit mode would have, if any selects the subject.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit: Option<Audit>,
 }
 
-/// A rule that allows connections.
+/// A subject as it would be if the policies in audit mode were enforced too.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Audit {
+    /// The sorted names of the policies in audit mode.
+    pub policies: Vec<String>,
+    /// Whether incoming connections would need a rule that allows them.
+    pub isolates_ingress: bool,
+    /// Whether outgoing connections would need a rule that allows them.
+    pub isolates_egress: bool,
+    /// The incoming connections that passed and would be denied.
+    pub denied_ingress: u64,
+    /// The outgoing connections that passed and would be denied.
+    pub denied_egress: u64,
+    /// All rules that would apply, if the query names this subject. They count the connections that passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<Vec<Rule>>,
+}
+
+/// A rule that applies. Those of one direction are listed in their order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rule {
@@ -48,12 +73,42 @@ pub struct Rule {
     pub direction: Direction,
     /// The policy that contains the rule.
     pub policy: String,
-    /// The allowed pods and address blocks, as text for people.
+    /// The pods, address blocks and names that match, as text for people.
     pub peers: Vec<String>,
-    /// The allowed ports, such as `TCP 80-89`.
+    /// The ports that match, such as `TCP 80-89`.
     pub ports: Vec<String>,
-    /// The connections that the rule has allowed.
+    /// The connections that the rule has decided on or passed.
     pub connections: u64,
+    /// The tier of a cluster rule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tier: Option<Tier>,
+    /// The action of a cluster rule. All other rules accept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<Action>,
+}
+
+named_enum! {
+    /// The tiers of rules, in the order in which they apply.
+    pub enum Tier {
+        /// Cluster rules that no namespace can override.
+        Admin = "Admin",
+        /// NetworkPolicies and NodePolicies.
+        Namespace = "Namespace",
+        /// Cluster rules for the directions that no other policy isolates.
+        Baseline = "Baseline",
+    }
+}
+
+named_enum! {
+    /// The effect of a [`Rule`] on the connections that it matches first.
+    pub enum Action {
+        /// They are allowed.
+        Accept = "Accept",
+        /// They are denied.
+        Deny = "Deny",
+        /// They skip the rest of the rule's tier.
+        Pass = "Pass",
+    }
 }
 
 named_enum! {

@@ -138,6 +138,8 @@ views! {
         port,
         /// If set, only denied flows.
         denied,
+        /// If set, only flows that a policy in audit mode would deny. With `denied`, both kinds.
+        audited,
     }
 
     /// The counters of every drop reason.

@@ -52,6 +52,7 @@ pub(crate) struct Options {
 enum Verdict {
     Forwarded,
     Dropped,
+    Audited,
 }
 
 impl Options {
@@ -68,6 +69,7 @@ impl Options {
         let verdict = self.verdict.map(|verdict| match verdict {
             Verdict::Forwarded => flows::Verdict::Forwarded,
             Verdict::Dropped => flows::Verdict::Dropped,
+            Verdict::Audited => flows::Verdict::Audited,
         });
         query::Events {
             sample: Some(self.sample.to_string()),
@@ -166,7 +168,7 @@ fn line(cells: &[String; 7]) -> String {
 fn cells(OnNode { body: event, node }: &OnNode<Event>, now: Duration) -> [String; 7] {
     let seen_at = now.saturating_sub(Duration::from_millis(event.age_ms));
     let verdict = match &event.drop_reason {
-        Some(reason) => format!("dropped, {reason}"),
+        Some(reason) => format!("{}, {reason}", event.verdict),
         None => event.verdict.to_string(),
     };
     [

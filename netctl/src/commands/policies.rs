@@ -3,7 +3,7 @@
 use anyhow::bail;
 use fairlead_views::{
     merge::{self, OnNode},
-    policies::{Direction, NODE, Subject},
+    policies::{Action, Direction, NODE, Rule, Subject, Tier},
     query,
 };
 use serde::Serialize;
@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::{
     output::Output,
     source::Source,
-    table::{Column, cell, column, print_rows, wide},
+    table::{Column, cell, column, print_rows, sparse, wide},
 };
 
 const PODS: &[Column<SubjectRow>] = &[
@@ -21,6 +21,10 @@ const PODS: &[Column<SubjectRow>] = &[
     column("EGRESS", |row| cell(&row.egress)),
     column("POLICIES", |row| cell(&row.subject.policies)),
     column("DENIED", |row| cell(&row.denied)),
+    sparse("IN AUDIT", |row| {
+        cell(&row.subject.audit.as_ref().map(|audit| &audit.policies))
+    }),
+    sparse("AUDITED", |row| cell(&row.audited)),
     wide("VPC", |row| cell(&row.subject.vpc)),
     wide("ADDRESSES", |row| cell(&row.subject.addresses)),
     wide("IDENTITY", |row| cell(&row.subject.identity)),
@@ -30,6 +34,9 @@ const PODS: &[Column<SubjectRow>] = &[
 const RULES: &[Column<OnNode<RuleRow>>] = &[
     column("NODE", |row| cell(&row.node)),
     column("DIRECTION", |row| cell(&row.body.direction)),
+    sparse("MODE", |row| cell(&row.body.mode)),
+    sparse("TIER", |row| cell(&row.body.tier)),
+    sparse("ACTION", |row| cell(&row.body.action)),
     column("POLICY", |row| cell(&row.body.policy)),
     column("WITH", |row| cell(&row.body.peers)),
     column("PORTS", |row| cell(&row.body.ports)),
@@ -45,12 +52,22 @@ struct SubjectRow {
     ingress: &'static str,
     egress: &'static str,
     denied: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    audited: Option<u64>,
 }
 
 /// A rule, or the treatment of the traffic that no rule matches.
 #[derive(Serialize)]
 struct RuleRow {
     direction: Direction,
+    /// Set if the subject has a policy in audit mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mode: Option<&'static str>,
+    /// Set if the subject has cluster rules, like `action`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tier: Option<Tier>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    action: Option<Action>,
     #[serde(skip_serializing_if = "Option::is_none")]
     policy: Option<String>,
     peers: Vec<String>,
@@ -64,16 +81,21 @@ struct RuleRow {
 pub(crate) async fn list(source: &Source, output: Output) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     for OnNode { body, node } in merge::by_node(source.view(&query::Policies::default()).await?) {
-        let isolation = |is_isolated| match (body.is_cut_off, is_isolated) {
+        let isolation = |direction, is_isolated| match (body.is_cut_off, is_isolated) {
             (true, _) => "cut off",
             (false, true) => "isolated",
+            (false, false) if body.cluster_rules.contains(&direction) => "filtered",
             (false, false) => "open",
         };
         rows.push(SubjectRow {
             node,
-            ingress: isolation(body.isolates_ingress),
-            egress: isolation(body.isolates_egress),
+            ingress: isolation(Direction::Ingress, body.isolates_ingress),
+            egress: isolation(Direction::Egress, body.isolates_egress),
             denied: [body.denied_ingress, body.denied_egress].into_iter().sum(),
+            audited: body
+                .audit
+                .as_ref()
+                .map(|audit| audit.denied_ingress + audit.denied_egress),
             subject: body,
         });
     }
@@ -125,50 +147,110 @@ fn unknown(name: &str) -> String {
     }
 }
 
-/// Lists the rules of each direction, followed by a row for all other traffic.
+/// Lists the rules of each direction, followed by a row for all other traffic. If policies in audit mode would change a
+/// direction, the list that they would make follows.
 fn rules(subject: &Subject) -> Vec<RuleRow> {
     let mut rows = Vec::new();
-    for (direction, is_isolated, denied) in [
-        (
-            Direction::Ingress,
-            subject.isolates_ingress,
-            subject.denied_ingress,
-        ),
-        (
-            Direction::Egress,
-            subject.isolates_egress,
-            subject.denied_egress,
-        ),
-    ] {
-        let rest = |peers: &str| RuleRow {
-            direction,
-            policy: None,
-            peers: vec![peers.to_owned()],
-            ports: None,
-            connections: None,
-        };
+    for &direction in Direction::ALL {
+        let side = usize::from(direction == Direction::Egress);
         if subject.is_cut_off {
-            rows.push(rest("nobody but its node"));
-        } else if is_isolated {
-            let rules = subject.rules.iter().flatten();
-            let rules = rules.filter(|rule| rule.direction == direction).cloned();
-            rows.extend(rules.map(|rule| RuleRow {
-                direction,
-                policy: Some(rule.policy),
-                peers: rule.peers,
-                ports: Some(rule.ports),
-                connections: Some(rule.connections),
-            }));
-            rows.push(RuleRow {
-                policy: Some("denied".to_owned()),
-                connections: denied,
-                ..rest("all others")
-            });
-        } else {
-            rows.push(rest("anyone"));
+            rows.push(rest(direction, "nobody but its node"));
+            continue;
+        }
+        let mut add = |mode, rules: &Option<Vec<Rule>>, is_isolated, denied| {
+            let rules = rules
+                .iter()
+                .flatten()
+                .filter(|rule| rule.direction == direction);
+            let of_mode = listed(direction, &Vec::from_iter(rules), is_isolated, denied);
+            rows.extend(of_mode.into_iter().map(|row| RuleRow { mode, ..row }));
+        };
+        add(
+            subject.audit.as_ref().map(|_| "enforce"),
+            &subject.rules,
+            [subject.isolates_ingress, subject.isolates_egress][side],
+            [subject.denied_ingress, subject.denied_egress][side],
+        );
+        if let Some(audit) = &subject.audit {
+            let mut rules = audit.rules.iter().flatten();
+            if rules
+                .any(|rule| rule.direction == direction && audit.policies.contains(&rule.policy))
+            {
+                add(
+                    Some("audit"),
+                    &audit.rules,
+                    [audit.isolates_ingress, audit.isolates_egress][side],
+                    Some([audit.denied_ingress, audit.denied_egress][side]),
+                );
+            }
+        }
+    }
+    if rows
+        .iter()
+        .all(|row| row.tier.is_none_or(|tier| tier == Tier::Namespace))
+    {
+        for row in &mut rows {
+            (row.tier, row.action) = (None, None);
         }
     }
     rows
+}
+
+/// The rows of one direction. `denied` includes the connections that rules have denied.
+fn listed(
+    direction: Direction,
+    rules: &[&Rule],
+    is_isolated: bool,
+    denied: Option<u64>,
+) -> Vec<RuleRow> {
+    let mut rows = Vec::from_iter(rules.iter().map(|rule| RuleRow {
+        direction,
+        mode: None,
+        tier: rule.tier.or(Some(Tier::Namespace)),
+        action: rule.action.or(Some(Action::Accept)),
+        policy: Some(rule.policy.clone()),
+        peers: rule.peers.clone(),
+        ports: Some(rule.ports.clone()),
+        connections: Some(rule.connections),
+    }));
+    let denials = rules
+        .iter()
+        .filter(|rule| rule.action == Some(Action::Deny));
+    let by_rules: u64 = denials.map(|rule| rule.connections).sum();
+    rows.push(if is_isolated {
+        RuleRow {
+            action: Some(Action::Deny),
+            policy: Some("denied".to_owned()),
+            connections: denied.map(|all| all.saturating_sub(by_rules)),
+            ..rest(direction, "all others")
+        }
+    } else {
+        RuleRow {
+            action: Some(Action::Accept),
+            ..rest(
+                direction,
+                if rules.is_empty() {
+                    "anyone"
+                } else {
+                    "all others"
+                },
+            )
+        }
+    });
+    rows
+}
+
+fn rest(direction: Direction, peers: &str) -> RuleRow {
+    RuleRow {
+        direction,
+        mode: None,
+        tier: None,
+        action: None,
+        policy: None,
+        peers: vec![peers.to_owned()],
+        ports: None,
+        connections: None,
+    }
 }
 
 #[cfg(test)]
@@ -205,6 +287,41 @@ mod tests {
                 r#""ingress" "denied" 3"#,
                 r#""egress" null null"#
             ]
+        );
+    }
+
+    #[test]
+    fn tiers_and_audit_mode_get_columns_of_their_own() {
+        let deny = json!({
+            "direction": "egress", "policy": "guard", "peers": ["10.0.0.0/8"], "ports": [], "connections": 2,
+            "tier": "Admin", "action": "Deny",
+        });
+        let name = json!({
+            "direction": "egress", "policy": "shop/out", "peers": ["*.example.com"], "ports": ["TCP 443"], "connections": 4,
+        });
+        let pod = json!({
+            "isolatesIngress": false, "isolatesEgress": false, "deniedEgress": 2, "rules": [deny],
+            "audit": {
+                "policies": ["shop/out"], "isolatesIngress": false, "isolatesEgress": true,
+                "deniedIngress": 0, "deniedEgress": 9, "rules": [deny, name],
+            },
+        });
+        let pod = reply::<query::Policies>(json!([pod])).body.remove(0);
+        let rows = rules(&pod).into_iter().map(|body| OnNode {
+            body,
+            node: String::new(),
+        });
+        assert_eq!(
+            crate::table::table(&RULES[1..], &Vec::from_iter(rows), false),
+            "\
+DIRECTION   MODE      TIER        ACTION   POLICY     WITH            PORTS     CONNECTIONS
+ingress     enforce   -           Accept   -          anyone          -         -
+egress      enforce   Admin       Deny     guard      10.0.0.0/8      -         2
+egress      enforce   -           Accept   -          all others      -         -
+egress      audit     Admin       Deny     guard      10.0.0.0/8      -         2
+egress      audit     Namespace   Accept   shop/out   *.example.com   TCP 443   4
+egress      audit     -           Deny     denied     all others      -         7
+"
         );
     }
 

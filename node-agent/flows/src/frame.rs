@@ -6,8 +6,11 @@
 //! | 4 | the CRC-32 of that rest |
 //! | 8, 8 | the minute's start and end, in seconds since 1970 |
 //! | all others | a [`Body`] in postcard's encoding, deflated (RFC 1951) |
+//!
+//! If rows are audited, the list of their indexes follows the body. A reader that does not know the list ignores it, and
+//! takes those rows for allowed.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 use std::io::{Read, Write};
 use std::net::IpAddr;
@@ -129,7 +132,12 @@ impl Minute {
         };
         let times = [self.start, self.end].map(|time| time.as_second().to_le_bytes());
         let mut rest = DeflateEncoder::new(times.concat(), Compression::default());
-        let body = postcard::to_stdvec(&body).expect(IN_MEMORY);
+        let mut body = postcard::to_stdvec(&body).expect(IN_MEMORY);
+        let is_audited = |index: &usize| self.records[*index].flow.verdict == Verdict::Audited;
+        let audited = BTreeSet::from_iter((0..self.records.len()).filter(is_audited));
+        if !audited.is_empty() {
+            body.extend(postcard::to_stdvec(&audited).expect(IN_MEMORY));
+        }
         rest.write_all(&body).expect(IN_MEMORY);
         let rest = rest.finish().expect(IN_MEMORY);
         let header = [rest.len() as u32, crc32fast::hash(&rest)].map(u32::to_le_bytes);
@@ -164,7 +172,11 @@ impl<'a> Frame<'a> {
         DeflateDecoder::new(self.deflated)
             .read_to_end(&mut body)
             .ok()?;
-        let body: Body = postcard::from_bytes(&body).ok()?;
+        let (body, rest): (Body, _) = postcard::take_from_bytes(&body).ok()?;
+        let audited: BTreeSet<usize> = match rest {
+            [] => BTreeSet::new(),
+            rest => postcard::from_bytes(rest).ok()?,
+        };
         let peers = Vec::from_iter(body.peers.into_iter().map(|peer| {
             Arc::new(Peer {
                 namespace: peer.namespace,
@@ -174,7 +186,7 @@ impl<'a> Frame<'a> {
                 namespace_labels: peer.namespace_labels,
             })
         }));
-        let records = body.rows.into_iter().map(|row| {
+        let records = body.rows.into_iter().enumerate().map(|(index, row)| {
             let [packets, bytes, reply_packets, reply_bytes] = row.counts;
             let flow = Flow {
                 direction: if row.is_ingress {
@@ -191,6 +203,8 @@ impl<'a> Frame<'a> {
                 port: row.port,
                 verdict: if row.is_denied {
                     Verdict::Denied
+                } else if audited.contains(&index) {
+                    Verdict::Audited
                 } else {
                     Verdict::Allowed
                 },
@@ -245,6 +259,27 @@ mod tests {
             ..flow("db", "2001:db8::1", 0)
         }));
         assert_eq!(decode(&minute.encode()), Some(minute));
+    }
+
+    #[test]
+    fn audited_row_is_kept_and_older_readers_skip_its_mark() {
+        let audited = Flow {
+            verdict: Verdict::Audited,
+            ..flow("web", "db", 5432)
+        };
+        let minute = Minute {
+            start: at(0),
+            end: at(60),
+            records: vec![record(flow("192.0.2.7", "db", 5432)), record(audited)],
+            lost_packets: 0,
+        };
+        let bytes = minute.encode();
+        assert_eq!(decode(&bytes), Some(minute));
+        let mut body = Vec::new();
+        let mut inflated = DeflateDecoder::new(Frame::take(&mut &bytes[..]).unwrap().deflated);
+        inflated.read_to_end(&mut body).unwrap();
+        let body: Body = postcard::from_bytes(&body).unwrap();
+        assert!(!body.rows[1].is_denied);
     }
 
     #[test]

@@ -13,7 +13,7 @@ const OUTSIDE_SHARES: usize = 8;
 /// The summary of a client with more records than this keeps the client, and drops the ports.
 const FEW_RECORDS: usize = 16;
 /// The summaries of last resort: one for each direction and verdict.
-const LAST_SUMMARIES: usize = 4;
+const LAST_SUMMARIES: usize = Direction::ALL.len() * Verdict::ALL.len();
 
 /// The start, end and counts of each flow.
 #[derive(Clone, Debug, Default)]

@@ -129,7 +129,7 @@
                 <td
                   ><Status
                     state={flow.isDenied ? 'failing' : 'ok'}
-                    label={flow.isDenied ? 'denied' : 'allowed'}
+                    label={flow.isDenied ? 'denied' : flow.isAudited ? 'audited' : 'allowed'}
                   /></td
                 >
                 <td>{flow.policies.join(', ')}</td>

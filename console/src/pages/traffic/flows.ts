@@ -12,6 +12,8 @@ export interface Flow extends Pick<
 > {
   id: string;
   isDenied: boolean;
+  /** A policy in audit mode would deny it. */
+  isAudited: boolean;
   /** With the replies. */
   packets: number;
   bytes: number;
@@ -60,6 +62,7 @@ export function merged(records: FlowRecord[]): Flow[] {
           port,
           time,
           isDenied: verdict === 'denied',
+          isAudited: verdict === 'audited',
           policies: [...new Set(own.flatMap((one) => one.policies))].sort(),
           packets: total('packets') + total('replyPackets'),
           bytes: total('bytes') + total('replyBytes'),
@@ -74,8 +77,17 @@ export function merged(records: FlowRecord[]): Flow[] {
       );
     const isAllRefused =
       refused('packets') > 0 && received('packets') === 0 && sent('replyPackets') === 0;
+    // An end that audits a packet is the only one that knows, so its own count of allowed packets holds.
+    const ends = ['egress', 'ingress'];
+    const auditing = ends.filter((end) => sum(end, 'audited')('packets') > 0);
+    const allowed = (counter: Counter) =>
+      Math.min(passed(counter), ...auditing.map((end) => sum(end, 'allowed')(counter)));
+    const isAllAudited = auditing.length > 0 && allowed('packets') === 0;
     return [
-      ...(isAllRefused ? [] : describe('allowed', passed)),
+      ...describe('audited', (counter) =>
+        Math.max(...ends.map((end) => sum(end, 'audited')(counter))),
+      ),
+      ...(isAllRefused || isAllAudited ? [] : describe('allowed', allowed)),
       ...describe('denied', (counter) => kept(counter) + refused(counter)),
     ];
   });
@@ -111,9 +123,11 @@ export function flowEdge(flow: Flow): Edge {
     ? policies
       ? `denied: no rule of ${policies} allowed it`
       : "denied: the node did not know the pod's policies yet"
-    : policies
-      ? `allowed by ${policies}`
-      : 'allowed: no policy applied';
+    : flow.isAudited
+      ? `audited: ${policies} would deny it`
+      : policies
+        ? `allowed by ${policies}`
+        : 'allowed: no policy applied';
   const from = peerBox('from', flow.from).id;
   return {
     id: flow.id,

@@ -26,6 +26,8 @@ pub struct Filter {
     pub port: Option<u16>,
     /// Whether to select only denied flows.
     pub only_denied: bool,
+    /// Whether to select only audited flows. With `only_denied`, both kinds are selected.
+    pub only_audited: bool,
 }
 
 /// Selects clients or servers.
@@ -62,6 +64,7 @@ impl Filter {
             namespace: query.namespace.clone(),
             port: parse("port", query.port.as_deref())?,
             only_denied: query.denied.is_some(),
+            only_audited: query.audited.is_some(),
         };
         match filter.since.zip(filter.until) {
             Some((since, until)) if until <= since => {
@@ -76,6 +79,15 @@ impl Filter {
         self.since.is_none_or(|since| since < end) && self.until.is_none_or(|until| start < until)
     }
 
+    /// Whether flows with `verdict` are selected.
+    pub const fn selects(&self, verdict: Verdict) -> bool {
+        match verdict {
+            Verdict::Denied => self.only_denied || !self.only_audited,
+            Verdict::Audited => self.only_audited || !self.only_denied,
+            Verdict::Allowed => !self.only_denied && !self.only_audited,
+        }
+    }
+
     /// Whether `flow` meets all conditions but those on time.
     pub fn matches(&self, flow: &Flow) -> bool {
         let namespace = self.namespace.as_deref();
@@ -83,7 +95,7 @@ impl Filter {
             selector.is_none_or(|selector| selector.matches(peer, namespace))
         };
         let is_inside = |peer: &Peer| peer.namespace.as_deref() == namespace;
-        (!self.only_denied || flow.verdict == Verdict::Denied)
+        self.selects(flow.verdict)
             && (self.port.is_none() || self.port == flow.port)
             && (namespace.is_none() || is_inside(&flow.from) || is_inside(&flow.to))
             && selects(self.from.as_ref(), &flow.from)

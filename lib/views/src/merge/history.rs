@@ -27,7 +27,7 @@ pub struct MergedFlow {
     pub protocol: Option<NameOrNumber>,
     /// The server's port.
     pub port: Option<u16>,
-    /// `Denied` if either end denied the packets.
+    /// `Denied` if either end denied the packets, and otherwise `Audited` if either would.
     pub verdict: Verdict,
     /// The client's deciding policies.
     pub egress_policies: BTreeSet<String>,
@@ -43,7 +43,7 @@ pub struct MergedFlow {
 /// A record, and the node that has it.
 type Seen<'a> = (&'a str, &'a Record);
 
-/// One item for each flow and verdict. Denied flows come first, then those with the most bytes.
+/// One item for each flow and verdict. Denied flows come first, then audited ones, each by their bytes.
 pub fn flow_history(replies: &[OnNode<History>]) -> Vec<MergedFlow> {
     let mut flows: BTreeMap<_, Vec<Seen<'_>>> = BTreeMap::new();
     for OnNode { body, node } in replies {
@@ -61,16 +61,17 @@ pub fn flow_history(replies: &[OnNode<History>]) -> Vec<MergedFlow> {
     }
     let mut merged = Vec::new();
     for seen in flows.values() {
-        let (allowed, denied) = counts(seen);
+        let (allowed, audited, denied) = counts(seen);
         merged.extend(allowed.and_then(|counts| describe(seen, Verdict::Allowed, counts)));
+        merged.extend(describe(seen, Verdict::Audited, audited));
         merged.extend(describe(seen, Verdict::Denied, denied));
     }
     merged.sort_by_key(|flow| (flow.verdict, Reverse(flow.counts.all_bytes())));
     merged
 }
 
-/// The allowed packets of one flow, if it has any, and its denied ones.
-fn counts(seen: &[Seen<'_>]) -> (Option<Counts>, Counts) {
+/// The allowed packets of one flow, if it has any, its audited ones and its denied ones.
+fn counts(seen: &[Seen<'_>]) -> (Option<Counts>, Counts, Counts) {
     let sum = |direction: Direction, verdict: Verdict| {
         let records = seen.iter().map(|(_, record)| *record);
         let records =
@@ -90,8 +91,19 @@ fn counts(seen: &[Seen<'_>]) -> (Option<Counts>, Counts) {
     let is_all_refused = refused.packets > 0 && received.packets == 0 && sent.reply_packets == 0;
     // The larger count is right if some nodes of either end gave no reply.
     let allowed = (!is_all_refused).then(|| passed.zip(received, u64::max));
+    let [at_client, at_server] =
+        [Direction::Egress, Direction::Ingress].map(|end| sum(end, Verdict::Audited));
+    // An end that audits a packet is the only one that knows, so its own count of allowed packets holds.
+    let allowed = match (at_client.all_packets() > 0, at_server.all_packets() > 0) {
+        (false, false) => allowed,
+        (true, false) => allowed.map(|_| passed),
+        (false, true) => allowed.map(|_| received),
+        (true, true) => allowed.map(|_| passed.zip(received, u64::min)),
+    };
+    let is_audited = at_client.all_packets() + at_server.all_packets() > 0;
     (
-        allowed,
+        allowed.filter(|counts| !is_audited || counts.all_packets() > 0),
+        at_client.zip(at_server, u64::max),
         refused.plus(sum(Direction::Egress, Verdict::Denied)),
     )
 }
@@ -124,7 +136,7 @@ fn describe(seen: &[Seen<'_>], verdict: Verdict, counts: Counts) -> Option<Merge
 #[cfg(test)]
 mod tests {
     use Direction::{Egress, Ingress};
-    use Verdict::{Allowed, Denied};
+    use Verdict::{Allowed, Audited, Denied};
 
     use super::*;
     use crate::history::Flow;
@@ -172,7 +184,16 @@ mod tests {
     #[test]
     fn packet_counts_once_under_its_final_verdict() {
         let sent = (Egress, Allowed, 10, 8);
-        let cases: [(&[Count], &[Merged]); 7] = [
+        let cases: [(&[Count], &[Merged]); 10] = [
+            (&[sent, (Ingress, Audited, 10, 8)], &[(Audited, 10, 8)]),
+            (
+                &[(Egress, Audited, 10, 8), (Ingress, Audited, 10, 8)],
+                &[(Audited, 10, 8)],
+            ),
+            (
+                &[sent, (Ingress, Allowed, 4, 3), (Ingress, Audited, 6, 5)],
+                &[(Audited, 6, 5), (Allowed, 4, 3)],
+            ),
             (&[sent], &[(Allowed, 10, 8)]),
             (&[sent, (Ingress, Allowed, 10, 8)], &[(Allowed, 10, 8)]),
             (

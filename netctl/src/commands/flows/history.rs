@@ -54,6 +54,9 @@ pub(crate) struct Options {
     /// Only flows that policies denied.
     #[arg(long)]
     denied: bool,
+    /// Only flows that policies in audit mode would deny. With --denied, both kinds.
+    #[arg(long)]
+    audited: bool,
     /// Only flows with an end in this namespace, which also holds the workloads of --from and --to.
     #[arg(long, short)]
     namespace: Option<String>,
@@ -69,15 +72,18 @@ pub(crate) async fn run(source: &Source, options: Options, output: Output) -> an
         namespace: options.namespace,
         port: options.port.map(|port| port.to_string()),
         denied: options.denied.then(query::yes).flatten(),
+        audited: options.audited.then(query::yes).flatten(),
     };
-    Filter::parse(&query).map_err(|problem| anyhow!("--{problem}"))?;
+    let filter = Filter::parse(&query).map_err(|problem| anyhow!("--{problem}"))?;
     let replies = source.view(&query).await?;
     for OnNode { body, node } in &replies {
         for gap in gaps(body) {
             eprintln!("warning: node {node}: {gap}");
         }
     }
-    let flows = merge::flow_history(&replies);
+    let mut flows = merge::flow_history(&replies);
+    // An older agent ignores `audited`.
+    flows.retain(|flow| filter.selects(flow.verdict));
     // A deleted namespace may still have flows.
     if flows.is_empty()
         && let Some(namespace) = &query.namespace

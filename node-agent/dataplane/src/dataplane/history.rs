@@ -35,7 +35,7 @@ impl Dataplane {
         };
         sys::wait_for_programs();
         let bank = maps.take(left)?;
-        let directory = self.state().take_directory();
+        let directory = self.state().take_directory(bank.counts.keys());
         let mut namer = Namer::new(&directory);
         let counts = bank.counts.iter();
         let flows = counts.filter_map(|(key, counts)| Some((namer.flow(key)?, *counts)));

@@ -1,7 +1,9 @@
 use std::cmp::Reverse;
 
 use aya::maps::lpm_trie::Key;
-use fairlead_dataplane_common::{EndpointKey, RuleKey, identity_of, identity_words, maps as names};
+use fairlead_dataplane_common::{
+    Address, EndpointKey, RuleKey, identity_of, identity_words, maps as names,
+};
 use fairlead_plan::policies::{Action, Held};
 
 use super::Tables;
@@ -98,6 +100,15 @@ impl Tables {
             Action::RemoveSubject { whom } => remove(&mut self.subjects, names::SUBJECTS, whom),
             Action::WritePod { pod } => self.set_pod(pod),
         }
+    }
+
+    /// The ids of the name patterns that an address was resolved for, and that last beyond `ticks`.
+    pub(crate) fn patterns_at(&self, vpc: u32, address: Address, ticks: u32) -> Vec<u64> {
+        // The entry exists only after an answer of the DNS.
+        let patterns = self.policy_names.get(&EndpointKey { address, vpc }, 0);
+        let slots = patterns.unwrap_or_default().slots.into_iter();
+        let live = slots.filter(|slot| slot.until > ticks);
+        live.map(|slot| identity_of(slot.pattern)).collect()
     }
 
     /// The number of connections that a rule has decided for the identity `subject`. `rule` is a

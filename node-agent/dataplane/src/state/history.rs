@@ -1,9 +1,11 @@
 //! Remembers pods that have gone, until flow history has named their last packets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::mem;
 use std::sync::Arc;
 
+use fairlead_dataplane_common::Address;
+use fairlead_dataplane_common::history::{Key, SERVES};
 use fairlead_plan::desired::{Changes, Desired, Endpoint, Subject};
 use fairlead_plan::policies::LocalPod;
 use fairlead_types::VpcId;
@@ -38,6 +40,8 @@ pub(crate) struct Directory {
     pub(crate) local: BTreeMap<u32, KnownPod>,
     /// Departed pods of any node, by namespace and name.
     pub(crate) departed: BTreeMap<(String, String), Arc<Endpoint>>,
+    /// The name patterns of the servers' addresses, by VPC and address.
+    pub(crate) resolved: HashMap<(u32, Address), Vec<String>>,
 }
 
 impl State {
@@ -73,15 +77,23 @@ impl State {
         }
     }
 
-    /// The directory for one drain. A departed pod is in two of them, because packets may still be on their way.
-    pub(crate) fn take_directory(&mut self) -> Directory {
+    /// The directory for the `keys` of one drain. A departed pod is in two of them, because packets may still be on their way.
+    pub(crate) fn take_directory<'a>(&mut self, keys: impl Iterator<Item = &'a Key>) -> Directory {
         let pods = self.observed.policies.pods.iter();
         let present = Vec::from_iter(pods.map(|(interface, pod)| (*interface, self.known(pod))));
         let recent = mem::take(&mut self.departed[0]);
         let mut all = mem::replace(&mut self.departed[1], recent.clone());
         all.local.extend(recent.local.into_iter().chain(present));
         all.endpoints.extend(recent.endpoints);
+        let servers = keys.filter(|key| !key.has(SERVES)).filter_map(|key| {
+            Some((
+                all.local.get(&key.interface())?.pod.entries.vpc,
+                key.address(),
+            ))
+        });
         Directory {
+            // A connection may outlive the answer that allowed it.
+            resolved: self.resolved(servers, 0),
             desired: self.desired.clone().unwrap_or_default(),
             local: all.local,
             departed: all.endpoints,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use fairlead_dataplane_common::bandwidth::{POD_LIMITS_EGRESS, POD_LIMITS_INGRESS};
-use fairlead_dataplane_common::{POD_REDIRECTS, POD_SUBJECT};
+use fairlead_dataplane_common::{Address, POD_REDIRECTS, POD_SUBJECT};
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::Desired;
 use fairlead_plan::entries::PodEntries;
@@ -114,6 +114,23 @@ impl State {
     /// assigned to it are left out: the control plane has forgotten them on purpose.
     pub(crate) fn cut_off(&self) -> watch::Receiver<BTreeMap<(String, String), CutOff>> {
         self.cut_off.subscribe()
+    }
+
+    /// The name patterns of each of `places` that has any, if they last beyond `ticks`.
+    pub(crate) fn resolved(
+        &self,
+        places: impl Iterator<Item = (u32, Address)>,
+        ticks: u32,
+    ) -> HashMap<(u32, Address), Vec<String>> {
+        let patterns = self.desired.iter().flat_map(policies::names::patterns);
+        let patterns: HashMap<u64, String> = patterns.map(|(text, id)| (id, text)).collect();
+        let places = places.take_while(|_| !patterns.is_empty());
+        let resolved = places.filter_map(|(vpc, address)| {
+            let ids = self.loaded.tables.patterns_at(vpc, address, ticks);
+            let texts = Vec::from_iter(ids.iter().filter_map(|id| patterns.get(id).cloned()));
+            (!texts.is_empty()).then_some(((vpc, address), texts))
+        });
+        resolved.collect()
     }
 
     fn follow_policies(&mut self) -> Result<(), Error> {

@@ -1,10 +1,13 @@
-//! Explains which policy allows a flow, or that none does.
+//! Explains which policy decides on a flow.
 
+use std::iter;
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::FlowKey;
-use fairlead_plan::desired::{Desired, Endpoint};
+use fairlead_dataplane_common::tiers::NODE_DNS_PORT;
+use fairlead_dataplane_common::{FlowKey, named, protocol};
+use fairlead_plan::desired::{Connection, Decision, Desired, Endpoint, Rule, Subject, Tier};
 
+use crate::kernel::sys;
 use crate::state::State;
 
 /// Returns one sentence for each end of the flow whose policies this node holds.
@@ -12,29 +15,99 @@ pub(super) fn describe(state: &State, flow: &FlowKey) -> Vec<String> {
     let Some(desired) = &state.desired else {
         return Vec::new();
     };
+    let now = sys::coarse_now().unwrap_or_default();
+    let server = iter::once((flow.vpc, flow.destination));
+    let resolved = state.resolved(server, named::ticks(now.as_nanos() as u64));
+    let patterns = Vec::from_iter(resolved.values().flatten().map(String::as_str));
     let (from, to) = (flow.source.into(), flow.destination.into());
     let said = [(from, to, true), (to, from, false)].map(|(own, peer, is_egress)| {
         let (name, own) = pod_at(desired, flow.vpc, own)?;
         let subject = desired.subjects.get(&own.identity)?;
-        let (direction, is_isolated) = if is_egress {
-            ("egress", subject.isolates_egress)
-        } else {
-            ("ingress", subject.isolates_ingress)
+        let connection = Connection {
+            is_egress,
+            identity: pod_at(desired, flow.vpc, peer).map(|(_, peer)| peer.identity),
+            address: peer,
+            patterns: &patterns,
+            protocol: flow.protocol,
+            port: u16::from_be(flow.destination_port_be),
         };
-        let identity = pod_at(desired, flow.vpc, peer).map(|(_, peer)| peer.identity);
-        let port = u16::from_be(flow.destination_port_be);
-        let mut rules = subject.rules.iter();
-        let rule = rules.find(|rule| {
-            rule.is_egress == is_egress && rule.allows(identity, peer, flow.protocol, port)
-        });
-        let decision = match rule {
-            _ if !is_isolated => "no policy isolates it".to_owned(),
-            Some(rule) => format!("allowed by {}", rule.policy),
-            None => "denied: policies isolate it, and none allows this".to_owned(),
-        };
-        Some(format!("{direction} of {name}: {decision}"))
+        let direction = if is_egress { "egress" } else { "ingress" };
+        let (is_allowed, mut text) = explain(desired, subject, &connection);
+        if let Some(audited) = subject.audited.as_deref().filter(|_| is_allowed)
+            && let (false, audit) = explain(desired, audited, &connection)
+        {
+            text = format!("{text}; with the policies in audit mode: {audit}");
+        }
+        Some(format!("{direction} of {name}: {text}"))
     });
     said.into_iter().flatten().collect()
+}
+
+/// Decides on a pod's connection as the programs do.
+pub(super) fn decide<'a>(
+    desired: &Desired,
+    subject: &'a Subject,
+    connection: &Connection<'_>,
+) -> Decision<'a> {
+    if !is_own_node(desired, connection.address) {
+        return subject.decide(connection);
+    }
+    let has_dns = matches!(connection.protocol, protocol::TCP | protocol::UDP);
+    if has_dns && connection.port == NODE_DNS_PORT {
+        return Decision {
+            is_allowed: true,
+            rule: None,
+            passed_by: None,
+        };
+    }
+    subject.decide_for_own_node(connection)
+}
+
+fn is_own_node(desired: &Desired, address: IpAddr) -> bool {
+    let own = desired.own();
+    own.is_some_and(|(_, node)| node.addresses().any(|own| own == address))
+}
+
+/// Whether the connection is allowed, and why.
+fn explain(desired: &Desired, subject: &Subject, connection: &Connection<'_>) -> (bool, String) {
+    let decision = decide(desired, subject, connection);
+    let name = |rule: &Rule| {
+        let pattern = rule
+            .names()
+            .iter()
+            .find(|name| connection.patterns.contains(&name.as_str()));
+        let pattern = pattern
+            .map(|pattern| format!(" for {pattern}"))
+            .unwrap_or_default();
+        // `netctl policy show` lists a policy's rules in this order.
+        let own = subject
+            .rules_in_force(rule.is_egress)
+            .filter(|one| one.policy == rule.policy);
+        let number = 1 + own.take_while(|one| one.id != rule.id).count();
+        match rule.tier {
+            Tier::Admin => format!("{} (Admin, rule {number}){pattern}", rule.policy),
+            Tier::Namespace => format!("{}{pattern}", rule.policy),
+            Tier::Baseline => format!("{} (Baseline, rule {number}){pattern}", rule.policy),
+        }
+    };
+    let mut rules = subject.rules_in_force(connection.is_egress);
+    let mut text = match (decision.is_allowed, decision.rule) {
+        (true, Some(rule)) => format!("allowed by {}", name(rule)),
+        (false, Some(rule)) => format!("denied by {}", name(rule)),
+        (true, None) if is_own_node(desired, connection.address) => {
+            "allowed: the peer is its own node".to_owned()
+        }
+        (true, None) => "no policy isolates it".to_owned(),
+        (false, None) => "denied: policies isolate it, and none allows this".to_owned(),
+    };
+    if let Some(rule) = decision.passed_by {
+        text = format!("passed by {}, then {text}", name(rule));
+    }
+    let is_unresolved = connection.patterns.is_empty() && connection.identity.is_none();
+    if !decision.is_allowed && is_unresolved && rules.any(|rule| !rule.names().is_empty()) {
+        text.push_str(" (the node's DNS has not lately given this address for a rule's name)");
+    }
+    (decision.is_allowed, text)
 }
 
 fn pod_at(desired: &Desired, vpc: u32, address: IpAddr) -> Option<(String, &Endpoint)> {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-use fairlead_dataplane_common::{DropReason, FlowEvent, OBSERVED_FROM_POD};
+use fairlead_dataplane_common::{DropReason, FlowEvent, OBSERVED_FROM_POD, OBSERVED_IN_AUDIT};
 use fairlead_plan::desired::{DEFAULT_NETWORK, Desired};
 use fairlead_types::VpcId;
 use fairlead_views::flows::{Event, Verdict, matches_pod};
@@ -30,9 +30,13 @@ pub(crate) fn events(
         let reason = DropReason::from_number(event.reason);
         let verdict = if event.reason == 0 {
             Verdict::Forwarded
+        } else if event.hook == OBSERVED_IN_AUDIT {
+            Verdict::Audited
         } else {
             Verdict::Dropped
         };
+        let is_from_pod = event.hook == OBSERVED_FROM_POD
+            || verdict == Verdict::Audited && reason == Some(DropReason::PolicyEgress);
         let end = |address: IpAddr, port_be: u16| {
             let name = pods.get(&(flow.vpc, address)).map(String::as_str);
             let name = name.or_else(|| nodes.get(&address).copied());
@@ -59,7 +63,7 @@ pub(crate) fn events(
             let age = now.as_nanos().saturating_sub(u128::from(event.seen_ns));
             Event {
                 age_ms: u64::try_from(age / 1_000_000).unwrap_or(u64::MAX),
-                seen: if event.hook == OBSERVED_FROM_POD {
+                seen: if is_from_pod {
                     "from pod".to_owned()
                 } else {
                     "arriving".to_owned()

@@ -5,11 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use fairlead_dataplane_common::history::{ANY_PEER, ANY_PORT, DENIED, Key, SERVES};
-use fairlead_plan::desired::{Endpoint, RouteTarget, Subject};
+use fairlead_plan::desired::{Connection, Decision, Endpoint, RouteTarget, Subject, Tier};
 use fairlead_types::VpcId;
 use fairlead_views::history::{Direction, Flow, Peer, Verdict};
 use ipnetwork::IpNetwork;
 
+use super::allowed;
 use super::names::protocol_name;
 use crate::state::history::{Directory, KnownPod};
 
@@ -92,7 +93,7 @@ impl<'a> Namer<'a> {
             None => self.end(vpc, address),
         });
         let subject = known.and_then(|known| known.subject.as_deref());
-        let policies = subject.map(|subject| self.policies(subject, key, other.as_ref(), port));
+        let (verdict, policies) = self.verdict(subject, key, other.as_ref(), (vpc, port));
         let other = other.map_or_else(|| Arc::clone(&self.others), |end| end.peer);
         let (direction, from, to) = match key.has(SERVES) {
             true => (Direction::Ingress, other, own),
@@ -104,37 +105,76 @@ impl<'a> Namer<'a> {
             to,
             protocol: (!key.has(ANY_PORT)).then(|| protocol_name(key.protocol())),
             port: (port != 0).then_some(port),
-            verdict: match key.has(DENIED) {
-                true => Verdict::Denied,
-                false => Verdict::Allowed,
-            },
-            policies: policies.unwrap_or_default(),
+            verdict,
+            policies,
         })
     }
 
-    /// The policies that allow a flow with `other` at `port`, or that isolate the pod from a denied one.
-    fn policies(
+    /// The verdict on a flow with `other` at `port`, and the policies behind it. The programs count audited packets
+    /// as allowed, so that audit mode costs no packet anything.
+    fn verdict(
         &self,
-        subject: &Subject,
+        subject: Option<&Subject>,
         key: &Key,
         other: Option<&End>,
-        port: u16,
-    ) -> Vec<String> {
+        (vpc, port): (VpcId, u16),
+    ) -> (Verdict, Vec<String>) {
+        let counted = match key.has(DENIED) {
+            true => Verdict::Denied,
+            false => Verdict::Allowed,
+        };
+        let Some(subject) = subject else {
+            return (counted, Vec::new());
+        };
         let is_egress = !key.has(SERVES);
+        let deniers = |subject: &Subject, decision: Option<Decision<'_>>| match decision
+            .filter(|one| !one.is_allowed)
+            .and_then(|one| one.rule)
+        {
+            Some(rule) => vec![rule.policy.clone()],
+            None => subject.policies(is_egress, |rule| rule.tier == Tier::Namespace),
+        };
+        let Some(end) = other.filter(|_| !key.has(ANY_PORT)) else {
+            let policies = key.has(DENIED).then(|| deniers(subject, None));
+            return (counted, policies.unwrap_or_default());
+        };
+        let patterns = self.directory.resolved.get(&(vpc.0, end.address.into()));
+        let patterns = Vec::from_iter(patterns.into_iter().flatten().map(String::as_str));
+        let connection = Connection {
+            is_egress,
+            identity: end.identity,
+            address: end.address,
+            patterns: &patterns,
+            protocol: key.protocol(),
+            port,
+        };
+        let desired = &self.directory.desired;
+        let decision = allowed::decide(desired, subject, &connection);
         if key.has(DENIED) {
-            return subject.policies(is_egress, |_| true);
+            return (counted, deniers(subject, Some(decision)));
         }
-        // A pod and its own node need no rule.
-        let own_node = self.directory.desired.own().map(|(_, node)| node);
-        let is_own_node =
-            |end: &End| own_node.is_some_and(|node| node.addresses().any(|own| own == end.address));
-        match other {
-            Some(end) if !key.has(ANY_PORT) && !is_own_node(end) => subject
-                .policies(is_egress, |rule| {
-                    rule.allows(end.identity, end.address, key.protocol(), port)
-                }),
-            Some(_) | None => Vec::new(),
+        // The rules decide on a backend, and the counter of a Service's address does not tell which.
+        let is_known = end.identity.is_some() || end.peer.address.is_some();
+        let own = self.directory.local.get(&key.interface());
+        let is_itself = own.is_some_and(|own| own.pod.entries.addresses.contains(&key.address()));
+        if let Some(audited) = subject
+            .audited
+            .as_deref()
+            .filter(|_| is_known && !is_itself)
+        {
+            let decision = allowed::decide(desired, audited, &connection);
+            if !decision.is_allowed {
+                return (Verdict::Audited, deniers(audited, Some(decision)));
+            }
         }
+        let policies = match decision.rule.filter(|_| decision.is_allowed) {
+            Some(rule) if rule.tier == Tier::Namespace => subject.policies(is_egress, |rule| {
+                rule.tier == Tier::Namespace && rule.matches(&connection)
+            }),
+            Some(rule) => vec![rule.policy.clone()],
+            None => Vec::new(),
+        };
+        (counted, policies)
     }
 
     /// The server and its port, if the pod has sent to a Service's own address. The backends' workload stands

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::{RULE_DENIED, identity_of};
-use fairlead_plan::desired::{Desired, NODE_IDENTITY, Peers, PortRange, Rule, Subject};
+use fairlead_dataplane_common::{RULE_DENIED, identity_of, identity_words, tiers};
+use fairlead_plan::desired::{
+    Desired, NODE_IDENTITY, Peers, PortRange, Rule, RuleAction, Subject, Tier,
+};
 use fairlead_plan::policies::LocalPod;
-use fairlead_views::policies::{self, Direction, NODE};
+use fairlead_views::policies::{self, Action, Audit, Direction, NODE};
 use fairlead_views::query;
 
 use super::names::protocol_name;
@@ -60,26 +62,85 @@ pub(crate) fn policies(
                 denied_ingress: None,
                 denied_egress: None,
                 rules: None,
+                cluster_rules: Vec::new(),
+                audit: None,
             };
             if let (Some(identity), Some(subject)) = (identity, subject) {
-                let denied = |is_egress: u32| {
-                    let rule = identity_of([RULE_DENIED, is_egress]);
-                    state.loaded.tables.connections_by(identity, rule)
+                let counted = Counted {
+                    state,
+                    identity,
+                    subject,
                 };
-                row.denied_ingress = Some(denied(0));
-                row.denied_egress = Some(denied(1));
-                if wanted.is_some() {
-                    let rules = subject.rules.iter();
-                    let rules = rules.map(|rule| {
-                        let connections = state.loaded.tables.connections_by(identity, rule.id);
-                        rule_row(desired, rule, connections)
-                    });
-                    row.rules = Some(rules.collect());
-                }
+                row.denied_ingress = Some(counted.denied(false));
+                row.denied_egress = Some(counted.denied(true));
+                row.rules = wanted.map(|_| counted.rules(desired));
+                let has_cluster_rules = |is_egress: &bool| {
+                    let mut rules = subject.rules_in_force(*is_egress);
+                    rules.any(|rule| rule.tier != Tier::Namespace)
+                };
+                let directions = [false, true].into_iter().filter(has_cluster_rules);
+                row.cluster_rules = directions.map(direction).collect();
+                row.audit = subject.audited.as_deref().map(|subject| {
+                    let words = tiers::counted_as(identity_words(identity), tiers::VIEW_AUDITED);
+                    let identity = identity_of(words);
+                    let counted = Counted {
+                        state,
+                        identity,
+                        subject,
+                    };
+                    let mut policies = policy_names(subject);
+                    policies.retain(|name| !row.policies.contains(name));
+                    Audit {
+                        policies,
+                        isolates_ingress: subject.isolates_ingress,
+                        isolates_egress: subject.isolates_egress,
+                        denied_ingress: counted.denied(false),
+                        denied_egress: counted.denied(true),
+                        rules: wanted.map(|_| counted.rules(desired)),
+                    }
+                });
             }
             row
         });
     rows.collect()
+}
+
+/// A subject's rules, and the identity under which the programs count for them.
+struct Counted<'a> {
+    state: &'a State,
+    identity: u64,
+    subject: &'a Subject,
+}
+
+impl Counted<'_> {
+    fn connections(&self, rule: u64) -> u64 {
+        self.state.loaded.tables.connections_by(self.identity, rule)
+    }
+
+    /// The connections that a rule or the isolation has denied.
+    fn denied(&self, is_egress: bool) -> u64 {
+        let rules = self.subject.rules_in_force(is_egress);
+        let rules = rules.filter(|rule| rule.action == RuleAction::Deny);
+        let isolation = identity_of([RULE_DENIED, is_egress.into()]);
+        let ids = rules.map(|rule| rule.id).chain([isolation]);
+        ids.map(|id| self.connections(id)).sum()
+    }
+
+    fn rules(&self, desired: &Desired) -> Vec<policies::Rule> {
+        let directions = [false, true].into_iter();
+        let rules = directions.flat_map(|is_egress| self.subject.rules_in_force(is_egress));
+        rules
+            .map(|rule| rule_row(desired, rule, self.connections(rule.id)))
+            .collect()
+    }
+}
+
+const fn direction(is_egress: bool) -> Direction {
+    if is_egress {
+        Direction::Egress
+    } else {
+        Direction::Ingress
+    }
 }
 
 /// Returns `namespace/name`, or the pod's address if its name is unknown.
@@ -106,12 +167,19 @@ fn policy_names(subject: &Subject) -> Vec<String> {
 }
 
 fn rule_row(desired: &Desired, rule: &Rule, connections: u64) -> policies::Rule {
+    let tier = match rule.tier {
+        Tier::Admin => Some(policies::Tier::Admin),
+        Tier::Namespace => None,
+        Tier::Baseline => Some(policies::Tier::Baseline),
+    };
     policies::Rule {
-        direction: if rule.is_egress {
-            Direction::Egress
-        } else {
-            Direction::Ingress
-        },
+        tier,
+        action: tier.map(|_| match rule.action {
+            RuleAction::Accept => Action::Accept,
+            RuleAction::Deny => Action::Deny,
+            RuleAction::Pass => Action::Pass,
+        }),
+        direction: direction(rule.is_egress),
         policy: rule.policy.clone(),
         peers: peers(desired, &rule.peers),
         ports: rule.ports.iter().map(port_text).collect(),
@@ -120,7 +188,12 @@ fn rule_row(desired: &Desired, rule: &Rule, connections: u64) -> policies::Rule 
 }
 
 fn peers(desired: &Desired, peers: &Peers) -> Vec<String> {
-    let Peers::Some { identities, blocks } = peers else {
+    let Peers::Some {
+        identities,
+        blocks,
+        names: patterns,
+    } = peers
+    else {
         return vec!["anyone".to_owned()];
     };
     let identities: BTreeSet<u64> = identities.iter().copied().collect();
@@ -142,6 +215,7 @@ fn peers(desired: &Desired, peers: &Peers) -> Vec<String> {
             format!("{} except {}", block.range, except.join(" "))
         }
     }));
+    names.extend_from_slice(patterns);
     if names.is_empty() {
         names.push("nobody".to_owned());
     }

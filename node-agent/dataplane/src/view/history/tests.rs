@@ -1,6 +1,6 @@
 use fairlead_dataplane_common::history::words_of;
 use fairlead_dataplane_common::{Address, protocol};
-use fairlead_plan::desired::{Node, Peers, PortRange, Rule, Workload};
+use fairlead_plan::desired::{Node, Peers, PortRange, Rule, RuleAction, Workload};
 use fairlead_plan::entries::PodEntries;
 use fairlead_plan::policies::LocalPod;
 use fairlead_types::NodeName;
@@ -32,10 +32,13 @@ fn directory() -> Directory {
     let rule = |policy: &str, identities| Rule {
         id: 1 << 32,
         policy: policy.to_owned(),
+        tier: Tier::Namespace,
+        action: RuleAction::Accept,
         is_egress: false,
         peers: Peers::Some {
             identities,
             blocks: Vec::new(),
+            names: Vec::new(),
         },
         ports: vec![PortRange {
             protocol: protocol::TCP,
@@ -65,6 +68,7 @@ fn directory() -> Directory {
             isolates_ingress: true,
             isolates_egress: false,
             rules: vec![rule("shop/none", vec![]), rule("shop/db", vec![WEB])],
+            audited: None,
         })),
     };
     let mut directory = Directory {
@@ -139,6 +143,37 @@ fn flow_names_both_ends_and_the_deciding_policies() {
     assert_eq!(namer.flow(&listener_report), None);
     let summary = listener_report.with_any_peer().with_any_port();
     assert!(namer.flow(&summary).is_some());
+}
+
+#[test]
+fn flow_that_audit_mode_would_deny_is_audited() {
+    let mut directory = directory();
+    let known = directory.local.get_mut(&DB).unwrap();
+    let subject = Arc::make_mut(known.subject.as_mut().unwrap());
+    let mut audited = subject.clone();
+    let rule = Rule {
+        policy: "no-web".to_owned(),
+        tier: Tier::Admin,
+        action: RuleAction::Deny,
+        ..audited.rules[1].clone()
+    };
+    audited.rules.insert(0, rule);
+    subject.audited = Some(Box::new(audited));
+    for (key, verdict, policies) in [
+        (key("10.0.2.2", 5432, SERVES), Verdict::Audited, "no-web"),
+        (key("192.0.2.7", 443, 0), Verdict::Allowed, ""),
+        (
+            key("10.0.2.3", 5432, SERVES | DENIED),
+            Verdict::Denied,
+            "shop/db,shop/none",
+        ),
+    ] {
+        let flow = Namer::new(&directory).flow(&key).unwrap();
+        assert_eq!(
+            (flow.verdict, &*flow.policies.join(",")),
+            (verdict, policies)
+        );
+    }
 }
 
 #[test]
