@@ -204,8 +204,8 @@ fn write<T: OnWire>(
     Ok(())
 }
 
-/// Encapsulates an skb and sends it to `node` through the uplink. The kernel resolves the
-/// neighbour.
+/// Encapsulates an skb and sends it to `node` through the uplink or a WireGuard device. The kernel
+/// resolves the neighbour.
 ///
 /// A GSO packet stays unsegmented, and each segment later gets the outer headers. Any other packet
 /// must fit the MTU with them, because no later step fragments it or reports an error.
@@ -237,6 +237,11 @@ fn try_send_inner(
     if !is_segmented_later(ctx) && node.mtu != 0 && node.mtu < length {
         return Err(DropReason::TooBig);
     }
+    let interface = match node.ifindex {
+        0 if node.tunnel().is_some() => return Err(DropReason::NoKey),
+        0 => config.uplink_ifindex,
+        ifindex => ifindex,
+    };
     if node.is_v4() {
         let outer = outer_v4(config, node, inner);
         insert_headers(ctx, inner.family, Family::V4, outer)?;
@@ -247,12 +252,7 @@ fn try_send_inner(
         set_addresses_v6(ctx, config, node)?;
         set_ethertype(ctx, inner.family, Family::V6)?;
     }
-    let uplink = if node.ifindex == 0 {
-        config.uplink_ifindex
-    } else {
-        node.ifindex
-    };
-    Ok(kernel::redirect_by_route(uplink))
+    Ok(kernel::redirect_by_route(interface))
 }
 
 /// Puts `headers` of the family `outer` between an skb's Ethernet header and its IP header.

@@ -8,7 +8,7 @@
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | floods | `guard`, `cookie` |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
-//! | reaching it | `forward`, `encap`, `server`, `nat`, `reply`, `host`, `rewrite` |
+//! | reaching it | `forward`, `encap`, `wireguard`, `server`, `nat`, `reply`, `host`, `rewrite` |
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
 //!
 //! Code that every packet runs is inlined, because a call costs as much as a map lookup. Rarer code
@@ -91,6 +91,7 @@ pub mod uplink;
 pub mod verdict;
 mod vlan;
 mod wire;
+pub mod wireguard;
 
 pub use lookup::pod as pod_behind;
 pub use parse::Family;

@@ -10,7 +10,7 @@ use crate::header::{NETWORK, TRANSPORT_V6, Tcp};
 use crate::parse::{Family, Packet};
 use crate::verdict::{Pack, Packed, Unpack};
 use crate::wire::OnWire;
-use crate::{encap, lookup, stats};
+use crate::{encap, lookup, stats, wireguard};
 
 /// The most options, including padding, that are searched. Real stacks put the MSS first.
 const OPTIONS_MAX: u32 = 16;
@@ -57,13 +57,22 @@ pub fn limit(config: &Config, family: Family) -> Option<u16> {
     } else {
         encap::OVERHEAD_V6
     };
-    fitting(config, family, overhead)
+    let mtu = wireguard::mtu(config, lookup::uplink(&config.uplink_ifindex)?.mtu);
+    within(mtu, family, overhead)
 }
 
 /// The largest MSS that fits the uplink with `overhead` bytes of outer headers.
 #[inline(always)]
 pub fn fitting(config: &Config, family: Family, overhead: usize) -> Option<u16> {
-    let mtu = lookup::uplink(&config.uplink_ifindex)?.mtu;
+    within(
+        lookup::uplink(&config.uplink_ifindex)?.mtu,
+        family,
+        overhead,
+    )
+}
+
+#[inline(always)]
+fn within(mtu: u32, family: Family, overhead: usize) -> Option<u16> {
     let headers = family.transport() - NETWORK + size_of::<Tcp>() + overhead;
     let limit = mtu.checked_sub(headers as u32)?;
     Some(u16::try_from(limit).unwrap_or(u16::MAX))
@@ -76,10 +85,8 @@ pub fn clamp_for(ctx: &TcContext, node: &NodeEntry, packet: &Packet) -> Result<(
         return Ok(());
     }
     let headers = packet.family.transport() - NETWORK + size_of::<Tcp>();
-    let Some(limit) = node
-        .mtu
-        .checked_sub(headers as u32 + encap::overhead_to(node))
-    else {
+    let overhead = headers as u32 + encap::overhead_to(node);
+    let Some(limit) = wireguard::mtu_to(node).checked_sub(overhead) else {
         return Ok(());
     };
     clamp_skb(ctx, packet.family, limit)

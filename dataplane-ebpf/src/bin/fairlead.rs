@@ -7,7 +7,7 @@ use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
     Family, alias, bandwidth, host, ingress, pod_behind, policy, receiver, socket, tail, uplink,
-    verdict,
+    verdict, wireguard,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -76,6 +76,12 @@ pub fn tc_to_pod(ctx: TcContext) -> i32 {
 #[classifier]
 pub fn tc_from_queue(ctx: TcContext) -> i32 {
     verdict::of_skb(&ctx, Ok(bandwidth::release(&ctx)))
+}
+
+/// Runs on the packets that a WireGuard device has decrypted. They have no Ethernet header.
+#[classifier]
+pub fn tc_decrypted(ctx: TcContext) -> i32 {
+    verdict::of_skb(&ctx, wireguard::receive(&ctx).map_err(Into::into))
 }
 
 /// `connect(2)` of IPv4 sockets: replaces a service's address by a backend's.

@@ -15,7 +15,7 @@ use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
 use crate::{
     congestion, decap, encap, fragment, lookup, receiver, reply, search, second_chance, shortcut,
-    track,
+    track, wireguard,
 };
 
 /// Decapsulates a VXLAN packet from another node. It is for a named backend, for a pod or for this
@@ -47,6 +47,7 @@ fn try_decapsulate(ctx: &TcContext, outer: &Packet) -> Result<Next, DropReason> 
     if !lookup::is_node(outer.flow.source) {
         return Err(DropReason::UnknownPeer);
     }
+    wireguard::accept_vxlan(ctx, config)?;
     let vxlan: Vxlan = read!(ctx, outer.family.transport() + mem::size_of::<Udp>());
     let inner: Ethernet = read!(ctx, encap::overhead(outer.family));
     let family = Family::of(inner.ethertype_be).ok_or(DropReason::Malformed)?;
@@ -95,7 +96,9 @@ fn try_receive_pod_frame(ctx: &TcContext) -> Result<Next, DropReason> {
         return Err(DropReason::UnknownVni);
     }
     let packet = parse::of(ctx, vpc)?;
-    match route_to_pod(ctx, lookup::config()?, &packet.flow)? {
+    let config = lookup::config()?;
+    wireguard::accept_plain(config)?;
+    match route_to_pod(ctx, config, &packet.flow)? {
         next if next.is(Stage::Admit) && shortcut::applies_to(&packet) => {
             Ok(Stage::AdmitFlow.into())
         }

@@ -61,6 +61,10 @@ pub const CONFIG_REDIRECTS: u8 = 128;
 
 /// In [`Config::more_flags`]: the node itself has a guard.
 pub const CONFIG_NODE_GUARD: u32 = 1;
+/// In [`Config::more_flags`]: other nodes' packets may arrive through WireGuard, and segments leave space for its headers.
+pub const CONFIG_ENCRYPTION: u32 = 1 << 8;
+/// In [`Config::more_flags`], with [`CONFIG_ENCRYPTION`]: other nodes' packets are refused unless they were encrypted.
+pub const CONFIG_ENCRYPTED_ONLY: u32 = 1 << 9;
 
 impl Config {
     /// Whether `flag` is set.

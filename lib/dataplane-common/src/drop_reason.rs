@@ -41,6 +41,8 @@ counted! {
     35 PacketRateExceeded "the source sends more packets per second than its rate limit allows",
     36 InvalidSyn "a SYN that would get a cookie has FIN or RST too, a wrong header length, or a multicast source",
     40 ServersFull "every server of the service has reached its limit of connections",
+    54 NoKey "for another node while encryption is on, and that node or this one has no key",
+    55 NotEncrypted "from another node in plain, while encryption is in force",
 }
 
 impl DropReason {

@@ -18,6 +18,8 @@ pub const NODE_SERVER: u32 = 8;
 /// This node has several uplinks, or the path uses another interface, such as a VLAN's. XDP can
 /// send only on the receiving interface, so it must compare that with [`NodeEntry::ifindex`].
 pub const NODE_BY_INTERFACE: u32 = 16;
+/// Packets for the node must be encrypted. [`NodeEntry::ifindex`] is a WireGuard device, or 0 if a key is missing.
+pub const NODE_ENCRYPTED: u32 = 32;
 
 /// The path to another node or a real server. `nodes` is an array of these, indexed by node slot.
 /// Slot [`NODE_LOCAL`] stays unused.
@@ -33,9 +35,10 @@ pub struct NodeEntry {
     pub header_sum: u16,
     /// Unique in the cluster, never 0.
     pub id: u32,
-    /// The outgoing interface: an uplink, or a VLAN interface on an uplink.
+    /// The outgoing interface: an uplink, a VLAN interface on an uplink, or a WireGuard device.
     pub ifindex: u32,
-    /// [`NODE_USED`], [`NODE_RESOLVED`], [`NODE_ADJACENT`], [`NODE_SERVER`], [`NODE_BY_INTERFACE`].
+    /// [`NODE_USED`], [`NODE_RESOLVED`], [`NODE_ADJACENT`], [`NODE_SERVER`], [`NODE_BY_INTERFACE`],
+    /// [`NODE_ENCRYPTED`].
     pub flags: u32,
     /// Largest packet the uplink takes, outer headers included.
     pub mtu: u32,
@@ -89,6 +92,26 @@ impl NodeEntry {
             self.flags &= !NODE_BY_INTERFACE;
         }
         self
+    }
+
+    /// The same node, reached through the WireGuard device `ifindex`, or not at all if that is 0.
+    ///
+    /// The entry has no MAC address, so XDP leaves its packets to TC, and TC always encapsulates them. It keeps the
+    /// path's MTU: the kernel fragments an encrypted packet that exceeds it, so open connections lose nothing.
+    pub const fn encrypted_by(mut self, ifindex: u32) -> Self {
+        (self.mac, self.ifindex) = ([0; 6], ifindex);
+        self.flags = NODE_USED | NODE_ENCRYPTED;
+        self
+    }
+
+    /// The argument of [`Self::encrypted_by`], or `None` if packets for the node travel in plain.
+    #[inline(always)]
+    pub const fn tunnel(&self) -> Option<u32> {
+        if self.flags & NODE_ENCRYPTED == 0 {
+            None
+        } else {
+            Some(self.ifindex)
+        }
     }
 
     /// Whether XDP can send a frame directly to the node. `ifindex` returns the receiving interface

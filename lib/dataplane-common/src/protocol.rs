@@ -32,3 +32,15 @@ pub const GUE_PORT: u16 = 6080;
 pub const VXLAN_OVERHEAD_V4: u32 = 50;
 /// Bytes that VXLAN adds over IPv6, whose header has 40.
 pub const VXLAN_OVERHEAD_V6: u32 = 70;
+
+/// The UDP ports of WireGuard. Successive generations of keys take turns, so that two can work at once.
+pub const WIREGUARD_PORTS: [u16; 2] = [6447, 6448];
+/// The skb's mark on the way from a WireGuard device to the uplink's ingress. No packet from the wire has a mark there.
+pub const DECRYPTED_MARK: u32 = 0xfa1d_0000;
+
+/// The longest packet that fits `mtu` once it is encrypted. WireGuard pads it to a multiple of 16 bytes, and adds an IP
+/// header, 8 bytes of UDP, 16 of its own header and 16 of the tag.
+#[inline(always)]
+pub const fn wireguard_mtu(mtu: u32, is_v4: bool) -> u32 {
+    mtu.saturating_sub(if is_v4 { 60 } else { 80 }) & !15
+}

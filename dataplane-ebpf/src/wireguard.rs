@@ -1,0 +1,84 @@
+//! Receives the VXLAN packets that the kernel's WireGuard has decrypted, and refuses those that came in plain.
+//!
+//! Sending needs no code here: a node's entry names the WireGuard device as its interface.
+
+use aya_ebpf::helpers::bpf_skb_change_head;
+use aya_ebpf::programs::TcContext;
+use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, wireguard_mtu};
+use fairlead_dataplane_common::{
+    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, Config, DropReason, NODE_ENCRYPTED, NodeEntry,
+};
+
+use crate::frame::Frame;
+use crate::header::{Ethernet, NETWORK};
+use crate::stage::Next;
+use crate::{kernel, lookup};
+
+/// Gives a decrypted packet an Ethernet header, marks it, and injects it at the uplink's ingress. It then takes the path
+/// of any VXLAN packet, and the host's stack sees it on the interface where a strict `rp_filter` expects it.
+#[inline(always)]
+pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
+    let skb = ctx.skb.skb;
+    let ifindex = lookup::config()?.uplink_ifindex;
+    let uplink = lookup::uplink(ifindex).ok_or(DropReason::NoRoute)?;
+    // SAFETY: the context is the program's own.
+    if unsafe { bpf_skb_change_head(skb, NETWORK as u32, 0) } != 0 {
+        return Err(DropReason::EncapsulationFailed);
+    }
+    // SAFETY: as above.
+    let ethertype_be = unsafe {
+        (*skb).mark = DECRYPTED_MARK;
+        (*skb).protocol as u16
+    };
+    let ethernet = Ethernet {
+        destination: uplink.mac,
+        source: uplink.mac,
+        ethertype_be,
+    };
+    ctx.write(0, ethernet)?;
+    Ok(kernel::redirect_to_ingress(ifindex))
+}
+
+/// Fails if another node's VXLAN packet had to be encrypted and was not.
+#[inline(always)]
+pub(crate) fn accept_vxlan(ctx: &TcContext, config: &Config) -> Result<(), DropReason> {
+    if config.more_flags & CONFIG_ENCRYPTION == 0 {
+        return Ok(());
+    }
+    let skb = ctx.skb.skb;
+    // SAFETY: the context is the program's own.
+    if unsafe { (*skb).mark } != DECRYPTED_MARK {
+        return accept_plain(config);
+    }
+    // The host's firewall and routing rules give marks a meaning of their own.
+    // SAFETY: as above.
+    unsafe { (*skb).mark = 0 };
+    Ok(())
+}
+
+/// Fails if other nodes' packets must be encrypted.
+#[inline(always)]
+pub(crate) fn accept_plain(config: &Config) -> Result<(), DropReason> {
+    match config.more_flags & CONFIG_ENCRYPTED_ONLY {
+        0 => Ok(()),
+        _ => Err(DropReason::NotEncrypted),
+    }
+}
+
+/// The part of the uplink's `mtu` that is left for VXLAN packets.
+#[inline(always)]
+pub(crate) fn mtu(config: &Config, mtu: u32) -> u32 {
+    match config.more_flags & CONFIG_ENCRYPTION {
+        0 => mtu,
+        _ => wireguard_mtu(mtu, config.node_address.is_v4()),
+    }
+}
+
+/// The part of the MTU towards `node` that is left for VXLAN packets.
+#[inline(always)]
+pub(crate) fn mtu_to(node: &NodeEntry) -> u32 {
+    match node.flags & NODE_ENCRYPTED {
+        0 => node.mtu,
+        _ => wireguard_mtu(node.mtu, node.is_v4()),
+    }
+}
