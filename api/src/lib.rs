@@ -15,6 +15,7 @@ pub mod cluster_dns;
 pub mod cluster_network_policy;
 pub mod cron;
 pub mod duration;
+pub mod encryption;
 pub mod flow_control;
 pub mod footprint;
 pub mod gateway;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use ledger::Ledger;
 pub use needs::{Member, Needs, Users};
 
+use crate::encryption::{EncryptionSpec, EncryptionStatus};
 pub(crate) use crate::kind::kind;
 
 /// The group of these kinds.
@@ -90,6 +91,9 @@ pub struct VpcSpec {
     /// Destinations that see the pods' own addresses nevertheless; `default` only.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmasqueraded_cidrs: Vec<String>,
+    /// Encryption between nodes, for the packets of all VPCs; `default` only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<EncryptionSpec>,
 }
 
 /// What there is of a [`Vpc`].
@@ -103,6 +107,9 @@ pub struct VpcStatus {
     pub subnets: u32,
     /// How many pods have addresses of it, or are to get one.
     pub pods: u32,
+    /// Absent until encryption is first turned on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<EncryptionStatus>,
     /// `Ready`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,

@@ -41,6 +41,8 @@ const ANNOTATIONS: Keys = &[
     crate::acme::DIRECTORY,
     crate::acme::DIGEST,
     network::PROXY_PORTS,
+    crate::encryption::PUBLIC_KEYS,
+    crate::encryption::STEP,
     crate::notifier::TEST,
     traffic_policy::MODE,
     traffic_policy::EGRESS_NAMES,

@@ -10,6 +10,7 @@ use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, for_pods, in_use, ranges, texts, through};
 use super::validation::{immutable, metadata};
+use crate::encryption::{KEY_LIFETIME_SECONDS, KEY_LIFETIME_SECONDS_MIN};
 use crate::generation;
 use crate::names;
 use crate::network::{DEFAULT_VPC, Ledger, VNI_MAX, Vpc, overlap};
@@ -52,6 +53,9 @@ fn default(vpc: &mut Value) {
     if let Some(spec) = object(vpc, "spec") {
         set(spec, "masquerade", true);
     }
+    if let Some(Value::Object(encryption)) = vpc.pointer_mut("/spec/encryption") {
+        set(encryption, "keyLifetimeSeconds", KEY_LIFETIME_SECONDS);
+    }
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
@@ -80,9 +84,22 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         if let Some(old) = old {
             errors.extend(immutable(new, old, "/spec/cidrs", "spec.cidrs"));
         }
+        let lifetime = new.pointer("/spec/encryption/keyLifetimeSeconds");
+        if let Some(seconds) = lifetime.and_then(Value::as_i64)
+            && seconds < KEY_LIFETIME_SECONDS_MIN
+        {
+            let rule = format!("must be at least {KEY_LIFETIME_SECONDS_MIN}");
+            let field = "spec.encryption.keyLifetimeSeconds";
+            errors.push(FieldError::invalid(field, seconds, &rule));
+        }
         return errors;
     }
     errors.extend(for_pods(&cidrs));
+    if !new["spec"]["encryption"].is_null() {
+        let why =
+            format!("set it in the VPC {DEFAULT_VPC:?}: it then covers the packets of all VPCs");
+        errors.push(FieldError::forbidden("spec.encryption", &why));
+    }
     if !destinations.is_empty() {
         let why =
             format!("only the VPC {DEFAULT_VPC:?} has pods whose addresses mean something outside");
@@ -174,6 +191,21 @@ mod tests {
         let errors = errors_of(&VPC, "default", &changed, Some(&spec));
         assert_eq!(errors.len(), 1, "{errors:?}");
         assert!(errors[0].starts_with("spec.cidrs: Invalid value"));
+    }
+
+    #[test]
+    fn encryption_is_set_in_the_default_vpc_alone() {
+        for (name, seconds, expected) in [
+            ("default", 60, None),
+            ("default", 59, Some("spec.encryption.keyLifetimeSeconds")),
+            ("a", 60, Some("spec.encryption")),
+        ] {
+            let encryption = json!({"enabled": true, "keyLifetimeSeconds": seconds});
+            let spec = json!({"cidrs": ["10.244.0.0/16"], "encryption": encryption});
+            let errors = errors_of(&VPC, name, &spec, None);
+            let fields = errors.iter().filter_map(|error| error.split(':').next());
+            assert_eq!(Vec::from_iter(fields), Vec::from_iter(expected));
+        }
     }
 
     #[test]

@@ -71,7 +71,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30, 70"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -108,6 +108,8 @@ pub mod agent_message {
         Vitals(super::Vitals),
         #[prost(message, tag = "30")]
         LogReport(super::LogReport),
+        #[prost(message, tag = "70")]
+        EncryptionReport(super::EncryptionReport),
     }
 }
 /// The first message of a session.
@@ -205,6 +207,26 @@ pub struct ProxyStatus {
     /// A fault without a key is about the process.
     #[prost(message, repeated, tag = "2")]
     pub faults: ::prost::alloc::vec::Vec<crate::proxy::Fault>,
+}
+/// The node's part in the encryption between nodes, whenever it changes.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EncryptionReport {
+    /// The `Encryption.step` that the node has carried out; 0 while it has not.
+    #[prost(uint64, tag = "1")]
+    pub step: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<NodeKey>,
+}
+/// One of a node's WireGuard keys. The private key stays in the node's kernel.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeKey {
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub public_key: ::prost::bytes::Bytes,
 }
 /// The state of all log pipelines on the node. A node without any sends none.
 #[allow(clippy::all)]
@@ -947,6 +969,28 @@ pub struct Parameters {
     /// How names of the cluster are resolved. Absent: not at all.
     #[prost(message, optional, tag = "4")]
     pub dns: ::core::option::Option<ClusterDns>,
+    /// Absent while nodes exchange packets in plain, and prepare nothing else.
+    #[prost(message, optional, tag = "70")]
+    pub encryption: ::core::option::Option<Encryption>,
+}
+/// One step of turning encryption on or off, or of rotating the keys. The next follows once all nodes have reported it.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Encryption {
+    /// Never 0.
+    #[prost(uint64, tag = "1")]
+    pub step: u64,
+    /// The generations of keys with which the node must decrypt: one, or two consecutive ones. Never 0.
+    #[prost(uint64, repeated, tag = "2")]
+    pub generations: ::prost::alloc::vec::Vec<u64>,
+    /// The generation with which it encrypts; 0 if it sends in plain.
+    #[prost(uint64, tag = "3")]
+    pub sending: u64,
+    /// Whether the step needs a handshake with every node that is not silent, in the last generation.
+    #[prost(bool, tag = "4")]
+    pub greets: bool,
+    #[prost(bool, tag = "5")]
+    pub refuses_plain: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1209,7 +1253,7 @@ pub struct Backend {
 }
 /// Where a node is reached by the other nodes.
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeAddress {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -1236,6 +1280,9 @@ pub struct NodeAddress {
     /// Its kernel or agent is too old for SYN cookies, so no node sends any for a service with a backend there.
     #[prost(bool, tag = "61")]
     pub refuses_cookies: bool,
+    /// Of the generations that `Encryption` lists.
+    #[prost(message, repeated, tag = "70")]
+    pub keys: ::prost::alloc::vec::Vec<NodeKey>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
