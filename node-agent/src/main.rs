@@ -10,6 +10,7 @@ mod config;
 mod cut_off;
 mod desired;
 mod egress_names;
+mod encryption;
 mod flow_history;
 mod health;
 mod health_port;

@@ -150,7 +150,7 @@ fn pressure_conditions(pressure: Pressure, now: jiff::Timestamp) -> [Value; 3] {
     })
 }
 
-fn condition(
+pub(crate) fn condition(
     type_: &str,
     status: &str,
     reason: &str,

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto::node::{
-    Acknowledgement, AgentMessage, Event, LogReport, NodeStatus, NodeStorage, PodGone, PodStatus,
-    ProxyStatus, StaticPods, VolumeStatus, agent_message::Message,
+    Acknowledgement, AgentMessage, EncryptionReport, Event, LogReport, NodeStatus, NodeStorage,
+    PodGone, PodStatus, ProxyStatus, StaticPods, VolumeStatus, agent_message::Message,
 };
 
 /// Events kept while no session takes them; the oldest go first.
@@ -43,6 +43,7 @@ pub(crate) struct Outbox {
     node_status: Option<NodeStatus>,
     node_storage: Option<NodeStorage>,
     proxy_status: Option<ProxyStatus>,
+    encryption: Option<EncryptionReport>,
     /// Its counts of lines are sent once.
     log_report: Option<LogReport>,
     /// Sent once, and put again until their mirrors exist.
@@ -62,6 +63,7 @@ enum Unsent {
     NodeStatus,
     NodeStorage,
     ProxyStatus,
+    Encryption,
     LogReport,
     Acknowledgement,
 }
@@ -97,6 +99,12 @@ impl Outbox {
     pub(crate) fn put_proxy_status(&mut self, status: ProxyStatus) {
         self.proxy_status = Some(status);
         self.mark(Unsent::ProxyStatus);
+    }
+
+    /// The node's latest keys and step of encryption.
+    pub(crate) fn put_encryption(&mut self, report: EncryptionReport) {
+        self.encryption = Some(report);
+        self.mark(Unsent::Encryption);
     }
 
     /// The latest state of the node's log pipelines.
@@ -158,6 +166,9 @@ impl Outbox {
         if self.proxy_status.is_some() {
             self.unsent.push_back(Unsent::ProxyStatus);
         }
+        if self.encryption.is_some() {
+            self.unsent.push_back(Unsent::Encryption);
+        }
         if self.acknowledgement.is_some() {
             self.unsent.push_back(Unsent::Acknowledgement);
         }
@@ -176,6 +187,7 @@ impl Outbox {
                 Unsent::NodeStatus => self.node_status.clone().map(Message::NodeStatus),
                 Unsent::NodeStorage => self.node_storage.clone().map(Message::NodeStorage),
                 Unsent::ProxyStatus => self.proxy_status.clone().map(Message::ProxyStatus),
+                Unsent::Encryption => self.encryption.clone().map(Message::EncryptionReport),
                 Unsent::LogReport => self.log_report.as_mut().map(|report| {
                     let message = Message::LogReport(report.clone());
                     for status in &mut report.pipelines {

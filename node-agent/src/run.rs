@@ -142,6 +142,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.work(received, static_pods) => {}
         () = node.acknowledge(unacknowledged) => {}
         () = node.watch_proxy() => {}
+        () = node.watch_encryption() => {}
         () = node.bgp.keep() => {}
         () = node.keep_log_pipelines() => {}
         () = node.proxy_view.keep_rates() => {}

@@ -30,6 +30,7 @@ use crate::{
     bgp::{Bgp, Wanted},
     config::Config,
     desired::{Desired, Update, Workload},
+    encryption,
     flow_history::FlowHistory,
     host_ports,
     legs::Legs,
@@ -469,9 +470,12 @@ impl Node {
     pub(crate) fn readiness(&self) -> Readiness {
         let held = "nothing panics while it is held";
         let readiness = self.readiness.lock().expect(held).clone();
-        match (&readiness, &*self.trouble.lock().expect(held)) {
+        let trouble = self.trouble.lock().expect(held).clone();
+        let trouble =
+            trouble.or_else(|| encryption::cut_off(&self.dataplane.encryption().borrow()));
+        match (&readiness, trouble) {
             _ if self.is_shutting_down.load(Ordering::Relaxed) => Readiness::ShuttingDown,
-            (Readiness::Ready, Some(trouble)) => Readiness::PodsCutOff(trouble.clone()),
+            (Readiness::Ready, Some(trouble)) => Readiness::PodsCutOff(trouble),
             _ => readiness,
         }
     }
@@ -491,6 +495,10 @@ impl Node {
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Some tools take the last condition for `Ready`.
             conditions.splice(..0, node::set_aside_condition(&self.set_aside()));
+            conditions.splice(
+                ..0,
+                encryption::condition(&self.dataplane.encryption().borrow()),
+            );
         }
         status
     }

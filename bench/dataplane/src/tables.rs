@@ -250,6 +250,7 @@ fn state() -> DataplaneState {
             cluster_cidrs: vec!["10.128.0.0/9".to_owned()],
             vxlan_port: 4789,
             dns: None,
+            encryption: None,
         }),
         services: (1..=SERVICES).map(service).collect(),
         nodes: (1..=NODES)

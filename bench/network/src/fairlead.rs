@@ -244,6 +244,7 @@ pub(crate) fn state(path: Path, server: IpAddr, services: u32) -> DataplaneState
                 service_cidrs: vec!["10.96.0.0/16".to_owned()],
                 ..ClusterDns::default()
             }),
+            encryption: None,
         }),
         services: (1..=services).map(service).chain([datagrams]).collect(),
         nodes: (1..=2_u8)

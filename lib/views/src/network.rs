@@ -177,6 +177,9 @@ pub struct Node {
     pub interface: u32,
     /// The MTU of the path in bytes.
     pub mtu: u32,
+    /// Whether packets for the node are encrypted, or why not. Absent while encryption is off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<String>,
     /// The XDP state of the reporting node's uplinks. Older agents omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub xdp: Option<Vec<String>>,

@@ -26,6 +26,7 @@ const NODES: &[Column<NodeRow>] = &[
     wide("PASSED ON", |row| cell(&row.node.passed_on)),
     wide("XDP", |row| cell(&row.node.xdp)),
     wide("MAPS", |row| mebibytes(row.node.maps_bytes)),
+    column("ENCRYPTION", |row| cell(&row.node.encryption)),
 ];
 
 const STATUS: &[Column<NodeProgress>] = &[
@@ -77,7 +78,10 @@ pub(crate) async fn list(source: &Source, output: Output) -> anyhow::Result<()> 
         })
         .collect();
     rows.sort_by(|a, b| (&a.from, &a.node.name).cmp(&(&b.from, &b.node.name)));
-    print_rows(output, NODES, &rows, "The maps hold no other node.")
+    // The last column appears only while encryption is on.
+    let is_plain = rows.iter().all(|row| row.node.encryption.is_none());
+    let columns = &NODES[..NODES.len() - usize::from(is_plain)];
+    print_rows(output, columns, &rows, "The maps hold no other node.")
 }
 
 /// Lists each node's desired and applied generation. On a socket, shows the agent's own status.

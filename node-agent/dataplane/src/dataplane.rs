@@ -17,6 +17,7 @@ use fairlead_dataplane_common::{DropReason, maps};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::inquiry::{self, LocalBackends, ServerCheck};
 use fairlead_plan::desired::{Changes, Desired};
+use fairlead_plan::encryption::pod_mtu;
 use fairlead_plan::local::{FlowLimits, Local};
 use fairlead_plan::sweep::Swept;
 use fairlead_types::{BackendId, Generation, NodeName, ServiceId};
@@ -37,11 +38,12 @@ use crate::kernel::packet_socket::PacketSocket;
 use crate::loader::{Loaded, Place};
 use crate::maps::HistoryMaps;
 use crate::pod_network::ipam::Subnet;
-use crate::pod_network::{self, PodNetwork, encapsulation_bytes};
+use crate::pod_network::{self, PodNetwork};
 use crate::state::State;
 use crate::state::pods::recover_pods;
 use crate::state::shared::{apply, lock, settle_soon, with_state};
 use crate::tasks::announce::Announcer;
+use crate::tasks::encryption::{self, EncryptionStatus, Keeper};
 use crate::tasks::follow::{follow_addresses, follow_neighbours, follow_uplinks, keep_up};
 use crate::tasks::orphans::Orphans;
 use crate::tasks::redirects::follow_redirects;
@@ -135,6 +137,10 @@ pub struct Dataplane {
     probing: JoinHandle<()>,
     /// Wakes the probing task when there may be a new node to probe.
     to_probe: Arc<Notify>,
+    encryption: JoinHandle<()>,
+    /// Wakes the encryption task when the phase or a node has changed.
+    to_encrypt: Arc<Notify>,
+    encryption_status: watch::Receiver<EncryptionStatus>,
     uplinks: JoinHandle<()>,
     addresses: JoinHandle<()>,
     heartbeat: JoinHandle<()>,
@@ -166,6 +172,7 @@ impl Drop for Dataplane {
         self.upkeep.abort();
         self.neighbours.abort();
         self.probing.abort();
+        self.encryption.abort();
         self.uplinks.abort();
         self.addresses.abort();
         self.heartbeat.abort();
@@ -196,10 +203,6 @@ impl Dataplane {
         // Subscribe before configuring anything, so that no later removal is missed.
         let monitor = Monitor::open().map_err(Error::Socket)?;
         let (uplink, mtu) = inspect_uplinks(&netlink, &config.uplinks).await?;
-        let pod_mtu = mtu.saturating_sub(encapsulation_bytes(config.address));
-        let addresses = config.addresses().collect();
-        let pods = PodNetwork::open(netlink.clone(), addresses, pod_mtu, &config.state_dir)?;
-
         let loaded = Loaded::open(&place)?;
         let maps_bytes = loaded.bytes();
         let history = loaded.history()?.map(Mutex::new);
@@ -209,9 +212,14 @@ impl Dataplane {
             flow_limits: config.flow_limits,
             tunnel_sources: config.tunnel_sources.clone(),
             has_one_uplink: config.uplinks.len() == 1,
-            ..Local::new(addresses, pods.ranges(), uplink, mtu)
+            tunnels: encryption::adopt(&netlink).await?,
+            ..Local::new(addresses, Vec::new(), uplink, mtu)
         };
         let mut state = State::read(loaded, local)?;
+        let pod_mtu = pod_mtu(mtu, config.address, state.has_encryption());
+        let addresses = config.addresses().collect();
+        let pods = PodNetwork::open(netlink.clone(), addresses, pod_mtu, &config.state_dir)?;
+        state.local.pod_ranges = pods.ranges();
         state.refresh_local()?;
         let known_uplinks = uplinks::read(&netlink, &config.uplinks).await?;
         state.set_uplinks(&known_uplinks)?;
@@ -250,6 +258,18 @@ impl Dataplane {
             trouble: told,
         };
         let upkeep = tokio::spawn(keep_up(upkeep, monitor));
+        let (status, encryption_status) = watch::channel(EncryptionStatus::default());
+        let keeper = Keeper {
+            netlink: netlink.clone(),
+            state: Arc::clone(&state),
+            pods: Arc::clone(&pods),
+            pod_changes: Arc::clone(&pod_changes),
+            underlay: (config.address, mtu),
+            status,
+            unanswered_since: None,
+        };
+        let to_encrypt = Arc::new(Notify::new());
+        let encryption = tokio::spawn(keeper.keep(Arc::clone(&to_encrypt)));
         let addresses = follow_addresses(netlink.clone(), Arc::clone(&state));
         let addresses = tokio::spawn(addresses);
         let heartbeat = tokio::spawn(heartbeat::keep(netlink.clone(), Arc::clone(&state)));
@@ -278,6 +298,9 @@ impl Dataplane {
             neighbours,
             probing,
             to_probe,
+            encryption,
+            to_encrypt,
+            encryption_status,
             uplinks,
             addresses,
             heartbeat,
@@ -308,10 +331,14 @@ impl Dataplane {
     ) -> Result<Applied, Error> {
         let concerns_nodes =
             changes.is_whole || !changes.nodes.is_empty() || !changes.services.is_empty();
+        let concerns_keys = changes.parameters.is_some() || !changes.nodes.is_empty();
         let own = self.config.node_name.clone();
         let actions = apply(Arc::clone(&self.state), changes, own, generation).await?;
         if concerns_nodes {
             self.follow_nodes();
+        }
+        if concerns_keys {
+            self.to_encrypt.notify_one();
         }
         self.announcer.set_vips(self.state().announced());
         settle_soon(&self.state);
@@ -335,6 +362,11 @@ impl Dataplane {
         let reason = DropReason::SnatExhausted as u32;
         let stats = self.state().loaded.tables.stats_of_drops(reason)?;
         Ok(stats.packets)
+    }
+
+    /// Subscribes to this node's part in the encryption between nodes.
+    pub fn encryption(&self) -> watch::Receiver<EncryptionStatus> {
+        self.encryption_status.clone()
     }
 
     /// Subscribes to the generation of the applied state.
@@ -448,6 +480,7 @@ impl Dataplane {
     pub async fn destroy(config: &Config) -> Result<(), Error> {
         Loaded::remove(&config.place())?;
         let netlink = Netlink::open().map_err(Error::Socket)?;
+        encryption::remove_all(&netlink).await?;
         Ok(pod_network::remove_all(&netlink, &config.state_dir).await?)
     }
 

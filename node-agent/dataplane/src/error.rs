@@ -53,6 +53,9 @@ pub enum Error {
     /// A netlink or packet socket could not be opened.
     #[error("open a socket to the kernel")]
     Socket(#[source] std::io::Error),
+    /// The kernel refused a request about a WireGuard device.
+    #[error("configure WireGuard")]
+    WireGuard(#[source] std::io::Error),
     /// The kernel's count of jiffies cannot be read.
     #[error("read the clock that programs use for flow entries")]
     Clock(#[source] std::io::Error),

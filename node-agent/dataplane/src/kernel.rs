@@ -10,5 +10,6 @@ pub(crate) mod requests;
 pub(crate) mod socket_diag;
 pub(crate) mod sys;
 pub(crate) mod token_bucket;
+pub(crate) mod wireguard;
 
 pub use sys::register_socket;

@@ -47,4 +47,5 @@ pub use maps_only::MapsOnly;
 pub use memory::{return_unused_memory, share_heaps};
 pub use state::bandwidth::NotLimited;
 pub use state::traits::PodTraits;
+pub use tasks::encryption::{EncryptionFault, EncryptionStatus};
 pub use view::gauges::Gauges;

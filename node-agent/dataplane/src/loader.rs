@@ -260,6 +260,7 @@ impl Loaded {
         // Pods come first. This step also removes the dead links of pods whose veth is gone.
         let both = (programs.fd("tc_from_pod")?, programs.fd("tc_to_pod")?);
         self.links.replace_pods(both)?;
+        self.links.replace_decrypted(programs.fd("tc_decrypted")?)?;
         for hook in &hooks {
             self.links.put(hook, programs.fd(hook.program())?)?;
         }
@@ -385,6 +386,17 @@ impl Loaded {
         let links = self.links();
         links.detach(&Hook::Pod { ifindex })?;
         Ok(links.detach(&Hook::ToPod { ifindex })?)
+    }
+
+    /// Attaches the program to a WireGuard device. Safe to repeat.
+    pub(crate) fn attach_tunnel(&self, ifindex: u32) -> Result<(), Error> {
+        let hook = Hook::Decrypted { ifindex };
+        Ok(self.links.put(&hook, self.programs.fd(hook.program())?)?)
+    }
+
+    /// Detaches the program from a WireGuard device. Succeeds if either is already gone.
+    pub(crate) fn detach_tunnel(&self, ifindex: u32) -> Result<(), Error> {
+        Ok(self.links.detach(&Hook::Decrypted { ifindex })?)
     }
 
     /// All attachments, by hook name.

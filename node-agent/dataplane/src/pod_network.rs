@@ -19,6 +19,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_plan::Mac;
@@ -42,12 +43,6 @@ pub(crate) const POD_LINK: &str = "eth0";
 
 /// The name prefix of host-side veths. 11 hexadecimal digits of the uid's hash follow.
 const HOST_LINK_PREFIX: &str = "fl";
-
-/// The encapsulation overhead for an underlay of `node`'s family: inner Ethernet, outer IP, UDP and
-/// VXLAN headers (RFC 7348 §5). The pods' MTU leaves space for it.
-pub fn encapsulation_bytes(node: IpAddr) -> u32 {
-    if node.is_ipv4() { 50 } else { 70 }
-}
 
 /// Why a pod could not be connected or disconnected.
 #[derive(Debug, thiserror::Error)]
@@ -128,8 +123,8 @@ pub struct PodNetwork {
     netlink: Netlink,
     /// One per family.
     node_addresses: Vec<IpAddr>,
-    /// The pods' MTU: the uplinks' MTU minus [`encapsulation_bytes`].
-    mtu: u32,
+    /// The pods' MTU, which leaves space for the headers between nodes.
+    mtu: AtomicU32,
     ipam: Mutex<Ipam>,
 }
 
@@ -145,9 +140,53 @@ impl PodNetwork {
         Ok(Self {
             netlink,
             node_addresses,
-            mtu,
+            mtu: mtu.into(),
             ipam,
         })
+    }
+
+    /// The MTU of new pods.
+    pub fn mtu(&self) -> u32 {
+        self.mtu.load(Ordering::Relaxed)
+    }
+
+    /// Sets the MTU of new pods and of running ones. TCP then shortens or lengthens the segments of open connections
+    /// by itself. The caller must not connect or disconnect pods meanwhile.
+    pub async fn set_mtu(&self, mtu: u32) -> Result<(), Error> {
+        if mtu == self.mtu() {
+            return Ok(());
+        }
+        let links = own_links(&self.netlink).await?;
+        self.mtu.store(mtu, Ordering::Relaxed);
+        for (uid, namespace) in self.namespaces() {
+            let name = Names::of(&uid).host;
+            if let Some(host) = links.iter().find(|link| link.name == name) {
+                self.fit(&uid, &namespace, host).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives both ends of a pod's veth the current MTU. The host's end comes last, so its MTU tells whether this is done.
+    async fn fit(&self, uid: &str, namespace: &Path, host: &Link) {
+        let mtu = self.mtu();
+        if host.mtu == mtu {
+            return;
+        }
+        let fitted = async {
+            netns::enter(namespace, move || async move {
+                let netlink = open_inside()?;
+                let link = find_inside(&netlink, POD_LINK).await?;
+                Ok::<_, Error>(netlink.set_mtu(link.index, mtu).await?)
+            })
+            .await??;
+            Ok::<_, Error>(self.netlink.set_mtu(host.index, mtu).await?)
+        };
+        // A pod that is going away, or has renamed its link, must not hold up the others.
+        if let Err(error) = fitted.await {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(pod = uid, mtu, error, "the pod keeps its former MTU");
+        }
     }
 
     /// New pods get an address from each of `ranges`.
@@ -213,14 +252,14 @@ impl PodNetwork {
                     })?
             }
         };
-        configure_inside(namespace, lease.addresses.clone(), host.mac, self.mtu).await?;
+        configure_inside(namespace, lease.addresses.clone(), host.mac, self.mtu()).await?;
         pod_link(uid, lease, host).await
     }
 
     /// Brings the host's end up and routes the pod's addresses to it: from here on packets flow.
     pub async fn raise(&self, pod: &PodLink) -> Result<(), Error> {
         let own = self.own_of(&self.netlink.addresses().await?);
-        for fact in host_side::wanted(pod, self.mtu, &own) {
+        for fact in host_side::wanted(pod, self.mtu(), &own) {
             self.establish(&fact).await?;
         }
         if let Some(namespace) = pod.host.peer_namespace {
@@ -255,7 +294,7 @@ impl PodNetwork {
                 continue;
             };
             let pod = link_of(&uid, lease, link.clone());
-            let wanted = host_side::wanted(&pod, self.mtu, &own);
+            let wanted = host_side::wanted(&pod, self.mtu(), &own);
             host.look_up(&wanted);
             for fact in host.missing(wanted) {
                 tracing::warn!(
@@ -377,7 +416,9 @@ impl PodNetwork {
             let names = Names::of(&uid);
             match links.iter().position(|link| link.name == names.host) {
                 Some(found) => {
-                    pods.push(pod_link(&uid, lease, links.swap_remove(found)).await?);
+                    let host = links.swap_remove(found);
+                    self.fit(&uid, &lease.namespace, &host).await;
+                    pods.push(pod_link(&uid, lease, host).await?);
                     let queue = names.host + queues::INGRESS_SUFFIX;
                     links.retain(|link| link.name != queue);
                 }
@@ -402,7 +443,7 @@ impl PodNetwork {
         let file = netns::open(namespace)?;
         let (host, pod) = ((&*names.host, names.host_mac), (POD_LINK, names.pod_mac));
         self.netlink
-            .add_veth(host, pod, file.as_fd(), self.mtu)
+            .add_veth(host, pod, file.as_fd(), self.mtu())
             .await?;
         // IPv6 stays off until `raise` enables it for a pod with an IPv6 address.
         apply_quiet_ipv6(&names.host, false)

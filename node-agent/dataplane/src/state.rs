@@ -3,6 +3,7 @@
 
 pub(crate) mod bandwidth;
 mod cookies;
+mod encryption;
 pub(crate) mod history;
 mod host_ports;
 mod local;
@@ -95,6 +96,8 @@ pub(crate) struct State {
     /// Generates unpredictable probe nonces, so that only a probe's recipient can reply.
     nonces: RandomState,
     asked: u64,
+    /// Why this node cannot do its part of the encryption, in a few words.
+    pub(crate) encryption_fault: Option<&'static str>,
     /// Notified when backends are removed, since sockets may still be connected to them.
     pub(crate) backends_left: Arc<Notify>,
 }
@@ -141,6 +144,7 @@ impl State {
             proofs: Proofs::default(),
             nonces: RandomState::new(),
             asked: 0,
+            encryption_fault: None,
             backends_left: Arc::default(),
         };
         state.adopt_proofs()?;

@@ -1,6 +1,7 @@
 //! The background tasks that run while a [`Dataplane`](crate::Dataplane) is open.
 
 pub(crate) mod announce;
+pub(crate) mod encryption;
 pub(crate) mod follow;
 pub(crate) mod heartbeat;
 pub(crate) mod orphans;

@@ -6,6 +6,7 @@ mod advance;
 mod changes;
 mod claims;
 mod cookies;
+mod encryption;
 mod field;
 mod guard;
 mod health_check;
@@ -30,6 +31,7 @@ use imbl::{OrdMap, OrdSet};
 use ipnetwork::IpNetwork;
 
 pub use changes::Changes;
+pub use encryption::{Encryption, PublicKey};
 pub use field::Invalid;
 pub use health_check::{HealthCheck, HealthCheckKind};
 pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
@@ -50,6 +52,8 @@ pub struct Desired {
     pub seed: [u64; 2],
     /// UDP port of VXLAN.
     pub vxlan_port: u16,
+    /// `None` while encryption between nodes is off.
+    pub encryption: Option<Encryption>,
     /// The cluster's pod ranges. Packets to them are never masqueraded.
     pub cluster_ranges: BTreeSet<IpNetwork>,
     /// The ranges of ClusterIPs.
@@ -215,9 +219,17 @@ pub struct Node {
     pub silent: bool,
     /// Its topology zone, for services that prefer close backends. Empty if it has none.
     pub zone: String,
+    /// Its public keys, each with its generation.
+    pub keys: Vec<(u64, PublicKey)>,
 }
 
 impl Node {
+    /// The node's public key of a generation.
+    pub fn key(&self, generation: u64) -> Option<PublicKey> {
+        let mut keys = self.keys.iter();
+        keys.find_map(|(of, key)| (*of == generation).then_some(*key))
+    }
+
     /// The node's addresses, at most one per family.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         [Some(self.address), self.other_address]

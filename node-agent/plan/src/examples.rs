@@ -19,6 +19,7 @@ pub fn state() -> DataplaneState {
             cluster_cidrs: vec!["10.244.0.0/16".to_owned()],
             vxlan_port: 4789,
             dns: None,
+            encryption: None,
         }),
         services: vec![
             service(1, "hello", [10, 96, 0, 1], Some([198, 18, 100, 1])),

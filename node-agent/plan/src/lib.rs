@@ -8,7 +8,7 @@
 //!
 //! [`planner::plan`] covers services, nodes and routes, with the data structures of [`tables`].
 //! [`policies::plan`] covers network policies. [`sweep`] decides when flows expire, and [`probing`]
-//! decides when to probe other nodes.
+//! decides when to probe other nodes. [`encryption`] plans the peers of WireGuard devices.
 //!
 //! This crate opens no map, socket or file and reads no clock, so its tests need neither root nor
 //! an eBPF toolchain. `fairlead-dataplane` reads the maps and executes the actions.
@@ -19,6 +19,7 @@ pub mod action;
 pub mod capacity;
 pub mod copies;
 pub mod desired;
+pub mod encryption;
 pub mod entries;
 #[cfg(any(test, feature = "examples"))]
 pub mod examples;

@@ -16,6 +16,7 @@ use fairlead_types::BackendId;
 use ipnetwork::IpNetwork;
 
 use crate::Mac;
+use crate::encryption::Tunnels;
 use crate::probing::Target;
 pub use limits::FlowLimits;
 
@@ -53,6 +54,8 @@ pub struct Local {
     pub paths: HashMap<IpAddr, NodePath>,
     /// The targets that probes have proved reachable by dr, by node id.
     pub proved: HashMap<u32, Target>,
+    /// The node's WireGuard devices.
+    pub tunnels: Tunnels,
     /// Backends whose drain time has ended. The programs treat them as removed.
     pub drained: BTreeSet<BackendId>,
     /// Real servers that fail this node's health checks. The programs treat them as removed until
@@ -100,6 +103,7 @@ impl Local {
             mtu,
             paths: HashMap::new(),
             proved: HashMap::new(),
+            tunnels: Tunnels::new(),
             drained: BTreeSet::new(),
             unhealthy: BTreeSet::new(),
             loads_elsewhere: HashMap::new(),
@@ -112,9 +116,24 @@ impl Local {
     }
 
     /// Builds the entry of node `id` at `address`. If the path is unknown, it is taken from the
-    /// previous entry, `before`. The entry allows dr only if a probe has proved that path.
+    /// previous entry, `before`. The entry allows dr only if a probe has proved that path. An encrypted
+    /// entry stays so, also while a restarted agent knows no state.
     pub fn node_entry(&self, id: u32, address: IpAddr, before: Option<&NodeEntry>) -> NodeEntry {
+        self.node_entry_by(id, address, before, before.and_then(NodeEntry::tunnel))
+    }
+
+    /// Like [`Self::node_entry`], with the given [`NodeEntry::tunnel`].
+    pub(crate) fn node_entry_by(
+        &self,
+        id: u32,
+        address: IpAddr,
+        before: Option<&NodeEntry>,
+        tunnel: Option<u32>,
+    ) -> NodeEntry {
         let path = self.path(address, before);
+        if let Some(ifindex) = tunnel {
+            return self.entry(id, address, path).encrypted_by(ifindex);
+        }
         let proved = self.proved.get(&id);
         let is_proved = proved.is_some_and(|target| {
             target.interface == path.interface && Some(target.mac) == path.mac
@@ -144,7 +163,9 @@ impl Local {
             // is still valid, and dropping it would take the node off the fast path.
             let before = before.filter(|entry| entry.address == address.into());
             NodePath {
-                interface: before.map_or(self.uplink, |entry| entry.ifindex),
+                interface: before
+                    .filter(|entry| entry.tunnel().is_none())
+                    .map_or(self.uplink, |entry| entry.ifindex),
                 mtu: before.map_or(self.mtu, |entry| entry.mtu),
                 mac: before
                     .filter(|e| e.flags & NODE_RESOLVED != 0)

@@ -378,6 +378,10 @@ impl Planner<'_> {
             },
             ..self.local.in_config(self.observed.config)
         };
+        let config = Config {
+            more_flags: config.more_flags | crate::encryption::config_flags(self.desired),
+            ..config
+        };
         if config != self.observed.config {
             self.plan.enter.push(Action::WriteConfig { config });
         }

@@ -38,6 +38,8 @@ pub struct Target {
 /// Whether dr reaches another node, or why it does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
+    /// Packets for the node must be encrypted.
+    Encrypted,
     /// The node is behind a router.
     Routed,
     /// The node is on the segment of an interface that is not an uplink.
@@ -55,6 +57,7 @@ pub enum Reach {
 impl fmt::Display for Reach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Encrypted => "packets for the node must be encrypted",
             Self::Routed => "the node is behind a router",
             Self::NoUplink => "the node is not reached by an uplink",
             Self::Unresolved => "the node's Ethernet address is not known",

@@ -44,6 +44,7 @@ pub(crate) fn compile(file: &File, seed: Seed) -> proto::DataplaneState {
             cluster_cidrs: Vec::new(),
             vxlan_port: VXLAN_PORT,
             dns: None,
+            encryption: None,
         }),
         services: ports
             .iter()

@@ -94,6 +94,11 @@ pub enum Hook<'a> {
         /// The host's end of its veth.
         ifindex: u32,
     },
+    /// TC ingress on a WireGuard device.
+    Decrypted {
+        /// The device.
+        ifindex: u32,
+    },
     /// An operation on the sockets of a cgroup.
     Cgroup {
         /// Its directory.
@@ -129,6 +134,9 @@ impl Tc {
 /// The prefix of the pin names for [`Hook::Pod`].
 const POD: &str = "pod-";
 
+/// The same for [`Hook::Decrypted`].
+const DECRYPTED: &str = "decrypted-";
+
 /// The suffix of a directory that marks a hook as disabled.
 const MARK: &str = "-off";
 
@@ -144,6 +152,7 @@ impl Hook<'_> {
             Self::Egress { ifindex } => format!("egress-{ifindex}"),
             Self::Pod { ifindex } => format!("{POD}{ifindex}"),
             Self::ToPod { ifindex } => format!("to-pod-{ifindex}"),
+            Self::Decrypted { ifindex } => format!("{DECRYPTED}{ifindex}"),
             Self::Cgroup { name, .. } => (*name).to_owned(),
         }
     }
@@ -156,6 +165,7 @@ impl Hook<'_> {
             Self::Egress { .. } => "tc_uplink_out",
             Self::Pod { .. } => "tc_from_pod",
             Self::ToPod { .. } => "tc_to_pod",
+            Self::Decrypted { .. } => "tc_decrypted",
             Self::Cgroup { name, .. } => name,
         }
     }
@@ -165,6 +175,7 @@ impl Hook<'_> {
         match *self {
             Self::Ingress { ifindex } | Self::Pod { ifindex } => Some((ifindex, Side::Ingress)),
             Self::Egress { ifindex } | Self::ToPod { ifindex } => Some((ifindex, Side::Egress)),
+            Self::Decrypted { ifindex } => Some((ifindex, Side::Ingress)),
             Self::Xdp { .. } | Self::Cgroup { .. } => None,
         }
     }
@@ -178,6 +189,7 @@ impl Hook<'_> {
             "egress" => Some(Self::Egress { ifindex }),
             "pod" => Some(Self::Pod { ifindex }),
             "to-pod" => Some(Self::ToPod { ifindex }),
+            "decrypted" => Some(Self::Decrypted { ifindex }),
             _ => None,
         }
     }
@@ -187,6 +199,7 @@ impl Hook<'_> {
             Self::Xdp { ifindex }
             | Self::Ingress { ifindex }
             | Self::Egress { ifindex }
+            | Self::Decrypted { ifindex }
             | Self::Pod { ifindex }
             | Self::ToPod { ifindex } => Target::Interface(ifindex),
             Self::Cgroup { directory, .. } => Target::Cgroup(directory),
@@ -198,6 +211,7 @@ impl Hook<'_> {
             Self::Xdp { .. } => sys::XDP,
             Self::Ingress { .. } | Self::Pod { .. } => sys::TCX_INGRESS,
             Self::Egress { .. } | Self::ToPod { .. } => sys::TCX_EGRESS,
+            Self::Decrypted { .. } => sys::TCX_INGRESS,
             Self::Cgroup { attach_type, .. } => attach_type,
         }
     }
@@ -379,6 +393,25 @@ impl Links {
         Ok(())
     }
 
+    /// Replaces the program of every WireGuard device. Removes the pins of devices that are gone.
+    pub fn replace_decrypted(&self, program: BorrowedFd<'_>) -> Result<(), Error> {
+        for name in self.names()? {
+            let number = name
+                .strip_prefix(FILTER)
+                .unwrap_or(&name)
+                .strip_prefix(DECRYPTED);
+            let Some(ifindex) = number.and_then(|number| number.parse().ok()) else {
+                continue;
+            };
+            let hook = Hook::Decrypted { ifindex };
+            match self.put(&hook, program) {
+                Err(error) if error.is_interface_gone() => self.detach(&hook)?,
+                done => done?,
+            }
+        }
+        Ok(())
+    }
+
     /// Replaces the programs for packets `from` and `to` every attached pod. Removes the pins of
     /// pods whose veth is gone.
     pub fn replace_pods(&self, (from, to): (BorrowedFd<'_>, BorrowedFd<'_>)) -> Result<(), Error> {
@@ -429,6 +462,7 @@ fn create(hook: &Hook<'_>, program: BorrowedFd<'_>) -> io::Result<OwnedFd> {
         Hook::Cgroup { .. }
         | Hook::Ingress { .. }
         | Hook::Egress { .. }
+        | Hook::Decrypted { .. }
         | Hook::Pod { .. }
         | Hook::ToPod { .. } => link(0),
     }

@@ -33,6 +33,7 @@ const PROGRAMS: [&str; 18] = [
     "tc_to_pod",
     Tail::Admit.program(),
     Tail::Refuse.program(),
+    "tc_decrypted",
     "sock_connect4",
     "sock_connect6",
     "sock_sendmsg4",

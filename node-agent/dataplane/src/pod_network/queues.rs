@@ -20,8 +20,9 @@ const EGRESS_SUFFIX: &str = "-e";
 
 /// The largest MTU of a veth. A packet from outside may exceed the pod's MTU, and is delivered all the same.
 const MTU: u32 = 65_535;
-/// An uplink's frames exceed the pods' MTU by at most this: the room for encapsulation, and the Ethernet header.
-const FRAME_MARGIN_BYTES: u32 = 70 + 14;
+/// An uplink's frames exceed the pods' MTU by at most this: the room for VXLAN and WireGuard over IPv6, and the
+/// Ethernet header.
+const FRAME_MARGIN_BYTES: u32 = 70 + 95 + 14;
 
 impl PodNetwork {
     /// Creates the queues of the pod behind `veth`, or changes their rates. `program` forwards the packets that leave

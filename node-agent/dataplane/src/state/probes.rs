@@ -71,6 +71,7 @@ impl State {
     /// Whether dr reaches the node of `entry`, and why.
     pub(crate) fn reach(&self, entry: &NodeEntry) -> Reach {
         match self.local.paths.get(&IpAddr::from(entry.address)) {
+            _ if entry.tunnel().is_some() => Reach::Encrypted,
             Some(path) if !path.direct => Reach::Routed,
             Some(path) if !self.uplinks.contains_key(&path.interface) => Reach::NoUplink,
             Some(path) if path.mac.is_none() => Reach::Unresolved,

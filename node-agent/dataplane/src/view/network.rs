@@ -112,20 +112,27 @@ pub(crate) fn nodes(state: &State) -> Vec<Node> {
     let xdp = xdp(state);
     let maps_bytes = *state.loaded.bytes().borrow();
     let rows = state.observed.nodes.iter().map(|(slot, entry)| {
-        let resolved = entry.flags & NODE_RESOLVED != 0;
+        let mac = match entry.tunnel() {
+            None => (entry.flags & NODE_RESOLVED != 0).then_some(entry.mac),
+            // The kernel sends the encrypted packets, so the entry has no next hop.
+            Some(_) => {
+                (state.local.paths.get(&IpAddr::from(entry.address))).and_then(|path| path.mac)
+            }
+        };
         let is_server = entry.flags & NODE_SERVER != 0;
         Node {
             id: entry.id,
             name: node_name(state, slot),
             address: IpAddr::from(entry.address),
-            resolved,
+            resolved: mac.is_some(),
             is_server,
             is_silent: !is_server && silent.contains(&entry.id),
             adjacent: entry.flags & NODE_ADJACENT != 0,
             passed_on: (!is_server).then(|| state.reach(entry).to_string()),
-            mac: resolved.then(|| mac_text(entry.mac)),
+            mac: mac.map(mac_text),
             interface: entry.ifindex,
             mtu: entry.mtu,
+            encryption: state.encryption_of(entry),
             xdp: Some(xdp.clone()),
             maps_bytes: Some(maps_bytes),
         }

@@ -73,6 +73,7 @@ pub(crate) fn state(underlay: Family) -> DataplaneState {
                 service_cidrs: vec!["10.96.0.0/16".to_owned(), "2001:db8:b::/112".to_owned()],
                 ..ClusterDns::default()
             }),
+            encryption: None,
         }),
         services: vec![
             service((1, Protocol::Tcp, V4)),

@@ -92,6 +92,8 @@ impl Desired {
         let word = u128::from_be_bytes(*seed);
         self.seed = [(word >> 64) as u64, word as u64];
         self.vxlan_port = port("parameters", "vxlan_port", parameters.vxlan_port)?;
+        let encryption = parameters.encryption.as_ref();
+        self.encryption = encryption.map(super::Encryption::check).transpose()?;
         self.cluster_ranges.clear();
         for (index, text) in parameters.cluster_cidrs.iter().enumerate() {
             let range = network(&format!("parameters.cluster_cidrs[{index}]"), text)?;
@@ -394,6 +396,7 @@ fn check_node(at: &str, node: &proto::NodeAddress) -> Result<Node, Invalid> {
         other_address: other_address(at, node)?,
         silent: node.silent,
         zone: node.zone.clone(),
+        keys: super::encryption::keys(&node.keys),
     })
 }
 

@@ -66,7 +66,8 @@ impl SourcePorts {
     /// Selects the ports that the host does not use. If too few are left, it uses a fixed range
     /// even though the host may use it too: a rare collision is better than no connections.
     pub fn beside(host: &LocalPorts) -> Self {
-        let tunnels = [protocol::VXLAN_PORT, protocol::GUE_PORT];
+        let [even, odd] = protocol::WIREGUARD_PORTS;
+        let tunnels = [protocol::VXLAN_PORT, protocol::GUE_PORT, even, odd];
         let is_free = |port: &u16| {
             host.leaves(*port) && !NODE_PORTS.contains(port) && !tunnels.contains(port)
         };
@@ -165,7 +166,7 @@ mod tests {
             (
                 "the kernel's default",
                 ("32768\t60999\n", "\n"),
-                "2048-4788, 4790-6079, 6081-29999, 61000-65535",
+                "2048-4788, 4790-6079, 6081-6446, 6449-29999, 61000-65535",
             ),
             (
                 "some are reserved",

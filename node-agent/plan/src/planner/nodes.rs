@@ -9,6 +9,7 @@ use super::{NODE_ELSEWHERE, Planner};
 use crate::action::Action;
 use crate::capacity::Full;
 use crate::desired::Node;
+use crate::encryption::tunnel_to;
 
 impl Planner<'_> {
     pub(super) fn plan_nodes(&mut self) -> Result<(), Full> {
@@ -27,7 +28,10 @@ impl Planner<'_> {
                 },
             };
             let before = self.observed.nodes.get(slot);
-            let entry = self.local.node_entry(node.id, node.address, before);
+            let tunnel = tunnel_to(self.desired, &self.local.tunnels, node);
+            let entry = self
+                .local
+                .node_entry_by(node.id, node.address, before, tunnel);
             self.write_node(slot, entry);
             self.node_slots.insert(node.id, slot);
             addresses.insert(Address::from(node.address), slot);

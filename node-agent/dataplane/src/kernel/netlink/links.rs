@@ -107,6 +107,22 @@ impl Netlink {
         done.map_err(Error::of(format!("add veth {}", near.name)))
     }
 
+    /// Makes a WireGuard device, which is down and has no key. Returns false if the kernel lacks WireGuard.
+    pub async fn add_wireguard(&self, name: &str) -> Result<bool, Error> {
+        let link = LinkMessageBuilder::<LinkUnspec>::new_with_info_kind(InfoKind::Wireguard);
+        match self
+            .handle
+            .link()
+            .add(link.name(name).build())
+            .execute()
+            .await
+        {
+            Ok(()) => Ok(true),
+            Err(e) if is(&e, libc::EOPNOTSUPP) => Ok(false),
+            Err(e) => Err(Error::of(format!("add WireGuard device {name}"))(e)),
+        }
+    }
+
     /// Brings a link up, with this MTU.
     pub async fn raise(&self, index: u32, mtu: Option<u32>) -> Result<(), Error> {
         let mut change = LinkUnspec::new_with_index(index).up();
@@ -115,6 +131,13 @@ impl Netlink {
         }
         let done = self.handle.link().set(change.build()).execute().await;
         done.map_err(Error::of(format!("bring up link {index}")))
+    }
+
+    /// Changes a link's MTU, and leaves it up or down.
+    pub async fn set_mtu(&self, index: u32, mtu: u32) -> Result<(), Error> {
+        let change = LinkUnspec::new_with_index(index).mtu(mtu);
+        let done = self.handle.link().set(change.build()).execute().await;
+        done.map_err(Error::of(format!("set the MTU of link {index}")))
     }
 
     /// Waits until the link `name` can send, unless it is down or gone. `namespace` is the id of its namespace,

@@ -90,6 +90,7 @@ fn directory() -> Directory {
         other_address: None,
         silent: false,
         zone: String::new(),
+        keys: Vec::new(),
     };
     desired.nodes.insert(NodeName::new("n2"), node);
     directory

@@ -1,0 +1,66 @@
+//! Reports the node's part in the encryption between nodes: its public keys, its step, and any fault.
+
+use bytes::Bytes;
+use fairlead_api::encryption::UNAVAILABLE;
+use fairlead_dataplane::EncryptionStatus;
+use fairlead_proto::node::{EncryptionReport, Event, NodeKey};
+use serde_json::Value;
+
+use crate::{node, work::Node};
+
+impl Node {
+    /// Reports each change. A node that never had encryption reports nothing.
+    pub(crate) async fn watch_encryption(&self) {
+        let mut changes = self.dataplane.encryption();
+        let mut before = EncryptionStatus::default();
+        while changes.changed().await.is_ok() {
+            let status = changes.borrow_and_update().clone();
+            let keys = status.keys.iter().map(|(generation, key)| NodeKey {
+                generation: *generation,
+                public_key: Bytes::copy_from_slice(key),
+            });
+            let report = EncryptionReport {
+                step: status.step,
+                keys: keys.collect(),
+            };
+            self.tell(|outbox| outbox.put_encryption(report));
+            if let Some(fault) = status
+                .fault
+                .as_ref()
+                .filter(|_| status.fault != before.fault)
+            {
+                let event = Event {
+                    r#type: "Warning".to_owned(),
+                    reason: UNAVAILABLE.to_owned(),
+                    message: fault.message.clone(),
+                    ..node::event(&self.config)
+                };
+                self.tell(|outbox| outbox.put_event(event));
+            }
+            let shown = |of: &EncryptionStatus| (of.is_wanted, of.is_cut_off, of.fault.clone());
+            if shown(&status) != shown(&before) {
+                self.report();
+            }
+            before = status;
+        }
+        // Only a panic ends the dataplane's task, and the node's other work must go on.
+        std::future::pending().await
+    }
+}
+
+/// The Node's condition; `None` while encryption is off.
+pub(crate) fn condition(status: &EncryptionStatus) -> Option<Value> {
+    let (is_true, reason, message) = match &status.fault {
+        _ if !status.is_wanted => return None,
+        Some(fault) => ("True", fault.reason, fault.message.as_str()),
+        None => ("False", "WireGuardReady", "the node has its keys"),
+    };
+    let now = jiff::Timestamp::now();
+    Some(node::condition(UNAVAILABLE, is_true, reason, message, now))
+}
+
+/// Why the node's pods reach no other node, if that is so.
+pub(crate) fn cut_off(status: &EncryptionStatus) -> Option<String> {
+    let fault = status.fault.as_ref().filter(|_| status.is_cut_off)?;
+    Some(format!("the node must encrypt, but {}", fault.message))
+}
