@@ -356,6 +356,7 @@ fn publisher_config(
             .collect(),
         vxlan_port: VXLAN_PORT,
         dns: Some(cluster_dns(config)),
+        encryption: None,
     };
     Ok(fairlead_publisher::Config {
         node_port: NODE_PORT,

@@ -2,6 +2,7 @@
 
 mod blocks;
 pub(crate) mod conditions;
+mod encryption;
 mod floating_ip;
 mod gateway;
 mod pace;
@@ -12,7 +13,7 @@ mod subnet;
 mod vpc;
 
 pub(crate) use self::{
-    floating_ip::FloatingIpController, gateway::GatewayController, peering::PeeringController,
-    removal::RemovalController, route::RouteController, subnet::SubnetController,
-    vpc::VpcController,
+    encryption::EncryptionController, floating_ip::FloatingIpController,
+    gateway::GatewayController, peering::PeeringController, removal::RemovalController,
+    route::RouteController, subnet::SubnetController, vpc::VpcController,
 };

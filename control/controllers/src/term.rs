@@ -31,8 +31,8 @@ use crate::{
     missing_lists::MissingLists,
     namespace::NamespaceController,
     network::{
-        FloatingIpController, GatewayController, PeeringController, RemovalController,
-        RouteController, SubnetController, VpcController,
+        EncryptionController, FloatingIpController, GatewayController, PeeringController,
+        RemovalController, RouteController, SubnetController, VpcController,
     },
     node_lifecycle::NodeLifecycle,
     pod_cidr::PodCidrController,
@@ -99,6 +99,7 @@ pub(crate) async fn run(
         start(NodeLifecycle::default(), &context, &mut tasks),
         start(PodCidrController::default(), &context, &mut tasks),
         start(VpcController::default(), &context, &mut tasks),
+        start(EncryptionController, &context, &mut tasks),
         start(SubnetController::default(), &context, &mut tasks),
         start(GatewayController, &context, &mut tasks),
         start(RouteController, &context, &mut tasks),

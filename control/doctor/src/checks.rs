@@ -1,6 +1,7 @@
 //! The checks, which are pure, and how long each waits.
 
 mod bgp;
+mod encryption;
 mod machines;
 mod members;
 mod nodes;
@@ -19,11 +20,12 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 9] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 10] = [
         members::check,
         machines::check,
         versions::check,
         nodes::check,
+        encryption::check,
         bgp::check,
         services::check,
         pods::check,
@@ -42,7 +44,7 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
     use Check::*;
     SignedDuration::from_mins(match check {
         ControlPlaneUnreachable | NoQuorum | NotExamined => 0,
-        StoreFilling | BackupsOff | VersionsDiffer | TableFilling => 0,
+        StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
         BgpFailing | CrashLoop | ServiceWithoutAddress => 2,

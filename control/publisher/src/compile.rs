@@ -261,9 +261,10 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     }
 }
 
-/// The configured parameters, with the further ranges of ClusterIPs.
+/// The configured parameters, with the further ranges of ClusterIPs and the phase of encryption.
 fn parameters(input: &Input<'_>) -> Parameters {
     let mut parameters = input.parameters.clone();
+    parameters.encryption = crate::encryption::current(input.cache);
     if let Some(dns) = &mut parameters.dns {
         let objects = input.cache.service_cidrs.iter();
         for range in objects.flat_map(|object| added_ranges(object)) {

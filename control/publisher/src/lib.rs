@@ -22,6 +22,7 @@ mod delta;
 mod departures;
 mod digest;
 mod forecast;
+mod encryption;
 mod identities;
 mod legs;
 mod liveness;

@@ -7,7 +7,10 @@ use std::{
 
 use fairlead_api::balancing::{SYN_COOKIES_FEATURE, ZONE_LABEL};
 use fairlead_objects::{Cache, Object};
-use fairlead_proto::{node::NodeAddress, octets};
+use fairlead_proto::{
+    node::{Encryption, NodeAddress},
+    octets,
+};
 use k8s_openapi::api::core::v1::Node;
 
 use crate::{
@@ -43,6 +46,7 @@ pub(crate) fn addresses(
         }
     }
     set_aside.clear::<Node>();
+    let encryption = crate::encryption::current(cache);
     let mut described = BTreeMap::new();
     for node in cache.nodes.iter().map(|node| &**node) {
         let taken = || {
@@ -57,7 +61,10 @@ pub(crate) fn addresses(
             })
         };
         match first_unusable("status.addresses", claimed(node)).or_else(taken) {
-            None => described.extend(address(node, identities).map(|at| (at.name.clone(), at))),
+            None => {
+                let address = address(node, identities, encryption.as_ref());
+                described.extend(address.map(|at| (at.name.clone(), at)));
+            }
             problem => set_aside.set(node, problem),
         }
     }
@@ -71,7 +78,11 @@ fn claimed(node: &Node) -> impl Iterator<Item = IpAddr> {
 }
 
 /// Describes a node to the other nodes. Returns `None` until it has an address and an id.
-fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
+fn address(
+    node: &Node,
+    identities: &Identities,
+    encryption: Option<&Encryption>,
+) -> Option<NodeAddress> {
     let name = node.object_name().name;
     let (address, other) = internal_addresses(node)?;
     Some(NodeAddress {
@@ -82,6 +93,7 @@ fn address(node: &Node, identities: &Identities) -> Option<NodeAddress> {
         other_address: other.map(octets).unwrap_or_default(),
         silent: silence::is_silent(node),
         zone: zone(node),
+        keys: crate::encryption::keys(node, encryption),
         name,
     })
 }

@@ -1,6 +1,7 @@
 //! What agents report, written to the store: nodes, leases, pods' statuses, events. An agent can
 //! write only about its own node and the pods bound to it.
 
+mod encryption;
 mod mirrors;
 mod proxy;
 mod storage;
@@ -375,7 +376,11 @@ fn node_conditions(
     reported: Option<Vec<NodeCondition>>,
 ) -> Option<Vec<NodeCondition>> {
     /// The agent's own conditions that end when it no longer reports them.
-    const OPTIONAL: [&str; 2] = ["ObjectsSetAside", "CapabilitiesLimited"];
+    const OPTIONAL: [&str; 3] = [
+        "ObjectsSetAside",
+        "CapabilitiesLimited",
+        fairlead_api::encryption::UNAVAILABLE,
+    ];
     let (mut conditions, mut reported) = (Vec::new(), reported.unwrap_or_default());
     for old in old.into_iter().flatten() {
         match reported.iter_mut().find(|new| new.type_ == old.type_) {

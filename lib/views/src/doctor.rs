@@ -63,6 +63,8 @@ named_enum! {
         PacketsDropped = "PacketsDropped",
         /// A node's MTU differs from that of the others.
         MtuDiffers = "MtuDiffers",
+        /// A node cannot encrypt, or a phase of encryption does not end.
+        EncryptionFailing = "EncryptionFailing",
         /// A BGP session is down, or an advertisement has no effect.
         BgpFailing = "BgpFailing",
         /// A Service has no ready pod.

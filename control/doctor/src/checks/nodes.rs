@@ -24,7 +24,9 @@ const LOSSES: [&str; 5] = [
     "TooBig",
 ];
 /// These occur for moments while nodes and pods change. A steady stream of them is a fault.
-const DISAGREEMENTS: [&str; 7] = [
+const DISAGREEMENTS: [&str; 9] = [
+    "NoKey",
+    "NotEncrypted",
     "UnknownVni",
     "UnknownPeer",
     "UnknownBackend",
@@ -55,7 +57,7 @@ pub(super) fn is_ready(node: &Node) -> bool {
     conditions(node).any(|one| one.type_ == "Ready" && one.status == "True")
 }
 
-fn conditions(node: &Node) -> impl Iterator<Item = &NodeCondition> {
+pub(super) fn conditions(node: &Node) -> impl Iterator<Item = &NodeCondition> {
     let status = node.status.iter();
     status.flat_map(|status| status.conditions.iter().flatten())
 }
