@@ -53,7 +53,7 @@ fn default(vpc: &mut Value) {
     if let Some(spec) = object(vpc, "spec") {
         set(spec, "masquerade", true);
     }
-    if let Some(Value::Object(encryption)) = vpc.pointer_mut("/spec/encryption") {
+    if let Some(encryption) = vpc.pointer_mut("/spec/encryption") {
         set(encryption, "keyLifetimeSeconds", KEY_LIFETIME_SECONDS);
     }
 }

@@ -23,7 +23,7 @@ use super::tails;
 use crate::maps::{EventMaps, HistoryMaps, Tables};
 
 /// All programs, ordered by verification time, slowest first.
-const PROGRAMS: [&str; 18] = [
+const PROGRAMS: [&str; 19] = [
     "tc_from_pod",
     "tc_uplink_in",
     "xdp_ingress",
