@@ -1,6 +1,9 @@
 //! The packets that policies allow a pod, or the node itself, to send and receive.
 
 mod cluster_ips;
+mod model;
+mod planned;
+mod tiers;
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -11,7 +11,7 @@
 mod generate;
 mod judge;
 mod packet;
-mod rng;
+pub(crate) mod rng;
 mod services;
 
 use std::collections::BTreeMap;

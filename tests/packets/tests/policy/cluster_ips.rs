@@ -7,13 +7,13 @@ use packet_tests::frame::ends;
 
 use super::*;
 
-const CLUSTER_IP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
+pub(super) const CLUSTER_IP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 /// The ports of its services: with a pod of node 2, a pod of node 3, and a real server at this node's address.
-const ON_NODE_2: u16 = 82;
-const ON_NODE_3: u16 = 83;
-const ON_THIS_HOST: u16 = 443;
+pub(super) const ON_NODE_2: u16 = 82;
+pub(super) const ON_NODE_3: u16 = 83;
+pub(super) const ON_THIS_HOST: u16 = 443;
 
-fn world() -> Option<World> {
+pub(super) fn world() -> Option<World> {
     let mut world = World::open()?;
     let address = CLUSTER_IP.into();
     let key = Key::new(RouteKey::BITS, RouteKey { vpc_be: 0, address });
@@ -34,7 +34,7 @@ fn world() -> Option<World> {
 
 const ISOLATED: u32 = SUBJECT_ISOLATED_EGRESS | SUBJECT_ISOLATED_INGRESS;
 
-fn request(port: u16, flags: u8) -> Vec<u8> {
+pub(super) fn request(port: u16, flags: u8) -> Vec<u8> {
     tcp((POD_1, 5000), (CLUSTER_IP, port), flags, b"")
 }
 
