@@ -4,6 +4,7 @@
 mod guard;
 mod health_check;
 mod slow_start;
+pub mod sleep;
 mod text;
 mod wish;
 

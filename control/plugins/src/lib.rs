@@ -13,6 +13,7 @@
 mod amounts;
 mod default_class;
 pub mod default_tolerations;
+mod eager_probes;
 #[cfg(test)]
 mod fixture;
 mod ingress;
@@ -57,6 +58,7 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
         (("", "pods"), None) => {
             limit_ranger::mutate(write, object);
             readiness_gate::mutate(write, object);
+            eager_probes::mutate(write, object);
             service_account::mutate(write, object)
                 .and_then(|()| priority::mutate(write, object))
                 .map(|()| default_tolerations::mutate(object))

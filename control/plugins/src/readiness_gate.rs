@@ -44,7 +44,7 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
     }
 }
 
-fn mentions(json: &[u8], text: &str) -> bool {
+pub(crate) fn mentions(json: &[u8], text: &str) -> bool {
     str::from_utf8(json).is_ok_and(|json| json.contains(text))
 }
 

@@ -9,9 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fairlead_api::balancing::sleep::EAGER_PROBES;
 use fairlead_runtime::Runtime;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Probe};
+use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -19,6 +20,9 @@ use tokio::task::JoinHandle;
 
 pub(crate) use self::counts::ProbeCounts;
 use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
+
+/// An eager probe pauses for a tenth of its age, but at least this long.
+const EAGER_PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// Sends a warning event about a container, with a reason and a message.
 pub(crate) type Warn = Arc<dyn Fn(&str, &'static str, String) + Send + Sync>;
@@ -36,6 +40,8 @@ pub(crate) struct Probes {
     warn: Warn,
     /// Whether nobody asks any more but whether containers are ready.
     only_readiness: watch::Sender<bool>,
+    /// Whether the pod has [`EAGER_PROBES`].
+    is_eager: bool,
 }
 
 /// By container id.
@@ -94,7 +100,16 @@ impl Probes {
             tasks: BTreeMap::new(),
             warn,
             only_readiness: watch::Sender::new(false),
+            is_eager: false,
         }
+    }
+
+    /// Follows the pod's annotation [`EAGER_PROBES`].
+    pub(crate) fn paced_for(mut self, pod: &Pod) -> Self {
+        let annotations = pod.metadata.annotations.as_ref();
+        let value = annotations.and_then(|all| all.get(EAGER_PROBES));
+        self.is_eager = value.is_some_and(|value| value == "true");
+        self
     }
 
     /// Changes whenever a result does.
@@ -143,8 +158,9 @@ impl Probes {
         let (runtime, results) = (Arc::clone(&self.runtime), Arc::clone(&self.results));
         let warn = Arc::clone(&self.warn);
         let only_readiness = self.only_readiness.subscribe();
+        let is_eager = self.is_eager;
         let task = tokio::spawn(async move {
-            let run = |kind, probe| run(kind, probe, &target, &*runtime, &results, &warn);
+            let run = |kind, probe| run(kind, probe, is_eager, &target, &*runtime, &results, &warn);
             let terminating = || async {
                 // An error is the end of the pod's worker, and with it of this task.
                 let _ = only_readiness.clone().wait_for(|only| *only).await;
@@ -202,6 +218,7 @@ impl Drop for Probes {
 async fn run(
     kind: ProbeKind,
     probe: &Probe,
+    mut is_eager: bool,
     target: &Target,
     runtime: &dyn Runtime,
     results: &Results,
@@ -223,8 +240,28 @@ async fn run(
     tokio::time::sleep(until_first.unwrap_or(Duration::ZERO)).await;
     let mut ticks = tokio::time::interval(seconds(probe.period_seconds, 10));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    is_eager &= kind != ProbeKind::Liveness;
+    let began = tokio::time::Instant::now();
+    // Its failures count against no threshold, and cause no event.
+    let first_success = || async {
+        loop {
+            tokio::time::sleep((began.elapsed() / 10).max(EAGER_PAUSE_MIN)).await;
+            let tried = tokio::time::timeout(timeout, probe_once(probe, target, runtime, timeout));
+            if matches!(tried.await, Ok(Ok(_))) {
+                return;
+            }
+        }
+    };
     loop {
-        ticks.tick().await;
+        if is_eager {
+            tokio::select! {
+                biased;
+                _ = ticks.tick() => {}
+                () = Box::pin(first_success()) => is_eager = false,
+            }
+        } else {
+            ticks.tick().await;
+        }
         let response = match tokio::time::timeout(
             timeout,
             probe_once(probe, target, runtime, timeout),
@@ -234,6 +271,7 @@ async fn run(
             Ok(response) => response,
             Err(_) => Err(format!("no answer within {}s", timeout.as_secs())),
         };
+        is_eager &= response.is_err();
         results
             .counts
             .add(&target.container.name, kind, response.is_ok());

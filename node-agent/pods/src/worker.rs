@@ -122,7 +122,8 @@ impl Worker {
                 Arc::clone(&cx.runtime),
                 cx.events.warn_without_waiting(),
                 probe_counts,
-            ),
+            )
+            .paced_for(&pod),
             resizing: Resizing::load(&pod, &cx.data_dir()),
             eviction: Eviction::new(&pod),
             status: StatusReporter::new(&pod, reported),

@@ -75,6 +75,11 @@ pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     ));
     errors.extend(crate::balancing::wish_errors(Some(&annotations)));
     errors.extend(crate::balancing::guard(Some(&annotations)).1);
+    let has_cluster_ip = !headless && kind != "ExternalName";
+    errors.extend(crate::balancing::sleep::errors(
+        Some(&annotations),
+        has_cluster_ip,
+    ));
     if let Some(status) = status_rules::changed(new, old) {
         errors.extend(ingress(&status.get("loadBalancer.ingress"), kind));
     }
