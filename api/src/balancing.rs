@@ -3,8 +3,8 @@
 
 mod guard;
 mod health_check;
-mod slow_start;
 pub mod sleep;
+mod slow_start;
 mod text;
 mod wish;
 

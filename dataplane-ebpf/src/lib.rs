@@ -7,6 +7,7 @@
 //! | packet bytes | `wire`, `header`, `frame`, `parse` |
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | floods | `guard`, `cookie` |
+//! | sleeping services | `hold` |
 //! | choosing a backend | `pick`, `track`, `recent`, `schedule`, `affinity` |
 //! | reaching it | `forward`, `encap`, `wireguard`, `server`, `nat`, `reply`, `host`, `rewrite` |
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
@@ -47,6 +48,7 @@ mod frontend;
 mod guard;
 mod header;
 mod history;
+pub mod hold;
 mod hop;
 pub mod host;
 pub mod ingress;

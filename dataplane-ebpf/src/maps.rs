@@ -6,21 +6,22 @@ use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, WAYS, spill};
+use fairlead_dataplane_common::hold::{HeldKey, HeldPacket};
 use fairlead_dataplane_common::maps::{
     AFFINITY_MAX, BACKENDS_MAX, CONFLICTS_MAX, COUNTERS_MAX, DROP_REASONS_MAX, DROP_SAMPLES_MAX,
     FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_COUNTS_MAX, FLOW_EVENTS_SIZE, FLOWS_MAX,
-    FRAGMENTS_MAX, FRONTEND_BUCKETS, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX,
+    FRAGMENTS_MAX, FRONTEND_BUCKETS, HELD_MAX, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX,
     NEXT_HOPS_MAX, NODES_MAX, PODS_MAX, POLICIES_MAX, POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX,
     POLICY_FLOWS_MAX, POLICY_NAMES_MAX, POLICY_TIERS_MAX, PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX,
-    ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SNAT_MAX, SOCKETS_MAX, SOURCE_PORTS_MAX,
-    SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX,
+    ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SLEEPERS_MAX, SNAT_MAX, SOCKETS_MAX,
+    SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX, WAKES_SIZE,
 };
 use fairlead_dataplane_common::recent::{self, RecentCount};
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
     ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowCount,
-    FlowEntry, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry,
-    NextHop, NodeEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
+    FlowEntry, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, FrontendKey, LoadEntry, Meta,
+    NatEntry, NextHop, NodeEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry, VipPrefix,
 };
@@ -282,6 +283,25 @@ pub static CONFLICTS: LruHashMap<Address, ConflictEntry> =
 #[map(name = "probes")]
 pub static PROBES: HashMap<u32, ProbeEntry> =
     HashMap::with_max_entries(NODES_MAX, BPF_F_NO_PREALLOC);
+
+/// A service that may sleep to its ClusterIP.
+#[map(name = "sleepers")]
+pub static SLEEPERS: HashMap<u32, FrontendKey> =
+    HashMap::with_max_entries(SLEEPERS_MAX, BPF_F_NO_PREALLOC);
+
+/// The packets that wait for sleeping services.
+#[map(name = "held")]
+pub static HELD: HashMap<HeldKey, HeldPacket> =
+    HashMap::with_max_entries(HELD_MAX, BPF_F_NO_PREALLOC);
+
+/// A service that should wake to its number of packets in `held`.
+#[map(name = "held_counts")]
+pub static HELD_COUNTS: HashMap<u32, u32> =
+    HashMap::with_max_entries(SLEEPERS_MAX, BPF_F_NO_PREALLOC);
+
+/// Rouses the agent when `held` or `held_counts` grows.
+#[map(name = "wakes")]
+pub static WAKES: RingBuf = RingBuf::with_byte_size(WAKES_SIZE, 0);
 
 /// Backend slot to counters.
 #[map(name = "backend_stats")]

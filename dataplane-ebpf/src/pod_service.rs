@@ -25,7 +25,7 @@ use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::track::{QUERY_ERROR, QUERY_REMOTE};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
-use crate::{alias, forward, fragment, lookup, nat, node_port, pick, receiver, track};
+use crate::{alias, forward, fragment, hold, lookup, nat, node_port, pick, receiver, track};
 
 /// Sends a local pod's packet to a backend of the service that it addresses, beginning with the
 /// stage `first`. A stage of another program may remain.
@@ -61,10 +61,15 @@ pub fn balance(skb: *mut __sk_buff, pod: &PodEntry, first: Next) -> Result<Next,
     })
 }
 
-/// Sends a remote pod's packet for a port of this node to a backend.
+/// Sends a remote pod's packet for a port of this node, or the node's own for a ClusterIP, to a backend.
 #[inline(always)]
 pub fn balance_remote(skb: *mut __sk_buff) -> Result<Next, Refusal> {
-    match pick_backend(skb, 0, QUERY_REMOTE)? {
+    let traits = if hold::is_from_host(skb) {
+        0
+    } else {
+        QUERY_REMOTE
+    };
+    match pick_backend(skb, 0, traits)? {
         next if next.is(Stage::Forward) => send_to_backend(skb, 0).unpack_skb_refusal(),
         next => Ok(next),
     }

@@ -3,7 +3,7 @@
 //! Incoming resets and other protocols are dropped.
 
 use aya_ebpf::bindings::bpf_adj_room_mode::BPF_ADJ_ROOM_MAC;
-use aya_ebpf::bindings::xdp_action::XDP_TX;
+use aya_ebpf::bindings::xdp_action::{XDP_PASS, XDP_TX};
 use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::helpers::{bpf_skb_change_tail, bpf_xdp_adjust_tail};
 use aya_ebpf::programs::{TcContext, XdpContext};
@@ -16,7 +16,7 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::Next;
 use crate::verdict::{Pack, Packed, Refusal};
 use crate::wire::set_word;
-use crate::{kernel, lookup, stats, track, vlan};
+use crate::{hold, kernel, lookup, stats, track, vlan};
 
 /// The length of a reset segment, which has no options and no data.
 const SEGMENT: usize = mem::size_of::<Tcp>();
@@ -32,6 +32,10 @@ pub fn prepare(service_slot: u32) -> Result<(), DropReason> {
 #[inline(never)]
 #[unsafe(export_name = "reset_send_xdp")]
 pub extern "C" fn send_xdp(ctx: *mut xdp_md) -> Packed {
+    if hold::sleeping_service().is_some() {
+        // TC repeats the pick, and holds the packet.
+        return Ok::<u32, Refusal>(XDP_PASS).pack();
+    }
     let ctx = &XdpContext::new(ctx);
     let done = parse::of(ctx, 0).and_then(|packet| send_back_xdp(ctx, &packet));
     count_outcome(done).pack()
@@ -105,6 +109,9 @@ fn send_back_skb(ctx: &TcContext, packet: &Packet, came_by_node: bool) -> Result
         vlan::discard(ctx)?;
         let uplink = lookup::config()?.uplink_ifindex;
         return Ok(kernel::redirect_by_route(uplink));
+    }
+    if hold::is_from_host(ctx.skb.skb) {
+        return Ok(kernel::redirect_to_ingress(ctx.ifindex()));
     }
     Ok(kernel::redirect(ctx.ifindex()))
 }

@@ -7,6 +7,7 @@
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::PerCpuArray;
 use fairlead_dataplane_common::FlowEvent;
+use fairlead_dataplane_common::hold::HeldPacket;
 
 use crate::{cookie, nat, policy, prefix, snat, tail, track};
 
@@ -24,6 +25,8 @@ pub(crate) struct Scratch {
     /// The jiffy, the service and the reason of the last drop, for [`verdict`](crate::verdict).
     pub last_drop: u64,
     pub cookie: cookie::Cache,
+    /// The next entry of `held`, for [`hold`](crate::hold).
+    pub held: HeldPacket,
 }
 
 #[map(name = "scratch")]

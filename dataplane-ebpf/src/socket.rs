@@ -11,15 +11,15 @@ use aya_ebpf::bindings::BPF_ANY;
 use aya_ebpf::helpers::{bpf_get_netns_cookie, bpf_get_socket_cookie, bpf_set_retval};
 use aya_ebpf::programs::SockAddrContext;
 use fairlead_dataplane_common::{
-    Address, BackendEntry, CONFIG_REDIRECTS, DropReason, FRONTEND_CLUSTER, FrontendKey,
-    POD_REDIRECTS, SocketKey, SocketOrigin, hash,
+    Address, CONFIG_REDIRECTS, DropReason, FRONTEND_CLUSTER, FrontendKey, POD_REDIRECTS,
+    SERVICE_BY_PACKETS, ServiceEntry, SocketKey, SocketOrigin, hash,
 };
 
-use crate::maps::SOCKET_ORIGINS;
+use crate::maps::{SLEEPERS, SOCKET_ORIGINS};
 use crate::parse::Family;
 use crate::pick::{self, SocketClient};
 use crate::verdict::{Refusal, SOCKET_PROCEED};
-use crate::{lookup, node_port, source_ranges, stats};
+use crate::{hold, lookup, node_port, source_ranges, stats};
 
 /// The error that a closed port would cause.
 const ECONNREFUSED: i32 = 111;
@@ -94,7 +94,14 @@ fn translate(
         destination: address,
         connects,
     };
-    let (backend_slot, backend) = pick::for_socket(config, frontend, &client).map_err(refused)?;
+    let picked = pick::for_socket(config, frontend, &client);
+    if let Some(service) = hold::flagged(frontend.service(), SERVICE_BY_PACKETS) {
+        if !is_cluster_ip {
+            use_cluster_ip(ctx, family, &destination, service);
+        }
+        return Ok(None);
+    }
+    let (backend_slot, backend) = picked.map_err(refused)?;
     // A backend in another VPC is reachable only by balancing packets. Nodes are the exception:
     // every VPC reaches them, and they are the only default-VPC backends of a tenant's frontends.
     if backend.vpc != vpc && (backend.vpc != 0 || is_elsewhere) {
@@ -105,9 +112,35 @@ fn translate(
         let reason = DropReason::UnsupportedFamily;
         return Err(refused(Refusal::of_service(reason, frontend.service())));
     }
-    remember(ctx, &destination, backend);
-    set_peer(ctx, family, backend.address, backend.port_for(port_be));
+    let port_be = backend.port_for(port_be);
+    remember(ctx, &destination, backend.address, port_be, backend.id);
+    set_peer(ctx, family, backend.address, port_be);
     Ok(Some(backend_slot))
+}
+
+/// Replaces a VIP or a node port of a service that may sleep by its ClusterIP. The node balances the packets for that
+/// address itself, so the backend and the policies see the client's own address.
+#[inline(always)]
+fn use_cluster_ip(
+    ctx: &SockAddrContext,
+    family: Family,
+    destination: &FrontendKey,
+    service: &ServiceEntry,
+) {
+    // SAFETY: the agent never changes an entry in place, and the kernel keeps a removed one readable until the program
+    // has ended.
+    if let Some(inside) = unsafe { SLEEPERS.get(&service.id) }
+        && inside.vpc == destination.vpc
+    {
+        remember(
+            ctx,
+            destination,
+            inside.address,
+            inside.port_be,
+            SocketOrigin::NO_BACKEND,
+        );
+        set_peer(ctx, family, inside.address, inside.port_be);
+    }
 }
 
 /// Whether a network namespace belongs to a pod with [`POD_REDIRECTS`].
@@ -126,16 +159,22 @@ fn refused(refusal: Refusal) -> Refusal {
 }
 
 #[inline(always)]
-fn remember(ctx: &SockAddrContext, destination: &FrontendKey, backend: &BackendEntry) {
+fn remember(
+    ctx: &SockAddrContext,
+    destination: &FrontendKey,
+    address: Address,
+    port_be: u16,
+    backend: u32,
+) {
     let origin = SocketOrigin {
         address: destination.address,
         port_be: destination.port_be,
         padding: 0,
-        backend: backend.id,
+        backend,
     };
     // An LRU map evicts when full. If the insert still fails, the socket works but sees the
     // backend's address.
-    let key = key(ctx, backend.address, backend.port_for(destination.port_be));
+    let key = key(ctx, address, port_be);
     let _ = SOCKET_ORIGINS.insert(&key, &origin, u64::from(BPF_ANY));
 }
 

@@ -16,7 +16,9 @@ use fairlead_dataplane_common::{DropReason, Tail};
 use crate::stage::{Next, Stage, UNEXPECTED_STAGE};
 use crate::verdict::{self, Pack, Packed, Refusal, Unpack};
 use crate::vlan::{self, Outer};
-use crate::{hop, nat, observe, pod, policy, reset, scratch, shortcut, snat, too_big, uplink};
+use crate::{
+    hold, hop, nat, observe, pod, policy, reset, scratch, shortcut, snat, too_big, uplink,
+};
 
 /// The helper `bpf_tail_call`, in `enum bpf_func_id` of linux/bpf.h.
 #[cfg(target_arch = "bpf")]
@@ -148,7 +150,10 @@ pub fn refuse(ctx: &TcContext) -> i32 {
     let answered = result.unpack_skb_refusal().and_then(|next| {
         let answered = match next.stage()? {
             Stage::TooBig => too_big::send_skb(skb, next.argument()),
-            Stage::Reset => reset::send_skb(skb, false),
+            Stage::Reset => match hold::keep(skb, origin.outer.number()).unpack_skb_refusal()? {
+                next if next.is(Stage::Reset) => reset::send_skb(skb, false),
+                held => return Ok(held),
+            },
             Stage::ResetByRoute => reset::send_skb(skb, true),
             _ => return Err(UNEXPECTED_STAGE.into()),
         };

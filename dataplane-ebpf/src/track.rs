@@ -12,8 +12,8 @@ mod table;
 
 use fairlead_dataplane_common::{
     BACKEND_EMPTY, Counter, DropReason, FLOW_CLOSING, LUT_EMPTY, LUT_MOVING, LUT_STABLE,
-    SERVICE_AFFINITY, SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED,
-    SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
+    SERVICE_AFFINITY, SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING,
+    SERVICE_LIMITED, SERVICE_SOURCE_RANGES, ServiceEntry, protocol,
 };
 
 use self::entry::{EntryLookup, follow, insert, is_left_to_tc};
@@ -55,6 +55,10 @@ fn find() -> Found {
     if query.has(QUERY_COOKIE) && has_open_entry() == 0 {
         // The connection's SYN was answered before any pick, so this segment stands for it.
         query.tcp_flags = Tcp::SYN.into();
+    }
+    if service.flags & SERVICE_HOLDS != 0 && !query.is_midway() {
+        // Neither a flow entry nor an affinity may lead to a pod that is about to end.
+        return Found::NO_BACKEND;
     }
     if service.flags & SERVICE_LEAVING != 0 && query.opens() && query.may_be_remote(service) {
         query.traits |= QUERY_HANDED_ON;

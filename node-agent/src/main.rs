@@ -35,6 +35,7 @@ mod rotation;
 mod run;
 mod session;
 mod shutdown;
+mod sleep;
 mod socket;
 mod standalone;
 mod static_pods;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto::node::{
     Acknowledgement, AgentMessage, EncryptionReport, Event, LogReport, NodeStatus, NodeStorage,
-    PodGone, PodStatus, ProxyStatus, StaticPods, VolumeStatus, agent_message::Message,
+    PodGone, PodStatus, ProxyStatus, StaticPods, VolumeStatus, Wake, agent_message::Message,
 };
 
 /// Events kept while no session takes them; the oldest go first.
@@ -50,6 +50,8 @@ pub(crate) struct Outbox {
     static_pods: Option<StaticPods>,
     /// By uid. Sent once: the work is repeated until the control plane has heard.
     volumes: BTreeMap<String, VolumeStatus>,
+    /// Sent once, before all else, and put again while packets wait.
+    wake: Option<Wake>,
     acknowledgement: Option<Acknowledgement>,
     events: VecDeque<Event>,
     /// What the current session has not been told.
@@ -119,6 +121,11 @@ impl Outbox {
         self.static_pods = Some(pods);
     }
 
+    /// The Services for which packets wait.
+    pub(crate) fn put_wake(&mut self, wake: Wake) {
+        self.wake = Some(wake).filter(|wake| !wake.services.is_empty());
+    }
+
     /// Sends a pod's latest status again.
     pub(crate) fn repeat_status(&mut self, uid: &str) {
         self.mark(Unsent::Status(uid.to_owned()));
@@ -180,6 +187,10 @@ impl Outbox {
 
     /// The next message to send.
     pub(crate) fn take(&mut self) -> Option<AgentMessage> {
+        if let Some(wake) = self.wake.take() {
+            let message = Some(Message::Wake(wake));
+            return Some(AgentMessage { message });
+        }
         while let Some(unsent) = self.unsent.pop_front() {
             let message = match unsent {
                 Unsent::Status(uid) => self.statuses.get(&uid).cloned().map(Message::PodStatus),

@@ -33,7 +33,9 @@ use crate::{
     outbox::Outbox,
     proxy_view::ProxyView,
     session::Session,
-    shutdown, socket, static_pods,
+    shutdown,
+    sleep::Sleepers,
+    socket, static_pods,
     tokens::SessionTokens,
     work::Node,
 };
@@ -90,6 +92,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         legs,
         log_pipelines,
         flow_history: FlowHistory::new(&config, &layout, Arc::clone(&dataplane)),
+        sleepers: Sleepers::default(),
         acknowledgements,
         images: watch::Sender::default(),
         pods: Arc::new(pods),
@@ -143,6 +146,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.acknowledge(unacknowledged) => {}
         () = node.watch_proxy() => {}
         () = node.watch_encryption() => {}
+        () = node.keep_sleepers() => {}
         () = node.bgp.keep() => {}
         () = node.keep_log_pipelines() => {}
         () = node.proxy_view.keep_rates() => {}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fairlead_pods::{LogRequest, LogSearch};
 use fairlead_proto::node::OpenTunnel;
 use fairlead_stream::{Sender, Stream, pod, tunnel};
-use fairlead_views::{logs, query::Relayed, usage};
+use fairlead_views::{logs, query::Relayed, sleep, usage};
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
@@ -113,6 +113,15 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             serde_json::json!(traffic.map_err(|error| error.to_string())?).to_string()
         }
         usage::ROUTE_RATES => serde_json::json!(node.proxy_view.route_rates().await?).to_string(),
+        sleep::USE => {
+            let services = parse(open)?;
+            let (uses, _) = node.sample_sleepers(Some(services)).await?;
+            serde_json::json!(uses).to_string()
+        }
+        sleep::ARRIVAL => {
+            let arrival = parse(open)?;
+            node.await_arrival(arrival).await.to_string()
+        }
         usage::PAGE => node.page(&parse(open)?).await?,
         other => {
             return Err(format!(

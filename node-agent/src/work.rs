@@ -39,6 +39,7 @@ use crate::{
     outbox::Outbox,
     pod_traits,
     proxy_view::ProxyView,
+    sleep::Sleepers,
     view::Views,
 };
 
@@ -57,6 +58,7 @@ pub(crate) struct Node {
     pub(crate) proxy_view: Arc<ProxyView>,
     pub(crate) legs: Legs,
     pub(crate) log_pipelines: LogPipelines,
+    pub(crate) sleepers: Sleepers,
     pub(crate) flow_history: Arc<FlowHistory>,
     /// To [`Node::acknowledge`]. None waits there for more than seconds.
     pub(crate) acknowledgements: mpsc::UnboundedSender<(Ticket, Acknowledgement)>,

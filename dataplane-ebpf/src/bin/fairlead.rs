@@ -6,8 +6,8 @@
 use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
-    Family, alias, bandwidth, host, ingress, pod_behind, policy, receiver, socket, tail, uplink,
-    verdict, wireguard,
+    Family, alias, bandwidth, hold, host, ingress, pod_behind, policy, receiver, socket, tail,
+    uplink, verdict, wireguard,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -58,6 +58,12 @@ pub fn tc_admit(ctx: TcContext) -> i32 {
 #[classifier]
 pub fn tc_refuse(ctx: TcContext) -> i32 {
     tail::refuse(&ctx)
+}
+
+/// Has no hook. The agent runs it on each frame that was held for a sleeping service.
+#[classifier]
+pub fn tc_release(ctx: TcContext) -> i32 {
+    hold::release(&ctx)
 }
 
 /// Runs on the packets that the host's stack sends to a pod, on the host end of its veth.

@@ -12,7 +12,7 @@ use crate::header::Ethernet;
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, host, lookup, nat, node_port, receiver, snat, track};
+use crate::{fragment, hold, host, lookup, nat, node_port, receiver, snat, track};
 
 /// Finds and saves the packet's flow, even if the packet has no ports.
 #[inline(never)]
@@ -144,7 +144,11 @@ fn try_pod_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
 #[inline(always)]
 fn to_pod(ctx: &TcContext, flow: &FlowKey) -> Result<Next, DropReason> {
     let Some(endpoint) = lookup::endpoint(0, flow.destination) else {
-        return Ok(Next::PASS);
+        return Ok(if hold::is_from_host(ctx.skb.skb) {
+            Stage::PodService.into()
+        } else {
+            Next::PASS
+        });
     };
     let is_from_inside = lookup::route(0, flow.source).is_some_and(|route| route.is_inside());
     if is_from_inside || !is_addressed(ctx)? {

@@ -5,7 +5,7 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
     Address, CONFIG_TRANSLATED, CONFIG_VPCS, Config, DropReason, ROUTE_LOCAL, ROUTE_PODS,
-    ROUTE_UNREACHABLE,
+    ROUTE_SERVICES, ROUTE_UNREACHABLE,
 };
 
 use crate::frame::{Frame, is_dr_frame, is_pod_frame, pull};
@@ -13,7 +13,7 @@ use crate::maps::UPLINKS;
 use crate::parse::{self, Family, HEADERS, Packet};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{border, host, inter_node, lookup, policy, receiver, snat, track};
+use crate::{border, hold, host, inter_node, lookup, policy, receiver, snat, track};
 
 /// Handles a packet that leaves through the uplink.
 #[inline(always)]
@@ -37,6 +37,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         next if next.is(Stage::Masquerade) => {
             snat::masquerade(ctx.skb.skb, 0, snat::BY_NODE).unpack_skb()
         }
+        next if next.is(Stage::PodService) => hold::turn_around(ctx.skb.skb).unpack_skb(),
         next => next.finish(),
     }
 }
@@ -70,6 +71,7 @@ fn try_route_egress(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropRea
             }
             ROUTE_LOCAL => Err(DropReason::NoEndpoint),
             ROUTE_UNREACHABLE => Err(DropReason::NoRoute),
+            ROUTE_SERVICES => Ok(Stage::PodService.into()),
             _ => Ok(Next::PASS),
         };
     }

@@ -21,6 +21,9 @@ counted! {
     15 CookieSent "SYNs that were answered with a cookie",
     16 CookieAccepted "connections that a pod on this node opened from a cookie",
     17 CookieRefused "valid cookies that a pod's listener could not take: it uses MPTCP, or SACK or window scaling is off",
+    18 Held "packets that were held for a sleeping service",
+    19 HeldAlready "retransmitted segments whose first copy was held already",
+    20 HeldDelivered "held packets that were handed back to the programs",
 }
 
 #[cfg(test)]

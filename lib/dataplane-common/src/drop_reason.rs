@@ -41,6 +41,9 @@ counted! {
     35 PacketRateExceeded "the source sends more packets per second than its rate limit allows",
     36 InvalidSyn "a SYN that would get a cookie has FIN or RST too, a wrong header length, or a multicast source",
     40 ServersFull "every server of the service has reached its limit of connections",
+    44 HoldFull "the service sleeps, and it or the node holds as many packets as it may",
+    45 HoldTooLarge "the service sleeps, and the packet is too large to be held",
+    46 HoldExpired "the service has not woken in time",
     54 NoKey "for another node while encryption is on, and that node or this one has no key",
     55 NotEncrypted "from another node in plain, while encryption is in force",
 }

@@ -154,6 +154,14 @@ names! {
     CONFLICTS "conflicts",
     /// Hash: id (`u32`) of a node of this segment → [`ProbeEntry`](crate::ProbeEntry).
     PROBES "probes",
+    /// Hash: `ServiceId` (`u32`) of a service that may sleep → its ClusterIP, as a [`FrontendKey`](crate::FrontendKey).
+    SLEEPERS "sleepers",
+    /// Hash: [`HeldKey`](crate::hold::HeldKey) → [`HeldPacket`](crate::hold::HeldPacket).
+    HELD "held",
+    /// Hash: `ServiceId` (`u32`) → its number of packets in `held` (`u32`). Any entry asks to wake the service.
+    HELD_COUNTS "held_counts",
+    /// Ring buffer of `ServiceId`s (`u32`), which tells the agent of a new entry in `held_counts`.
+    WAKES "wakes",
     /// Per-CPU array of [`BackendStats`](crate::BackendStats) by backend slot.
     BACKEND_STATS "backend_stats",
     /// Per-CPU array of `u64` by backend slot: datagrams and pushed TCP segments from clients. It is never reset,
@@ -254,6 +262,12 @@ pub const POLICY_NAMES_MAX: u32 = 1 << 17;
 pub const POLICY_FLOWS_MAX: u32 = 1 << 17;
 /// Rules whose connections are counted. About 90 bytes each, 1.5 MiB.
 pub const POLICY_COUNTS_MAX: u32 = 1 << 14;
+/// Packets of all sleeping services. Each takes 2 KiB while it is held, 16 MiB at most.
+pub const HELD_MAX: u32 = 1 << 13;
+/// Service ports that may sleep.
+pub const SLEEPERS_MAX: u32 = 1 << 14;
+/// Bytes of `wakes`. A record only rouses the agent, so a full buffer loses nothing.
+pub const WAKES_SIZE: u32 = 1 << 12;
 /// Interfaces that packets for VIPs arrive on.
 pub const UPLINKS_MAX: u32 = 64;
 /// Ports of all bonds that are uplinks.

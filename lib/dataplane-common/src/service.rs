@@ -65,6 +65,10 @@ pub const SERVICE_DATAGRAMS: u32 = 1 << 14;
 /// With [`SERVICE_EXTERNAL_LOCAL`]: all local backends drain, and another node has a ready one. New
 /// connections to a VIP then pick from the whole table, and are tracked.
 pub const SERVICE_LEAVING: u32 = 1 << 15;
+/// The service sleeps, and no backend takes new connections. Its SYNs and datagrams are [held](crate::hold).
+pub const SERVICE_HOLDS: u32 = 1 << 20;
+/// Sockets get no backend when they connect. Their packets go to the ClusterIP in `sleepers`, so they can be held.
+pub const SERVICE_BY_PACKETS: u32 = 1 << 21;
 /// The service or the node has a [guard](crate::guard): lists of sources, or rate limits.
 pub const SERVICE_GUARDED: u32 = 1 << 23;
 /// This node may answer the service's SYNs with [cookies](crate::cookie). Its [guard](crate::guard) says when.

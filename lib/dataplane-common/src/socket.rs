@@ -27,7 +27,12 @@ pub struct SocketOrigin {
     pub port_be: u16,
     /// Zero.
     pub padding: u16,
-    /// `BackendId` that was picked.
+    /// `BackendId` that was picked, or [`Self::NO_BACKEND`].
     pub backend: u32,
 }
 map_struct!(SocketOrigin, 24);
+
+impl SocketOrigin {
+    /// The socket talks to the service's ClusterIP, because of [`SERVICE_BY_PACKETS`](crate::SERVICE_BY_PACKETS).
+    pub const NO_BACKEND: u32 = 0;
+}

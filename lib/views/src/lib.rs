@@ -38,6 +38,7 @@ pub mod network;
 pub mod policies;
 pub mod query;
 pub mod services;
+pub mod sleep;
 pub mod status;
 pub mod trace;
 pub mod usage;

@@ -5,6 +5,7 @@ mod inside;
 mod legs;
 mod partner;
 mod pods;
+mod sleep;
 mod viewer;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -27,6 +28,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 pub use self::history::Drained;
+pub use self::sleep::{Listeners, SleeperTraffic};
 use self::viewer::Viewer;
 use crate::Error;
 use crate::hooks::links::Tc;
@@ -45,6 +47,7 @@ use crate::state::shared::{apply, lock, settle_soon, with_state};
 use crate::tasks::announce::Announcer;
 use crate::tasks::encryption::{self, EncryptionStatus, Keeper};
 use crate::tasks::follow::{follow_addresses, follow_neighbours, follow_uplinks, keep_up};
+use crate::tasks::holding::Holding;
 use crate::tasks::orphans::Orphans;
 use crate::tasks::redirects::follow_redirects;
 use crate::tasks::resync::keep_in_sync;
@@ -154,6 +157,7 @@ pub struct Dataplane {
     jiffies: Arc<Jiffies>,
     viewer: Viewer,
     _orphans: Orphans,
+    holding: Holding,
     observer: Observer,
     /// `None` if flow history is off.
     history: Option<Mutex<HistoryMaps>>,
@@ -284,6 +288,8 @@ impl Dataplane {
         let jiffies = Arc::new(Jiffies::open().map_err(Error::Clock)?);
         let sweep = tokio::spawn(keep_swept(Arc::clone(&state), Arc::clone(&jiffies)));
         let orphans = Orphans::end(Arc::clone(&state));
+        let in_force = watch::Sender::new(Generation::default());
+        let holding = Holding::start(Arc::clone(&state), in_force.subscribe());
         let observer = Observer::new(lock(&state).loaded.take_observing()?);
         let viewer = Viewer::open(place.pins(), &state)?;
         Ok(Self {
@@ -305,7 +311,7 @@ impl Dataplane {
             addresses,
             heartbeat,
             announcer,
-            in_force: watch::Sender::new(Generation::default()),
+            in_force,
             unhealthy: watch::Sender::default(),
             maps_bytes,
             redirects,
@@ -314,6 +320,7 @@ impl Dataplane {
             jiffies,
             viewer,
             _orphans: orphans,
+            holding,
             observer,
             history,
         })

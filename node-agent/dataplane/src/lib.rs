@@ -39,7 +39,7 @@ pub mod telemetry;
 pub mod trace;
 mod view;
 
-pub use dataplane::{Applied, Config, Dataplane, Drained};
+pub use dataplane::{Applied, Config, Dataplane, Drained, Listeners, SleeperTraffic};
 pub use error::Error;
 pub use hooks::links::Tc;
 pub use loader::default_capacities;

@@ -418,6 +418,11 @@ impl Loaded {
         self.programs.take_observing()
     }
 
+    /// The programs that this agent has loaded.
+    pub(crate) fn programs(&mut self) -> &mut Programs {
+        &mut self.programs
+    }
+
     /// The maps for flow history, if it is on. The handles stay valid after a growth.
     pub(crate) fn history(&self) -> Result<Option<HistoryMaps>, Error> {
         let is_on = self.sizes.has_history();

@@ -8,6 +8,7 @@ pub mod entries;
 mod error;
 mod flows;
 mod guards;
+pub mod held;
 mod history;
 mod lut;
 mod observe;
@@ -21,12 +22,13 @@ mod uplinks;
 
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, MapData, PerCpuArray, PerCpuHashMap};
+use fairlead_dataplane_common::hold::{HeldKey, HeldPacket};
 use fairlead_dataplane_common::recent::RecentCount;
 use fairlead_dataplane_common::{
     Address, AffinityEntry, AffinityKey, BackendEntry, BackendStats, BlockKey, Config,
     ConflictEntry, DropSample, DropSampleKey, DropStats, EndpointEntry, EndpointKey, FlowCount,
-    FlowEntry, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, LoadEntry, Meta, NatEntry,
-    NextHop, NodeEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
+    FlowEntry, FlowKey, FragmentKey, FragmentPorts, FrontendBucket, FrontendKey, LoadEntry, Meta,
+    NatEntry, NextHop, NodeEntry, PodEntry, PolicyFlow, PolicyKey, PolicyValue, PortPlan, PortTurn,
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, UplinkEntry, VipPrefix,
 };
@@ -96,6 +98,9 @@ pub struct Tables {
     pub ports: HashMap<MapData, u32, u32>,
     pub conflicts: HashMap<MapData, Address, ConflictEntry>,
     pub probes: HashMap<MapData, u32, ProbeEntry>,
+    pub sleepers: HashMap<MapData, u32, FrontendKey>,
+    pub held: HashMap<MapData, HeldKey, HeldPacket>,
+    pub held_counts: HashMap<MapData, u32, u32>,
     pub backend_stats: PerCpuArray<MapData, BackendStats>,
     pub requests: PerCpuArray<MapData, u64>,
     pub service_drops: PerCpuHashMap<MapData, ServiceDropKey, u64>,

@@ -362,6 +362,14 @@ impl PodNetwork {
         Some(lease.namespace.clone())
     }
 
+    /// The namespace of the pod that has an address.
+    pub fn namespace_at(&self, vpc: u32, address: IpAddr) -> Option<PathBuf> {
+        let ipam = self.ipam();
+        let mut leases = ipam.leases().map(|(_, lease)| lease);
+        let lease = leases.find(|it| it.subnet.vpc == vpc && it.addresses.contains(&address))?;
+        Some(lease.namespace.clone())
+    }
+
     /// The namespaces of all pods, by uid.
     pub fn namespaces(&self) -> Vec<(String, PathBuf)> {
         let ipam = self.ipam();

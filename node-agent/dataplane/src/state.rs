@@ -12,6 +12,7 @@ mod policies;
 mod probes;
 mod progress;
 pub(crate) mod shared;
+pub(crate) mod sleep;
 pub(crate) mod traits;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -83,6 +84,8 @@ pub(crate) struct State {
     departed: [Departed; 2],
     /// The program for SYN cookies in pods.
     acceptors: Acceptors,
+    /// The services that may sleep.
+    sleepers: BTreeSet<ServiceId>,
     /// The pods' host ports.
     host_ports: HostPorts,
     /// The pods that can reach only this node, each with the reason.
@@ -137,6 +140,7 @@ impl State {
             limits: Limits::default(),
             departed: Default::default(),
             acceptors: Acceptors::default(),
+            sleepers: BTreeSet::new(),
             host_ports: HostPorts::default(),
             cut_off: watch::Sender::default(),
             uplinks,
@@ -200,6 +204,7 @@ impl State {
             has_other_rules = extent == Extent::Everything && actions > 0;
         }
         self.follow_cookies(&desired, &scope);
+        self.follow_sleepers(&desired, &scope)?;
         let plan = self.plan(self.now(), &desired, scope, generation, None);
         // Until the plan has run, the policy maps may be ahead of the current state.
         self.is_unsure = true;
@@ -278,6 +283,7 @@ impl State {
         let before = std::mem::replace(&mut self.observed, self.loaded.tables.observe()?);
         self.observed.remember(&before);
         self.follow_cookies(&desired, &Scope::Everything);
+        self.follow_sleepers(&desired, &Scope::Everything)?;
         let actions = self.enter_policies(&desired, &Extent::Everything)?;
         let generation = self.observed.generation;
         Ok(actions + self.enter_at(now, &desired, Scope::Everything, generation, None)?)

@@ -4,6 +4,7 @@ pub(crate) mod announce;
 pub(crate) mod encryption;
 pub(crate) mod follow;
 pub(crate) mod heartbeat;
+pub(crate) mod holding;
 pub(crate) mod orphans;
 pub(crate) mod probing;
 pub(crate) mod redirects;

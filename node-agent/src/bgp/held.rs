@@ -28,7 +28,8 @@ pub(super) enum Backing {
     BelowQuorum,
     /// The VIP is a virtual router's, whose master is another balancer.
     Backup,
-    /// Any node's, or real servers. A draining one counts, because it still has connections.
+    /// Any node's, or real servers. A draining one counts, because it still has connections. So does one that a
+    /// packet would wake.
     Any,
     /// With a local traffic policy: so many pods of this node take new connections.
     Local(u32),
@@ -49,7 +50,9 @@ impl Held {
             let mut healthy = backends
                 .filter(|(id, _)| !unhealthy.contains(*id))
                 .peekable();
-            let own = if healthy.peek().is_none() {
+            let own = if service.holds() {
+                Backing::Any
+            } else if healthy.peek().is_none() {
                 Backing::None
             } else if needs_sorry && !healthy.any(|(_, it)| it.is_sorry) {
                 Backing::BelowQuorum
@@ -61,7 +64,7 @@ impl Held {
             // A range of ports is many frontends at one address.
             for vip in BTreeSet::from_iter(frontends.map(|at| at.address)) {
                 let backing = vips.entry(vip).or_insert(Backing::None);
-                if service.external_local {
+                if service.external_local && !service.holds() {
                     let here = service.backends.values().filter(|backend| {
                         !backend.draining && matches!(desired.place(backend), Place::Here)
                     });

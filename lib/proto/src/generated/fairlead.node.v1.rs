@@ -71,7 +71,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30, 70"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30, 70, 60"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -110,6 +110,8 @@ pub mod agent_message {
         LogReport(super::LogReport),
         #[prost(message, tag = "70")]
         EncryptionReport(super::EncryptionReport),
+        #[prost(message, tag = "60")]
+        Wake(super::Wake),
     }
 }
 /// The first message of a session.
@@ -196,6 +198,14 @@ pub struct Acknowledgement {
     pub failed_generation: u64,
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
+}
+/// Packets wait on the node for these sleeping Services. The agent repeats the message for as long as they do.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Wake {
+    /// "namespace/name".
+    #[prost(string, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The state of the node's proxy, whenever it changes.
 #[allow(clippy::all)]
@@ -1087,6 +1097,22 @@ pub struct Service {
     /// For packets from outside. Absent: only the node's guard applies.
     #[prost(message, optional, tag = "60")]
     pub guard: ::core::option::Option<Guard>,
+    /// Present if its pods may be scaled to zero while they get no traffic.
+    #[prost(message, optional, tag = "70")]
+    pub sleep: ::core::option::Option<Sleep>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sleep {
+    /// The Services whose pods are the backends, as "namespace/name": its own, or those behind a Gateway's port.
+    #[prost(string, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The shortest time without traffic after which one of them sleeps.
+    #[prost(uint32, tag = "2")]
+    pub after_seconds: u32,
+    /// Whether new connections and datagrams must wait on the node. All backends then drain.
+    #[prost(bool, tag = "3")]
+    pub holds: bool,
 }
 /// The protection of a service or a node against floods.
 #[allow(clippy::all)]

@@ -544,6 +544,12 @@ pub struct Upstream {
     /// Whether a stream of a site that is not HTTP begins with the PROXY protocol, version 2.
     #[prost(bool, tag = "7")]
     pub sends_proxy_protocol: bool,
+    /// "namespace/name" of its Service, if that may sleep. Unused connections then close soon, because they keep it awake.
+    #[prost(string, tag = "20")]
+    pub sleeper: ::prost::alloc::string::String,
+    /// The only endpoint is then the Service's ClusterIP. A connection to it wakes the Service, and may take a minute.
+    #[prost(bool, tag = "21")]
+    pub is_asleep: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

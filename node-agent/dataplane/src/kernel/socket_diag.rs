@@ -22,6 +22,10 @@ const IDENTITY_AT: usize = 4;
 /// SYN_SENT, FIN_WAIT1 and CLOSE_WAIT. A connected UDP socket is ESTABLISHED.
 const CONNECTED: u32 = 1 << 1 | 1 << 2 | 1 << 4 | 1 << 8;
 
+/// The states in which a server still owes its client something: ESTABLISHED, SYN_RECV, FIN_WAIT1 and CLOSE_WAIT.
+const SERVING: u32 = 1 << 1 | 1 << 3 | 1 << 4 | 1 << 8;
+/// The state CLOSE, which an unconnected UDP socket has.
+const UNCONNECTED: u32 = 1 << 7;
 /// The state LISTEN.
 const LISTENING: u32 = 1 << 10;
 /// Asks for `INET_DIAG_INFO`, which brings the name of a socket's upper-layer protocol.
@@ -59,17 +63,32 @@ impl SocketDiag {
 
     /// All connected sockets of TCP or UDP.
     pub(crate) fn connected(&self, protocol: u8) -> io::Result<Vec<Socket>> {
+        self.in_states(protocol, CONNECTED)
+    }
+
+    /// The TCP connections that are in use.
+    pub(crate) fn serving(&self) -> io::Result<Vec<Socket>> {
+        self.in_states(protocol::TCP, SERVING)
+    }
+
+    /// The protocols and ports at which a socket waits for clients.
+    pub(crate) fn listeners(&self) -> io::Result<Vec<(u8, u16)>> {
+        let mut sockets = self.in_states(protocol::TCP, LISTENING)?;
+        sockets.extend(self.in_states(protocol::UDP, UNCONNECTED)?);
+        Ok(sockets
+            .iter()
+            .map(|it| (it.key.protocol, it.local_port()))
+            .collect())
+    }
+
+    fn in_states(&self, protocol: u8, states: u32) -> io::Result<Vec<Socket>> {
         let mut found = Vec::new();
+        let mut visit = |message: &[u8]| found.extend(Socket::read(protocol, message));
         for family in [libc::AF_INET, libc::AF_INET6] {
+            let head = [family as u8, protocol, 0, 0];
+            let payload = [&head[..], &states.to_ne_bytes(), &[0; IDENTITY]].concat();
             let request = (DIAG_BY_FAMILY, libc::NLM_F_DUMP);
-            self.ask(
-                request,
-                (family as u8, protocol),
-                &[0; IDENTITY],
-                |message| {
-                    found.extend(Socket::read(protocol, message));
-                },
-            )?;
+            messages::ask(self.0.as_fd(), request, &payload, &mut visit)?;
         }
         Ok(found)
     }
@@ -121,6 +140,11 @@ impl SocketDiag {
 }
 
 impl Socket {
+    /// The port of its own end.
+    pub(crate) fn local_port(&self) -> u16 {
+        u16::from_be_bytes([self.identity[0], self.identity[1]])
+    }
+
     /// Reads a `struct inet_diag_msg`.
     fn read(protocol: u8, message: &[u8]) -> Option<Self> {
         let family = *message.first()?;

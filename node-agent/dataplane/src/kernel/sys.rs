@@ -23,6 +23,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rtnetlink::sys::Socket;
+use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 pub(crate) use array::{read_array, read_per_cpu, write_array};
@@ -107,6 +108,12 @@ pub(crate) fn register(socket: Socket) -> io::Result<AsyncFd<Socket>> {
 pub fn register_socket(socket: socket2::Socket) -> io::Result<AsyncFd<socket2::Socket>> {
     // SAFETY: as in `register`.
     Ok(unsafe { AsyncFd::register(socket) }?)
+}
+
+/// Registers the descriptor of a ring buffer with the runtime.
+pub(crate) fn register_readable(descriptor: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    // SAFETY: as in `register`.
+    Ok(unsafe { AsyncFd::register_with_interest(descriptor, Interest::READABLE) }?)
 }
 
 /// Where a link attaches its program.

@@ -16,7 +16,7 @@ use crate::maps::Tables;
 use crate::object;
 
 /// The large maps (megabytes each) that only the programs fill.
-const FILLED_BY_PROGRAMS: [&str; 24] = [
+const FILLED_BY_PROGRAMS: [&str; 26] = [
     maps::REPLIES,
     maps::NEWCOMERS,
     maps::SNAT_OUT,
@@ -35,6 +35,8 @@ const FILLED_BY_PROGRAMS: [&str; 24] = [
     maps::POLICY_FLOWS,
     maps::POLICY_COUNTS,
     maps::CONFLICTS,
+    maps::HELD,
+    maps::HELD_COUNTS,
     maps::BACKEND_STATS,
     maps::REQUESTS,
     maps::SERVICE_DROPS,

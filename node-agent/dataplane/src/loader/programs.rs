@@ -10,7 +10,8 @@ use std::thread;
 
 use aya::Ebpf;
 use aya::maps::{Array, Map, MapData, PerCpuArray};
-use aya::programs::{Program, ProgramError};
+use aya::programs::{Program, ProgramError, TestRun, TestRunOptions};
+use fairlead_dataplane_common::hold::{HeldPacket, RELEASE_PROGRAM};
 use fairlead_dataplane_common::{Tail, maps};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::source_ports::SourcePorts;
@@ -20,10 +21,10 @@ use super::open_maps::{self, open_object, replace_pin};
 use super::source_ports::local_ports;
 use super::succession::names;
 use super::tails;
-use crate::maps::{EventMaps, HistoryMaps, Tables};
+use crate::maps::{EventMaps, HistoryMaps, Tables, held};
 
 /// All programs, ordered by verification time, slowest first.
-const PROGRAMS: [&str; 19] = [
+const PROGRAMS: [&str; 20] = [
     "tc_from_pod",
     "tc_uplink_in",
     "xdp_ingress",
@@ -43,6 +44,7 @@ const PROGRAMS: [&str; 19] = [
     "sock_getpeername4",
     "sock_getpeername6",
     "tc_from_queue",
+    RELEASE_PROGRAM,
 ];
 
 /// The maximum number of loader threads. More would not help: the slowest program sets the time.
@@ -145,6 +147,25 @@ impl Programs {
     /// Returns the named program, loading it if necessary.
     pub fn get_mut(&mut self, name: &'static str) -> Result<&mut Program, Error> {
         load_program(&mut self.ebpf, name)
+    }
+
+    /// Hands a held packet back to the hook where it came in, or drops it as expired for the service in a slot.
+    pub fn release(&mut self, packet: &HeldPacket, expired_for: Option<u32>) -> Result<(), Error> {
+        let name = RELEASE_PROGRAM;
+        let Program::SchedClassifier(program) = self.get_mut(name)? else {
+            return Err(Error::Absent { name });
+        };
+        let (frame, context) = (held::frame(packet), held::context(packet, expired_for));
+        let options = TestRunOptions {
+            data_in: Some(frame.as_slice()),
+            ctx_in: Some(context.as_slice()),
+            ..TestRunOptions::default()
+        };
+        let ran = program.test_run(options).map(drop);
+        ran.map_err(|source| Error::Program {
+            name,
+            source: Box::new(source),
+        })
     }
 
     pub(super) fn fd(&self, name: &'static str) -> Result<BorrowedFd<'_>, Error> {

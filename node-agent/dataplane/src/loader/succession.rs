@@ -160,7 +160,7 @@ enum Needs {
 
 /// The maps that versions share: those that programs write, and those for pods and uplinks, whose
 /// contents do not depend on the version.
-const SHARED: [(&str, Needs); 44] = [
+const SHARED: [(&str, Needs); 48] = [
     (maps::REPLIES, Nothing),
     (maps::NEWCOMERS, Nothing),
     (maps::SNAT_OUT, Nothing),
@@ -197,6 +197,10 @@ const SHARED: [(&str, Needs); 44] = [
     (maps::PORTS, Nothing),
     (maps::CONFLICTS, Nothing),
     (maps::PROBES, Nothing),
+    (maps::SLEEPERS, Nothing),
+    (maps::HELD, Nothing),
+    (maps::HELD_COUNTS, Nothing),
+    (maps::WAKES, Nothing),
     (maps::COUNTERS, Nothing),
     (maps::DROPS, Nothing),
     (maps::DROP_SAMPLES, ServiceSlots),

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use fairlead_dataplane_common::{SocketKey, protocol};
+use fairlead_dataplane_common::{SocketKey, SocketOrigin, protocol};
 use nix::sched::{CloneFlags, setns};
 use tokio::task::JoinHandle;
 
@@ -88,7 +88,10 @@ fn end_all(state: &Mutex<State>, among: Option<&Namespaces>) -> io::Result<Names
     })?;
     let orphans: HashSet<SocketKey> = {
         let state = lock(state);
-        let is_gone = |backend: &u32| !state.observed.backend_ids.contains_key(backend);
+        let is_gone = |backend: &u32| {
+            *backend != SocketOrigin::NO_BACKEND
+                && !state.observed.backend_ids.contains_key(backend)
+        };
         let gone = sockets.iter().filter(|(_, backend)| is_gone(backend));
         gone.map(|(key, _)| *key).collect()
     };

@@ -58,6 +58,7 @@ const SHARED: &[&str] = &[
     maps::SOURCE_PORTS,
     maps::UPLINKS,
     maps::PORTS,
+    maps::SLEEPERS,
 ];
 /// Private maps that hold only one flow. At their live size they would take megabytes.
 const SMALL: &[&str] = &[
@@ -74,6 +75,8 @@ const SMALL: &[&str] = &[
     maps::POLICY_COUNTS,
     maps::SERVICE_DROPS,
     maps::CONFLICTS,
+    maps::HELD,
+    maps::HELD_COUNTS,
     maps::PROBES,
 ];
 /// The flow table's arrays. The dry run has no free cell, so `flows` holds its entry.

@@ -36,8 +36,10 @@ pub(crate) fn write_node(page: &mut Page, state: &State) -> Result<(), Error> {
         family.sample(&[("event", counter.name())], maps.count_of(*counter)?);
     }
     tables::write(page, state)?;
+    let held: usize = maps.waiting()?.values().map(Vec::len).sum();
     #[rustfmt::skip]
     let gauges = [
+        ("fairlead_held_packets", "Packets that wait for sleeping services.", held as u64),
         ("fairlead_maps_bytes", "The memory of all maps.", *state.loaded.bytes().borrow()),
         ("fairlead_node_generation", "The generation that the maps hold.", state.observed.generation.0),
         ("fairlead_unhealthy_backends", "Real servers that fail their check.", state.local.unhealthy.len() as u64),

@@ -2,7 +2,7 @@
 //! backends to report.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use fairlead_types::BackendId;
 
@@ -29,7 +29,7 @@ pub struct LocalBackends {
     /// The Service's name, "namespace/name".
     pub service: String,
     /// The number of local backend addresses that are neither draining nor terminating. An address
-    /// counts once, even if it serves several ports.
+    /// counts once, even if it serves several ports. A sleeping Service has the count 1 on every node.
     pub count: usize,
 }
 
@@ -72,6 +72,10 @@ pub fn local_backends(desired: &Desired) -> BTreeMap<u16, LocalBackends> {
                 .filter(|backend| matches!(desired.place(backend), Place::Here))
                 .map(|backend| backend.address),
         );
+        if service.holds() {
+            // A balancer in front must send the packet that wakes the service.
+            addresses.insert(Ipv4Addr::UNSPECIFIED.into());
+        }
     }
     let counted = here.into_iter().map(|(port, (service, addresses))| {
         let service = service.to_owned();

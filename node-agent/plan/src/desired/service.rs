@@ -67,6 +67,8 @@ pub struct Service {
     /// How long a draining backend keeps its connections. With `None`, it keeps them until they
     /// end.
     pub drain: Option<Duration>,
+    /// Present if its pods may be scaled to zero while they get no traffic.
+    pub sleep: Option<proto::Sleep>,
 }
 
 /// How long a tracked flow lives after its last packet, by the flow's state.
@@ -157,6 +159,11 @@ impl Service {
     /// Whether the service accepts packets from outside, at a VIP or a node port.
     pub fn is_external(&self) -> bool {
         self.node_port.is_some() || self.frontends.iter().any(|one| one.external)
+    }
+
+    /// Whether it sleeps, so that its new connections and datagrams wait on the node.
+    pub fn holds(&self) -> bool {
+        self.sleep.as_ref().is_some_and(|sleep| sleep.holds)
     }
 
     /// How long a table slot stays moving. Every live flow sends a packet within this time.
@@ -273,6 +280,7 @@ impl Service {
                 None => None,
             },
             drain: seconds(service.drain_seconds),
+            sleep: service.sleep.clone(),
         };
         for (index, text) in service.source_ranges.iter().enumerate() {
             let range = network(&format!("{at}.source_ranges[{index}]"), text)?;
@@ -305,6 +313,8 @@ impl Service {
             let problem = "have a limit of connections, but are not all real servers";
             return Err(invalid(&format!("{at}.backends"), problem));
         }
+        // A node that has passed a connection on must remember it, because its own pod may come a moment later.
+        checked.is_always_tracked |= checked.sleep.is_some() && checked.external_local;
         if checked.forwarding == Forwarding::Auto && checked.has_server_at_another_port() {
             checked.forwarding = Forwarding::Nat;
         }

@@ -196,6 +196,7 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         only_terminating: false,
         health_check: None,
         drain: None,
+        sleep: None,
     }
 }
 

@@ -5,11 +5,11 @@ use std::mem;
 
 use fairlead_dataplane_common::{
     FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_BELOW_QUORUM,
-    SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR,
-    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL,
-    SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS,
-    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash,
-    maps, protocol, recent,
+    SERVICE_BY_PACKETS, SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS,
+    SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE,
+    SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING,
+    SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
+    SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol, recent,
 };
 use fairlead_types::balancing::{Forwarding, Scheduler, SynCookies, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
@@ -135,6 +135,8 @@ impl Planner<'_> {
                     slot
                 }
             };
+            let passing_on = self.without_local_policy(service);
+            let service: &Service = passing_on.as_ref().unwrap_or(service);
             let close = self.close(service);
             let mut flags = flags(service);
             if matches!(close, PreferredBackends::Listed(_)) {
@@ -165,6 +167,20 @@ impl Planner<'_> {
         self.services
             .retain(|slot, entry| bank.get(*slot).copied().unwrap_or_default() != *entry);
         Ok(())
+    }
+
+    /// The service without its local external policy, if it may sleep and has no backend here. Every node attracts its
+    /// packets while it sleeps, and must pass them on if it wakes elsewhere.
+    fn without_local_policy(&self, service: &Service) -> Option<Service> {
+        let is_served_here = || {
+            service.backends.iter().any(|(&id, backend)| {
+                matches!(self.desired.place(backend), Place::Here) && self.is_picked(id, backend)
+            })
+        };
+        (service.sleep.is_some() && service.external_local && !is_served_here()).then(|| Service {
+            external_local: false,
+            ..service.clone()
+        })
     }
 
     /// Whether the service needs [`SERVICE_LEAVING`]. A router keeps sending to this node until the
@@ -534,6 +550,9 @@ fn flags(service: &Service) -> u32 {
         (service.external_local, SERVICE_EXTERNAL_LOCAL),
         (service.internal_local, SERVICE_INTERNAL_LOCAL),
         (service.is_always_tracked, SERVICE_TRACK),
+        (service.holds(), SERVICE_HOLDS | SERVICE_BY_PACKETS),
+        // The datagrams of a connected socket would not be counted, and the socket would end with its pod.
+        (is_udp && service.sleep.is_some(), SERVICE_BY_PACKETS),
         (service.is_limited, SERVICE_LIMITED | SERVICE_TRACK),
         // The filter of recent flows knows only one timeout.
         (

@@ -10,6 +10,7 @@ fn every_map_is_either_read_only_or_the_dry_runs_own() {
         maps::RECENT,
         maps::RECENT_COUNTS,
         maps::RATES,
+        maps::WAKES,
         maps::DROP_SAMPLES,
         maps::COUNTERS,
         maps::DROPS,
