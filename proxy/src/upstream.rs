@@ -28,7 +28,6 @@ pub(crate) use self::{
 };
 use self::{
     attempt::Attempt,
-    clock::Limits,
     endpoint::Lease,
     retries::{Miss, Next, Retries},
     upload::Source,
@@ -161,7 +160,7 @@ pub(crate) async fn send(
             key: forward.upstream,
             upstream: &upstream,
             endpoint,
-            limits: Limits::new(forward.timeouts, end),
+            limits: upstream.limits(forward.timeouts, end),
             wants_http2: forward.is_grpc || upstream.is_http2,
             pooled_idle_max: retries.pooled_idle_max(),
         };
@@ -196,10 +195,10 @@ pub(crate) async fn open(
     forward: Forward<'_>,
     destination: SocketAddr,
 ) -> Result<Tunnel, Failure> {
-    let limits = Limits::new(forward.timeouts, None);
     let (mut tried, mut failure) = (Vec::new(), Failure::NoEndpoint);
     while tried.len() < retries::ENDPOINTS_MAX as usize {
         let upstream = forward.find(client).ok_or(Failure::Unknown)?;
+        let limits = upstream.limits(forward.timeouts, None);
         let endpoint = upstream.choose(None, &tried).ok_or(failure)?;
         let lease = Lease::new(endpoint);
         let connecting = async {

@@ -55,9 +55,12 @@ pub(crate) fn vips<'a>(
         .into_iter()
         .filter(is_usable)
         .map(|address| {
-            // A node without a backend of its own would drop what it attracts.
+            // A node without a backend of its own would drop what it attracts, unless it holds that.
             let of_family = ports.clone().filter(|port| is_at(port, address));
-            let is_local = of_family.clone().any(|port| port.external_local);
+            let holds = |port: &node::Service| port.sleep.as_ref().is_some_and(|it| it.holds);
+            let is_local = of_family
+                .clone()
+                .any(|port| port.external_local && !holds(port));
             let nodes = of_family
                 .flat_map(|port| &port.backends)
                 .filter(|backend| backend.state() == BackendState::Active)

@@ -110,10 +110,16 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     } else {
         let renumbered = input.identities.since(&before.identities).cloned();
         let changed = changed_services(&before.cache, input.cache);
-        changed.into_iter().chain(renumbered).collect()
+        let entrances = before.proxies.with_other_sleep.iter().cloned();
+        changed
+            .into_iter()
+            .chain(renumbered)
+            .chain(entrances)
+            .collect()
     };
     memory.services = std::mem::take(&mut before.services);
     memory.proxies = before.proxies;
+    memory.proxies.with_other_sleep.clear();
     let mut set_aside = before.set_aside;
     set_aside.check_addresses(&before.cache, input.cache);
     let ServiceChanges {

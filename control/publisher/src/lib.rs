@@ -49,6 +49,7 @@ mod set_aside;
 mod shared;
 mod shares;
 mod silence;
+mod sleep;
 mod state;
 mod term;
 mod tokens;

@@ -8,9 +8,12 @@ use std::{
 };
 
 use fairlead_api::network::Subnet;
-use fairlead_ingress::{Compiler, Plan, PortUse, ServicePort, Wiring};
+use fairlead_ingress::{Compiler, Plan, PortUse, ServicePort, Wiring, port_name};
 use fairlead_objects::{Cache, Object, ObjectName, Table};
-use fairlead_proto::proxy::{Item, item::Value};
+use fairlead_proto::{
+    node::Sleep,
+    proxy::{Item, item::Value},
+};
 use imbl::{OrdMap, ordmap::DiffItem};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
@@ -42,6 +45,10 @@ pub(crate) struct Memory {
     upstreams: OrdMap<String, ServicePort>,
     proxies: Proxies,
     has_listeners: bool,
+    /// The entrances' ports that lead straight to Services that may sleep, by the entrance's Service and the port's name.
+    sleeping_ports: BTreeMap<ObjectName, BTreeMap<String, Sleep>>,
+    /// The entrances for which those have changed since the last compilation.
+    pub(crate) with_other_sleep: BTreeSet<ObjectName>,
     /// The VPCs of tenants' upstreams, by key, and the subnets that their endpoints had to lie in.
     tenants: BTreeMap<String, u32>,
     subnets: Table<Subnet>,
@@ -81,11 +88,25 @@ impl Memory {
         self.wiring.derived().contains_key(service)
     }
 
+    /// The ports of an entrance that lead straight to Services that may sleep, by name.
+    pub(crate) fn sleeping_ports(&self, service: &ObjectName) -> BTreeMap<String, Sleep> {
+        self.sleeping_ports
+            .get(service)
+            .cloned()
+            .unwrap_or_default()
+    }
+
     /// Follows `cache`, and puts the entrances' [derived](Wiring) slices into it. Returns whether nodes may need a new
     /// state for that.
     pub(crate) fn update(&mut self, cache: &mut Cache) -> bool {
         let plan = self.compiler.update(cache);
         let changed = self.wiring.update(plan, cache);
+        if !changed.is_empty() {
+            let before = std::mem::replace(&mut self.sleeping_ports, sleeping_ports(plan, cache));
+            let names = before.keys().chain(self.sleeping_ports.keys());
+            let other = names.filter(|name| before.get(*name) != self.sleeping_ports.get(*name));
+            self.with_other_sleep.extend(other.cloned());
+        }
         let mut keys: BTreeSet<&String> = changed_keys(&self.items, &plan.items).collect();
         keys.extend(changed_keys(&self.upstreams, &plan.upstreams));
         if !changed.is_empty() {
@@ -157,6 +178,24 @@ impl Memory {
         }
         cache.endpoint_slices = self.slices.clone();
     }
+}
+
+fn sleeping_ports(plan: &Plan, cache: &Cache) -> BTreeMap<ObjectName, BTreeMap<String, Sleep>> {
+    let mut all = BTreeMap::<ObjectName, BTreeMap<String, Sleep>>::new();
+    for (name, entrance) in &plan.entrances {
+        for (port, port_use) in &entrance.ports {
+            let PortUse::Direct(backends) = port_use else {
+                continue;
+            };
+            let used = backends.iter().filter(|(_, weight)| *weight > 0);
+            let services = used.filter_map(|(backend, _)| cache.services.get(&backend.service));
+            if let Some(sleep) = crate::sleep::of(services.map(AsRef::as_ref)) {
+                let ports = all.entry(name.service()).or_default();
+                ports.insert(port_name(*port, port_use), sleep);
+            }
+        }
+    }
+    all
 }
 
 fn have_ranges_changed(before: &Table<Subnet>, now: &Table<Subnet>) -> bool {

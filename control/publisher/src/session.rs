@@ -265,6 +265,7 @@ async fn write(
         | Message::Hello(_)
         | Message::Loads(_)
         | Message::Vitals(_)
+        | Message::Wake(_)
         | Message::LogReport(_) => Ok(()),
     }
 }

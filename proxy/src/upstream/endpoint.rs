@@ -7,13 +7,13 @@ use std::{
         Arc, LazyLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
-use fairlead_proto::proxy::{self as proto, EndpointTraffic, UpstreamTls};
+use fairlead_proto::proxy::{self as proto, EndpointTraffic, Timeouts, UpstreamTls};
 
-use super::{Failure, retries::Miss};
+use super::{Failure, clock::Limits, retries::Miss};
 use crate::{
     stream::{Socket, Stream},
     tls::Connector,
@@ -23,6 +23,8 @@ use crate::{
 /// So many failures in a row eject an endpoint. Once it is back, one more is enough.
 const FAILURES_TO_EJECT: u32 = 3;
 const EJECTION_MS: u64 = 10_000;
+/// As long as a node holds a packet.
+const WAKING_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Upstream {
     endpoints: Vec<Arc<Endpoint>>,
@@ -31,6 +33,7 @@ pub(crate) struct Upstream {
     transport: Arc<Transport>,
     pub(super) is_http2: bool,
     pub(super) sends_proxy_protocol: bool,
+    is_asleep: bool,
 }
 
 /// How endpoints are reached. While it stays the same, they keep their connections.
@@ -48,6 +51,8 @@ pub(crate) struct Endpoint {
     pub(super) id: u64,
     address: Address,
     is_removed: AtomicBool,
+    /// Whether its Service may sleep, which an unused connection would prevent.
+    may_sleep: AtomicBool,
     active: AtomicU32,
     requests: AtomicU64,
     failures: AtomicU64,
@@ -106,12 +111,16 @@ impl Upstream {
             percents.extend(spec.endpoints.iter().map(percent));
             percents.resize(endpoints.len(), 100);
         }
+        for endpoint in &endpoints {
+            endpoint.may_sleep.store(!spec.sleeper.is_empty(), Relaxed);
+        }
         Ok(Self {
             endpoints,
             percents,
             transport,
             is_http2: spec.http2,
             sends_proxy_protocol: spec.sends_proxy_protocol,
+            is_asleep: spec.is_asleep,
         })
     }
 
@@ -136,6 +145,19 @@ impl Upstream {
             active: endpoint.active.load(Relaxed),
             ejected: endpoint.is_ejected(),
         })
+    }
+
+    /// The limits of an attempt that begins now. A connection to a sleeping Service waits for its pod.
+    pub(super) fn limits(
+        &self,
+        timeouts: Timeouts,
+        request_end: Option<tokio::time::Instant>,
+    ) -> Limits {
+        let mut limits = Limits::new(timeouts, request_end);
+        if self.is_asleep {
+            limits.connect = limits.connect.max(WAKING_MAX);
+        }
+        limits
     }
 
     pub(super) fn has(&self, endpoint: &Endpoint) -> bool {
@@ -247,6 +269,7 @@ impl Endpoint {
             id: IDS.fetch_add(1, Relaxed),
             address,
             is_removed: false.into(),
+            may_sleep: false.into(),
             active: 0.into(),
             requests: 0.into(),
             failures: 0.into(),
@@ -258,6 +281,10 @@ impl Endpoint {
     /// The host and port, for a request that names none.
     pub(super) fn authority(&self) -> String {
         self.address.to_string()
+    }
+
+    pub(super) fn may_sleep(&self) -> bool {
+        self.may_sleep.load(Relaxed)
     }
 
     pub(super) fn is_removed(&self) -> bool {

@@ -8,6 +8,8 @@ use super::{Endpoint, http1, http2};
 
 /// Less than the 60 s after which many servers and firewalls drop a connection.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+/// For a Service that may sleep, because an open connection keeps it awake.
+const SLEEPERS_IDLE_MAX: Duration = Duration::from_secs(1);
 /// For each endpoint.
 const HTTP1_KEPT_MAX: usize = 1024;
 
@@ -31,8 +33,13 @@ impl Pool {
     /// Closes the connections that are dead, unused, or lead to removed endpoints. Requests in progress go on.
     pub(crate) fn sweep(&self) {
         let now = Instant::now();
-        let is_recent = |since: Instant| now < since + IDLE_MAX;
         self.0.borrow_mut().retain(|_, kept| {
+            let idle_max = if kept.endpoint.may_sleep() {
+                SLEEPERS_IDLE_MAX
+            } else {
+                IDLE_MAX
+            };
+            let is_recent = |since: Instant| now < since + idle_max;
             (kept.http1).retain_mut(|one| is_recent(one.idle_since) && one.is_ready());
             (kept.http2).retain(|one| one.is_open() && one.idle_since().is_none_or(is_recent));
             let is_used = !kept.http1.is_empty()

@@ -1,6 +1,10 @@
 //! Compiles each port of a Service into frontends and backends.
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use fairlead_api::balancing::{Percents, Weights};
 use fairlead_ingress::PROXY_PORT_PREFIX;
@@ -30,6 +34,8 @@ pub(super) struct Place {
     pub(super) known_in: Vec<u32>,
     /// Whether it stands for an IngressClass or a Gateway. No user can write the slices that are compiled for it.
     pub(super) is_entrance: bool,
+    /// The ports of an entrance that lead to Services that may sleep, by name.
+    pub(super) sleeping_ports: BTreeMap<String, node::Sleep>,
 }
 
 impl Place {
@@ -116,6 +122,12 @@ pub(super) fn compile_ports(
             })
         });
         let mut backends: Vec<_> = backends.collect();
+        let sleep = if place.is_entrance {
+            place.sleeping_ports.get(&key.name).cloned()
+        } else {
+            crate::sleep::of([service])
+        };
+        crate::sleep::drain(sleep.as_ref(), &mut backends);
         let only_terminating = balancing::settle_states(&mut backends);
         // Every node builds its tables from this order.
         backends.sort_by_key(|backend| backend.id);
@@ -142,6 +154,7 @@ pub(super) fn compile_ports(
                 .collect(),
             backends,
             only_terminating,
+            sleep,
             node_port: balancing::node_port(service, port),
             ..settings.clone()
         })

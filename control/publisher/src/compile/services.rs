@@ -120,6 +120,7 @@ impl Services {
                 home: home.vpc,
                 known_in: networks.places(name, home.vpc),
                 is_entrance: proxies.is_entrance(name),
+                sleeping_ports: proxies.sleeping_ports(name),
             };
             let compiled = compile_service(input, service, &slices, place, before);
             self.claims.insert(service, &compiled.ports, &mut places);

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use fairlead_api::balancing::Percents;
+use fairlead_api::balancing::sleep::{self, Phase};
 use fairlead_ingress::{ServicePort, Wiring};
 use fairlead_objects::Cache;
 use fairlead_proto::{
@@ -10,7 +11,7 @@ use fairlead_proto::{
     proxy::{self, Upstream},
 };
 use ipnetwork::IpNetwork;
-use k8s_openapi::api::discovery::v1::Endpoint;
+use k8s_openapi::api::{core::v1::Service, discovery::v1::Endpoint};
 
 use crate::{addresses::is_usable, networks::DEFAULT_VPC};
 
@@ -34,11 +35,32 @@ pub(super) fn complete(
         let subnets = cache.ranges_of(cache.vpc_name_of(&port.service.namespace));
         listed.retain(|(address, ..)| is_inside(*address, &subnets));
     }
-    Upstream {
+    let mut upstream = Upstream {
         vpc: vpc.0,
         endpoints: choose(listed, prefers_ipv6, &wiring.percents(&port.service)),
         ..bare.clone()
+    };
+    if let Some(service) = service.filter(|service| sleep::is_sleeper(service)) {
+        upstream.sleeper = port.service.to_string();
+        if Phase::of(service).is_some() {
+            upstream.is_asleep = true;
+            upstream.endpoints = Vec::from_iter(cluster_ip(service, port));
+        }
     }
+    upstream
+}
+
+/// The ClusterIP of a port, as an endpoint. The node holds a connection to it, and wakes the Service.
+fn cluster_ip(service: &Service, port: &ServicePort) -> Option<proxy::Endpoint> {
+    let spec = service.spec.as_ref()?;
+    let mut ports = spec.ports.iter().flatten();
+    let own = ports.find(|own| own.name.as_deref().unwrap_or_default() == port.port_name)?;
+    Some(proxy::Endpoint {
+        address: octets(spec.cluster_ip.as_ref()?.parse().ok()?),
+        port: own.port.try_into().ok()?,
+        name: format!("{} (asleep)", port.service.name),
+        ..proxy::Endpoint::default()
+    })
 }
 
 /// Users write EndpointSlices. A tenant's must not lead the proxy to a node, to a peered VPC or to the outside.
