@@ -85,12 +85,6 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     if min.number() < Some(0) {
         errors.push(min.invalid("must be greater than or equal to 0"));
     }
-    // The other metrics come from pods, and without pods nothing would scale up again.
-    let needs_no_pod = |metric: &Value| metric["type"] == "Object" || metric["type"] == "External";
-    if min.number() == Some(0) && !list(spec.value, "/metrics").iter().any(needs_no_pod) {
-        let rule = "must specify at least one Object or External metric to support scaling to zero replicas";
-        errors.push(spec.get("metrics").forbidden(rule));
-    }
     match max.number().unwrap_or(0) {
         0 => errors.push(max.required("must be set and greater than 0")),
         ..0 => errors.push(max.invalid("must be greater than or equal to 1")),

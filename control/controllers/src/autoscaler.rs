@@ -18,6 +18,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::{autoscaling::v2::HorizontalPodAutoscaler as Autoscaler, core::v1::Pod};
 
+pub(crate) use self::plan::{has_demand, is_at_zero};
 use self::{
     behavior::History,
     plan::{Observed, Plan},

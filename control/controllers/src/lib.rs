@@ -42,6 +42,7 @@ mod root_ca;
 mod scale;
 mod service_cidr;
 mod signer;
+mod sleep;
 mod stateful_set;
 mod storage;
 mod term;

@@ -1,7 +1,9 @@
 //! The `scale` subresource of an object of any kind.
 
 use fairlead_api::{
-    Revision, json, metadata,
+    Revision,
+    balancing::sleep::AWAKE_REPLICAS,
+    json, metadata,
     resource::{Resource, Subresource},
     selector,
 };
@@ -20,6 +22,10 @@ pub(crate) struct Scale {
     pub(crate) present: i32,
     /// In the form of a query; empty if the object has none.
     pub(crate) selector: String,
+    /// Whether a Service that sleeps has scaled it to 0.
+    pub(crate) is_asleep: bool,
+    /// Whether such a Service leads to it. Only that Service then scales it to 0, so that no connection is lost.
+    pub(crate) may_sleep: bool,
 }
 
 /// An object that has a scale.
@@ -72,6 +78,12 @@ impl Scaled {
                 .pointer(&paths.selector)
                 .map(selector::written)
                 .unwrap_or_default(),
+            is_asleep: object["metadata"]["annotations"][AWAKE_REPLICAS].is_string(),
+            may_sleep: crate::sleep::governs(
+                &context.cache(),
+                &name.namespace,
+                metadata::text(&object, "uid").unwrap_or_default(),
+            ),
         };
         Ok(Self {
             resource: resource.stored().clone(),

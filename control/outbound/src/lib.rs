@@ -32,7 +32,7 @@ pub use endpoint::{Endpoint, PodPort, Port};
 pub use error::{Cause, Error};
 pub use front_proxy::{FrontProxy, REMOTE_GROUP, REMOTE_USER};
 pub use holding::holding;
-pub use nodes::{Nodes, ask_nodes};
+pub use nodes::{Nodes, ask_each, ask_nodes};
 pub use outbound::{ANSWER_BYTES_MAX, Body, Config, Outbound};
 pub use socket::Socket;
 pub use target::{Destination, Target};

@@ -44,19 +44,33 @@ pub async fn ask_nodes<T: DeserializeOwned>(
     names: Vec<String>,
     kind: &str,
 ) -> BTreeMap<String, T> {
-    let asked = stream::iter(names).map(|name| async move {
-        let answer = timeout(NODE_WAIT, ask(nodes, &name, kind)).await.ok()??;
+    let requests = names.into_iter().map(|name| (name, json!({})));
+    ask_each(nodes, requests.collect(), kind).await
+}
+
+/// As [`ask_nodes`], with a request for each node.
+pub async fn ask_each<T: DeserializeOwned>(
+    nodes: &dyn Nodes,
+    requests: Vec<(String, Value)>,
+    kind: &str,
+) -> BTreeMap<String, T> {
+    let asked = stream::iter(requests).map(|(name, request)| async move {
+        let answer = timeout(NODE_WAIT, ask(nodes, &name, kind, request))
+            .await
+            .ok()??;
         Some((name, answer))
     });
     let answers: Vec<_> = asked.buffer_unordered(NODES_AT_ONCE).collect().await;
     answers.into_iter().flatten().collect()
 }
 
-async fn ask<T: DeserializeOwned>(nodes: &dyn Nodes, name: &str, kind: &str) -> Option<T> {
-    let mut stream = nodes
-        .open(&NodeName::new(name), kind, json!({}))
-        .await
-        .ok()?;
+async fn ask<T: DeserializeOwned>(
+    nodes: &dyn Nodes,
+    name: &str,
+    kind: &str,
+    request: Value,
+) -> Option<T> {
+    let mut stream = nodes.open(&NodeName::new(name), kind, request).await.ok()?;
     stream.sender.finish();
     let mut json = Vec::new();
     while let Some(chunk) = stream.receiver.recv().await.ok()? {

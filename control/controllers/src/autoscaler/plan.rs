@@ -15,7 +15,7 @@ use k8s_openapi::{
 
 use super::{
     behavior::{self, History},
-    proposal::{Basis, Reading, Source},
+    proposal::{Basis, Reading, Source, millis},
 };
 use crate::{
     scale::Scale,
@@ -56,13 +56,37 @@ pub(super) fn needs_metrics(autoscaler: &Autoscaler, scale: &Scale) -> bool {
         && (spec.min_replicas.unwrap_or(1)..=spec.max_replicas).contains(&scale.wanted)
 }
 
-/// Whether somebody else has scaled the target to 0.
+/// Whether somebody else has scaled the target to 0. A sleeping target's metrics may still wake it.
 fn is_disabled(autoscaler: &Autoscaler, scale: &Scale) -> bool {
+    let may_wake = is_at_zero(autoscaler) || scale.is_asleep && works_at_zero(autoscaler);
+    scale.wanted == 0 && !may_wake
+}
+
+/// Whether the autoscaler has scaled its target to 0.
+pub(crate) fn is_at_zero(autoscaler: &Autoscaler) -> bool {
     let mut conditions = autoscaler
         .status
         .iter()
         .flat_map(|status| status.conditions.iter().flatten());
-    scale.wanted == 0 && !conditions.any(|one| one.type_ == AT_ZERO && one.status == "True")
+    conditions.any(|one| one.type_ == AT_ZERO && one.status == "True")
+}
+
+/// Whether it allows 0 replicas, and has a metric that needs no pod.
+fn works_at_zero(autoscaler: &Autoscaler) -> bool {
+    let needs_no_pod = |metric: &MetricSpec| metric.object.is_some() || metric.external.is_some();
+    autoscaler.spec.min_replicas == Some(0) && metrics(autoscaler).iter().any(needs_no_pod)
+}
+
+/// Whether such a metric is above 0, so that the autoscaler would not leave its target at 0 replicas.
+pub(crate) fn has_demand(autoscaler: &Autoscaler) -> bool {
+    let statuses = autoscaler.status.iter();
+    let metrics = statuses.flat_map(|status| status.current_metrics.iter().flatten());
+    let mut values = metrics.filter_map(|metric| {
+        let of_object = metric.object.as_ref().map(|it| &it.current);
+        of_object.or(metric.external.as_ref().map(|it| &it.current))
+    });
+    works_at_zero(autoscaler)
+        && values.any(|it| millis(it.value.as_ref().or(it.average_value.as_ref())) > Some(0))
 }
 
 impl Plan {
@@ -132,6 +156,9 @@ impl Plan {
             let Some((proposed, title)) = plan.propose(autoscaler, observed) else {
                 return plan;
             };
+            // The last pod stays if only traffic could bring it back, or if a Service that sleeps takes it away.
+            let keeps_one = observed.scale.may_sleep || !works_at_zero(autoscaler);
+            let proposed = proposed.max(current.min(keeps_one.into()));
             let replicas = plan.restrain(history.judge(spec, current, proposed, now));
             let reason = if replicas > current {
                 format!("{title} above target")

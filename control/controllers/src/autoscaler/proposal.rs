@@ -172,7 +172,10 @@ impl<'a> Source<'a> {
             } => {
                 let (replicas, current) = by_total(millis, target, basis)?;
                 // Traffic is counted by backend, so a Service without pods would never show any.
-                let least = if is_complete {
+                let least = if basis.scale.is_asleep {
+                    // The node that holds a packet wakes it.
+                    0
+                } else if is_complete {
                     1
                 } else {
                     basis.scale.wanted.max(1)

@@ -31,12 +31,13 @@ pub(super) fn annotations(
     set: Option<&ReplicaSet>,
     newest: i64,
 ) -> BTreeMap<String, String> {
-    const NOT_COPIED: [&str; 5] = [
+    const NOT_COPIED: [&str; 6] = [
         "kubectl.kubernetes.io/last-applied-configuration",
         REVISION,
         REVISION_HISTORY,
         DESIRED_REPLICAS,
         MAX_REPLICAS,
+        fairlead_api::balancing::sleep::AWAKE_REPLICAS,
     ];
     let mut annotations: BTreeMap<_, _> = deployment
         .metadata

@@ -142,7 +142,6 @@
   invalid:
     - [{spec: {maxReplicas: null}}, 'spec.maxReplicas: Required value: must be set and greater than 0']
     - [{spec: {minReplicas: -1}}, 'spec.minReplicas: Invalid value: -1: must be greater than or equal to 0']
-    - [{spec: {minReplicas: 0}}, 'spec.metrics: Forbidden: must specify at least one Object or External metric to support scaling to zero replicas']
     - [{spec: {minReplicas: 6}}, 'spec.maxReplicas: Invalid value: 5: must be greater than or equal to `minReplicas`']
     - [{spec: {scaleTargetRef: {name: null}}}, 'spec.scaleTargetRef.name: Required value']
     - [{spec: {scaleTargetRef: {apiVersion: v1}}}, 'spec.scaleTargetRef.apiVersion: Invalid value: "v1": apiVersion must specify API group']
@@ -156,4 +155,4 @@
   refused_statuses:
     - [{desiredReplicas: -1}, 'status.desiredReplicas: Invalid value: -1']
   row: [Deployment/a, "cpu: 7%/80%", "1", 5, 2]
-  changes: [{spec: {maxReplicas: 9}}]
+  changes: [{spec: {maxReplicas: 9}}, {spec: {minReplicas: 0}}]
