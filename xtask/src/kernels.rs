@@ -3,10 +3,12 @@
 //! Each kernel boots in a virtual machine with one program in memory, `kernel-check` of
 //! `tests/packets`: it loads the eBPF object as the agent would, and sends a packet through each
 //! program. Then it boots as a whole [`node`]. One kernel also runs [`pods`] through a loss of power.
+//! Two nodes, one of each kernel, prove the [`encryption`] between them.
 //! Nothing of the kernels is installed on this machine.
 
 mod control;
 mod debian;
+mod encryption;
 mod guest;
 mod initramfs;
 mod machine;
@@ -20,6 +22,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use testbed::{Progress, Workspace};
 
+use self::encryption::Family;
 use self::initramfs::Cpio;
 use self::machine::{Hardware, Machine};
 use crate::cards::WIRES;
@@ -46,6 +49,9 @@ pub(crate) struct Options {
     /// Only check pods: NFS, iSCSI, huge pages, swap, devices, and a loss of power.
     #[arg(long, conflicts_with_all = ["node", "mtu"])]
     pods: bool,
+    /// Only check the encryption between two nodes whose addresses have this family.
+    #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian"])]
+    encryption: Option<Family>,
     /// Instead, boot Debian 12 with systemd, install the packages, and follow docs/deploy.md.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods"])]
     debian: bool,
@@ -70,12 +76,18 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     if options.pods {
         return pods::check(workspace, progress, &[(0, WIRES[0])], |_, _| Ok(()));
     }
+    if let Some(family) = options.encryption {
+        return encryption::check(workspace, progress, family);
+    }
     let nodes = NODES.into_iter().filter(|(series, mtu)| {
         options.node.as_ref().is_none_or(|only| only == series)
             && options.mtu.is_none_or(|only| only == *mtu)
     });
     if options.node.is_none() && options.mtu.is_none() {
         check_programs(workspace, progress)?;
+        for family in [Family::Ipv4, Family::Ipv6] {
+            encryption::check(workspace, progress, family)?;
+        }
     }
     check_nodes(workspace, progress, &nodes.collect::<Vec<_>>())
 }

@@ -31,6 +31,16 @@ pub(super) struct Control {
 
 impl Control {
     pub(super) fn start(workspace: &Workspace, netns: &NetNs, files: &Path) -> Result<Self> {
+        Self::start_with(workspace, netns, files, "")
+    }
+
+    /// Like [`Self::start`], with further options of `init`.
+    pub(super) fn start_with(
+        workspace: &Workspace,
+        netns: &NetNs,
+        files: &Path,
+        options: &str,
+    ) -> Result<Self> {
         let program = workspace.binary("fairlead-control")?;
         let netns = NetNs::open(netns.name())?;
         let data = files.join("control");
@@ -43,6 +53,7 @@ impl Control {
             &wiring::CONTROL.to_string(),
         ]);
         init.args(["--vip-pool", VIPS]);
+        init.args(options.split_whitespace());
         output(&mut init, "")?;
         let process = Launch::new(&program)
             .arguments(["run", "--data-dir"])

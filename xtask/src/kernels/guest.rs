@@ -84,6 +84,11 @@ impl Guest {
         self.machine.wait_for_end()
     }
 
+    /// Cuts the power.
+    pub(super) fn switch_off(&mut self) {
+        self.machine.switch_off();
+    }
+
     /// Sets up what a hardened host has after each boot: its firewall, its addresses, and the node's cgroup.
     pub(super) fn configure(&mut self, wires: &[(usize, Wire)], mtu: u32) -> Result<()> {
         self.run("nft add table inet hardened")?;
@@ -125,11 +130,23 @@ impl Guest {
             .iter()
             .map(|(number, wire)| wire.interface(*number, End::Node, mtu).0);
         let uplinks = String::from_iter(uplinks.map(|uplink| format!(" --uplink {uplink}")));
-        let (own, server, token) = (address(0, End::Node), wiring::CONTROL, control.token()?);
+        let own = address(0, End::Node).to_string();
+        self.join_as(control, "node", &own, &uplinks)
+    }
+
+    /// Like [`Self::join`], with a name, addresses, and the options that name the uplinks.
+    pub(super) fn join_as(
+        &mut self,
+        control: &Control,
+        name: &str,
+        own: &str,
+        uplinks: &str,
+    ) -> Result<()> {
+        let (server, token) = (wiring::CONTROL, control.token()?);
         self.run(&format!(
             "fairlead-agent join --data-dir {DATA} --run-dir {RUN} --log-dir {DATA}/logs \
              --cgroup /sys/fs/cgroup/{CGROUP} \
-             --cgroup-prefix {CGROUP} --node-name node --address {own}{uplinks} \
+             --cgroup-prefix {CGROUP} --node-name {name} --address {own}{uplinks} \
              --server {server}:6444 --token {token}"
         ))
         .map(drop)

@@ -145,12 +145,17 @@ impl Machine {
         let typed = writeln!(self.console, "{line}").and_then(|()| self.console.flush());
         typed.context("type at the machine's console")
     }
+
+    /// Cuts the power.
+    pub(super) fn switch_off(&mut self) {
+        // Either it runs and can be stopped, or it has ended and only has to be collected.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Either it runs and can be stopped, or it has ended and only has to be collected.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.switch_off();
     }
 }

@@ -51,7 +51,7 @@ pub(super) enum Part {
     Logs,
     /// The example pipeline: from a git push through buildah and a registry to a rollout.
     Pipeline,
-    /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI and a loss of power.
+    /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI, WireGuard and a loss of power.
     Kernels,
     /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
     Debian,

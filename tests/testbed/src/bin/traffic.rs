@@ -4,9 +4,11 @@ use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
-use testbed::traffic::{Ask, Datagrams, Flood, Kept, Load, Mixed, Ping, Sink, Transfer, echo};
+use testbed::traffic::{
+    Ask, Datagrams, Flood, Kept, Load, Mixed, Ping, Sink, Transfer, echo, send_marked,
+};
 
 /// Sends traffic and prints what became of it, as JSON.
 #[derive(Debug, Parser)]
@@ -143,11 +145,22 @@ enum Kind {
         #[arg(long, default_value_t = 10)]
         timeout: u64,
     },
+    /// Recognisable payload on kept and new connections, until stopped; prints its tallies as it goes.
+    Marked {
+        /// Where `echo` answers, each as NAME=ADDRESS:PORT.
+        #[arg(value_parser = named_target, required = true)]
+        paths: Vec<(String, SocketAddr)>,
+    },
     /// Send back what is sent, until stopped.
     Echo {
         /// The address to listen on, as ADDRESS:PORT.
         address: SocketAddr,
     },
+}
+
+fn named_target(text: &str) -> Result<(String, SocketAddr)> {
+    let (name, target) = text.split_once('=').context("write NAME=ADDRESS:PORT")?;
+    Ok((name.to_owned(), target.parse()?))
 }
 
 fn main() -> Result<()> {
@@ -274,6 +287,7 @@ fn main() -> Result<()> {
             };
             serde_json::to_string(&transfer.run())
         }
+        Kind::Marked { paths } => match send_marked(paths, std::io::stdout())? {},
         Kind::Echo { address } => {
             echo(address, || eprintln!("ready"))?;
             return Ok(());
