@@ -44,8 +44,8 @@ pub fn first<F: Frame>(frame: &F, packet: &Packet) -> Result<Option<FlowKey>, Dr
     let icmp: Icmp = read!(frame, transport);
     let mut flow = packet.flow;
     let size = match (packet.family, packet.flow.protocol, icmp.kind) {
-        (_, protocol::TCP | protocol::UDP, _) => {
-            // TCP and UDP have their ports at the same offset, where ICMP has its type.
+        (_, protocol::TCP | protocol::UDP | protocol::SCTP, _) => {
+            // All three have their ports at the same offset, where ICMP has its type.
             let ports: Udp = read!(frame, transport);
             flow.source_port_be = ports.source_be;
             flow.destination_port_be = ports.destination_be;

@@ -336,6 +336,20 @@ impl Udp {
     pub const CHECKSUM: usize = 6;
 }
 
+/// SCTP's common header, and the header of the first chunk (RFC 9260 §3.1, §3.2).
+#[repr(C, packed(2))]
+#[derive(Clone, Copy)]
+pub struct Sctp {
+    pub source_be: u16,
+    pub destination_be: u16,
+    pub verification_tag: u32,
+    pub checksum: u32,
+    pub chunk: u8,
+    pub chunk_flags: u8,
+    pub chunk_length_be: u16,
+}
+header!(Sctp, 16);
+
 /// ICMP echo (RFC 792), ICMPv6 echo (RFC 4443 §4).
 #[repr(C, packed(2))]
 #[derive(Clone, Copy)]

@@ -165,7 +165,7 @@ fn count(ctx: &TcContext, end: End, verdict: u32, sender: Ticket) {
     end.set_ticket(ctx, ticket);
 }
 
-/// [`count`] for an allowed packet with ports. Returns [`NOT_PLAIN`] for all others.
+/// [`count`] for an allowed packet of TCP or UDP. Returns [`NOT_PLAIN`] for all others.
 #[inline(never)]
 #[unsafe(export_name = "history_count_plain")]
 extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, sender: u32) -> u32 {
@@ -232,7 +232,8 @@ fn any_ends(
     interface: u32,
     sends: bool,
 ) -> Option<(Ends, Shape)> {
-    let packet = packet.ok()?;
+    let mut packet = packet.ok()?;
+    parse::read_sctp(ctx, &mut packet).ok()?;
     let flow = match packet.shape {
         Shape::Discovery => return None,
         Shape::Error => parse::quoted(ctx, &packet).ok()?.unwrap_or(packet.flow),

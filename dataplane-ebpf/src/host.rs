@@ -13,7 +13,7 @@ use crate::header::Tcp;
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{lookup, reply};
+use crate::{lookup, reply, sctp};
 
 /// Whether the host's stack is the `backend` of `flow`. Tenants' addresses must not reach it.
 #[inline(always)]
@@ -26,7 +26,11 @@ pub fn is_backend(flow: &FlowKey, backend: &BackendEntry) -> bool {
 /// removes the entry that an earlier flow from the same port has left by way of a service.
 #[inline(always)]
 pub fn receive_directly(ctx: &TcContext, flow: &FlowKey) -> Result<(), DropReason> {
-    if flow.protocol == protocol::UDP || flow.protocol == protocol::TCP && has_syn(ctx)? {
+    let may_begin = match flow.protocol {
+        protocol::TCP => has_syn(ctx)?,
+        other => other == protocol::UDP || sctp::is(other),
+    };
+    if may_begin {
         reply::forget(&flow.reversed());
     }
     Ok(())
@@ -42,12 +46,18 @@ fn has_syn(ctx: &TcContext) -> Result<bool, DropReason> {
     Ok(tcp.flags & Tcp::SYN != 0)
 }
 
+/// Whether an outgoing packet came in by some interface, so that no process of the node sent it.
+#[inline(always)]
+pub(crate) fn is_forwarded(skb: *mut __sk_buff) -> bool {
+    // SAFETY: the context is the program's own.
+    unsafe { (*skb).ingress_ifindex != 0 }
+}
+
 /// If the host's stack replies to a service's client, restores the service's address as the source.
 #[inline(always)]
 pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
-    // SAFETY: the context is the program's own.
-    let is_forwarded = unsafe { (*skb).ingress_ifindex } != 0;
+    let is_forwarded = is_forwarded(skb);
     pull(ctx, HEADERS)?;
     if is_forwarded || Family::of(ctx.ethertype()?).is_none() {
         return Ok(Next::PASS);
@@ -68,7 +78,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
 extern "C" fn translate_reply(skb: *mut __sk_buff) -> Packed {
     let ctx = &TcContext::new(skb);
     // Nodes are in the default network.
-    parse::of(ctx, 0)
+    parse::with_sctp(ctx, 0)
         .and_then(|packet| try_translate_reply(ctx, packet))
         .pack()
 }

@@ -229,6 +229,8 @@ fn try_without_ports(
         // TC removes IPv4 options.
         Shape::Options if packet.family == Family::V4 => Ok(XDP_PASS),
         Shape::Options => Err(DropReason::IpOptions),
+        // TC balances SCTP, so that TCP and UDP share their path with nothing else here.
+        Shape::Other if packet.flow.protocol == protocol::SCTP => Ok(XDP_PASS),
         Shape::Ports
         | Shape::FirstFragment
         | Shape::LaterFragment

@@ -60,6 +60,9 @@ pub fn longest_segment(ctx: &TcContext, packet: &Packet) -> Result<u32, DropReas
     let header = if packet.flow.protocol == protocol::TCP && packet.shape == Shape::Ports {
         let tcp: Tcp = read!(ctx, transport);
         tcp.header_length()
+    } else if packet.flow.protocol == protocol::SCTP {
+        // SCTP's segments differ in size (`GSO_BY_FRAGS`), and each fits the sender's MTU.
+        return Ok(0);
     } else {
         size_of::<Udp>() as u32
     };

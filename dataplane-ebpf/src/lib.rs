@@ -77,6 +77,7 @@ mod reset;
 mod rewrite;
 mod schedule;
 mod scratch;
+mod sctp;
 mod search;
 mod second_chance;
 mod server;

@@ -3,7 +3,7 @@
 
 use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::programs::{TcContext, XdpContext};
-use fairlead_dataplane_common::{Config, Counter, DropReason, NodeEntry, checksum};
+use fairlead_dataplane_common::{Config, Counter, DropReason, NodeEntry, checksum, protocol};
 
 use crate::frame::{Frame, read};
 use crate::header::{NETWORK, TRANSPORT_V6, Tcp};
@@ -81,7 +81,7 @@ fn within(mtu: u32, family: Family, overhead: usize) -> Option<u16> {
 /// Clamps a pod's SYN to fit the encapsulated return path from `node`. Invalidates packet pointers.
 #[inline(always)]
 pub fn clamp_for(ctx: &TcContext, node: &NodeEntry, packet: &Packet) -> Result<(), DropReason> {
-    if packet.tcp_flags & Tcp::SYN == 0 {
+    if packet.tcp_flags & Tcp::SYN == 0 || packet.flow.protocol != protocol::TCP {
         return Ok(());
     }
     let headers = packet.family.transport() - NETWORK + size_of::<Tcp>();

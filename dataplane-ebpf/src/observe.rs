@@ -104,7 +104,7 @@ fn try_capture(ctx: &TcContext) -> Result<(), DropReason> {
     let event = pending().ok_or(DropReason::Malformed)?;
     event.hook = 0;
     pull(ctx, HEADERS)?;
-    let packet = parse::of(ctx, vpc_of_pod(ctx.ifindex()))?;
+    let packet = parse::with_sctp(ctx, vpc_of_pod(ctx.ifindex()))?;
     write(event, ctx, &packet);
     event.hook = if begins(&packet) {
         OBSERVED_FROM_POD
@@ -136,7 +136,7 @@ extern "C" fn emit_arrived(skb: *mut __sk_buff) -> u32 {
 #[inline(always)]
 fn try_emit_arrived(ctx: &TcContext) -> Option<()> {
     let config = lookup::config().ok()?;
-    let packet = parse::of(ctx, vpc_of_pod(receiver::ifindex(ctx))).ok()?;
+    let packet = parse::with_sctp(ctx, vpc_of_pod(receiver::ifindex(ctx))).ok()?;
     // A packet that is tunnelled to another node is reported there.
     let is_tunnel = config.is_own(&packet.flow.source)
         && packet.flow.destination_port_be == config.vxlan_port_be;
@@ -160,7 +160,7 @@ extern "C" fn emit_dropped_skb(skb: *mut __sk_buff, reason: u32) -> u32 {
         return 0;
     };
     if event.hook == 0 {
-        let Ok(packet) = parse::of(ctx, vpc_of_pod(receiver::ifindex(ctx))) else {
+        let Ok(packet) = parse::with_sctp(ctx, vpc_of_pod(receiver::ifindex(ctx))) else {
             return 0;
         };
         write(event, ctx, &packet);
@@ -177,7 +177,7 @@ extern "C" fn emit_dropped_skb(skb: *mut __sk_buff, reason: u32) -> u32 {
 #[unsafe(export_name = "observe_emit_dropped_xdp")]
 extern "C" fn emit_dropped_xdp(ctx: *mut xdp_md, reason: u32) -> u32 {
     let ctx = &XdpContext::new(ctx);
-    let (Some(event), Ok(packet)) = (pending(), parse::of(ctx, 0)) else {
+    let (Some(event), Ok(packet)) = (pending(), parse::with_sctp(ctx, 0)) else {
         return 0;
     };
     write(event, ctx, &packet);
@@ -223,7 +223,7 @@ fn write<F: Frame>(event: &mut FlowEvent, frame: &F, packet: &Packet) {
 fn begins(packet: &Packet) -> bool {
     match packet.shape {
         Shape::Discovery | Shape::LaterFragment => false,
-        _ => packet.flow.protocol != protocol::TCP || packet.opens,
+        _ => !protocol::has_connections(packet.flow.protocol) || packet.opens,
     }
 }
 

@@ -1,12 +1,14 @@
 //! Parses a packet as far as the programs need.
 
+use core::hint::cold_path;
 use fairlead_dataplane_common::{Address, DropReason, FlowKey, protocol};
 
 use crate::frame::{Frame, read};
 use crate::header::{
-    ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, Ethernet, Fragment, Icmp, Ipv4, Ipv6, NETWORK,
+    ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, Ethernet, Fragment, Icmp, Ipv4, Ipv6, NETWORK, Sctp,
     TRANSPORT_V4, TRANSPORT_V6, Tcp, Udp,
 };
+use crate::sctp;
 
 /// The most header bytes that are read: those of an ICMPv6 error and the packet that it quotes.
 pub const HEADERS: u32 = (Family::V6.quoted_transport() + size_of::<Udp>()) as u32;
@@ -84,7 +86,7 @@ impl Family {
 /// How much of a packet could be read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// TCP or UDP: the ports are known.
+    /// TCP or UDP, or SCTP [on request](with_sctp): the ports are known.
     Ports,
     /// An echo request; its identifier stands for both ports.
     EchoRequest,
@@ -116,9 +118,10 @@ pub struct Packet {
     pub dscp_ecn: u8,
     /// Bytes from the IP header on, without Ethernet's padding.
     pub length: u32,
-    /// Whether it is a TCP packet that begins a connection.
+    /// Whether it is a TCP packet that begins a connection, or SCTP's INIT.
     pub opens: bool,
-    /// The flags of its TCP header, 0 if it shows none.
+    /// The flags of its TCP header, or those that [stand for](sctp::tcp_flags) its first SCTP chunk.
+    /// Otherwise 0.
     pub tcp_flags: u8,
 }
 
@@ -145,6 +148,15 @@ pub fn of<F: Frame>(frame: &F, vpc: u32) -> Result<Packet, DropReason> {
         Some(Family::V6) => ipv6(frame, vpc),
         None => Err(DropReason::Malformed),
     }
+}
+
+/// [`of`] for the functions that need SCTP's ports. All others take it for [`Shape::Other`], which
+/// saves them stack and the verifier a path.
+#[inline(always)]
+pub fn with_sctp<F: Frame>(frame: &F, vpc: u32) -> Result<Packet, DropReason> {
+    let mut packet = of(frame, vpc)?;
+    read_sctp(frame, &mut packet)?;
+    Ok(packet)
 }
 
 /// Parses the frame as an IPv4 packet in `vpc`.
@@ -285,6 +297,26 @@ fn ports<F: Frame>(frame: &F, packet: &mut Packet, header: u32) -> Result<(), Dr
     Ok(())
 }
 
+/// If a parsed packet is SCTP, reads its ports and its first chunk.
+#[inline(always)]
+pub fn read_sctp<F: Frame>(frame: &F, packet: &mut Packet) -> Result<(), DropReason> {
+    if packet.shape != Shape::Other || !sctp::is(packet.flow.protocol) {
+        return Ok(());
+    }
+    cold_path();
+    let transport = packet.family.transport();
+    let start: Sctp = read!(frame, transport);
+    if packet.length < (transport - NETWORK + size_of::<Sctp>()) as u32 {
+        return Err(DropReason::Malformed);
+    }
+    packet.flow.source_port_be = start.source_be;
+    packet.flow.destination_port_be = start.destination_be;
+    packet.tcp_flags = sctp::tcp_flags(start.chunk);
+    packet.opens = packet.tcp_flags & (Tcp::SYN | Tcp::ACK) == Tcp::SYN;
+    packet.shape = Shape::Ports;
+    Ok(())
+}
+
 /// Classifies an ICMP message as an echo, neighbour discovery or an error.
 #[inline(always)]
 fn icmp<F: Frame>(frame: &F, packet: &mut Packet) -> Result<(), DropReason> {
@@ -317,7 +349,7 @@ fn icmp<F: Frame>(frame: &F, packet: &mut Packet) -> Result<(), DropReason> {
 }
 
 /// The reverse of the flow that an ICMP error quotes, which is the direction in which the error
-/// travels. Returns `None` unless the quote is TCP or UDP.
+/// travels. Returns `None` unless the quote is TCP, UDP or SCTP.
 #[inline(always)]
 pub fn quoted<F: Frame>(frame: &F, packet: &Packet) -> Result<Option<FlowKey>, DropReason> {
     let network = packet.family.transport() + size_of::<Icmp>();
@@ -355,10 +387,10 @@ pub fn quoted<F: Frame>(frame: &F, packet: &Packet) -> Result<Option<FlowKey>, D
             )
         }
     };
-    if protocol != protocol::TCP && protocol != protocol::UDP {
+    if !protocol::has_ports(protocol) {
         return Ok(None);
     }
-    // TCP and UDP have their ports at the same offset.
+    // All three have their ports at the same offset.
     let ports: Udp = read!(frame, packet.family.quoted_transport());
     Ok(Some(FlowKey {
         source: destination,

@@ -15,8 +15,7 @@ use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
-    alias, bandwidth, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port,
-    pod_service, policy, receiver, reply, shortcut, snat, source_ranges, track,
+    alias, bandwidth, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port, pod_service, policy, receiver, reply, shortcut, snat, source_ranges, track, sctp,
 };
 
 /// ff02::16.
@@ -120,7 +119,7 @@ fn leave_vpc(skb: *mut __sk_buff) -> Result<Next, DropReason> {
 #[inline(never)]
 fn check_and_route(skb: *mut __sk_buff, pod: &PodEntry) -> Packed {
     let ctx = &TcContext::new(skb);
-    parse::of(ctx, pod.vpc)
+    parse::with_sctp(ctx, pod.vpc)
         .and_then(|packet| try_check_and_route(ctx, pod, packet))
         .pack()
 }
@@ -187,6 +186,9 @@ fn route(
         } else {
             without_route(config, flow)
         };
+    }
+    if sctp::is_for_service(flow) {
+        return Ok(Stage::PodService.into());
     }
     let Some(route) = lookup::route(flow.vpc, flow.destination) else {
         return without_route(config, flow);

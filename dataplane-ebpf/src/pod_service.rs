@@ -1,7 +1,8 @@
 //! Balances pods' packets for a ClusterIP or for a node port of any node.
 //!
 //! Such packets exist only if no cgroup program translated the socket: it is in a nested network
-//! namespace, in a virtual machine's kernel, or in a pod that redirects its own traffic. They are
+//! namespace, in a virtual machine's kernel, or in a pod that redirects its own traffic. Or it
+//! is a socket of [`sctp`], whose packets also come here for a VIP and from the node itself. They are
 //! balanced like packets for a VIP. The backend's node records the flow and the reply comes from the
 //! ClusterIP ([`reply`]), so the client's node translates nothing.
 //!
@@ -11,12 +12,12 @@
 //!
 //! A backend may be a node, as for the cluster's DNS. The pod's own node receives the packet
 //! through its stack, and replies are translated by [`host`](crate::host). Other nodes are reached by
-//! nat, like external servers.
+//! nat, like external servers. SCTP cannot use nat, and reaches them as a VIP's packets do.
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    DropReason, FlowKey, FrontendKey, NODE_LOCAL, PodEntry, ROUTE_NODE_HOST,
+    DropReason, FlowKey, FrontendKey, NODE_LOCAL, PodEntry, ROUTE_NODE_HOST, protocol,
 };
 
 use crate::parse::{self, Packet, Shape};
@@ -25,7 +26,7 @@ use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::track::{QUERY_ERROR, QUERY_REMOTE};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
-use crate::{alias, forward, fragment, hold, lookup, nat, node_port, pick, receiver, track};
+use crate::{alias, forward, fragment, hold, lookup, nat, node_port, pick, receiver, track, host, sctp};
 
 /// Sends a local pod's packet to a backend of the service that it addresses, beginning with the
 /// stage `first`. A stage of another program may remain.
@@ -75,6 +76,24 @@ pub fn balance_remote(skb: *mut __sk_buff) -> Result<Next, Refusal> {
     }
 }
 
+/// Runs [`Stage::NodeService`]: sends a packet of the node's own process to a backend.
+#[inline(always)]
+pub fn balance_for_node(skb: *mut __sk_buff, fits: u32) -> Result<Next, Refusal> {
+    sctp::check_turned_round(skb).unpack()?;
+    if fits != 0 {
+        return Ok(Stage::TooBig.with(fits));
+    }
+    let mut next = pick_backend(skb, 0, 0)?;
+    if next.is(Stage::Forward) {
+        next = send_to_backend(skb, 0).unpack_skb_refusal()?;
+    }
+    if next.is(Stage::Deliver) && is_hairpin()? {
+        rewrite_hairpin_source(skb).unpack()?;
+        next = deliver_hairpin(skb).unpack_skb()?;
+    }
+    Ok(next)
+}
+
 /// Picks a backend for the packet of a pod in `vpc`, and saves the pick. `traits` are added to the
 /// query's.
 #[inline(always)]
@@ -92,7 +111,7 @@ fn pick_backend(skb: *mut __sk_buff, vpc: u32, traits: u32) -> Result<Next, Refu
 #[unsafe(export_name = "pod_service_prepare_query")]
 extern "C" fn prepare_query(skb: *mut __sk_buff, vpc: u32) -> Packed {
     let ctx = &TcContext::new(skb);
-    parse::of(ctx, vpc)
+    parse::with_sctp(ctx, vpc)
         .and_then(|packet| try_prepare_query(ctx, &packet))
         .pack()
 }
@@ -144,7 +163,7 @@ extern "C" fn deliver_to_node(skb: *mut __sk_buff) -> Packed {
 #[inline(always)]
 fn try_deliver_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = reply::delivery()?;
-    let packet = &parse::of(ctx, flow.vpc)?;
+    let packet = &parse::with_sctp(ctx, flow.vpc)?;
     reply::record_flow(ctx, flow, packet.tcp_flags, backend);
     let service = Peer::of_flow(flow, End::Destination);
     let node = Peer {
@@ -186,8 +205,11 @@ extern "C" fn deliver_hairpin(skb: *mut __sk_buff) -> Packed {
 #[inline(always)]
 fn try_deliver_hairpin(ctx: &TcContext) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = reply::delivery()?;
-    let packet = &parse::of(ctx, flow.vpc)?;
-    let endpoint = lookup::endpoint(flow.vpc, backend.address).ok_or(DropReason::NoEndpoint)?;
+    let packet = &parse::with_sctp(ctx, flow.vpc)?;
+    let endpoint = lookup::endpoint(flow.vpc, backend.address);
+    if endpoint.is_none() && !host::is_backend(flow, backend) {
+        return Err(DropReason::NoEndpoint);
+    }
     let service = Peer::of_flow(flow, End::Destination);
     let seen = FlowKey {
         source: service.address,
@@ -199,7 +221,7 @@ fn try_deliver_hairpin(ctx: &TcContext) -> Result<Next, DropReason> {
         port_be: backend.port_be,
     };
     rewrite::replace(ctx, packet, End::Destination, service, pod)?;
-    receiver::deliver_to_pod(ctx, endpoint)
+    reply::deliver_to(ctx, endpoint)
 }
 
 /// Delivers a pod's reply to its own hairpin request.
@@ -210,7 +232,7 @@ fn deliver_hairpin_reply(skb: *mut __sk_buff, pod: &PodEntry) -> Packed {
 
 #[inline(always)]
 fn try_deliver_hairpin_reply(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
-    let packet = &parse::of(ctx, pod.vpc)?;
+    let packet = &parse::with_sctp(ctx, pod.vpc)?;
     let [first, second] = &pod.addresses;
     let own = if packet.family.has(first) {
         first
@@ -276,6 +298,7 @@ fn try_send_to_backend(ctx: &TcContext, vpc: u32) -> Result<Next, Refusal> {
     if pick.backend.node != NODE_LOCAL
         && let Some(route) = lookup::route(0, pick.backend.address)
         && route.kind == ROUTE_NODE_HOST
+        && track::current_flow()?.protocol != protocol::SCTP
     {
         nat::prepare_request(track::current_flow()?, &pick)?;
         return Ok(Stage::NatRequest.into());

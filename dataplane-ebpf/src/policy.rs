@@ -36,7 +36,7 @@ use crate::maps::{
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{bandwidth, fragment, history, kernel, lookup, nat, receiver, snat, track};
+use crate::{bandwidth, fragment, history, kernel, lookup, nat, receiver, snat, track, sctp};
 
 /// The idle timeout of a connectionless flow. It equals Linux's timeout for UDP flows with replies
 /// (`nf_conntrack_udp_timeout_stream`).
@@ -210,7 +210,7 @@ extern "C" fn recognize(skb: *mut __sk_buff, subject_id: u32, sends: bool) -> Pa
 fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, DropReason> {
     let config = lookup::config()?;
     let subject = subject(subject_id);
-    let packet = &parse::of(ctx, subject.map_or(0, |subject| subject.vpc))?;
+    let packet = &parse::with_sctp(ctx, subject.map_or(0, |subject| subject.vpc))?;
     if packet.shape == Shape::Discovery {
         return Ok(ALLOWED);
     }
@@ -250,7 +250,9 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
                 fragment::record_ports(ctx, packet, &flow)?;
                 flow
             }
-            None if has_ports(packet.flow.protocol) => return Err(fragment::unknown(packet)),
+            None if protocol::has_ports(packet.flow.protocol) => {
+                return Err(fragment::unknown(packet));
+            }
             None => packet.flow,
         },
         Shape::Error => {
@@ -281,7 +283,7 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     let entry = unsafe { &mut *entry };
     // Another CPU's clock may be ahead.
     let idle = now.saturating_sub(entry.seen_ns);
-    if idle > IDLE_MAX_NS && flow.protocol != protocol::TCP {
+    if idle > IDLE_MAX_NS && !protocol::has_connections(flow.protocol) {
         return Ok(request);
     }
     if idle > SEEN_EVERY_NS {
@@ -377,6 +379,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
 #[inline(always)]
 fn is_for_cluster_ip(flow: &FlowKey) -> bool {
     lookup::route(flow.vpc, flow.destination).is_some_and(|route| route.kind == ROUTE_SERVICES)
+        || sctp::is_for_service(flow)
 }
 
 /// The rule that allows `flow` with `peer` at its other end. This function fills in the peer of
@@ -515,11 +518,6 @@ fn subject(subject_id: u32) -> Option<&'static SubjectEntry> {
     // SAFETY: the agent never changes an entry in place, and the kernel keeps a removed one
     // readable until the program has ended.
     unsafe { SUBJECTS.get(subject_id) }
-}
-
-#[inline(always)]
-fn has_ports(protocol: u8) -> bool {
-    protocol == protocol::TCP || protocol == protocol::UDP
 }
 
 /// Whether the node is the source only through nat or masquerading. The node's policies do not

@@ -86,7 +86,7 @@ pub fn delivery() -> Result<(&'static Delivery, &'static BackendEntry), DropReas
 }
 
 /// Performs the pending delivery and records the VIP for replies. With `must_be_known`, a segment
-/// from the middle of an unknown TCP connection stays unchanged and yields
+/// from the middle of an unknown connection stays unchanged and yields
 /// [`Stage::UnknownConnection`].
 #[inline(never)]
 #[unsafe(export_name = "reply_deliver")]
@@ -98,13 +98,13 @@ pub extern "C" fn deliver(skb: *mut __sk_buff, must_be_known: bool) -> Packed {
 #[inline(always)]
 fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = delivery()?;
-    let packet = &parse::of(ctx, flow.vpc)?;
+    let packet = &parse::with_sctp(ctx, flow.vpc)?;
     if !packet.family.has(&backend.address) {
         return Err(DropReason::FamilyMismatch);
     }
     // A later fragment has no ports and needs no entry.
     let has_ports = packet.shape != Shape::LaterFragment;
-    let is_doubted = must_be_known && has_ports && flow.protocol == protocol::TCP && !packet.opens;
+    let is_doubted = must_be_known && has_ports && flow.protocol != protocol::UDP && !packet.opens;
     let endpoint = lookup::endpoint(backend.vpc, backend.address);
     if endpoint.is_none() && !host::is_backend(flow, backend) {
         // A pod ends before the tables lose its backend, and it may have been only a guess.
@@ -136,7 +136,7 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
 
 /// Delivers a translated packet to a pod, or to the host's stack if the backend has no `endpoint`.
 #[inline(always)]
-fn deliver_to(ctx: &TcContext, endpoint: Option<&EndpointEntry>) -> Result<Next, DropReason> {
+pub fn deliver_to(ctx: &TcContext, endpoint: Option<&EndpointEntry>) -> Result<Next, DropReason> {
     match endpoint {
         Some(endpoint) => receiver::deliver_to_pod(ctx, endpoint),
         None => Ok(Next::PASS),
@@ -178,7 +178,7 @@ fn vip_of(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8, confirms: bool) -> Opt
         forget(flow);
         return None;
     }
-    let is_accepted = flow.protocol == protocol::TCP || entry.packets > REQUEST_AND_REPLY;
+    let is_accepted = flow.protocol != protocol::UDP || entry.packets > REQUEST_AND_REPLY;
     if is_newcomer && confirms && is_accepted {
         // The entry in `newcomers` is left for eviction.
         let _ = REPLIES.insert(flow, &*entry, u64::from(BPF_ANY));

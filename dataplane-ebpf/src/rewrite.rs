@@ -4,6 +4,7 @@
 use aya_ebpf::bindings::{BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM};
 use aya_ebpf::cty::c_long;
 use aya_ebpf::programs::TcContext;
+use core::hint::cold_path;
 use fairlead_dataplane_common::{Address, DropReason, FlowKey, checksum, protocol};
 
 use crate::fragment;
@@ -47,8 +48,8 @@ impl Peer {
 }
 
 /// Replaces `old` by `new` at `end` of the packet and updates the checksums. The packet must have
-/// ports, be an echo or be a fragment. In a later fragment only the address changes. Invalidates
-/// packet pointers.
+/// ports, be an echo or be a fragment. In a later fragment only the address changes. Fails
+/// if SCTP would get another port. Invalidates packet pointers.
 #[inline(always)]
 pub fn replace(
     ctx: &TcContext,
@@ -95,6 +96,14 @@ fn try_replace(
     let (check, flags, port) = match packet.flow.protocol {
         protocol::TCP => (Tcp::CHECKSUM, 0, port),
         protocol::UDP => (Udp::CHECKSUM, u64::from(BPF_F_MARK_MANGLED_0), port),
+        // SCTP's CRC covers the port and not the address, so neither needs nor allows an update.
+        protocol::SCTP => {
+            cold_path();
+            if old_port != new_port {
+                return Err(-1);
+            }
+            return store_address(ctx, family, end, &old, &new, BPF_F_RECOMPUTE_CSUM);
+        }
         _ => (Icmp::CHECKSUM, 0, transport + Icmp::IDENTIFIER),
     };
     let check = transport + check;
@@ -104,6 +113,23 @@ fn try_replace(
     ctx.l4_csum_replace(check, old_port, new_port, flags | 2)?;
     ctx.store(port, &new.port_be, 0)?;
     store_address(ctx, family, end, &old, &new, 0)
+}
+
+/// Replaces the address `old` by `new` at `end` of a packet in which no transport checksum covers it.
+#[inline(always)]
+pub fn replace_only_address(
+    ctx: &TcContext,
+    family: Family,
+    end: End,
+    old: Address,
+    new: Address,
+) -> Result<(), DropReason> {
+    let at = |address| Peer {
+        address,
+        port_be: 0,
+    };
+    store_address(ctx, family, end, &at(old), &at(new), BPF_F_RECOMPUTE_CSUM)
+        .map_err(|_| DropReason::RewriteFailed)
 }
 
 /// Replaces the address of `old` by that of `new`. `flags_v6` are the store flags for IPv6.
@@ -149,6 +175,7 @@ pub fn change_address(
         }
         Shape::Error => parse::quoted(ctx, packet)?.ok_or(DropReason::UnsupportedProtocol)?,
         Shape::Options => return Err(DropReason::IpOptions),
+        Shape::Other if packet.flow.protocol == protocol::SCTP => packet.flow,
         Shape::Discovery | Shape::Other => return Err(DropReason::UnsupportedProtocol),
     };
     let Peer { port_be, .. } = Peer::of_flow(&flow, end);

@@ -80,7 +80,7 @@ pub fn prepare_redirect(
 ) -> Result<Next, DropReason> {
     let flow = &packet.flow;
     let is_midway = packet.shape == Shape::Ports
-        && flow.protocol == protocol::TCP
+        && flow.protocol != protocol::UDP
         && !packet.opens
         && packet.tcp_flags & Tcp::RST == 0;
     if !is_midway {

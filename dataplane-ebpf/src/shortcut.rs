@@ -7,7 +7,7 @@
 //!
 //! A shortcut is valid for one epoch, which ends with any change by the agent. It also expires
 //! quickly, so that an occasional packet takes the full path and refreshes the entries there. SYNs,
-//! fragments, ICMP errors and translated packets always take the full path.
+//! fragments, ICMP errors, SCTP and translated packets always take the full path.
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::macros::map;

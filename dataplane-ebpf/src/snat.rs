@@ -38,6 +38,9 @@ pub extern "C" fn masquerade(skb: *mut __sk_buff, vpc: u32, gateway: u32) -> Pac
 
 #[inline(always)]
 fn try_masquerade(ctx: &TcContext, packet: &Packet, gateway: u32) -> Result<Next, DropReason> {
+    if packet.flow.protocol == protocol::SCTP {
+        return Err(DropReason::SctpNeedsPort);
+    }
     let flow = match packet.shape {
         Shape::Ports | Shape::EchoRequest => packet.flow,
         Shape::FirstFragment | Shape::LaterFragment => {

@@ -65,7 +65,7 @@ extern "C" fn check_packet(skb: *mut __sk_buff, vpc: u32) -> Packed {
 #[inline(always)]
 fn try_check_packet(ctx: &TcContext, vpc: u32) -> Result<Next, DropReason> {
     let config = lookup::config()?;
-    let packet = &parse::of(ctx, vpc)?;
+    let packet = &parse::with_sctp(ctx, vpc)?;
     let flow = match packet.shape {
         Shape::Ports if packet.opens || packet.flow.protocol == protocol::UDP => packet.flow,
         Shape::FirstFragment => fragment::first(ctx, packet)?.unwrap_or(packet.flow),

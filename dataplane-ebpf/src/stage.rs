@@ -89,6 +89,11 @@ pub enum Stage {
     AdmitBackend,
     /// The pod's policies allow the backend that was picked.
     PodForward,
+    /// A process of the node sends SCTP to a service. The packet must re-enter at the uplink.
+    TurnRound,
+    /// Like [`Self::PodService`], for a packet that has re-entered. If the argument is not 0, the packet
+    /// is too big for its path instead, and that length would fit.
+    NodeService,
     /// A pod replies to a request that it sent to itself through a service.
     HairpinReply,
     /// A pod's packet is for an address outside its VPC.
@@ -177,7 +182,10 @@ impl Stage {
 
     #[inline(always)]
     const fn has_argument(self) -> bool {
-        matches!(self, Self::Done | Self::TooBig | Self::Gateway)
+        matches!(
+            self,
+            Self::Done | Self::TooBig | Self::Gateway | Self::NodeService
+        )
     }
 }
 

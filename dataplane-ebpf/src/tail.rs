@@ -208,6 +208,7 @@ fn call_for(ctx: &TcContext, stage: Stage) {
     match stage {
         Stage::Resolve
         | Stage::PodService
+        | Stage::NodeService
         | Stage::PickForPolicy
         | Stage::PodForward
         | Stage::UnknownConnection
@@ -238,6 +239,7 @@ fn call_for(ctx: &TcContext, stage: Stage) {
         | Stage::ReplyFragment
         | Stage::ReplyError
         | Stage::NodePortReply
+        | Stage::TurnRound
         | Stage::HairpinReply
         | Stage::LeaveVpc
         | Stage::ToHost

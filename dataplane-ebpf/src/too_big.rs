@@ -15,7 +15,7 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::Next;
 use crate::verdict::{Pack, Packed};
 use crate::wire::OnWire;
-use crate::{kernel, stats};
+use crate::{sctp, stats};
 
 /// The quoted start of a packet. The sender needs the IP header and eight more bytes to find its
 /// flow.
@@ -109,7 +109,7 @@ fn try_send_skb(ctx: &TcContext, packet: &Packet, mtu: u32) -> Result<Next, Drop
             write::<Ipv6, QUOTE_SKB_V6, _>(ctx, ip, icmp, pseudo, offloaded)?;
         }
     }
-    Ok(kernel::redirect(ctx.ifindex()))
+    sctp::send_error_back(ctx)
 }
 
 /// If the quoted checksum is offloaded, returns the final sum of the quote from its transport

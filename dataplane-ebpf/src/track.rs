@@ -136,7 +136,7 @@ fn set_client(query: &mut Query, service: &ServiceEntry) {
 /// The backend that the flow's packets reach without a flow entry. Sets [`QUERY_RECENT`].
 #[inline(always)]
 fn untracked(query: &mut Query, service: &ServiceEntry, slot: &TableSlot) -> u32 {
-    if query.flow.protocol == protocol::TCP {
+    if query.flow.protocol != protocol::UDP {
         return presumed(slot);
     }
     if slot.state != LUT_MOVING || !query.is_filtered(service) || recent::contains(query.key) == 0 {
@@ -302,7 +302,7 @@ fn try_insert_new(
         _ => return Found::NO_BACKEND,
     };
     let mut begins = query.opens();
-    if query.flow.protocol != protocol::TCP {
+    if query.flow.protocol == protocol::UDP {
         let (is_recent, is_left) = (query.has(QUERY_RECENT), is_left_to_tc(query, backend));
         if is_recent && is_left {
             // TC repeats this pick. It would take an entry without packets for a new flow's.

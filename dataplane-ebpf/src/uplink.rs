@@ -141,6 +141,8 @@ pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
     let has_query = next.is(Stage::Resolve);
     if next.is(Stage::PodService) {
         next = pod_service::balance_remote(skb)?;
+    } else if next.is(Stage::NodeService) {
+        next = pod_service::balance_for_node(skb, next.argument())?;
     } else if next.is(Stage::Resolve) {
         next = pick::resolve_saved()?;
         if next.is(Stage::Forward) {

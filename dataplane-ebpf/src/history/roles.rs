@@ -142,8 +142,8 @@ impl Ends {
             *server = higher;
             return true;
         }
-        let is_tcp = self.protocol == protocol::TCP;
-        let is_evident = match is_tcp {
+        let has_flags = self.protocol != protocol::UDP;
+        let is_evident = match has_flags {
             true => self.tcp_flags & (Tcp::SYN | Tcp::RST) == 0,
             false => is_well_known(low, high),
         };
@@ -155,12 +155,12 @@ impl Ends {
             return false;
         };
         let noted = *flow;
-        if is_syn || !is_tcp && noted & !1 != tag {
+        if is_syn || !has_flags && noted & !1 != tag {
             *flow = tag | u64::from(!is_from_higher);
             return !is_from_higher;
         }
         let is_server = noted == tag | 1;
-        if is_server && is_from_higher && !is_tcp && high != low {
+        if is_server && is_from_higher && !has_flags && high != low {
             *server = higher;
         }
         is_server
@@ -168,7 +168,7 @@ impl Ends {
 
     #[inline(always)]
     fn has_ports(&self) -> bool {
-        self.protocol == protocol::TCP || self.protocol == protocol::UDP
+        protocol::has_ports(self.protocol)
     }
 
     /// The value that represents an end's address in a tag.

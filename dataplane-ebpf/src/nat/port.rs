@@ -6,7 +6,7 @@ use aya_ebpf::helpers::bpf_loop;
 use core::ptr;
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
 use fairlead_dataplane_common::masquerade::{HELD, after_reply, after_request, claim, has_ended};
-use fairlead_dataplane_common::{Address, DropReason, FlowKey, NatEntry, hash};
+use fairlead_dataplane_common::{Address, DropReason, FlowKey, NatEntry, hash, protocol};
 
 use super::{Translation, translation};
 use crate::header::Tcp;
@@ -56,6 +56,8 @@ pub fn find(packet: &Packet) -> Result<(), DropReason> {
     }
     let refusal = if is_error {
         DropReason::ForeignError
+    } else if packet.flow.protocol == protocol::SCTP {
+        DropReason::SctpNeedsPort
     } else if packet.tcp_flags & Tcp::RST != 0 {
         DropReason::NotTranslated
     } else {

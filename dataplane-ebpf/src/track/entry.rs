@@ -142,7 +142,8 @@ fn uses_head(query: &Query, service: &ServiceEntry) -> bool {
 /// reset may be lost and the next segment needs one too.
 #[inline(always)]
 fn gone(query: &mut Query) -> EntryLookup {
-    if query.has(QUERY_ERROR) || !query.is_midway() {
+    // SCTP gets no reset from here. Another backend answers its packet with an ABORT.
+    if query.has(QUERY_ERROR) || !query.is_midway() || query.flow.protocol == protocol::SCTP {
         return forget(query);
     }
     if query.tcp_flags as u8 & Tcp::RST != 0 {
@@ -186,7 +187,7 @@ pub(super) fn insert(
     backend_slot: u32,
     backend: &BackendEntry,
 ) -> bool {
-    let state = if query.flow.protocol != protocol::TCP {
+    let state = if query.flow.protocol == protocol::UDP {
         FLOW_DATAGRAMS
     } else if query.opens() {
         FLOW_OPENING

@@ -196,17 +196,17 @@ impl Query {
         self.traits & one != 0
     }
 
-    /// Whether the packet begins a TCP connection.
+    /// Whether the packet begins a connection.
     #[inline(always)]
     pub(super) fn opens(&self) -> bool {
         self.tcp_flags as u8 & (Tcp::SYN | Tcp::ACK) == Tcp::SYN
     }
 
-    /// Whether the packet comes from the middle of a TCP connection, whose start this node may have
+    /// Whether the packet comes from the middle of a connection, whose start this node may have
     /// missed.
     #[inline(always)]
     pub(super) fn is_midway(&self) -> bool {
-        self.flow.protocol == protocol::TCP && !self.opens()
+        self.flow.protocol != protocol::UDP && !self.opens()
     }
 
     /// Whether the flow is tracked regardless of its slot's state.
@@ -239,7 +239,7 @@ impl Query {
     pub(super) fn may_be_remote(&self, service: &ServiceEntry) -> bool {
         service.flags & SERVICE_EXTERNAL_LOCAL != 0
             && self.traits & (QUERY_VIP | QUERY_DR) == QUERY_VIP
-            && self.flow.protocol == protocol::TCP
+            && self.flow.protocol != protocol::UDP
     }
 
     /// Whether the packet may reach its backend by nat. See [`SERVICE_SERVERS`].

@@ -15,7 +15,7 @@ use crate::{cookie, forward, guard, lookup, reset, track};
 #[unsafe(export_name = "uplink_pick_backend")]
 pub extern "C" fn pick_backend(skb: *mut __sk_buff) -> Packed {
     let ctx = &TcContext::new(skb);
-    parse::of(ctx, 0)
+    parse::with_sctp(ctx, 0)
         .map_err(Refusal::from)
         .and_then(|packet| try_pick_backend(ctx, &packet))
         .pack()

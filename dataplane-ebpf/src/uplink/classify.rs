@@ -19,7 +19,7 @@ use crate::{fragment, hold, host, lookup, nat, node_port, receiver, snat, track}
 #[unsafe(export_name = "uplink_find_flow")]
 pub extern "C" fn find_flow(skb: *mut __sk_buff) -> Packed {
     let ctx = &TcContext::new(skb);
-    parse::of(ctx, 0)
+    parse::with_sctp(ctx, 0)
         .and_then(|packet| try_find_flow(ctx, &packet, track::current_flow()?))
         .pack()
 }

@@ -13,7 +13,7 @@ use crate::maps::UPLINKS;
 use crate::parse::{self, Family, HEADERS, Packet};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{border, hold, host, inter_node, lookup, policy, receiver, snat, track};
+use crate::{border, hold, host, inter_node, lookup, policy, receiver, snat, track, sctp};
 
 /// Handles a packet that leaves through the uplink.
 #[inline(always)]
@@ -24,10 +24,15 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if is_pod_frame(ctx)? || is_dr_frame(ctx)? {
         return Ok(Next::PASS);
     }
-    if Family::of(ctx.ethertype()?).is_none() {
+    let Some(family) = Family::of(ctx.ethertype()?) else {
         return Ok(Next::PASS);
-    }
+    };
     policy::check_node_egress(ctx.skb.skb)?;
+    // The error must quote the packet as its socket sent it, so this comes before any translation.
+    let refused = sctp::check_size(ctx, family)?;
+    if refused != Next::PASS {
+        return Ok(refused);
+    }
     host::send(ctx)?;
     match route_egress(ctx.skb.skb).unpack_skb()? {
         next if next.is(Stage::ToUplink) => {
@@ -38,6 +43,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
             snat::masquerade(ctx.skb.skb, 0, snat::BY_NODE).unpack_skb()
         }
         next if next.is(Stage::PodService) => hold::turn_around(ctx.skb.skb).unpack_skb(),
+        next if next.is(Stage::TurnRound) => sctp::turn_round(ctx.skb.skb).unpack_skb(),
         next => next.finish(),
     }
 }
@@ -57,6 +63,9 @@ extern "C" fn route_egress(skb: *mut __sk_buff) -> Packed {
 fn try_route_egress(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropReason> {
     let config = lookup::config()?;
     let flow = &mut packet.flow;
+    if sctp::is_for_service(flow) && !host::is_forwarded(ctx.skb.skb) {
+        return Ok(Stage::TurnRound.into());
+    }
     if let Some(route) = lookup::route(flow.vpc, flow.destination) {
         return match route.kind {
             ROUTE_PODS => {

@@ -14,8 +14,8 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
 use crate::{
-    congestion, decap, encap, fragment, lookup, receiver, reply, search, second_chance, shortcut,
-    track, wireguard,
+    congestion, decap, encap, fragment, lookup, receiver, reply, sctp, search, second_chance,
+    shortcut, track, wireguard,
 };
 
 /// Decapsulates a VXLAN packet from another node. It is for a named backend, for a pod or for this
@@ -64,12 +64,14 @@ fn try_decapsulate(ctx: &TcContext, outer: &Packet) -> Result<Next, DropReason> 
     decap::remove_outer_skb(ctx, outer.family, family, encap::overhead(outer.family))?;
     match family {
         Family::V4 => {
-            let packet = parse::ipv4(ctx, vni)?;
+            let mut packet = parse::ipv4(ctx, vni)?;
+            parse::read_sctp(ctx, &mut packet)?;
             congestion::propagate_skb(ctx, outer, &packet)?;
             dispatch_inner(ctx, config, &packet, length_max, &inner)
         }
         Family::V6 => {
-            let packet = parse::ipv6(ctx, vni)?;
+            let mut packet = parse::ipv6(ctx, vni)?;
+            parse::read_sctp(ctx, &mut packet)?;
             congestion::propagate_skb(ctx, outer, &packet)?;
             dispatch_inner(ctx, config, &packet, length_max, &inner)
         }
@@ -90,12 +92,12 @@ fn try_receive_pod_frame(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(Stage::FindFlow.into());
     };
     if !lookup::is_node_id(node) {
-        return Err(DropReason::UnknownPeer);
+        return sctp::receive_turned_round(node, vpc);
     }
     if vpc != 0 && VPCS.get_ptr(vpc).is_none() {
         return Err(DropReason::UnknownVni);
     }
-    let packet = parse::of(ctx, vpc)?;
+    let packet = parse::with_sctp(ctx, vpc)?;
     let config = lookup::config()?;
     wireguard::accept_plain(config)?;
     match route_to_pod(ctx, config, &packet.flow)? {

@@ -40,6 +40,7 @@ counted! {
     34 ConnectionRateExceeded "the source opens more connections per second than its rate limit allows",
     35 PacketRateExceeded "the source sends more packets per second than its rate limit allows",
     36 InvalidSyn "a SYN that would get a cookie has FIN or RST too, a wrong header length, or a multicast source",
+    39 SctpNeedsPort "SCTP that would need another port, as for masquerading or nat",
     40 ServersFull "every server of the service has reached its limit of connections",
     44 HoldFull "the service sleeps, and it or the node holds as many packets as it may",
     45 HoldTooLarge "the service sleeps, and the packet is too large to be held",

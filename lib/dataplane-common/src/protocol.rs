@@ -15,6 +15,18 @@ pub const ICMPV6: u8 = 58;
 /// IPPROTO_SCTP.
 pub const SCTP: u8 = 132;
 
+/// Whether the protocol's header begins with a source port and a destination port.
+#[inline(always)]
+pub const fn has_ports(protocol: u8) -> bool {
+    protocol == TCP || protocol == UDP || protocol == SCTP
+}
+
+/// Whether a packet of the protocol tells if it opens a connection.
+#[inline(always)]
+pub const fn has_connections(protocol: u8) -> bool {
+    protocol == TCP || protocol == SCTP
+}
+
 /// IPv6 hop-by-hop options (RFC 8200 §4.3).
 pub const HOP_BY_HOP: u8 = 0;
 /// IPv6 routing header (RFC 8200 §4.4).
