@@ -11,7 +11,7 @@ use crate::announce::{self, ADVERTISE};
 use crate::frame::{Frame, is_out_of_reach, is_pod_frame};
 use crate::header::{ETHERTYPE_ARP_BE, ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, ETHERTYPE_PROBE_BE};
 use crate::parse::{self, Family, Packet, Shape};
-use crate::pick::{self, Choice};
+use crate::pick::{self, Choice, Decision};
 use crate::stage::{FORWARDED, XdpStage, xdp_action};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::vlan::{self, Tags};
@@ -115,8 +115,11 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         return Ok(for_node(ctx, config, packet, &flow)?);
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let found = if let Some(found) = table.decide(ctx, frontend, packet, &flow)? {
+    let decision = table.decide(ctx, frontend, packet, &flow)?;
+    let found = if let Decision::Found(found) = decision {
         found
+    } else if let Decision::Policies = decision {
+        return Ok(XDP_PASS);
     } else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {

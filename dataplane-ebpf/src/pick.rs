@@ -5,11 +5,12 @@
 
 use core::hint;
 use fairlead_dataplane_common::{
-    Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EXTERNAL,
-    FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK, NODE_LOCAL,
-    SERVICE_ALL_TRACKED, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH,
-    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SLOW,
-    SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, ServiceEntry, hash,
+    Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EVERY_NODE,
+    FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK,
+    NODE_LOCAL, SERVICE_ALL_TRACKED, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_SERVERS,
+    SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
+    ServiceEntry, hash,
 };
 
 use crate::frame::{Frame, is_dr_frame};
@@ -43,6 +44,16 @@ pub enum Choice {
     Send(Pick),
     /// No backend takes the packet. See [`reset`](crate::reset).
     Refuse,
+}
+
+/// How far a [`TableRead`] decides a packet.
+pub enum Decision {
+    /// The backend is known.
+    Found(Found),
+    /// The packet needs [`prepare_query`] and [`resolve`].
+    Query,
+    /// The packet is for a node port, and the node's policies must allow it first. Only TC has their maps.
+    Policies,
 }
 
 /// The result of hashing a flow and reading one table element. It decides most packets.
@@ -87,17 +98,22 @@ impl TableRead {
         frontend: Frontend,
         packet: &Packet,
         flow: &FlowKey,
-    ) -> Result<Option<Found>, Refusal> {
-        let flags = tracking_flags(frontend) | SERVICE_DATAGRAMS;
+    ) -> Result<Decision, Refusal> {
+        let flags = tracking_flags(frontend) | SERVICE_DATAGRAMS | SERVICE_NODE_POLICY;
         let obstacles = self.service.flags & (flags | SERVICE_GUARDED | SERVICE_COOKIES)
             | self.element & LUT_STATE_MASK;
         if obstacles == 0 {
-            return Ok(Some(Found::plain(self.element, packet.opens)));
+            return Ok(Decision::Found(Found::plain(self.element, packet.opens)));
         }
         // The compiler then spills registers from here on, and not for a plain segment.
         hint::cold_path();
-        if obstacles & SERVICE_GUARDED != 0 {
-            guard::check_service::<F>(frontend.service(), packet, &flow.source)?;
+        if obstacles & (SERVICE_GUARDED | SERVICE_NODE_POLICY) != 0 {
+            if obstacles & SERVICE_GUARDED != 0 {
+                guard::check_service::<F>(frontend.service(), packet, &flow.source)?;
+            }
+            if obstacles & SERVICE_NODE_POLICY != 0 && frontend.flags() & FRONTEND_EVERY_NODE != 0 {
+                return Ok(Decision::Policies);
+            }
         }
         // Only a SYN in XDP can get a cookie.
         let is_answerable = F::IS_XDP && packet.opens;
@@ -106,8 +122,9 @@ impl TableRead {
         } else {
             SERVICE_GUARDED | SERVICE_COOKIES
         };
-        let obstacles = obstacles & !cleared;
-        Ok(self.decide_despite(obstacles, frame, packet, flow))
+        let obstacles = obstacles & !(cleared | SERVICE_NODE_POLICY);
+        let found = self.decide_despite(obstacles, frame, packet, flow);
+        Ok(found.map_or(Decision::Query, Decision::Found))
     }
 
     /// Whether the service may use [cookies](crate::cookie).

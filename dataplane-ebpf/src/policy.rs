@@ -24,7 +24,7 @@ use fairlead_dataplane_common::{
     CONFIG_NODE_SUBJECT, DropReason, EndpointKey, FLOW_OUTSIDE, FlowKey, POD_SUBJECT,
     POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PodEntry, PolicyFlow,
     PolicyKey, PolicyValue, ROUTE_SERVICES, RULE_DENIED, RuleKey, SUBJECT_ISOLATED_EGRESS,
-    SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, protocol,
+    SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SUBJECT_NODE_PORTS, SubjectEntry, protocol,
 };
 
 pub(crate) use self::tiers::Inquiry;
@@ -36,7 +36,7 @@ use crate::maps::{
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{bandwidth, fragment, history, kernel, lookup, nat, receiver, snat, track, sctp};
+use crate::{bandwidth, fragment, history, kernel, lookup, nat, receiver, snat, track, sctp, host};
 
 /// The idle timeout of a connectionless flow. It equals Linux's timeout for UDP flows with replies
 /// (`nf_conntrack_udp_timeout_stream`).
@@ -116,6 +116,21 @@ pub fn admit_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(Next::PASS)
 }
 
+/// Runs [`Stage::AdmitNodePort`]: checks the saved flow against the policies that cover node ports.
+#[inline(always)]
+pub fn admit_to_node_port(ctx: &TcContext) -> Result<Next, DropReason> {
+    let query = track::current_query()?;
+    // As for the node itself, other nodes always pass, and so does everybody while there are no rules.
+    if subject(SUBJECT_NODE_PORTS).is_some() && !lookup::is_node(query.flow.source) {
+        // The check overwrites the saved flow, and no delivery is pending yet.
+        query.delivery.flow = query.flow;
+        check(ctx.skb.skb, SUBJECT_NODE_PORTS, false)?;
+        let query = track::current_query()?;
+        query.flow = query.delivery.flow;
+    }
+    Ok(Stage::Resolve.into())
+}
+
 /// [`admit`] for a program without the policies' maps. If the receiver is a subject or limited,
 /// [`Stage::Admit`] remains. Any other `next` remains too.
 #[inline(always)]
@@ -140,7 +155,8 @@ pub fn admit_or_defer_from_uplink(ctx: &TcContext, next: Next) -> Result<Next, D
 /// Checks the node's policies for a packet that leaves through an uplink.
 #[inline(always)]
 pub fn check_node_egress(skb: *mut __sk_buff) -> Result<(), DropReason> {
-    if lookup::config()?.has(CONFIG_NODE_SUBJECT) {
+    // A forwarded packet has the node's address only by translation, as a pod's reply from a node port.
+    if lookup::config()?.has(CONFIG_NODE_SUBJECT) && !host::is_forwarded(skb) {
         check(skb, SUBJECT_NODE, true)?;
     }
     Ok(())

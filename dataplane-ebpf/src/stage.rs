@@ -26,6 +26,8 @@ pub enum Stage {
     AdmitFlow,
     /// The packet is for the host's stack, and the node's policies must still allow it.
     AdmitNode,
+    /// Like [`Self::Resolve`], but the packet is for a node port, and the node's policies must allow it first.
+    AdmitNodePort,
     /// The packet may be IP in IP or GUE for this node.
     StripForeign,
     /// The packet is not encapsulated for this node.

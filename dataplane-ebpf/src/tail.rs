@@ -127,6 +127,8 @@ pub fn admit(ctx: &TcContext) -> i32 {
     };
     let result = if stage(*result).is(Stage::AdmitNode) {
         policy::admit_to_node(ctx)
+    } else if stage(*result).is(Stage::AdmitNodePort) {
+        policy::admit_to_node_port(ctx)
     } else if stage(*result).is(Stage::AdmitBackend) {
         policy::admit_backend(ctx)
     } else {
@@ -215,9 +217,11 @@ fn call_for(ctx: &TcContext, stage: Stage) {
         | Stage::BackendGone
         | Stage::ResumeSearch => call::<{ Tail::Balance as u32 }>(ctx),
         Stage::NatRequest | Stage::NatReply | Stage::NextHop => call::<{ Tail::Nat as u32 }>(ctx),
-        Stage::Admit | Stage::AdmitFlow | Stage::AdmitNode | Stage::AdmitBackend => {
-            call::<{ Tail::Admit as u32 }>(ctx)
-        }
+        Stage::Admit
+        | Stage::AdmitFlow
+        | Stage::AdmitNode
+        | Stage::AdmitNodePort
+        | Stage::AdmitBackend => call::<{ Tail::Admit as u32 }>(ctx),
         Stage::TooBig | Stage::Reset | Stage::ResetByRoute => call::<{ Tail::Refuse as u32 }>(ctx),
         // These run in the program that names them. If one remains, it is an `UNEXPECTED_STAGE`.
         Stage::Done

@@ -4,7 +4,7 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 
 use crate::parse::{self, Packet};
-use crate::pick::{self, Choice};
+use crate::pick::{self, Choice, Decision};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal};
 use crate::{cookie, forward, guard, lookup, reset, track};
@@ -30,12 +30,16 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let Some(found) = table.decide(ctx, frontend, packet, &flow)? else {
+    let decision = table.decide(ctx, frontend, packet, &flow)?;
+    let Decision::Found(found) = decision else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {
             cookie::mark_query(ctx);
         }
-        return Ok(Stage::Resolve.into());
+        return Ok(match decision {
+            Decision::Policies => Stage::AdmitNodePort.into(),
+            Decision::Query | Decision::Found(_) => Stage::Resolve.into(),
+        });
     };
     match pick::choose(frontend, &table, found) {
         Choice::Send(pick) => {

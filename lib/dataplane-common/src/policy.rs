@@ -17,6 +17,9 @@ pub const POD_SUBJECT: u16 = 1;
 
 /// The node's own key in `subjects`. A pod's key is an ifindex.
 pub const SUBJECT_NODE: u32 = 0;
+/// The key in `subjects` of the node's node ports, see [`SERVICE_NODE_POLICY`](crate::SERVICE_NODE_POLICY).
+/// An ifindex has 31 bits.
+pub const SUBJECT_NODE_PORTS: u32 = 1 << 31;
 
 /// The subject receives only traffic that a policy allows.
 pub const SUBJECT_ISOLATED_INGRESS: u32 = 1;
