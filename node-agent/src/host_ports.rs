@@ -33,7 +33,7 @@ fn host_port(port: &ContainerPort) -> Option<HostPort> {
     let number = |number: i32| u16::try_from(number).ok().filter(|number| *number != 0);
     let address = port.host_ip.as_deref().filter(|text| !text.is_empty());
     Some(HostPort {
-        // As in IP headers. SCTP is not balanced.
+        // As in IP headers. SCTP has no host ports, and admission warns of that.
         protocol: match port.protocol.as_deref() {
             None | Some("TCP") => 6,
             Some("UDP") => 17,

@@ -6,6 +6,7 @@ mod endpoints;
 mod input;
 mod ports;
 mod referrers;
+mod sctp;
 mod services;
 mod storage;
 mod workload;

@@ -203,7 +203,7 @@ views! {
         from,
         /// The destination, in the same form. Required.
         to,
-        /// `tcp` (the default), `udp` or `icmp`.
+        /// `tcp` (the default), `udp`, `sctp` or `icmp`.
         protocol,
         /// TCP flags, separated by commas: `syn`, `ack` (the default), `fin`, `rst`.
         flags,

@@ -42,7 +42,7 @@ struct Packet {
     /// Service or a pod. A packet needs it.
     #[arg(long, value_name = "ADDRESS:PORT", required_unless_present = "url")]
     to: Option<String>,
-    /// The protocol. An icmp packet is an echo request.
+    /// The protocol. An icmp packet is an echo request. With sctp, --syn sends an INIT, --fin a SHUTDOWN and --rst an ABORT.
     #[arg(long, alias = "protocol", value_enum, default_value_t = Protocol::Tcp)]
     proto: Protocol,
     /// Set SYN, which opens a TCP connection. Without any flag, the packet has only ACK.
@@ -72,6 +72,7 @@ struct Packet {
 enum Protocol {
     Tcp,
     Udp,
+    Sctp,
     Icmp,
 }
 
@@ -80,6 +81,7 @@ impl Packet {
         let protocol = match self.proto {
             Protocol::Tcp => "tcp",
             Protocol::Udp => "udp",
+            Protocol::Sctp => "sctp",
             Protocol::Icmp => "icmp",
         };
         let flags: Vec<&str> = [

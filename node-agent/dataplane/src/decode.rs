@@ -235,6 +235,7 @@ impl Decoder<'_> {
         match carried.protocol {
             protocol::TCP => self.tcp(at, carried, is_whole),
             protocol::UDP => self.udp(at, carried, is_whole),
+            protocol::SCTP => self.sctp(at, carried, is_whole),
             protocol::ICMP => self.icmp(at, carried, is_whole),
             protocol::ICMPV6 => self.icmpv6(at, carried, is_whole),
             protocol::IPIP => self.ipv4(at),

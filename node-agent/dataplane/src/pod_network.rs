@@ -29,6 +29,7 @@ use self::host_side::{Fact, Observed};
 use self::ipam::{Ipam, Lease, Subnet};
 use self::link::host_addresses;
 use self::settings::apply_quiet_ipv6;
+use crate::host::sctp;
 use crate::kernel::netlink::{self, Link, Netlink, NextHop, Route};
 use crate::kernel::netns;
 pub use link::PodLink;
@@ -572,6 +573,7 @@ async fn configure_inside(
         netlink.raise(lo.index, None).await?;
         apply_quiet_ipv6(POD_LINK, addresses.iter().any(IpAddr::is_ipv6))?;
         let link = find_inside(&netlink, POD_LINK).await?;
+        sctp::send_whole_from_pod();
         for address in &addresses {
             netlink.add_address(link.index, (*address).into()).await?;
         }

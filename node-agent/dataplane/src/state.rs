@@ -11,6 +11,7 @@ pub(crate) mod pods;
 mod policies;
 mod probes;
 mod progress;
+mod sctp;
 pub(crate) mod shared;
 pub(crate) mod sleep;
 pub(crate) mod traits;
@@ -205,6 +206,7 @@ impl State {
         }
         self.follow_cookies(&desired, &scope);
         self.follow_sleepers(&desired, &scope)?;
+        self.follow_sctp(&desired, &scope);
         let plan = self.plan(self.now(), &desired, scope, generation, None);
         // Until the plan has run, the policy maps may be ahead of the current state.
         self.is_unsure = true;
@@ -284,6 +286,7 @@ impl State {
         self.observed.remember(&before);
         self.follow_cookies(&desired, &Scope::Everything);
         self.follow_sleepers(&desired, &Scope::Everything)?;
+        self.follow_sctp(&desired, &Scope::Everything);
         let actions = self.enter_policies(&desired, &Extent::Everything)?;
         let generation = self.observed.generation;
         Ok(actions + self.enter_at(now, &desired, Scope::Everything, generation, None)?)

@@ -21,6 +21,7 @@ pub(in crate::kinds) fn of_pod(pod: &Value, prefix: &str) -> Vec<String> {
 
 fn of_spec(spec: &Value, at: &str) -> Vec<String> {
     let mut warnings = support::warnings(spec, at);
+    let has_own_network = spec["hostNetwork"] != true;
     let spec = Located::root(spec).called(at);
     let mut containers = spec.get("initContainers").items();
     containers.extend(spec.get("containers").items());
@@ -29,6 +30,9 @@ fn of_spec(spec: &Value, at: &str) -> Vec<String> {
         warnings.extend(hidden_variables(&container.get("env")));
     }
     warnings.extend(repeated_ports(&containers));
+    if has_own_network {
+        warnings.extend(containers.iter().flat_map(sctp_host_ports));
+    }
     let grace = spec.get("terminationGracePeriodSeconds");
     if grace.number().is_some_and(i64::is_negative) {
         warnings.push(format!(
@@ -60,6 +64,20 @@ fn of_spec(spec: &Value, at: &str) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// A host port is translated, which SCTP's checksum does not allow.
+fn sctp_host_ports(container: &Located<'_>) -> Vec<String> {
+    let ports = container.get("ports").items().into_iter();
+    let of_sctp = ports.filter(|port| port.get("protocol").text() == "SCTP");
+    let on_host = of_sctp.map(|port| port.get("hostPort"));
+    let given = on_host.filter(|port| port.number().is_some_and(|number| number != 0));
+    Vec::from_iter(given.map(|port| {
+        format!(
+            "{} has no effect: SCTP has no host ports; use hostNetwork or a Service",
+            port.path
+        )
+    }))
 }
 
 /// `100m` is a tenth of a byte; the author meant `100M`.
@@ -135,6 +153,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn host_port_of_sctp_is_warned_of_without_the_hosts_network() {
+        let port = json!({"containerPort": 5, "hostPort": 5, "protocol": "SCTP"});
+        let mut spec = json!({"containers": [{"ports": [port]}]});
+        let told = of_spec(&spec, "spec").concat();
+        assert!(
+            told.starts_with("spec.containers[0].ports[0].hostPort has no effect"),
+            "{told}"
+        );
+        spec["hostNetwork"] = true.into();
+        assert_eq!(of_spec(&spec, "spec").concat(), "");
+    }
 
     #[test]
     fn likely_mistakes_get_upstreams_warnings() {

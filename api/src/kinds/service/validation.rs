@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use serde_json::{Value, json};
 
 use super::addresses;
-use crate::balancing::Balancing;
+use crate::balancing::{Balancing, FORWARDING, Forwarding};
 use crate::kinds::columns::{list, number, text};
 use crate::kinds::located::Located;
 use crate::kinds::status_rules;
@@ -121,13 +121,47 @@ pub(super) fn warnings(new: &Value) -> Vec<String> {
     ];
     let ignored = ignored.into_iter().filter(|(applies, _)| *applies);
     let mut warnings: Vec<_> = ignored.map(|(_, warning)| warning.to_owned()).collect();
-    for declared in spec.get("ports").items() {
-        if declared.value["protocol"] == "SCTP" && !headless && !is_alias {
-            let at = declared.path;
+    if !headless && !is_alias {
+        warnings.extend(sctp_translations(new));
+    }
+    warnings
+}
+
+/// Names the parts of SCTP ports that would need a port's translation. SCTP's checksum does not allow one.
+fn sctp_translations(new: &Value) -> Vec<String> {
+    let spec = Located::root(new).get("spec");
+    let annotations = label_map(new, "/metadata/annotations");
+    let is_nat = Balancing::of_service(Some(&annotations)).0.forwarding == Forwarding::Nat;
+    let ports = spec.get("ports").items();
+    let mut warnings = Vec::new();
+    for port in ports.iter().filter(|port| port.value["protocol"] == "SCTP") {
+        let at = &port.path;
+        if is_nat {
             warnings.push(format!(
-                "{at}.protocol: SCTP is not balanced: nobody answers at this port"
+                "{at}.protocol: SCTP cannot use the forwarding nat, so nobody answers at this port: \
+                 remove the annotation {FORWARDING}"
             ));
         }
+        let target = port
+            .get("targetPort")
+            .number()
+            .filter(|target| *target != 0);
+        if target.is_some() && target != port.get("port").number() {
+            warnings.push(format!(
+                "{at}.targetPort: an SCTP port cannot be translated, so nobody answers at this port: \
+                 make port and targetPort equal"
+            ));
+        }
+        let remedy = match spec.get("type").text() {
+            "NodePort" => "use the type LoadBalancer",
+            "LoadBalancer" if port.get("nodePort").number().is_some_and(|one| one != 0) => {
+                "use the VIP"
+            }
+            _ => continue,
+        };
+        warnings.push(format!(
+            "{at}.nodePort: an SCTP port cannot be translated, so nobody answers at the node port: {remedy}"
+        ));
     }
     warnings
 }

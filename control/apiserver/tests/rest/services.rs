@@ -35,13 +35,12 @@ fn cause(status: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn service_of_a_protocol_that_is_not_balanced_is_taken_with_a_warning() {
+async fn sctp_with_another_target_port_is_taken_with_a_warning() {
     let server = Server::start().await;
     let client = server.admin();
-    let port = |protocol: &str| json!([{"port": 2905, "protocol": protocol}]);
+    let port = |protocol: &str| json!([{"port": 2905, "targetPort": 2906, "protocol": protocol}]);
     let warning = |answer: &Answer| answer.header(http::header::WARNING).to_owned();
-    let expected =
-        r#"299 - "spec.ports[0].protocol: SCTP is not balanced: nobody answers at this port""#;
+    let expected = r#"299 - "spec.ports[0].targetPort: an SCTP port cannot be translated, so nobody answers at this port: make port and targetPort equal""#;
 
     let object = service("ss7", json!({"ports": port("SCTP")}));
     let taken = client.post(SERVICES, &object).await;

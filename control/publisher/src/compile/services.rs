@@ -16,6 +16,7 @@ use super::{
     endpoints::{Slices, service_of, slices_of},
     input::Input,
     ports::{Place, compile_ports, unusable_address},
+    sctp,
 };
 use crate::{
     announcements::{self, Vip},
@@ -216,6 +217,7 @@ fn compile_service(
             Err(problem) => (Vec::new(), Some(problem)),
         };
         let bad_name = names::unusable(service);
+        let untranslated = sctp::untranslated(&ports);
         CompiledService {
             service: Arc::clone(service),
             slices: own.iter().copied().cloned().collect(),
@@ -228,7 +230,8 @@ fn compile_service(
             },
             problem: too_large
                 .or(bad_name)
-                .or_else(|| unusable_address(service, own)),
+                .or_else(|| unusable_address(service, own))
+                .or(untranslated),
             place,
         }
     })

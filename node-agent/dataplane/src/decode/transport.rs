@@ -1,4 +1,4 @@
-//! Decodes IP payloads: TCP, UDP, UDP tunnels and ICMP.
+//! Decodes IP payloads: TCP, UDP, SCTP, UDP tunnels and ICMP.
 
 use std::net::Ipv6Addr;
 
@@ -51,6 +51,33 @@ impl Decoder<'_> {
             };
         }
         None
+    }
+
+    /// RFC 9260 §3. Only the first chunk is named.
+    pub(super) fn sctp(&mut self, at: usize, carried: &PseudoHeader, is_whole: bool) -> Option<()> {
+        const CHUNKS: &str = "DATA,INIT,INIT ACK,SACK,HEARTBEAT,HEARTBEAT ACK,ABORT,SHUTDOWN,\
+            SHUTDOWN ACK,ERROR,COOKIE ECHO,COOKIE ACK,ECNE,CWR,SHUTDOWN COMPLETE";
+        let header: [u8; 16] = self.bytes(at)?;
+        let word = |index: usize| u16::from_be_bytes([header[index], header[index + 1]]);
+        let chunk = CHUNKS.split(',').nth(header[12].into());
+        let mut fields = vec![
+            ("sourcePort", word(0).to_string()),
+            ("destinationPort", word(2).to_string()),
+            (
+                "chunk",
+                chunk.map_or_else(|| header[12].to_string(), str::to_owned),
+            ),
+        ];
+        if is_whole && let Some(chunks) = self.frame.get(at + 12..at + carried.length) {
+            let check = crc32c::crc32c(&[&header[..8], &[0; 4], chunks].concat());
+            let is_right = header[8..12] == check.to_le_bytes();
+            fields.push((
+                "checksum",
+                if is_right { "right" } else { "wrong" }.to_owned(),
+            ));
+        }
+        self.push("SCTP", at, fields);
+        Some(())
     }
 
     /// RFC 768. Also decodes VXLAN and GUE payloads.

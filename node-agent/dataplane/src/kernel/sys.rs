@@ -28,7 +28,7 @@ use tokio::io::unix::AsyncFd;
 
 pub(crate) use array::{read_array, read_per_cpu, write_array};
 pub(crate) use clock::{coarse_now, coarse_resolution, load_jiffies_program, run_jiffies_program};
-pub(crate) use ethtool::keep_vlan_tags;
+pub(crate) use ethtool::{keep_vlan_tags, turn_features_off};
 pub(crate) use hash_map::{add, look_up, read_hash, remove};
 pub(crate) use window::Window;
 

@@ -126,7 +126,7 @@ impl Watch {
     /// Whether an event starts a flow. For connectionless protocols, the programs report every
     /// packet.
     fn is_new(&mut self, event: &FlowEvent) -> bool {
-        if event.flow.protocol == protocol::TCP {
+        if protocol::has_connections(event.flow.protocol) {
             return true;
         }
         if self.flows.len() >= FLOWS_MAX {

@@ -152,7 +152,7 @@ impl Explanation<'_> {
                 Some(address) if address.flags & FRONTEND_TRANSLATED != 0 => {
                     format!("{} is no Service's: it stands for pods", at.ip())
                 }
-                Some(_) if has_ports(facts.key.protocol) => {
+                Some(_) if protocol::has_ports(facts.key.protocol) => {
                     format!("{at} is a VIP's, and no service answers at this port")
                 }
                 Some(_) => format!("{} is a VIP", at.ip()),
@@ -418,10 +418,6 @@ impl Explanation<'_> {
         let named = self.names.backend(id);
         named.unwrap_or_else(|| format!("backend {id}"))
     }
-}
-
-fn has_ports(protocol: u8) -> bool {
-    matches!(protocol, protocol::TCP | protocol::UDP)
 }
 
 fn socket(address: Address, port_be: u16) -> SocketAddr {

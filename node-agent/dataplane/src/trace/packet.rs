@@ -44,9 +44,9 @@ pub struct Packet {
     pub from: SocketAddr,
     /// The destination. For ICMP, the port is unused.
     pub to: SocketAddr,
-    /// IP protocol number: TCP, UDP, ICMP or ICMPv6.
+    /// IP protocol number: TCP, UDP, SCTP, ICMP or ICMPv6.
     pub protocol: u8,
-    /// TCP's flags.
+    /// TCP's flags. For SCTP they choose the chunk.
     pub flags: u8,
     /// The id in the VLAN tag.
     pub vlan: Option<u16>,
@@ -94,10 +94,11 @@ impl Packet {
         let protocol = match (name, to.is_ipv4()) {
             ("tcp", _) => protocol::TCP,
             ("udp", _) => protocol::UDP,
+            ("sctp", _) => protocol::SCTP,
             ("icmp", true) => protocol::ICMP,
             ("icmp", false) => protocol::ICMPV6,
             (other, _) => {
-                let problem = format!("{other:?} is not one of tcp, udp, icmp");
+                let problem = format!("{other:?} is not one of tcp, udp, sctp, icmp");
                 return Err(invalid("protocol", problem));
             }
         };
@@ -116,8 +117,8 @@ impl Packet {
                 }
             };
         }
-        if flags != 0 && protocol != protocol::TCP {
-            return Err(invalid("flags", "only TCP has any"));
+        if flags != 0 && !protocol::has_connections(protocol) {
+            return Err(invalid("flags", "only TCP and SCTP have any"));
         }
         if flags == 0 {
             flags = ACK;
@@ -157,9 +158,9 @@ impl Packet {
         }
     }
 
-    /// Whether the packet opens a TCP connection.
+    /// Whether the packet opens a connection.
     pub fn opens(&self) -> bool {
-        self.protocol == protocol::TCP && self.flags & (SYN | ACK) == SYN
+        protocol::has_connections(self.protocol) && self.flags & (SYN | ACK) == SYN
     }
 
     /// Builds the frame, with `receiver` as the destination MAC address.
@@ -215,15 +216,17 @@ impl Packet {
         let transport = match self.protocol {
             protocol::TCP if self.opens() => 24,
             protocol::TCP => 20,
+            protocol::SCTP => 16,
             _ => 8,
         };
         self.ip_length() as u16 + transport
     }
 
-    /// Builds the TCP, UDP or ICMP part, `length` bytes long and with a valid checksum.
+    /// Builds the TCP, UDP, SCTP or ICMP part, `length` bytes long and with a valid checksum.
     fn transport(&self, length: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(length);
         let check_at = match self.protocol {
+            protocol::SCTP => return self.sctp(length),
             protocol::TCP => {
                 bytes.extend(self.from.port().to_be_bytes());
                 bytes.extend(self.to.port().to_be_bytes());
@@ -270,6 +273,28 @@ impl Packet {
             check => check,
         };
         bytes[check_at..check_at + 2].copy_from_slice(&check.to_ne_bytes());
+        bytes
+    }
+
+    /// Builds an SCTP packet with the one chunk that the flags stand for (RFC 9260 §3).
+    fn sctp(&self, length: usize) -> Vec<u8> {
+        let has = |flag| self.flags & flag != 0;
+        let chunk = match (has(SYN), has(RST), has(FIN)) {
+            (true, ..) if self.opens() => 1, // INIT
+            (true, ..) => 2,                 // INIT ACK
+            (_, true, _) => 6,               // ABORT
+            (.., true) => 7,                 // SHUTDOWN
+            _ => 0,                          // DATA
+        };
+        let mut bytes = [self.from.port(), self.to.port()]
+            .map(u16::to_be_bytes)
+            .concat();
+        bytes.extend(u32::from(!self.opens()).to_be_bytes());
+        bytes.extend([0, 0, 0, 0, chunk, 0]);
+        bytes.extend((length as u16 - 12).to_be_bytes());
+        bytes.resize(length, 0);
+        let check = crc32c::crc32c(&bytes);
+        bytes[8..12].copy_from_slice(&check.to_le_bytes());
         bytes
     }
 }
@@ -329,6 +354,8 @@ mod tests {
                 ("tcp", ""),
                 ("tcp", "fin"),
                 ("udp", ""),
+                ("sctp", "syn"),
+                ("sctp", ""),
                 ("icmp", ""),
             ] {
                 for more in [0_u16, 1, 500] {
@@ -367,7 +394,7 @@ mod tests {
             ("from", "192.0.2.7", "from: 192.0.2.7 has no port"),
             ("to", "web", "to: \"web\" is no address"),
             ("to", "[2001:db8::1]:80", "another family"),
-            ("protocol", "sctp", "protocol: \"sctp\" is not one of"),
+            ("protocol", "gre", "protocol: \"gre\" is not one of"),
             ("flags", "syn,urg", "flags: \"urg\" is not one of"),
             (
                 "vlan",
@@ -385,6 +412,9 @@ mod tests {
         let mut flagged = good;
         flagged["protocol"] = "udp".into();
         flagged["flags"] = "syn".into();
-        assert_eq!(parse(flagged).unwrap_err(), "flags: only TCP has any");
+        assert_eq!(
+            parse(flagged).unwrap_err(),
+            "flags: only TCP and SCTP have any"
+        );
     }
 }

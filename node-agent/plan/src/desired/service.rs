@@ -184,7 +184,7 @@ impl Service {
             || self.scheduler.is_in_turn()
             || self.scheduler.counts_connections();
         (is_tracked || self.external_local)
-            && self.protocol == protocol::TCP
+            && protocol::has_connections(self.protocol)
             && self.forwarding != Forwarding::Nat
     }
 
@@ -309,6 +309,9 @@ impl Service {
                 return Err(invalid(&format!("{at}.id"), format!("{id} is given twice")));
             }
         }
+        if checked.protocol == protocol::SCTP {
+            checked.leave_out_translations();
+        }
         if checked.is_limited && !checked.backends.values().all(Backend::is_outside) {
             let problem = "have a limit of connections, but are not all real servers";
             return Err(invalid(&format!("{at}.backends"), problem));
@@ -326,6 +329,18 @@ impl Service {
             checked.forwarding = Forwarding::Tun;
         }
         Ok(checked)
+    }
+
+    /// Removes all that needs another port, which SCTP's checksum does not allow. Clients in the cluster
+    /// reach real servers by nat. The control plane tells the user.
+    fn leave_out_translations(&mut self) {
+        self.node_port = None;
+        let is_nat = self.forwarding == Forwarding::Nat;
+        let frontends = &self.frontends;
+        self.backends.retain(|_, backend| {
+            let is_same = |at: &Frontend| !at.is_block && at.port == backend.port;
+            !is_nat && !backend.is_outside() && frontends.iter().all(is_same)
+        });
     }
 
     /// Whether a real server's port differs from an external frontend's. Only nat rewrites the port

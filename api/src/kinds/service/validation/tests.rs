@@ -27,27 +27,49 @@ fn ports_are_required_named_unique_and_in_range() {
 }
 
 #[test]
-fn sctp_is_taken_and_warned_of_where_it_would_be_balanced() {
-    let ports = json!([
-        { "name": "web", "port": 80, "protocol": "TCP" },
-        { "name": "ss7", "port": 2905, "protocol": "SCTP" },
-    ]);
-    check(json!({ "ports": ports }), None, &[]);
-    let told = |more: Value| {
-        let mut spec = json!({ "ports": ports });
-        for (field, value) in more.as_object().unwrap() {
-            spec[field] = value.clone();
-        }
-        warnings(&json!({ "spec": spec }))
-    };
-    let warned = ["spec.ports[1].protocol: SCTP is not balanced: nobody answers at this port"];
-    assert_eq!(told(json!({})), warned);
-    assert_eq!(told(json!({ "type": "LoadBalancer" })), warned);
-    for unbalanced in [
-        json!({ "clusterIP": "None" }),
-        json!({ "type": "ExternalName" }),
+fn sctp_is_warned_of_where_a_port_would_be_translated() {
+    let nat = json!({ "net.fairlead.io/forwarding": "nat" });
+    for (port, spec, annotations, warned) in [
+        (json!({}), json!({}), json!({}), ""),
+        (json!({ "targetPort": 2905 }), json!({}), json!({}), ""),
+        (json!({ "targetPort": "m3ua" }), json!({}), json!({}), ""),
+        (json!({}), json!({ "type": "LoadBalancer" }), json!({}), ""),
+        (
+            json!({ "targetPort": 2906 }),
+            json!({}),
+            json!({}),
+            "targetPort",
+        ),
+        (
+            json!({ "targetPort": 2906 }),
+            json!({ "clusterIP": "None" }),
+            json!({}),
+            "",
+        ),
+        (
+            json!({}),
+            json!({ "type": "NodePort" }),
+            json!({}),
+            "nodePort",
+        ),
+        (
+            json!({ "nodePort": 30_005 }),
+            json!({ "type": "LoadBalancer" }),
+            json!({}),
+            "nodePort",
+        ),
+        (json!({}), json!({}), nat, "protocol"),
     ] {
-        assert!(told(unbalanced.clone()).is_empty(), "{unbalanced}");
+        let (mut port, mut spec) = (port, spec);
+        (port["port"], port["protocol"]) = (json!(2905), json!("SCTP"));
+        spec["ports"] = json!([{ "port": 80, "targetPort": 8080, "protocol": "TCP" }, port]);
+        let service = json!({ "metadata": { "annotations": annotations }, "spec": spec });
+        let told = warnings(&service);
+        let fields = told.iter().filter_map(|warning| {
+            let (field, _) = warning.split_once(':')?;
+            Some(field.trim_start_matches("spec.ports[1]."))
+        });
+        assert_eq!(String::from_iter(fields), warned, "{service}");
     }
 }
 

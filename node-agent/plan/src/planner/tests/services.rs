@@ -462,3 +462,25 @@ fn config_tells_whether_any_service_has_source_ranges() {
         assert_eq!(planned(&state, &maps, generation), []);
     }
 }
+
+#[test]
+fn sctp_keeps_only_what_needs_no_other_port() {
+    type Change = fn(&mut ServiceMessage);
+    let cases: [(&str, Change, usize); 4] = [
+        ("equal ports", |_| {}, 3),
+        ("another port", |s| s.backends[0].port = 8080, 2),
+        ("a real server", |s| s.backends[0].node.clear(), 2),
+        ("nat", |s| s.forwarding = "nat".to_owned(), 0),
+    ];
+    for (what, change, backends) in cases {
+        let mut state = state();
+        let service = &mut state.services[0];
+        (service.protocol, service.node_port) = (Protocol::Sctp.into(), 30_080);
+        service.backends.iter_mut().for_each(|one| one.port = 80);
+        change(service);
+        let desired = desired(&state);
+        let left = |id| desired.services[&ServiceId(id)].backends.len();
+        assert_eq!((left(1), left(2)), (backends, 3), "{what}");
+        assert!(desired.node_ports.is_empty(), "{what}");
+    }
+}

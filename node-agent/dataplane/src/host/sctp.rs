@@ -1,0 +1,37 @@
+//! Keeps SCTP's offloads away from the programs. The kernel refuses to encapsulate an SCTP packet
+//! that is still to be segmented (`bpf_skb_net_grow` in net/core/filter.c).
+
+use std::path::Path;
+
+use crate::kernel::sys;
+use crate::pod_network::POD_LINK;
+
+const SEGMENTATION: &str = "tx-sctp-segmentation";
+
+/// Makes the pod in the calling thread's namespace send single packets with their CRCs.
+pub(crate) fn send_whole_from_pod() {
+    turn_off(POD_LINK, &[SEGMENTATION, "tx-checksum-sctp"]);
+}
+
+/// Makes the node's SCTP sockets send single packets through an uplink. TC runs before any
+/// segmentation there, so the sockets must not count on GSO. TCP ignores that feature
+/// (`sk_setup_caps` in net/core/sock.c).
+pub(crate) fn send_whole_through(uplink: &str) {
+    turn_off(uplink, &[SEGMENTATION, "tx-generic-segmentation"]);
+}
+
+/// Whether the kernel has loaded SCTP. It does so for the first such socket.
+pub(crate) fn is_loaded() -> bool {
+    Path::new("/proc/sys/net/sctp").exists()
+}
+
+fn turn_off(interface: &str, features: &[&str]) {
+    if let Err(error) = sys::turn_features_off(interface, features) {
+        tracing::warn!(
+            interface,
+            %error,
+            "large SCTP messages to other nodes may be lost: turn {} off with `ethtool -K`",
+            features.join(" and ")
+        );
+    }
+}
