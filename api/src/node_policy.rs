@@ -25,6 +25,9 @@ pub struct NodePolicySpec {
     /// `Ingress`, `Egress`: in which directions only what is listed passes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policy_types: Vec<String>,
+    /// Whether `ingress` also decides who may use the nodes' node ports from outside the cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub covers_node_ports: bool,
     /// Who may reach the nodes, and where.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress: Vec<NetworkPolicyIngressRule>,

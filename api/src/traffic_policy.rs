@@ -66,8 +66,13 @@ pub enum Direction {
 pub enum Subjects {
     /// Host-network pods are never among them.
     Pods(Pods),
-    /// Nodes by their labels.
-    Nodes(Selector),
+    /// The nodes themselves.
+    Nodes {
+        /// Selects them by their labels.
+        selector: Selector,
+        /// Whether the ingress rules apply to their node ports too.
+        covers_node_ports: bool,
+    },
 }
 
 /// Pods by their namespace and their labels.

@@ -15,7 +15,8 @@ use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
-    alias, bandwidth, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port, pod_service, policy, receiver, reply, shortcut, snat, source_ranges, track, sctp,
+    alias, bandwidth, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port,
+    pod_service, policy, receiver, reply, sctp, shortcut, snat, source_ranges, track,
 };
 
 /// ff02::16.

@@ -36,7 +36,7 @@ use crate::maps::{
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{bandwidth, fragment, history, kernel, lookup, nat, receiver, snat, track, sctp, host};
+use crate::{bandwidth, fragment, history, host, kernel, lookup, nat, receiver, sctp, snat, track};
 
 /// The idle timeout of a connectionless flow. It equals Linux's timeout for UDP flows with replies
 /// (`nf_conntrack_udp_timeout_stream`).

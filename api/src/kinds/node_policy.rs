@@ -48,6 +48,13 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors.extend(validate_rules(new));
     let no_names = "a node's own processes may resolve names elsewhere: list an ipBlock instead";
     errors.extend(validate_annotations(new, Some(no_names)));
+    let isolates_ingress = list(new, "/spec/policyTypes")
+        .iter()
+        .any(|one| one == "Ingress");
+    if new["spec"]["coversNodePorts"] == true && !isolates_ingress {
+        let why = "only ingress rules cover node ports: add Ingress to spec.policyTypes";
+        errors.push(FieldError::forbidden("spec.coversNodePorts", why));
+    }
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         let rules = list(new, &format!("/spec/{direction}"));
         for (position, rule) in rules.iter().enumerate() {
@@ -70,6 +77,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn covering_node_ports_needs_the_type_ingress() {
+        for (types, is_refused) in [(json!(null), false), (json!(["Egress"]), true)] {
+            let mut policy = json!({
+                "apiVersion": "net.fairlead.io/v1alpha1", "kind": "NodePolicy",
+                "metadata": { "name": "closed" },
+                "spec": { "coversNodePorts": true, "policyTypes": types },
+            });
+            default(&mut policy);
+            let errors = validate(&policy, None);
+            let names_it = errors.iter().any(|one| one.field == "spec.coversNodePorts");
+            assert_eq!((errors.len(), names_it), (is_refused.into(), is_refused));
+            assert_eq!((NODE_POLICY.normalize)(&policy), Ok(policy));
+        }
+    }
 
     #[test]
     fn it_keeps_its_kind_and_tells_whose_pods_it_means() {

@@ -45,7 +45,10 @@ impl From<&NodePolicy> for Policy {
         let spec = &object.spec;
         read(
             &object.metadata,
-            Subjects::Nodes(Selector::read(Some(&spec.node_selector))),
+            Subjects::Nodes {
+                selector: Selector::read(Some(&spec.node_selector)),
+                covers_node_ports: spec.covers_node_ports,
+            },
             &spec.policy_types,
             &spec.ingress,
             &spec.egress,

@@ -44,6 +44,8 @@ use crate::{addresses::is_usable, legs::Leg, log_pipelines::PipelineLeg, network
 
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
+/// The identity of a node's node ports, as the subject of the NodePolicies that cover them.
+const NODE_PORTS: u64 = u64::MAX;
 
 /// What is compiled from.
 pub(crate) struct Input<'a> {
@@ -94,7 +96,7 @@ pub(crate) struct Memory {
     subjects: BTreeMap<u64, Arc<Rules>>,
     /// The distinct rules of `subjects`. `None` stands for policies that have no effect.
     recipes: HashMap<Recipe, Option<Arc<Rules>>>,
-    nodes: BTreeMap<String, Arc<Rules>>,
+    nodes: BTreeMap<String, BTreeMap<u64, Arc<Rules>>>,
 }
 
 /// Compiles what the cluster's policies say.
@@ -320,8 +322,7 @@ impl Memory {
             let subject = self.subjects.get(identity)?;
             Some((*identity, Arc::clone(subject)))
         });
-        let own = self.nodes.get(&node);
-        let own = own.map(|message| (NODE, Arc::clone(message)));
+        let own = self.nodes.get(&node).cloned().unwrap_or_default();
         let now: BTreeMap<_, _> = subjects.chain(own).collect();
         let is_same = |before: &OfNode| {
             let messages = before.iter().zip(&now);

@@ -36,8 +36,8 @@ pub use field::Invalid;
 pub use health_check::{HealthCheck, HealthCheckKind};
 pub use network::{FloatingIp, NatGateway, Route, RouteTarget, Vpc};
 pub use policy::{
-    Block, Connection, Decision, Endpoint, NODE_IDENTITY, Peers, PortRange, Rule, RuleAction,
-    Subject, Tier, Workload,
+    Block, Connection, Decision, Endpoint, NODE_IDENTITY, NODE_PORTS_IDENTITY, Peers, PortRange,
+    Rule, RuleAction, Subject, Tier, Workload,
 };
 pub use service::{Backend, Frontend, Service, Timeouts};
 pub use thresholds::{Limit, Quorum};

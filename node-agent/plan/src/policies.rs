@@ -30,7 +30,7 @@ use std::sync::Arc;
 use fairlead_dataplane_common::tiers::{self, SUBJECT_TIERED};
 use fairlead_dataplane_common::{
     Address, PolicyKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE,
-    SubjectEntry, identity_of, identity_words, maps,
+    SUBJECT_NODE_PORTS, SubjectEntry, identity_of, identity_words, maps,
 };
 use imbl::ordmap::DiffItem;
 
@@ -38,7 +38,7 @@ use self::blocks::Classes;
 use self::identities::{Identities, identity_at};
 use self::room::Room;
 use crate::capacity::{LeftOut, trie_capacity};
-use crate::desired::{Desired, NODE_IDENTITY, Subject};
+use crate::desired::{Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Subject};
 use crate::entries::PodEntries;
 
 /// A prefix of `policy_blocks`: its length in bits, and its address. The longest sort first,
@@ -166,14 +166,14 @@ pub enum Action {
     },
     /// Makes a pod, or the node, a subject.
     SetSubject {
-        /// The ifindex of the host's end of the pod's veth, or [`SUBJECT_NODE`].
+        /// The ifindex of the host's end of the pod's veth, [`SUBJECT_NODE`] or [`SUBJECT_NODE_PORTS`].
         whom: u32,
         /// The new entry.
         entry: SubjectEntry,
     },
     /// Removes an entry from `subjects`.
     RemoveSubject {
-        /// The ifindex of the host's end of the pod's veth, or [`SUBJECT_NODE`].
+        /// The ifindex of the host's end of the pod's veth, [`SUBJECT_NODE`] or [`SUBJECT_NODE_PORTS`].
         whom: u32,
     },
     /// Rewrites a pod's entries to turn its policy checks on or off.
@@ -360,8 +360,13 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
             writes.push(Action::WritePod { pod });
         }
     }
-    if desired.subjects.contains_key(&NODE_IDENTITY) && is_whole(&NODE_IDENTITY) {
-        subjects.insert(SUBJECT_NODE, subject_entry(NODE_IDENTITY));
+    for (whom, identity) in [
+        (SUBJECT_NODE, NODE_IDENTITY),
+        (SUBJECT_NODE_PORTS, NODE_PORTS_IDENTITY),
+    ] {
+        if desired.subjects.contains_key(&identity) && is_whole(&identity) {
+            subjects.insert(whom, subject_entry(identity));
+        }
     }
     let Steps {
         comes,

@@ -8,7 +8,7 @@ use fairlead_objects::ObjectName;
 use fairlead_proto::node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
 
-use super::{Guard, NODE};
+use super::{Guard, NODE, NODE_PORTS};
 use crate::{log_pipelines::PipelineLeg, protocol::protocol};
 
 pub(crate) type Labels = BTreeMap<String, String>;
@@ -87,7 +87,7 @@ impl Group {
         let mut hasher = DefaultHasher::new();
         (seed, vpc, self).hash(&mut hasher);
         // 0 is nobody, 1 a node.
-        hasher.finish().max(NODE + 1)
+        hasher.finish().clamp(NODE + 1, NODE_PORTS - 1)
     }
 
     /// The port that pods of this group call `name`.

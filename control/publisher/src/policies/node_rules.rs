@@ -14,7 +14,7 @@ use fairlead_proto::node::{PolicyRule, PortRange, Protocol, SubjectPolicy};
 use k8s_openapi::api::core::v1::Node;
 
 use super::{
-    Input, Memory, Rules,
+    Input, Memory, NODE, NODE_PORTS, Rules,
     resolved::{addresses_of, single_address},
     rules::combine,
 };
@@ -22,15 +22,19 @@ use super::{
 /// The name of these rules, for users.
 const CONTROL_PLANE: &str = "the control plane's own";
 
-/// The rules of each node that a policy selects, by node name. Unchanged rules are reused from `before`.
+/// The rules of each node that a policy selects, by node name and then by [`NODE`] and [`NODE_PORTS`]. Unchanged rules
+/// are reused from `before`.
 pub(super) fn of_nodes(
     input: &Input<'_>,
-    before: &BTreeMap<String, Arc<Rules>>,
+    before: &BTreeMap<String, BTreeMap<u64, Arc<Rules>>>,
     memory: &Memory,
-) -> BTreeMap<String, Arc<Rules>> {
+) -> BTreeMap<String, BTreeMap<u64, Arc<Rules>>> {
     let policies = memory.policies.values().map(|matched| &matched.resolved);
     let policies = Vec::from_iter(policies.filter_map(|one| match &one.policy.subjects {
-        Subjects::Nodes(selector) => Some((selector, one)),
+        Subjects::Nodes {
+            selector,
+            covers_node_ports,
+        } => Some((selector, *covers_node_ports, one)),
         Subjects::Pods(_) => None,
     }));
     if policies.is_empty() {
@@ -39,8 +43,10 @@ pub(super) fn of_nodes(
     let (members, to_proxy) = (members(input), to_proxy(input));
     let nodes = input.cache.nodes.iter().filter_map(|node| {
         let labels = node.metadata.labels.clone().unwrap_or_default();
-        let own = policies.iter().filter(|(nodes, _)| nodes.selects(&labels));
-        let policies = Vec::from_iter(own.map(|(_, policy)| *policy));
+        let own = policies.iter().filter(|(nodes, ..)| nodes.selects(&labels));
+        let covering = own.clone().filter(|(_, covers, _)| *covers);
+        let covering = Vec::from_iter(covering.map(|(.., policy)| *policy));
+        let policies = Vec::from_iter(own.map(|(.., policy)| *policy));
         if policies.is_empty() {
             return None;
         }
@@ -54,13 +60,37 @@ pub(super) fn of_nodes(
         if let Some(audited) = &mut message.audited {
             keep_open(audited);
         }
-        let message = match before.get(&name).filter(|before| before.has(&message)) {
-            Some(before) => Arc::clone(before),
-            None => Arc::new(Rules::new(message)),
-        };
-        Some((name, message))
+        let mut messages = vec![(NODE, message)];
+        if !covering.is_empty() {
+            messages.push((
+                NODE_PORTS,
+                only_ingress(combine(None, &covering, &memory.groups)),
+            ));
+        }
+        let rules = messages.into_iter().map(|(identity, message)| {
+            let known = before.get(&name).and_then(|known| known.get(&identity));
+            let same = known.filter(|known| known.has(&message)).cloned();
+            (
+                identity,
+                same.unwrap_or_else(|| Arc::new(Rules::new(message))),
+            )
+        });
+        let rules = BTreeMap::from_iter(rules);
+        Some((name, rules))
     });
     nodes.collect()
+}
+
+/// A node port opens no connections.
+fn only_ingress(message: SubjectPolicy) -> SubjectPolicy {
+    SubjectPolicy {
+        isolates_ingress: message.isolates_ingress,
+        ingress: message.ingress,
+        audited: message
+            .audited
+            .map(|audited| Box::new(only_ingress(*audited))),
+        ..SubjectPolicy::default()
+    }
 }
 
 /// Keeps the entrances open. The node's policies see their packets after the translation to a proxy's own port.

@@ -454,6 +454,32 @@ fn node_has_rules_of_its_own_and_is_never_cut_off() {
     assert_eq!(policy.ingress[1].blocks[0].cidr, "198.18.0.101/32");
 }
 
+#[test]
+fn node_ports_get_the_ingress_rules_of_covering_policies_only() {
+    let policy = |name: &str, port: u16, covers: bool, mode: &str| {
+        json!({
+            "kind": "NodePolicy",
+            "metadata": { "name": name, "annotations": { "net.fairlead.io/policy-mode": mode } },
+            "spec": { "coversNodePorts": covers, "ingress": [{ "ports": [{ "port": port }] }], "egress": [{}] },
+        })
+    };
+    let of_node_ports = |policies: &[Value]| {
+        let of_node = compiled(&cluster(policies), &mut Memory::default()).of_node("n1");
+        of_node.get(&NODE_PORTS).map(|rules| rules.of(NODE_PORTS))
+    };
+    let ssh = policy("ssh", 22, false, "enforce");
+    assert_eq!(of_node_ports(std::slice::from_ref(&ssh)), None);
+
+    let enforced = of_node_ports(&[ssh.clone(), policy("web", 30_080, true, "enforce")]).unwrap();
+    assert!(enforced.isolates_ingress && !enforced.isolates_egress && enforced.egress.is_empty());
+    let names = Vec::from_iter(enforced.ingress.iter().map(|rule| &rule.policy));
+    assert_eq!(names, ["web"]);
+
+    let audited = of_node_ports(&[ssh, policy("web", 30_080, true, "audit")]).unwrap();
+    assert!(!audited.isolates_ingress);
+    assert_eq!(audited.audited, Some(Box::new(enforced)));
+}
+
 /// The legs of n1's proxy, in the default VPC and in a tenant's.
 fn two_legs() -> [Leg; 2] {
     [(0, [10, 244, 0, 0]), (7, [169, 254, 192, 1])].map(|(vpc, address): (u32, [u8; 4])| Leg {

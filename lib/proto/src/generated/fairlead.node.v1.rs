@@ -848,7 +848,7 @@ pub struct Endpoint {
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubjectPolicy {
-    /// As in Endpoint; 1 for the node itself (NodePolicy).
+    /// As in Endpoint; 1 for the node itself (NodePolicy), and 2^64 - 1 for its node ports.
     #[prost(fixed64, tag = "1")]
     pub identity: u64,
     /// Whether only what `ingress` allows reaches it.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use fairlead_dataplane_common::{RULE_DENIED, identity_of, identity_words, tiers};
 use fairlead_plan::desired::{
-    Desired, NODE_IDENTITY, Peers, PortRange, Rule, RuleAction, Subject, Tier,
+    Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Peers, PortRange, Rule, RuleAction, Subject, Tier,
 };
 use fairlead_plan::policies::LocalPod;
 use fairlead_views::policies::{self, Action, Audit, Direction, NODE};
@@ -17,7 +17,7 @@ use crate::state::State;
 /// A rule lists at most this many pods by name, and counts the rest.
 const PEERS_MAX: usize = 20;
 
-/// Lists every pod, and the node if a policy selects it. If `query` names a subject, lists only
+/// Lists every pod, and the node and its node ports if a policy selects them. If `query` names a subject, lists only
 /// that one, with its rules.
 pub(crate) fn policies(
     state: &State,
@@ -35,13 +35,20 @@ pub(crate) fn policies(
         let is_whole = !pod.entries.is_subject || held.subjects.contains_key(interface);
         (name_of(desired, pod), Some(pod), identity, is_whole)
     });
-    let node = desired.subjects.contains_key(&NODE_IDENTITY);
-    let own_name = format!("{NODE}/{node_name}");
-    let node = node.then_some((own_name, None, Some(NODE_IDENTITY), true));
+    let node = [(NODE_IDENTITY, ""), (NODE_PORTS_IDENTITY, ":node-ports")].into_iter();
+    let node = node.filter(|(identity, _)| desired.subjects.contains_key(identity));
+    let node = node.map(|(identity, part)| {
+        (
+            format!("{NODE}/{node_name}{part}"),
+            None,
+            Some(identity),
+            true,
+        )
+    });
     let rows = pods
         .chain(node)
-        .filter(|(name, pod, ..)| {
-            let is_any_node = pod.is_none() && wanted == Some(NODE);
+        .filter(|(name, _, identity, _)| {
+            let is_any_node = *identity == Some(NODE_IDENTITY) && wanted == Some(NODE);
             is_any_node || wanted.is_none_or(|wanted| wanted == name)
         })
         .map(|(name, pod, identity, is_whole)| {

@@ -54,6 +54,7 @@ impl Desired {
             && changes.nodes.is_empty()
             && routes.iter().all(|place| next.is_apart(self, *place))
             && changes.vpcs.is_empty()
+            && next.covers_node_ports() == self.covers_node_ports()
             && changes.prefix_lists.is_empty()
             && changes.nat_gateways.is_empty()
             && changes.floating_ips.is_empty();
@@ -64,6 +65,11 @@ impl Desired {
             Scope::Everything
         };
         Ok((next, scope))
+    }
+
+    /// Whether policies decide who may use this node's node ports.
+    pub fn covers_node_ports(&self) -> bool {
+        self.subjects.contains_key(&super::NODE_PORTS_IDENTITY)
     }
 
     /// Whether the change of this route since `before` affects no other route. Routes depend on

@@ -13,6 +13,8 @@ use super::field::{Invalid, address, invalid, port, vpc};
 
 /// The identity of nodes.
 pub const NODE_IDENTITY: u64 = 1;
+/// The identity of this node's node ports. It is a subject only if a NodePolicy covers them.
+pub const NODE_PORTS_IDENTITY: u64 = u64::MAX;
 
 /// A pod of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,11 +5,7 @@ use std::mem;
 
 use fairlead_dataplane_common::{
     FORMERS_PER_SLOT, LUT_EMPTY, SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_BELOW_QUORUM,
-    SERVICE_BY_PACKETS, SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS,
-    SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE,
-    SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING,
-    SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
-    SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol, recent,
+    SERVICE_BY_PACKETS, SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE, SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_LIMITED, SERVICE_NAT, SERVICE_SERVERS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash, maps, protocol, recent, SERVICE_NODE_POLICY,
 };
 use fairlead_types::balancing::{Forwarding, Scheduler, SynCookies, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
@@ -147,6 +143,9 @@ impl Planner<'_> {
             }
             if self.desired.syn_cookies(service).0 != SynCookies::Off {
                 flags |= SERVICE_COOKIES;
+            }
+            if service.node_port.is_some() && self.desired.covers_node_ports() {
+                flags |= SERVICE_NODE_POLICY;
             }
             if self.is_leaving(service) {
                 flags |= SERVICE_LEAVING;
