@@ -69,24 +69,43 @@ fn search() -> Option<&'static mut Search> {
 
 /// Allocates a port of `own` for `flow` and inserts both directions, counting a first packet of
 /// `bytes`. Returns 0 if no port is available.
-#[inline(never)]
+///
+/// The steps run in sequence, because the search's callees lie deep in the stack.
+#[inline(always)]
 pub(super) fn allocate(own: &Address, flow: &FlowKey, bytes: u32) -> u32 {
-    try_allocate(own, flow, bytes).map_or(0, u32::from)
+    if find(prepare(own, flow)) == 0 {
+        return 0;
+    }
+    record(bytes)
 }
 
-#[inline(always)]
-fn try_allocate(own: &Address, flow: &FlowKey, bytes: u32) -> Option<u16> {
-    let plan = PORT_PLAN.get(0)?;
-    let search = search()?;
+/// Saves both directions of the flow. Returns the [`hash::wide`] of its reply flow with port 0.
+#[inline(never)]
+fn prepare(own: &Address, flow: &FlowKey) -> u64 {
+    let (Some(search), Ok(config)) = (search(), lookup::config()) else {
+        return 0;
+    };
     search.flow = *flow;
     // The two addresses are copied in turn, because each goes through the stack.
     search.reply = reply_key(Address::UNSPECIFIED, flow, 0);
     search.reply.destination = *own;
-    let place = hash::wide(&lookup::config().ok()?.seed, &search.reply);
+    hash::wide(&config.seed, &search.reply)
+}
+
+/// Finds a port for the saved flow, and inserts its reply entry. Returns 0 if there is none.
+#[inline(never)]
+fn find(place: u64) -> u32 {
+    try_find(place).is_some().into()
+}
+
+#[inline(always)]
+fn try_find(place: u64) -> Option<()> {
+    let plan = PORT_PLAN.get(0)?;
+    let search = search()?;
     let turns = Turns::of(place)?;
     (search.now, search.random) = (kernel::jiffies(), kernel::random());
     search.turn = turns.next();
-    search.turn = if flow.protocol == protocol::TCP {
+    search.turn = if search.flow.protocol == protocol::TCP {
         // A secret offset per destination keeps ports unpredictable (RFC 6056 §3.3.4).
         ((place >> 40) as u32).wrapping_add(search.turn)
     } else {
@@ -123,18 +142,25 @@ fn try_allocate(own: &Address, flow: &FlowKey, bytes: u32) -> Option<u16> {
         turns.exhaust(search.now);
         return None;
     }
+    Some(())
+}
+
+/// Inserts the request's entry for the port that was found, and returns that port or 0.
+#[inline(never)]
+fn record(bytes: u32) -> u32 {
+    let Some(search) = search() else {
+        return 0;
+    };
     search.entry = FlowEntry {
-        address: *own,
+        address: search.reply.destination,
         port_be: search.found_be,
         seen_jiffies: search.now,
         packets: 1,
         bytes: bytes.into(),
         ..EMPTY
     };
-    SNAT_OUT
-        .insert(&search.flow, &search.entry, u64::from(BPF_ANY))
-        .ok()?;
-    Some(search.found_be)
+    let inserted = SNAT_OUT.insert(&search.flow, &search.entry, u64::from(BPF_ANY));
+    inserted.map_or(0, |()| search.found_be.into())
 }
 
 #[inline(always)]
