@@ -26,7 +26,9 @@ use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::track::{QUERY_ERROR, QUERY_REMOTE};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
-use crate::{alias, forward, fragment, hold, lookup, nat, node_port, pick, receiver, track, host, sctp};
+use crate::{
+    alias, forward, fragment, hold, host, lookup, nat, node_port, pick, receiver, sctp, track,
+};
 
 /// Sends a local pod's packet to a backend of the service that it addresses, beginning with the
 /// stage `first`. A stage of another program may remain.

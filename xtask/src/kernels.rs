@@ -4,7 +4,7 @@
 //! `tests/packets`: it loads the eBPF object as the agent would, and sends a packet through each
 //! program. Then it boots as a whole [`node`]. One kernel also runs [`pods`] through a loss of power.
 //! Two nodes, one of each kernel, prove the [`encryption`] between them.
-//! Nothing of the kernels is installed on this machine.
+//! Nothing of the kernels is installed on this machine, whose own may lack [`sctp`].
 
 mod control;
 mod debian;
@@ -14,6 +14,7 @@ mod initramfs;
 mod machine;
 mod node;
 mod pods;
+mod sctp;
 mod wiring;
 
 use std::thread;
@@ -55,6 +56,15 @@ pub(crate) struct Options {
     /// Instead, boot Debian 12 with systemd, install the packages, and follow docs/deploy.md.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods"])]
     debian: bool,
+    /// Only check SCTP with real sockets, between pods and through Services.
+    #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian", "encryption"])]
+    sctp: bool,
+    /// Only have each kernel verify and run the eBPF programs.
+    #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian", "encryption", "sctp"])]
+    programs: bool,
+    /// Use the programs as they were last built.
+    #[arg(long)]
+    no_build: bool,
 }
 
 /// Builds what is needed, and checks all kernels.
@@ -64,12 +74,15 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
     setup::ensure(workspace, progress)?;
     setup::ensure_kernels(workspace, progress)?;
-    build::ebpf(workspace, progress)?;
-    progress.step("build: programs");
-    let programs = "kernel-check machine-init traffic fairlead-control fairlead-agent fairlead-proxy fairlead-follower netctl";
-    let programs = programs.replace(' ', " --bin ");
-    cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
-    hello::build(workspace, progress)?;
+    if !options.no_build {
+        build_programs(workspace, progress)?;
+    }
+    if options.programs {
+        return check_programs(workspace, progress);
+    }
+    if options.sctp {
+        return sctp::check(workspace, progress);
+    }
     if options.debian {
         return check_debian(workspace, progress);
     }
@@ -88,8 +101,19 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         for family in [Family::Ipv4, Family::Ipv6] {
             encryption::check(workspace, progress, family)?;
         }
+        sctp::check(workspace, progress)?;
     }
     check_nodes(workspace, progress, &nodes.collect::<Vec<_>>())
+}
+
+fn build_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    build::ebpf(workspace, progress)?;
+    progress.step("build: programs");
+    let programs = "kernel-check sctp-check machine-init traffic fairlead-control fairlead-agent fairlead-proxy fairlead-follower netctl";
+    let programs = programs.replace(' ', " --bin ");
+    cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
+    hello::build(workspace, progress)?;
+    Ok(())
 }
 
 /// Checks the life of a whole [`debian`] machine. The programs must be built.

@@ -13,7 +13,7 @@ use crate::maps::UPLINKS;
 use crate::parse::{self, Family, HEADERS, Packet};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{border, hold, host, inter_node, lookup, policy, receiver, snat, track, sctp};
+use crate::{border, hold, host, inter_node, lookup, policy, receiver, sctp, snat, track};
 
 /// Handles a packet that leaves through the uplink.
 #[inline(always)]

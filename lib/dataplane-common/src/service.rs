@@ -74,7 +74,7 @@ pub const SERVICE_GUARDED: u32 = 1 << 23;
 /// This node may answer the service's SYNs with [cookies](crate::cookie). Its [guard](crate::guard) says when.
 pub const SERVICE_COOKIES: u32 = 1 << 22;
 /// The service has a node port, and [policies](crate::SUBJECT_NODE_PORTS) decide who may use that from outside.
-pub const SERVICE_NODE_POLICY: u32 = 1 << 21;
+pub const SERVICE_NODE_POLICY: u32 = 1 << 19;
 // The programs test the flags and a slot's state in one word.
 const _: () = assert!(
     (SERVICE_GUARDED | SERVICE_COOKIES | SERVICE_NODE_POLICY | SERVICE_SLOW) & LUT_STATE_MASK == 0

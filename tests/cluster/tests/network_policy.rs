@@ -1,6 +1,7 @@
 //! NetworkPolicies and NodePolicies: reachability between real pods for every kind of rule. The cases follow
 //! Kubernetes' own suite for network policies.
 
+mod node_ports;
 mod tiers;
 
 use std::collections::BTreeMap;
@@ -44,6 +45,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "refused_policy_changes_nothing",
         check: refused,
+    },
+    Step {
+        name: "node_port_is_closed_only_by_a_policy_that_covers_it",
+        check: node_ports::covered,
     },
     Step {
         name: "node_is_closed_to_strangers_and_stays_in_the_cluster",

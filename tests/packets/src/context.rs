@@ -10,6 +10,8 @@ const METADATA: usize = 208;
 const XDP_MD: usize = 24;
 /// `offsetofend(struct __sk_buff, gso_size)` of linux/bpf.h, whose last field this is.
 const SK_BUFF: usize = 180;
+/// `offsetof(struct __sk_buff, ingress_ifindex)`.
+const INGRESS_IFINDEX: usize = 36;
 /// `offsetof(struct __sk_buff, ifindex)`.
 const IFINDEX: usize = 40;
 /// The payload of each segment, in bytes.
@@ -46,6 +48,13 @@ impl World {
     pub fn run_from(&mut self, interface: u32, program: &'static str, frame: &[u8]) -> Outcome {
         let mut context = [0; SK_BUFF];
         context[IFINDEX..IFINDEX + 4].copy_from_slice(&interface.to_ne_bytes());
+        self.run_in(Some(&context), program, frame)
+    }
+
+    /// Runs a TC program on an outgoing packet that came in by some interface.
+    pub fn run_forwarded(&mut self, program: &'static str, frame: &[u8]) -> Outcome {
+        let mut context = [0; SK_BUFF];
+        context[INGRESS_IFINDEX..][..4].copy_from_slice(&7_u32.to_ne_bytes());
         self.run_in(Some(&context), program, frame)
     }
 

@@ -57,6 +57,9 @@ pub(crate) fn assert_checksum(ends: [IpAddr; 2], protocol: u8, segment: &[u8]) {
     if protocol == protocol::UDP && segment[6..8] == [0, 0] {
         return;
     }
+    if protocol == protocol::SCTP {
+        return assert_eq!(segment[8..12], crate::sctp::crc(segment), "CRC of SCTP");
+    }
     let sum = checksum::sum(&covered(ends, protocol, segment));
     assert_eq!(sum, 0xffff, "checksum of protocol {protocol}");
 }

@@ -10,7 +10,7 @@ use fairlead_dataplane::maps::Bank;
 use fairlead_dataplane::object;
 use fairlead_dataplane_common::history::{CELLS, Control, DENIED, Key, SERVES, SHARE, words_of};
 use fairlead_dataplane_common::maps::HISTORY;
-use fairlead_dataplane_common::protocol::{ICMP, TCP, UDP};
+use fairlead_dataplane_common::protocol::{ICMP, SCTP, TCP, UDP};
 use fairlead_dataplane_common::{
     DropReason, EndpointKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, mac,
 };
@@ -18,6 +18,7 @@ use fairlead_plan::capacity::Capacities;
 use packet_tests::dual::{self, Kind};
 use packet_tests::fragments::split_at;
 use packet_tests::frame::{ACK, RST, SYN, echo, tcp};
+use packet_tests::sctp::{self, Chunk};
 use packet_tests::{CLIENT, NODE_1, POD_1, POD_1_V6, POD_2, POD_2_V6, VIP, Verdict, World};
 
 use crate::policy::isolate;
@@ -78,12 +79,18 @@ fn replies_count_with_requests_under_the_servers_port() {
         |from, to| dual::tcp(from, to, ACK, b"data"),
     ];
     let datagrams: Packets = [|from, to| dual::udp(from, to, b"data"); 3];
+    let chunks: Packets = [
+        |from, to| sctp::packet(from, to, Chunk::Init),
+        |from, to| sctp::packet(from, to, Chunk::InitAck),
+        |from, to| sctp::packet(from, to, Chunk::Data),
+    ];
     let Some(mut world) = world() else {
         return;
     };
     let ports = [(40_000, 80), (40_000, 50_051), (2_000, 8_125), (123, 123)];
     for (own, peer) in FAMILIES {
-        for (protocol, [first, reply, later]) in [(TCP, segments), (UDP, datagrams)] {
+        for (protocol, [first, reply, later]) in [(TCP, segments), (UDP, datagrams), (SCTP, chunks)]
+        {
             for (number, (client_port, server_port)) in (0..).zip(ports.repeat(2)) {
                 let serves = number >= 4;
                 let (client, server) = if serves { (peer, own) } else { (own, peer) };

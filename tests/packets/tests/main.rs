@@ -35,6 +35,7 @@ mod random;
 mod refused;
 mod reset;
 mod schedulers;
+mod sctp;
 mod search;
 mod second_chance;
 mod server_fragments;

@@ -2,7 +2,9 @@
 
 mod cluster_ips;
 mod model;
+mod node_ports;
 mod planned;
+mod sctp;
 mod tiers;
 
 use std::net::{IpAddr, Ipv4Addr};

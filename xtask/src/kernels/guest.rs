@@ -230,16 +230,7 @@ pub(super) fn memory(
     wires: &[(usize, Wire)],
     files: &Path,
 ) -> Result<Cpio> {
-    let stripped = |name: &str| -> Result<PathBuf> {
-        let small = files.join(name);
-        let mut strip = Command::new("strip");
-        strip
-            .args(["--strip-debug", "-o"])
-            .arg(&small)
-            .arg(workspace.binary(name)?);
-        cargo::run_to_end(&mut strip, &format!("strip {name}"))?;
-        Ok(small)
-    };
+    let stripped = |name| stripped(workspace, name, files);
     let mut archive = Cpio::of(&stripped("machine-init")?)?;
     let bin = Path::new("/usr/bin");
     for name in ["fairlead-agent", "netctl", "traffic"] {
@@ -252,4 +243,16 @@ pub(super) fn memory(
     );
     archive.modules(&folder(workspace, series).join("modules"), modules(wires))?;
     Ok(archive)
+}
+
+/// Copies a program of ours into `files`, without its debug information.
+pub(super) fn stripped(workspace: &Workspace, name: &str, files: &Path) -> Result<PathBuf> {
+    let small = files.join(name);
+    let mut strip = Command::new("strip");
+    strip
+        .args(["--strip-debug", "-o"])
+        .arg(&small)
+        .arg(workspace.binary(name)?);
+    cargo::run_to_end(&mut strip, &format!("strip {name}"))?;
+    Ok(small)
 }

@@ -24,6 +24,9 @@ const MODULES: &str = "modules";
 /// Beside a kernel, lists the modules that were looked for. If the list changes, the kernel is unpacked again.
 const WANTED: &str = "wanted";
 
+/// SCTP, with the modules that it needs beside those of every node.
+pub(crate) const SCTP_MODULES: &str = "sctp udp_tunnel ip6_udp_tunnel";
+
 /// The modules for a disk with ext4, loop devices, and both ends of NFS and of iSCSI, with those that they need.
 pub(crate) const STORAGE_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16 loop \
     nfs nfsv4 nfsd nfs_acl sunrpc auth_rpcgss lockd grace fscache netfs dns_resolver \
@@ -97,6 +100,7 @@ fn install_series(workspace: &Workspace, series: &str) -> Result<()> {
 
 fn wanted() -> Vec<&'static str> {
     let mut modules = cards::all_modules();
+    modules.extend(SCTP_MODULES.split(' '));
     modules.extend(STORAGE_MODULES.split(' '));
     modules.extend(WIREGUARD_MODULES.split(' '));
     modules

@@ -6,10 +6,12 @@ use fairlead_dataplane_common::named::{Patterns, Slot};
 use fairlead_dataplane_common::{RuleKey, tiers};
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::{
-    Block, Desired, Endpoint, Peers, PortRange, Rule, RuleAction, Subject, Tier,
+    Block, Changes, Desired, Endpoint, Peers, PortRange, Rule, RuleAction, Subject, Tier,
 };
 use fairlead_plan::entries::PodEntries;
+use fairlead_plan::examples;
 use fairlead_plan::policies::{self, Extent, Held, LocalPod, REVISIONS, names};
+use fairlead_proto::node::{self, PolicyRule, Protocol, SubjectPolicy};
 use fairlead_types::VpcId;
 
 use super::*;
@@ -77,9 +79,23 @@ impl Planned {
     pub(super) fn enforce_stepwise(
         &mut self,
         subject: Subject,
-        mut after: impl FnMut(&mut World, &policies::Action),
+        after: impl FnMut(&mut World, &policies::Action),
     ) {
         self.desired.subjects.insert(SUBJECT, Arc::new(subject));
+        self.apply(after);
+    }
+
+    /// Replaces all policies by these of the control plane.
+    pub(super) fn publish(&mut self, policies: Vec<SubjectPolicy>) {
+        let changes = Changes::whole(examples::state()).with_policies(policies);
+        let (desired, _) = Desired::default()
+            .advance(&changes, &examples::own())
+            .unwrap();
+        self.desired.subjects = desired.subjects;
+        self.apply(|_, _| {});
+    }
+
+    fn apply(&mut self, mut after: impl FnMut(&mut World, &policies::Action)) {
         let plan = policies::plan(
             &self.desired,
             &self.held,
@@ -165,5 +181,23 @@ pub(super) fn peers(identities: &[u64], blocks: &[(&str, &[&str])], names: &[&st
         identities: identities.to_vec(),
         blocks: blocks.collect(),
         names: names.iter().map(|name| (*name).to_owned()).collect(),
+    }
+}
+
+/// A rule of the control plane for [`PEER`] at these ports, or at all if there are none.
+pub(super) fn for_peer(action: node::RuleAction, ports: &[(Protocol, u32, u32)]) -> PolicyRule {
+    let ports = ports
+        .iter()
+        .map(|&(protocol, first, last)| node::PortRange {
+            protocol: protocol.into(),
+            first,
+            last,
+        });
+    PolicyRule {
+        policy: "demo".to_owned(),
+        identities: vec![PEER],
+        ports: ports.collect(),
+        action: action.into(),
+        ..PolicyRule::default()
     }
 }

@@ -484,3 +484,29 @@ fn sctp_keeps_only_what_needs_no_other_port() {
         assert!(desired.node_ports.is_empty(), "{what}");
     }
 }
+
+#[test]
+fn policy_for_node_ports_flags_only_services_that_have_one() {
+    let mut state = state();
+    state.services[0].node_port = 30_080;
+    let mut maps = Maps::default();
+    apply(&mut maps, &state, 1);
+    let mut before = desired(&state);
+    let covering = fairlead_proto::node::SubjectPolicy::default();
+    for (generation, policy) in [(2, Some(covering)), (3, None)] {
+        let is_covered = policy.is_some();
+        let mut changes = Changes::default();
+        changes
+            .policies
+            .insert(crate::desired::NODE_PORTS_IDENTITY, policy);
+        let (now, scope) = before.advance(&changes, &own()).unwrap();
+        let planned = actions(&maps, &now, &scope, &local(), generation);
+        execute(&mut maps, &planned);
+        let is_flagged = |id| {
+            let (_, entry) = maps.observed.service(ServiceId(id)).unwrap();
+            entry.flags & fairlead_dataplane_common::SERVICE_NODE_POLICY != 0
+        };
+        assert_eq!([1, 2].map(is_flagged), [is_covered, false]);
+        before = now;
+    }
+}
