@@ -1,5 +1,7 @@
 //! Traffic between pods: the preference for nearby backends, and what netctl shows of it.
 
+mod encryption;
+
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
@@ -29,6 +31,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "new_flows_are_observed_by_name",
         check: observe,
+    },
+    Step {
+        name: "encryption_works_or_names_the_kernel_that_lacks_wireguard",
+        check: encryption::on_and_off,
     },
 ];
 

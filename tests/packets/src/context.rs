@@ -12,6 +12,8 @@ const XDP_MD: usize = 24;
 const SK_BUFF: usize = 180;
 /// `offsetof(struct __sk_buff, ingress_ifindex)`.
 const INGRESS_IFINDEX: usize = 36;
+/// `offsetof(struct __sk_buff, mark)`.
+const MARK: usize = 8;
 /// `offsetof(struct __sk_buff, ifindex)`.
 const IFINDEX: usize = 40;
 /// The payload of each segment, in bytes.
@@ -55,6 +57,13 @@ impl World {
     pub fn run_forwarded(&mut self, program: &'static str, frame: &[u8]) -> Outcome {
         let mut context = [0; SK_BUFF];
         context[INGRESS_IFINDEX..][..4].copy_from_slice(&7_u32.to_ne_bytes());
+        self.run_in(Some(&context), program, frame)
+    }
+
+    /// Runs a TC program on a packet whose skb has this mark.
+    pub fn run_marked(&mut self, mark: u32, program: &'static str, frame: &[u8]) -> Outcome {
+        let mut context = [0; SK_BUFF];
+        context[MARK..MARK + 4].copy_from_slice(&mark.to_ne_bytes());
         self.run_in(Some(&context), program, frame)
     }
 

@@ -50,4 +50,5 @@ mod uplink;
 mod veth;
 mod vip_moves;
 mod vlan;
+mod wireguard;
 mod without_xdp;

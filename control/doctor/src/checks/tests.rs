@@ -346,6 +346,27 @@ fn nodes_are_checked() {
 }
 
 #[test]
+fn encryption_that_fails_or_stalls_is_found() {
+    let fault = json!({"type": "EncryptionUnavailable", "status": "True", "message": "its kernel lacks WireGuard"});
+    let conditions = json!([{"type": "Ready", "status": "True"}, fault]);
+    lasting(
+        |facts| put_node(facts, "n1", json!({"status": {"conditions": conditions}})),
+        &["warning EncryptionFailing Node n1: It cannot encrypt, because its kernel lacks"],
+    );
+    let stalled = "warning EncryptionFailing Vpc default: Encryption stays in the phase Greeting";
+    for (seconds, expected) in [(30, &[][..]), (300, &[stalled])] {
+        let status =
+            json!({"phase": "Greeting", "since": ago(seconds), "message": "waiting for node n1"});
+        let vpc =
+            json!({"metadata": {"name": "default"}, "spec": {}, "status": {"encryption": status}});
+        lasting(
+            |facts| put(&mut facts.objects.vpcs, patched(vpc, &[])),
+            expected,
+        );
+    }
+}
+
+#[test]
 fn services_are_checked() {
     lasting(
         |facts| put_endpoints(facts, json!([])),

@@ -1,0 +1,208 @@
+//! Encryption between nodes: every packet for another node takes the tunnel or is dropped, and plain ones are refused.
+//!
+//! A test run does not show the interface of a redirect. The proof under qemu covers that.
+
+use std::net::Ipv4Addr;
+
+use aya::maps::lpm_trie::Key;
+use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, TCP, VXLAN_PORT};
+use fairlead_dataplane_common::{
+    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, HOP_USED, LUT_MOVING, LoadEntry, NextHop,
+    NodeEntry, ROUTE_NEXT_HOPS, RouteEntry, RouteKey, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK,
+    mac,
+};
+use packet_tests::frame::{ACK, NETWORK, OWN_MAC, SYN, ends, tcp, tcp_with_options, vxlan};
+use packet_tests::{CLIENT, Client, NODE_1, NODE_2, POD_1, POD_2, Service, VIP, Verdict, World};
+
+const XDP: &str = "xdp_ingress";
+const IN: &str = "tc_uplink_in";
+const OUT: &str = "tc_uplink_out";
+const FROM_POD: &str = "tc_from_pod";
+
+/// The index of the WireGuard device.
+const DEVICE: u32 = 77;
+const IN_FORCE: u32 = CONFIG_ENCRYPTION | CONFIG_ENCRYPTED_ONLY;
+/// The ports of services with a backend on node 2.
+const DR: u16 = 90;
+const NAT: u16 = 91;
+const MOVING: u16 = 92;
+const IN_TURN: u16 = 93;
+/// A route leads this address through the pod of node 2.
+const BEHIND_HOP: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
+
+/// A node that would reach node 2 without VXLAN, were it not for the encryption.
+fn world() -> Option<World> {
+    let mut world = World::open()?;
+    // Each CPU has its own shortcuts.
+    packet_tests::stay_on_one_cpu();
+    world.set_uplink(1500);
+    world.set_adjacent(1, true);
+    let dr = world.add_service(TCP, DR, &[2]);
+    world.allow_dr(dr, &[]);
+    let nat = world.add_service(TCP, NAT, &[2]);
+    world.set_flags(nat, SERVICE_NAT);
+    world.add(&Service {
+        protocol: TCP,
+        port: MOVING,
+        table: &[1 | LUT_MOVING],
+        base: &[2],
+        ..Service::default()
+    });
+    world.add(&Service {
+        protocol: TCP,
+        port: IN_TURN,
+        table: &[1, 2],
+        flags: SERVICE_IN_TURN | SERVICE_TRACK,
+        ..Service::default()
+    });
+    for (slot, next) in [(1, 2), (2, 1)] {
+        let load = LoadEntry {
+            next,
+            ..LoadEntry::default()
+        };
+        world.tables.loads.set(slot, load).unwrap();
+    }
+    let key = RouteKey {
+        vpc_be: 0,
+        address: BEHIND_HOP.into(),
+    };
+    let route = RouteEntry {
+        kind: ROUTE_NEXT_HOPS,
+        count: 1,
+        ..RouteEntry::default()
+    };
+    let key = Key::new(RouteKey::prefix_bits(32, true), key);
+    world.tables.routes.insert(&key, route, 0).unwrap();
+    let hop = NextHop {
+        address: POD_2.into(),
+        node: 1,
+        flags: HOP_USED,
+    };
+    world.tables.next_hops.set(0, hop).unwrap();
+    Some(world)
+}
+
+fn encrypt(world: &mut World, flags: u32, device: u32) {
+    let mut config = world.tables.config.get(&0, 0).unwrap();
+    config.more_flags = flags;
+    world.tables.config.set(0, config, 0).unwrap();
+    let node: NodeEntry = world.tables.nodes.get(1).unwrap();
+    let node = node.encrypted_by(device);
+    world.tables.nodes.set(1, node).unwrap();
+}
+
+fn from_node_2(destination: [u8; 6], packet: &[u8]) -> Vec<u8> {
+    let mut frame = vxlan(NODE_2, NODE_1, 0, destination, packet);
+    frame[56..62].copy_from_slice(&mac::of_node(2));
+    frame
+}
+
+/// A packet of each path to node 2, with the first TC program that sees it.
+fn departures() -> Vec<(&'static str, &'static str, Vec<u8>)> {
+    let from_pod = |to| tcp((POD_1, 5000), (to, 8080), ACK, b"data");
+    let to_vip = |port| Client::V4.tcp(40_000, port, ACK);
+    let unknown = |port| from_node_2(mac::of_backend(101), &to_vip(port));
+    let from_node = tcp((NODE_1, 5000), (POD_2, 8080), ACK, b"data");
+    vec![
+        ("pod to pod", FROM_POD, from_pod(POD_2)),
+        ("pod to node", FROM_POD, from_pod(NODE_2)),
+        ("pod to next hop", FROM_POD, from_pod(BEHIND_HOP)),
+        ("node to pod", OUT, from_node),
+        ("tun", IN, to_vip(82)),
+        ("tun of IPv6", IN, Client::V6.tcp(40_000, 82, ACK)),
+        ("dr", IN, to_vip(DR)),
+        ("nat", IN, to_vip(NAT)),
+        ("second chance", IN, unknown(MOVING)),
+        ("search", IN, unknown(IN_TURN)),
+    ]
+}
+
+#[test]
+fn every_path_to_another_node_takes_the_tunnel_or_drops_without_a_key() {
+    let Some(mut world) = world() else { return };
+    // Open flows have their entries and shortcuts already.
+    for (_, program, frame) in departures() {
+        world.run(program, &frame);
+        world.run(program, &frame);
+    }
+    for device in [DEVICE, 0] {
+        encrypt(&mut world, IN_FORCE, device);
+        for (path, program, frame) in departures() {
+            let is_from_node = ends(&frame).0.0 == NODE_2;
+            if program == IN && !is_from_node {
+                assert_eq!(world.run(XDP, &frame).verdict, Verdict::Pass, "{path}");
+            }
+            let mark = if is_from_node { DECRYPTED_MARK } else { 0 };
+            let outcome = world.run_marked(mark, program, &frame);
+            if device == 0 {
+                assert_eq!(outcome.verdict, Verdict::Drop(DropReason::NoKey), "{path}");
+                continue;
+            }
+            assert_eq!(outcome.verdict, Verdict::Redirect, "{path}");
+            let ((source, _), destination) = ends(&outcome.frame);
+            let expected = (NODE_1, (NODE_2, VXLAN_PORT));
+            assert_eq!((source, destination), expected, "{path}");
+            if ["tun", "dr"].contains(&path) {
+                assert!(outcome.frame.ends_with(&frame[NETWORK..]), "{path}");
+            }
+        }
+    }
+}
+
+#[test]
+fn plain_packets_of_other_nodes_pass_until_encryption_is_in_force() {
+    let Some(mut world) = world() else { return };
+    let to_pod = tcp((POD_2, 5000), (POD_1, 8080), ACK, b"data");
+    let mut pod_frame = to_pod.clone();
+    pod_frame[6..12].copy_from_slice(&mac::of_pods(2, 0).unwrap());
+    let to_backend = Client::V4.tcp(40_000, 81, SYN);
+    let tunnelled = [
+        from_node_2(mac::of_node(1), &to_pod),
+        from_node_2(mac::of_backend(101), &to_backend),
+    ];
+    for (flags, verdict) in [
+        (CONFIG_ENCRYPTION, Verdict::Redirect),
+        (IN_FORCE, Verdict::Drop(DropReason::NotEncrypted)),
+    ] {
+        encrypt(&mut world, flags, DEVICE);
+        // The agent ends all shortcuts when it changes the configuration.
+        world.tables.change(|_| Ok(())).unwrap();
+        for frame in tunnelled.iter().chain([&pod_frame]) {
+            assert_eq!(world.run(IN, frame).verdict, verdict, "without XDP");
+            let passed = world.run(XDP, frame);
+            assert_eq!(passed.verdict, Verdict::Pass);
+            assert_eq!(world.run(IN, &passed.frame).verdict, verdict, "after XDP");
+        }
+        for frame in &tunnelled {
+            let decrypted = world.run_marked(DECRYPTED_MARK, IN, frame);
+            assert_eq!(decrypted.verdict, Verdict::Redirect);
+            assert_eq!(ends(&decrypted.frame).1, (POD_1, 8080));
+        }
+        assert_eq!(world.run(IN, &to_backend).verdict, Verdict::Redirect);
+    }
+}
+
+#[test]
+fn decrypted_packet_gets_the_uplinks_ethernet_header() {
+    let Some(mut world) = world() else { return };
+    let packet = tcp((POD_2, 5000), (POD_1, 8080), ACK, b"data");
+    let outcome = world.run("tc_decrypted", &packet);
+    assert_eq!(outcome.verdict, Verdict::Redirect);
+    let expected = [&OWN_MAC[..], &OWN_MAC, &[0x08, 0], &packet].concat();
+    assert_eq!(outcome.frame, expected);
+}
+
+#[test]
+fn new_connections_leave_space_for_wireguards_headers() {
+    let Some(mut world) = world() else { return };
+    encrypt(&mut world, IN_FORCE, DEVICE);
+    world.run(IN, &tcp((CLIENT, 40_000), (VIP, 81), SYN, b""));
+    let size = |bytes: u16| [&[2, 4][..], &bytes.to_be_bytes()].concat();
+    for (from, to, flags) in [
+        ((POD_1, 8080), (CLIENT, 40_000), SYN | ACK),
+        ((POD_1, 5000), (POD_2, 8080), SYN),
+    ] {
+        let outcome = world.run(FROM_POD, &tcp_with_options(from, to, flags, &size(1460)));
+        assert!(outcome.frame.ends_with(&size(1350)), "to {to:?}");
+    }
+}
