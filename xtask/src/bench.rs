@@ -180,7 +180,9 @@ fn compares(arguments: &[OsString], part: &str) -> bool {
 /// Whether these arguments of `bench network` include the part that needs all programs and the example's image.
 fn starts_nodes(arguments: &[OsString]) -> bool {
     let has = |text| mention(arguments, text);
-    !has("--help") && !has("--programs") && (!has("--part") || has("ingress") || has("tiers"))
+    !has("--help")
+        && !has("--programs")
+        && (!has("--part") || has("ingress") || has("tiers") || has("sleep"))
 }
 
 fn mention(arguments: &[OsString], text: &str) -> bool {

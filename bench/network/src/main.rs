@@ -14,6 +14,7 @@ mod policies;
 mod report;
 mod scale;
 mod site;
+mod sleep;
 mod tiers;
 
 use std::path::{PathBuf, absolute};
@@ -56,6 +57,9 @@ struct Options {
     /// How many of its pods are changed, one after the other.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(8..=10_000))]
     changes: u32,
+    /// How often a sleeping Service is woken.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(2..=10_000))]
+    wake_ups: u16,
     /// The folder with Fairlead's programs, in the parts that start a cluster [default: this program's].
     #[arg(long, value_name = "FOLDER")]
     programs: Option<PathBuf>,
@@ -80,6 +84,8 @@ enum Part {
     Changes,
     /// How soon a changed route of an Ingress is live on all nodes, among 10 and among 10,000 routes.
     Ingress,
+    /// How long the first client of a sleeping Service waits.
+    Sleep,
 }
 
 fn main() -> Result<()> {
@@ -140,6 +146,15 @@ fn main() -> Result<()> {
         let rows = ingress::measure(&workspace)?;
         results.push(("ingress", json!(rows)));
         tables.push(ingress::table(&rows));
+    }
+    if is_wanted(Part::Sleep) {
+        let mut workspace = Workspace::locate()?;
+        if let Some(folder) = &options.programs {
+            workspace = workspace.with_binaries(absolute(folder)?);
+        }
+        let rows = sleep::measure(&workspace, options.wake_ups.into())?;
+        results.push(("sleep", json!(rows)));
+        tables.push(sleep::table(&rows));
     }
     // What was not measured leaves the figures of another run as they are.
     results.retain(|(_, figures)| figures.as_array().is_none_or(|rows| !rows.is_empty()));
