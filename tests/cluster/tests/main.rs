@@ -36,6 +36,7 @@ mod rollouts;
 mod services;
 mod serving;
 mod shop;
+mod sleep;
 mod streams;
 mod survival;
 mod three_controls;

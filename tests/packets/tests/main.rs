@@ -10,6 +10,7 @@ mod flow_table;
 mod fragments;
 mod guards;
 mod history;
+mod holding;
 mod hooks;
 mod hops;
 mod host_network;

@@ -15,7 +15,8 @@ const TAKEOVERS: &str = "package(fairlead-dataplane) & test(/::succession::/) \
     & test(/told_nothing|their_tails|the_tails|growth|uplink_was_removed/)";
 
 /// Nextest's filter for the clusters that combine features which the short suite tests one by one.
-const COMBINATIONS: &str = "package(cluster-tests) & test(/^(matrix|survival|shop)::/)";
+const COMBINATIONS: &str =
+    "package(cluster-tests) & test(/^(matrix|survival|sleep::changes|shop)::/)";
 
 /// Nextest's filter for the tests that only the long suite runs.
 pub(super) fn own_tests() -> String {
@@ -35,7 +36,7 @@ pub(super) enum Part {
     Ingress,
     /// 100,000 requests through FRR and through BIRD, while nodes are upgraded, drained and added.
     Bgp,
-    /// Every path between pods of four VPCs, kept connections through failures, and the example shop.
+    /// Every path between pods of four VPCs, kept connections and sleeping Services through failures, and the example shop.
     Combinations,
     /// Interrupted and reversed takeovers and growths of the maps.
     Takeovers,

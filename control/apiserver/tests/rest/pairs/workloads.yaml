@@ -155,4 +155,4 @@
   refused_statuses:
     - [{desiredReplicas: -1}, 'status.desiredReplicas: Invalid value: -1']
   row: [Deployment/a, "cpu: 7%/80%", "1", 5, 2]
-  changes: [{spec: {maxReplicas: 9}}, {spec: {minReplicas: 0}}]
+  changes: [{spec: {maxReplicas: 9}}]

@@ -216,3 +216,32 @@ fn node_is_leaving_while_only_other_nodes_have_ready_pods() {
         assert_eq!(entry.flags & SERVICE_LEAVING != 0, is_leaving, "{number}");
     }
 }
+
+#[test]
+fn sleeper_without_a_local_backend_passes_connections_on() {
+    use fairlead_dataplane_common::{SERVICE_BY_PACKETS, SERVICE_EXTERNAL_LOCAL, SERVICE_HOLDS};
+    const ASLEEP: u32 = SERVICE_HOLDS | SERVICE_BY_PACKETS;
+    let (mut maps, mut state) = (Maps::default(), state());
+    state.services[0].external_local = true;
+    // The first backend is this node's.
+    let cases = [(0..0, ASLEEP), (1..3, 0), (0..3, SERVICE_EXTERNAL_LOCAL)];
+    for (generation, (active, expected)) in (1..).zip(cases) {
+        let service = &mut state.services[0];
+        service.sleep = Some(proto::Sleep {
+            holds: active.is_empty(),
+            ..proto::Sleep::default()
+        });
+        for (index, backend) in service.backends.iter_mut().enumerate() {
+            backend.weight = active.contains(&index).into();
+            backend.set_state(match backend.weight {
+                0 => BackendState::Draining,
+                _ => BackendState::Active,
+            });
+        }
+        apply(&mut maps, &state, generation);
+        assert_eq!(
+            maps.hello().flags & (ASLEEP | SERVICE_EXTERNAL_LOCAL),
+            expected
+        );
+    }
+}
