@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use fairlead_dataplane_common::{EndpointKey, maps};
+use fairlead_dataplane_common::{CONFIG_ENCRYPTED_ONLY, EndpointKey, maps};
 use fairlead_metrics::Page;
 use fairlead_types::VpcId;
 use fairlead_views::flows::Event;
@@ -175,11 +175,17 @@ impl Dataplane {
         let object = object::embedded().map_err(loader::Error::Object)?;
         let (tables, pins) = (&*self.readers()?, &self.viewer.pins);
         let is_from_pod = query.pod.is_some();
-        let uplink = if is_from_pod {
+        let mut uplink = if is_from_pod {
             self.veth(&packet)?
         } else {
             self.uplink(query.interface.as_deref())?
         };
+        let is_encrypted =
+            lock(&self.state).observed.config.more_flags & CONFIG_ENCRYPTED_ONLY != 0;
+        if is_encrypted && !is_from_pod && packet.frame.is_some() {
+            // XDP sees another node's packet only while it is encrypted.
+            uplink.hook = Hook::UplinkWithoutXdp;
+        }
         let trace = trace::trace(object, &pins.join("maps"), tables, &packet, uplink)?;
         let state = lock(&self.state);
         let attached = if is_from_pod {

@@ -11,6 +11,7 @@ use aya::maps::{Array, HashMap, MapData, MapError, PerCpuArray};
 use aya::programs::{Program, TestRun, TestRunOptions};
 use aya::{Ebpf, Pod};
 use fairlead_dataplane_common::bandwidth::QUEUED_MARK;
+use fairlead_dataplane_common::protocol::DECRYPTED_MARK;
 use fairlead_dataplane_common::recent::{self, Mark, RecentCount};
 use fairlead_dataplane_common::{
     AffinityEntry, AffinityKey, BackendStats, Counter, DropReason, DropStats, FlowCount, FlowEntry,
@@ -416,7 +417,7 @@ impl DryRun {
         let program = program.ok_or(Error::Load(loader::Error::Absent { name }))?;
         let (context, is_xdp) = match program {
             Program::Xdp(_) => (xdp_context(frame.len(), ifindex), true),
-            _ => (skb_context(ifindex), false),
+            _ => (skb_context(self.hook, ifindex), false),
         };
         let options = TestRunOptions {
             data_in: Some(frame),
@@ -496,9 +497,14 @@ fn xdp_context(length: usize, ifindex: u32) -> Vec<u8> {
     fields.into_iter().flat_map(u32::to_ne_bytes).collect()
 }
 
-/// Builds a `struct __sk_buff` up to its field `ifindex`. The mark lets a limited pod's packet skip its queue.
-fn skb_context(ifindex: u32) -> Vec<u8> {
-    let fields = [0, 0, QUEUED_MARK, 0, 0, 0, 0, 0, 0, ifindex, ifindex];
+/// Builds a `struct __sk_buff` up to its field `ifindex`. The mark lets a limited pod's packet skip its queue, and
+/// another node's packet count as decrypted.
+fn skb_context(hook: Hook, ifindex: u32) -> Vec<u8> {
+    let mark = match hook {
+        Hook::Pod => QUEUED_MARK,
+        Hook::Uplink | Hook::UplinkWithoutXdp => DECRYPTED_MARK,
+    };
+    let fields = [0, 0, mark, 0, 0, 0, 0, 0, 0, ifindex, ifindex];
     fields.into_iter().flat_map(u32::to_ne_bytes).collect()
 }
 

@@ -28,6 +28,8 @@ impl Explanation<'_> {
             "a server outside does not have the address that the node port is at"
         } else if backend.node == NODE_LOCAL {
             "the backend is on this node"
+        } else if node.is_some_and(|node| node.tunnel().is_some()) {
+            "packets between nodes are encrypted"
         } else if service.flags & SERVICE_DR == 0 {
             "the service asks for tun"
         } else if node.is_some_and(|node| node.takes_frames()) && mode == "dr" {
@@ -39,7 +41,7 @@ impl Explanation<'_> {
         };
         let mut text = format!("{mode}: {asks}");
         let mut neighbour = None;
-        if let Some(node) = node {
+        if let Some(node) = node.filter(|node| node.tunnel().is_none()) {
             let is_resolved = node.flags & NODE_RESOLVED != 0;
             let name = self
                 .names
