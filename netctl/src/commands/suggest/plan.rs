@@ -127,7 +127,7 @@ pub(super) fn suggest(input: &Input<'_>) -> Suggestion {
         }
         let mut policy = Policy {
             name: unused_name(&workload, &mut names),
-            subject: workload,
+            subject: workload.clone(),
             selector: selector.object(),
             warnings: traffic.warnings,
             notes: traffic.notes,
