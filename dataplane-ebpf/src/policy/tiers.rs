@@ -149,7 +149,7 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
     (inquiry.tag, inquiry.former_tag, inquiry.tag_order) = (0, 0, u64::MAX);
     // A segment from the middle of a connection opens none, so even an expired name matches it.
     inquiry.now = 0;
-    if request & (MIDWAY | KNOWN) != MIDWAY {
+    if request & (MIDWAY | KNOWN) == 0 || flow.protocol != protocol::TCP {
         inquiry.now = named::ticks(kernel::coarse_ns());
     }
     if request & KNOWN != 0

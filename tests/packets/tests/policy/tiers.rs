@@ -122,6 +122,9 @@ fn expired_name_ends_no_connection_but_a_removed_one_does() {
         planned.enforce(with(&[more, "*.example.com"]));
         assert_eq!(sent(&mut planned, 1, server, ACK), Pass, "{more}");
     }
+    planned.resolve(CLIENT.into(), &[("www.example.com", EXPIRED)]);
+    planned.enforce(with(&["www.example.com"]));
+    assert_eq!(sent(&mut planned, 1, server, ACK), Pass, "another pattern");
     planned.enforce(with(&["a.org"]));
     assert_eq!(sent(&mut planned, 1, server, ACK), Drop(PolicyEgress));
 }
