@@ -9,6 +9,11 @@ use crate::named_enum::named_enum;
 /// Takes the place of the namespace in a node's name: `node/NAME`. Alone, it selects any node.
 pub const NODE: &str = "node";
 
+/// The name of the policy in [`Rule::policy`].
+pub fn policy_of(rule: &str) -> &str {
+    rule.split_once('[').map_or(rule, |(policy, _)| policy)
+}
+
 /// A pod, or a node that a policy selects.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -71,7 +76,7 @@ pub struct Audit {
 pub struct Rule {
     /// The direction of the connections.
     pub direction: Direction,
-    /// The policy that contains the rule.
+    /// The policy that contains the rule. A cluster rule's own name follows in brackets.
     pub policy: String,
     /// The pods, address blocks and names that match, as text for people.
     pub peers: Vec<String>,

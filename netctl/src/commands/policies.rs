@@ -3,7 +3,7 @@
 use anyhow::bail;
 use fairlead_views::{
     merge::{self, OnNode},
-    policies::{Action, Direction, NODE, Rule, Subject, Tier},
+    policies::{Action, Direction, NODE, Rule, Subject, Tier, policy_of},
     query,
 };
 use serde::Serialize;
@@ -172,10 +172,14 @@ fn rules(subject: &Subject) -> Vec<RuleRow> {
             [subject.denied_ingress, subject.denied_egress][side],
         );
         if let Some(audit) = &subject.audit {
+            let is_in_audit = |rule: &Rule| {
+                audit
+                    .policies
+                    .iter()
+                    .any(|one| one == policy_of(&rule.policy))
+            };
             let mut rules = audit.rules.iter().flatten();
-            if rules
-                .any(|rule| rule.direction == direction && audit.policies.contains(&rule.policy))
-            {
+            if rules.any(|rule| rule.direction == direction && is_in_audit(rule)) {
                 add(
                     Some("audit"),
                     &audit.rules,

@@ -79,15 +79,10 @@ fn explain(desired: &Desired, subject: &Subject, connection: &Connection<'_>) ->
         let pattern = pattern
             .map(|pattern| format!(" for {pattern}"))
             .unwrap_or_default();
-        // `netctl policy show` lists a policy's rules in this order.
-        let own = subject
-            .rules_in_force(rule.is_egress)
-            .filter(|one| one.policy == rule.policy);
-        let number = 1 + own.take_while(|one| one.id != rule.id).count();
         match rule.tier {
-            Tier::Admin => format!("{} (Admin, rule {number}){pattern}", rule.policy),
+            Tier::Admin => format!("{} (Admin){pattern}", rule.policy),
             Tier::Namespace => format!("{}{pattern}", rule.policy),
-            Tier::Baseline => format!("{} (Baseline, rule {number}){pattern}", rule.policy),
+            Tier::Baseline => format!("{} (Baseline){pattern}", rule.policy),
         }
     };
     let mut rules = subject.rules_in_force(connection.is_egress);

@@ -8,7 +8,7 @@ use fairlead_plan::desired::{
     Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Peers, PortRange, Rule, RuleAction, Subject, Tier,
 };
 use fairlead_plan::policies::LocalPod;
-use fairlead_views::policies::{self, Action, Audit, Direction, NODE};
+use fairlead_views::policies::{self, Action, Audit, Direction, NODE, policy_of};
 use fairlead_views::query;
 
 use super::names::protocol_name;
@@ -169,8 +169,11 @@ fn name_of(desired: &Desired, pod: &LocalPod) -> String {
 
 /// Names the policies that apply to the subject, sorted and without duplicates.
 fn policy_names(subject: &Subject) -> Vec<String> {
-    let names: BTreeSet<_> = subject.rules.iter().map(|rule| &rule.policy).collect();
-    names.into_iter().cloned().collect()
+    let names = subject.rules.iter().map(|rule| policy_of(&rule.policy));
+    BTreeSet::from_iter(names)
+        .into_iter()
+        .map(str::to_owned)
+        .collect()
 }
 
 fn rule_row(desired: &Desired, rule: &Rule, connections: u64) -> policies::Rule {

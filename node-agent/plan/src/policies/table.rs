@@ -96,8 +96,18 @@ impl Table {
         let classes = classes.into_iter().filter(|(_, class)| *class != 0);
         peers.extend(classes.map(|(matching, class)| ((Kind::Class, class.into()), matching)));
         // The identities of one selector match the same rules.
-        let mut compiled = HashMap::new();
-        for ((kind, peer), matching) in &peers {
+        let (mut compiled, mut count) = (HashMap::new(), self.entries.len());
+        let is_unknown = |peer: &(Kind, u64)| *peer == (Kind::Identity, UNKNOWN_POD);
+        for (peer, matching) in &peers {
+            let ports = compiled.entry((matching, is_unknown(peer)));
+            count += ports
+                .or_insert_with(|| by_port(&rules, matching, is_unknown(peer)))
+                .len();
+            if count > count_max {
+                return None;
+            }
+        }
+        for (both @ (kind, peer), matching) in &peers {
             let has = match kind {
                 Kind::Anyone => HAS_ANYONE,
                 Kind::Identity => HAS_IDENTITIES,
@@ -105,17 +115,11 @@ impl Table {
                 Kind::Pattern | Kind::Tag => HAS_NAMES,
             };
             self.flags |= has << tiers::has_shift(view);
-            let is_unknown = (*kind, *peer) == (Kind::Identity, UNKNOWN_POD);
-            let ports = compiled.entry((matching, is_unknown));
-            let ports = ports.or_insert_with(|| by_port(&rules, matching, is_unknown));
             let [high, low] = identity_words(*peer);
-            for &((protocol, port, bits), value) in &*ports {
+            for &((protocol, port, bits), value) in &compiled[&(matching, is_unknown(both))] {
                 let data = [high, low, tiers::ports(protocol, port.to_be()), 0];
                 let prefix = (Reverse(Key::PEER_BITS + bits), key(*kind, data));
                 self.entries.insert(prefix, value);
-            }
-            if self.entries.len() > count_max {
-                return None;
             }
         }
         Some(())

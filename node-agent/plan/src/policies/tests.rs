@@ -10,6 +10,8 @@ use super::*;
 use crate::desired::Changes;
 use crate::examples::{own, state};
 
+mod tiered;
+
 /// The ifindex of the host's end of the test pod's veth.
 const VETH: u32 = 10;
 const WEB: u64 = 0x1111;

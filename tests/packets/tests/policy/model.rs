@@ -1,6 +1,6 @@
 //! Compares the programs' verdicts with a plain evaluation of random policies, also while the maps change.
 //!
-//! `FAIRLEAD_SEED` chooses other policies.
+//! `FAIRLEAD_RANDOM_SEED` chooses other policies.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -350,7 +350,8 @@ fn programs_decide_as_a_plain_evaluation_does() {
     let Some(mut planned) = World::open().map(Planned::of) else {
         return;
     };
-    let seed = std::env::var("FAIRLEAD_SEED").map_or(1, |text| text.parse().expect("a number"));
+    let seed =
+        std::env::var("FAIRLEAD_RANDOM_SEED").map_or(1, |text| text.parse().expect("a number"));
     let rng = &mut Rng::new(seed);
     let mut state = State {
         subject: Subject::default(),
