@@ -72,6 +72,8 @@ named_enum! {
         Transmit = "transmit",
         /// The packet goes to another interface.
         Redirect = "redirect",
+        /// The packet waits for its sleeping service.
+        Hold = "hold",
         /// The program returned an unexpected code.
         Unknown = "unknown",
     }

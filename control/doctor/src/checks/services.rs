@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use fairlead_api::balancing::LOAD_BALANCER_CLASS;
+use fairlead_api::balancing::{LOAD_BALANCER_CLASS, sleep::Phase};
 use fairlead_objects::{Cache, Object};
 use fairlead_views::doctor::Check;
 use k8s_openapi::{
@@ -55,7 +55,8 @@ fn without_pods(
     endpoints: Endpoints,
     resting: &Resting<'_>,
 ) -> Option<Symptom> {
-    if endpoints.has_ready || spec.type_.as_deref() == Some("ExternalName") {
+    let is_asleep = Phase::of(service) == Some(Phase::Asleep);
+    if endpoints.has_ready || is_asleep || spec.type_.as_deref() == Some("ExternalName") {
         return None;
     }
     let selector = spec.selector.as_ref()?;

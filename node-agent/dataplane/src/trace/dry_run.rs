@@ -130,6 +130,8 @@ pub enum Verdict {
     Transmit,
     /// The packet goes to another interface.
     Redirect,
+    /// The packet waits for its sleeping service.
+    Hold,
     /// A return code that none of the programs should use.
     Unknown(u32),
 }
@@ -142,6 +144,7 @@ impl Verdict {
             Self::Drop(_) => view::Verdict::Drop,
             Self::Transmit => view::Verdict::Transmit,
             Self::Redirect => view::Verdict::Redirect,
+            Self::Hold => view::Verdict::Hold,
             Self::Unknown(_) => view::Verdict::Unknown,
         }
     }
@@ -441,6 +444,7 @@ impl DryRun {
             (2, true) | (0, false) => Verdict::Pass,
             (3, true) => Verdict::Transmit,
             (4, true) | (7, false) => Verdict::Redirect,
+            (4, false) => Verdict::Hold,
             (code, _) => Verdict::Unknown(code),
         };
         Ok(Step {

@@ -196,6 +196,9 @@ impl Explanation<'_> {
                 "left to the node's own stack: the backend is in the node's network".to_owned()
             }
             Verdict::Pass => "left to the node's own stack: it is not balanced here".to_owned(),
+            Verdict::Hold => {
+                "held until the service has woken; a trace does not wake it".to_owned()
+            }
             Verdict::Unknown(code) => {
                 format!("the program returned {code}, which none of ours does")
             }
