@@ -197,8 +197,9 @@ async function endsOf(peer: Peer, signal: AbortSignal): Promise<End[]> {
 
 async function ofFlow(flow: Flow, signal: AbortSignal): Promise<Account> {
   const protocol = String(flow.protocol).toLowerCase().replace('icmpv6', 'icmp');
-  if (protocol !== 'icmp' && (!['tcp', 'udp'].includes(protocol) || flow.port === null)) {
-    return { steps: [], remark: 'A trace needs ICMP, or one port of TCP or UDP.' };
+  const hasPort = ['tcp', 'udp', 'sctp'].includes(protocol) && flow.port !== null;
+  if (protocol !== 'icmp' && !hasPort) {
+    return { steps: [], remark: 'A trace needs ICMP, or one port of TCP, UDP or SCTP.' };
   }
   const [clients, servers] = await Promise.all([
     endsOf(flow.from, signal),
