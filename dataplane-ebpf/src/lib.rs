@@ -4,7 +4,7 @@
 //! |---|---|
 //! | entry points, by hook | `ingress` (XDP), `uplink` and `pod` (TC), `socket` (cgroup) |
 //! | control flow | `stage` names the next step; `tail` continues in another program; `verdict` is the one exit and counts drops |
-//! | packet bytes | `wire`, `header`, `frame`, `parse` |
+//! | packet bytes | `wire`, `header`, `frame`, `parse`, `sctp` |
 //! | state | `maps` and `scratch` declare it; `lookup` finds frontends, nodes, pods and routes; `flow_table` holds flow entries |
 //! | floods | `guard`, `cookie` |
 //! | sleeping services | `hold` |
