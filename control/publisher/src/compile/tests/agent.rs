@@ -112,3 +112,9 @@ impl Agent {
         service.is_some_and(|service| service.lut_length > 0)
     }
 }
+
+#[test]
+fn policies_spare_the_port_at_which_the_dns_listens() {
+    let spared = fairlead_dataplane_common::tiers::NODE_DNS_PORT;
+    assert_eq!(spared, fairlead_api::cluster_dns::NODE_PORT);
+}
