@@ -1,5 +1,7 @@
 //! Builds a service's tables from its scheduler and backends.
 
+mod ramp;
+
 use fairlead_dataplane_common::LEAST_LOAD_BACKENDS_MAX;
 use fairlead_types::balancing::Scheduler;
 
@@ -72,16 +74,6 @@ pub struct Tables {
     pub local: Vec<u32>,
 }
 
-impl Share {
-    /// The candidate with its present weight, in hundredths.
-    fn present(&self) -> Candidate {
-        Candidate {
-            id: self.candidate.id,
-            weight: self.candidate.weight.saturating_mul(self.percent),
-        }
-    }
-}
-
 impl Form {
     /// The form that `scheduler` needs.
     pub fn of(scheduler: Scheduler) -> Self {
@@ -105,7 +97,9 @@ impl Form {
         let heard = if heard.is_empty() { shares } else { &heard };
         match self {
             Self::Hashed => hashed(shares, heard),
-            Self::InTurn => in_turn(heard, |share| share.present().weight),
+            Self::InTurn => in_turn(heard, |share| {
+                share.candidate.weight.saturating_mul(share.percent)
+            }),
             Self::Each => least_load(heard),
         }
     }
@@ -150,13 +144,11 @@ impl Recipe {
 /// Builds the Maglev table of `shares`, then gives the silent backends' slots to those in `heard`.
 /// No other slot changes owner when a backend falls silent or returns.
 fn hashed(shares: &[Share], heard: &[Share]) -> Vec<u32> {
-    let candidates =
-        |shares: &[Share]| -> Vec<Candidate> { shares.iter().map(Share::present).collect() };
     // Another size would move nearly every slot, so the steps of a slow start must not change it.
     let size = maglev::size(&Vec::from_iter(shares.iter().map(|share| share.candidate)));
-    let mut owners = maglev::populate(size, &candidates(shares));
+    let mut owners = ramp::populate(size, shares);
     if heard.len() < shares.len() {
-        let covers = maglev::populate(size, &candidates(heard));
+        let covers = ramp::populate(size, heard);
         for (owner, cover) in owners.iter_mut().zip(covers) {
             let is_heard = heard.binary_search_by_key(owner, |share| share.candidate.id);
             if is_heard.is_err() {
