@@ -85,7 +85,6 @@ fn explain(desired: &Desired, subject: &Subject, connection: &Connection<'_>) ->
             Tier::Baseline => format!("{} (Baseline){pattern}", rule.policy),
         }
     };
-    let mut rules = subject.rules_in_force(connection.is_egress);
     let mut text = match (decision.is_allowed, decision.rule) {
         (true, Some(rule)) => format!("allowed by {}", name(rule)),
         (false, Some(rule)) => format!("denied by {}", name(rule)),
@@ -98,9 +97,16 @@ fn explain(desired: &Desired, subject: &Subject, connection: &Connection<'_>) ->
     if let Some(rule) = decision.passed_by {
         text = format!("passed by {}, then {text}", name(rule));
     }
-    let is_unresolved = connection.patterns.is_empty() && connection.identity.is_none();
-    if !decision.is_allowed && is_unresolved && rules.any(|rule| !rule.names().is_empty()) {
-        text.push_str(" (the node's DNS has not lately given this address for a rule's name)");
+    let patterns = Vec::from_iter(subject.names());
+    let resolved = Connection {
+        patterns: &patterns,
+        ..*connection
+    };
+    let is_outside = connection.identity.is_none() && !is_own_node(desired, connection.address);
+    if !decision.is_allowed && is_outside && subject.decide(&resolved).is_allowed {
+        text.push_str(
+            "; a rule with names would allow it, had the node's DNS given this address for one",
+        );
     }
     (decision.is_allowed, text)
 }
