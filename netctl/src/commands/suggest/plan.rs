@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
 };
 
 use fairlead_api::{cluster_dns, legs};
@@ -100,7 +101,9 @@ impl Suggestion {
 }
 
 pub(super) fn suggest(input: &Input<'_>) -> Suggestion {
-    let records = || input.replies.iter().flat_map(|reply| &reply.body.records);
+    let mut replies = input.replies.to_vec();
+    unite_runs(&mut replies);
+    let records = || replies.iter().flat_map(|reply| &reply.body.records);
     let mut workloads = Workloads::default();
     for record in records() {
         workloads.add(&record.flow.from);
@@ -116,7 +119,7 @@ pub(super) fn suggest(input: &Input<'_>) -> Suggestion {
         warnings: Vec::new(),
     };
     let mut names = BTreeSet::new();
-    for (workload, traffic) in traffic(input) {
+    for (workload, traffic) in traffic(input, replies) {
         let selector = &selectors[&(input.namespace, workload.as_str())];
         if selector.is_wide() && !input.denies_by_default {
             let warning = format!(
@@ -160,12 +163,30 @@ pub(super) fn suggest(input: &Input<'_>) -> Suggestion {
     suggestion
 }
 
+/// Gives one name to the Jobs and CronJobs of a namespace that have the same labels, because they are runs of one task.
+fn unite_runs(replies: &mut [OnNode<History>]) {
+    let task = |peer: &Peer| {
+        let is_run = peer.name.starts_with("job/") || peer.name.starts_with("cronjob/");
+        (is_run && !peer.labels.is_empty()).then(|| (peer.namespace.clone(), peer.labels.clone()))
+    };
+    let records = replies.iter_mut().flat_map(|reply| &mut reply.body.records);
+    let mut peers =
+        Vec::from_iter(records.flat_map(|record| [&mut record.flow.from, &mut record.flow.to]));
+    peers.sort_by(|one, other| one.name.cmp(&other.name));
+    let mut names = BTreeMap::new();
+    for peer in peers {
+        if let Some(key) = task(peer) {
+            let first: &String = names.entry(key).or_insert_with(|| peer.name.clone());
+            Arc::make_mut(peer).name.clone_from(first);
+        }
+    }
+}
+
 /// The traffic of each workload of the namespace, by its name.
-fn traffic(input: &Input<'_>) -> BTreeMap<String, Traffic> {
+fn traffic(input: &Input<'_>, mut replies: Vec<OnNode<History>>) -> BTreeMap<String, Traffic> {
     let mut all = BTreeMap::<String, Traffic>::new();
     // A merged flow has only one of a node's addresses.
     let mut node_addresses = BTreeMap::<String, BTreeSet<IpAddr>>::new();
-    let mut replies = input.replies.to_vec();
     for OnNode { body, node } in &mut replies {
         body.records.retain(|record| {
             let flow = &record.flow;
@@ -277,6 +298,15 @@ impl Traffic {
             }
             (None, Some(address)) if other.is_outside() => {
                 others.insert(Other::Outside(address));
+                let note = match direction {
+                    Direction::Ingress => {
+                        "Only the recorded outside clients get in. For a public port, remove its rule's `from`."
+                    }
+                    Direction::Egress => {
+                        "Outside addresses may change. The annotation net.fairlead.io/egress-names allows names."
+                    }
+                };
+                self.notes.insert(note.to_owned());
             }
             (None, Some(_)) => {
                 let addresses = node_addresses.get(&other.name).into_iter().flatten();

@@ -236,6 +236,20 @@ fn selector_outlasts_releases() {
 }
 
 #[test]
+fn runs_of_one_task_share_a_policy() {
+    let [manual, nightly] =
+        ["job/once", "cronjob/backup"].map(|name| workload("shop", name, &[("app", "backup")]));
+    let db = app("db");
+    let calls = [(&manual, &db, "TCP", 80), (&nightly, &db, "TCP", 443)];
+    let suggestion = suggest(&calls);
+    assert_eq!(suggestion.all_warnings().next(), None);
+    let policies = policies(&suggestion);
+    assert_eq!(policies.len(), 2);
+    assert_eq!(policies[0]["metadata"]["name"], "suggested-cronjob-backup");
+    assert!(calls.into_iter().all(|call| passes(&policies, call)));
+}
+
+#[test]
 fn own_node_needs_a_rule_only_if_the_pod_calls_it() {
     let (web, own) = (app("web"), node(1));
     let policies = policies(&suggest(&[
