@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Running, check_contains, check_lives, netctl};
+use cluster_tests::{Running, check_contains, check_lives, netctl, netctl_json};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host};
@@ -103,6 +103,14 @@ pub(super) fn new_pod_starts_slowly(cluster: &mut Cluster) -> Result<()> {
     for way in ways {
         cluster.wait_for(Deadline::seconds(60), "3 % of the requests", || {
             Ok((1.0..20.0).contains(&count(way)?).then_some(()))
+        })?;
+    }
+    for scheduler in ["wrr", "wlc", "sed", "nq"] {
+        annotate(&format!("scheduler={scheduler}"))?;
+        cluster.wait_for(Deadline::seconds(60), scheduler, || {
+            let shown = netctl_json(cluster, "service show hello/inner")?;
+            let is_set = shown.to_string().contains(&format!("\"{scheduler}\""));
+            Ok((is_set && (1.0..20.0).contains(&count("ClusterIP")?)).then_some(()))
         })?;
     }
     check_lives(&before.finish()?, |_| true)?;
