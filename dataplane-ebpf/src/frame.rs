@@ -2,7 +2,7 @@
 
 use aya_ebpf::EbpfContext;
 use aya_ebpf::bindings::xdp_action::{XDP_DROP, XDP_PASS, XDP_TX};
-use aya_ebpf::bindings::{__sk_buff, TC_ACT_OK, TC_ACT_STOLEN, xdp_md};
+use aya_ebpf::bindings::{__sk_buff, TC_ACT_OK, TC_ACT_SHOT, xdp_md};
 use aya_ebpf::helpers::{
     bpf_skb_change_tail, bpf_skb_load_bytes, bpf_xdp_adjust_tail, bpf_xdp_get_buff_len,
     bpf_xdp_load_bytes,
@@ -220,7 +220,8 @@ impl Frame for XdpContext {
 impl Frame for TcContext {
     const IS_XDP: bool = false;
     const PASS: u32 = TC_ACT_OK as u32;
-    const CONSUMED: u32 = TC_ACT_STOLEN as u32;
+    // TCX does not know `TC_ACT_STOLEN`, and would pass such a packet on to the stack.
+    const CONSUMED: u32 = TC_ACT_SHOT as u32;
 
     #[inline(always)]
     fn start(&self) -> usize {

@@ -3,7 +3,7 @@
 //! The agent asks the control plane to wake the service. It then runs [`release`] on each frame, which enters again
 //! at the hook where it came in. A frame thus meets the guards and the policies like any other.
 
-use aya_ebpf::bindings::{__sk_buff, BPF_F_INGRESS, BPF_NOEXIST, TC_ACT_SHOT, TC_ACT_STOLEN};
+use aya_ebpf::bindings::{__sk_buff, BPF_F_INGRESS, BPF_NOEXIST, TC_ACT_SHOT};
 use aya_ebpf::helpers::{bpf_clone_redirect, bpf_ktime_get_ns};
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::hold::{
@@ -88,7 +88,7 @@ fn try_keep(
     let count = ask_to_wake(&key.service).ok_or(DropReason::HoldFull)?;
     if HELD.get_ptr(&key).is_some() {
         stats::count(Counter::HeldAlready);
-        return Ok(Stage::Done.with(TC_ACT_STOLEN as u32));
+        return Ok(Stage::Done.with(TcContext::CONSUMED));
     }
     // SAFETY: the pointer is to a live map element.
     if unsafe { *count } >= PER_SERVICE_MAX {
@@ -102,7 +102,7 @@ fn try_keep(
     // The agent may have emptied the maps since `ask_to_wake`.
     let _ = WAKES.output::<u32>(&key.service, 0);
     stats::count(Counter::Held);
-    Ok(Stage::Done.with(TC_ACT_STOLEN as u32))
+    Ok(Stage::Done.with(TcContext::CONSUMED))
 }
 
 /// The service's element of `held_counts`. It wakes the service even if the packet cannot be held.
@@ -171,7 +171,7 @@ pub fn release(ctx: &TcContext) -> i32 {
         return TC_ACT_SHOT;
     }
     stats::count(Counter::HeldDelivered);
-    TC_ACT_STOLEN
+    TcContext::CONSUMED as i32
 }
 
 /// Sends a packet of the node's own processes for a ClusterIP to the uplink's ingress, which balances it.

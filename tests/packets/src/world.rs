@@ -69,8 +69,7 @@ pub enum Verdict {
     Transmit,
     /// Given to another interface: `TC_ACT_REDIRECT`.
     Redirect,
-    /// Consumed by the program, as the reply to a probe is: an `XDP_DROP` that counts as no drop, or
-    /// `TC_ACT_STOLEN`.
+    /// Consumed by the program, as the reply to a probe or a held packet is. It counts as no drop.
     TakenIn,
     /// Dropped, for the one reason whose counter moved.
     Drop(DropReason),
@@ -226,7 +225,7 @@ impl World {
         frame: &[u8],
     ) -> Outcome {
         let before = self.drops();
-        let received = self.counter(Counter::ProbeReplyReceived);
+        let taken_in = self.taken_in();
         let mut out = vec![0; frame.len() + 256];
         let options = TestRunOptions {
             data_in: Some(frame),
@@ -253,8 +252,7 @@ impl World {
             .filter(|reason| after[*reason as usize] != before[*reason as usize])
             .collect();
         let verdict = match (result.return_value, is_xdp) {
-            (1, true) if self.counter(Counter::ProbeReplyReceived) > received => Verdict::TakenIn,
-            (4, false) => Verdict::TakenIn,
+            (1, true) | (2, false) if self.taken_in() > taken_in => Verdict::TakenIn,
             (1, true) | (2, false) => Verdict::Drop(*moved.first().expect("drops are counted")),
             (2, true) | (0, false) => Verdict::Pass,
             (3, true) => Verdict::Transmit,
@@ -270,6 +268,16 @@ impl World {
             verdict,
             frame: out,
         }
+    }
+
+    fn taken_in(&self) -> u64 {
+        let counters = [
+            Counter::ProbeReplyReceived,
+            Counter::Held,
+            Counter::HeldAlready,
+            Counter::HeldDelivered,
+        ];
+        counters.into_iter().map(|one| self.counter(one)).sum()
     }
 
     /// Runs a TC program on a packet and ignores the result. Floods use this.
