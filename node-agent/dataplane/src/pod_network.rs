@@ -259,6 +259,7 @@ impl PodNetwork {
 
     /// Brings the host's end up and routes the pod's addresses to it: from here on packets flow.
     pub async fn raise(&self, pod: &PodLink) -> Result<(), Error> {
+        sctp::send_whole_through(&pod.host.name);
         let own = self.own_of(&self.netlink.addresses().await?);
         for fact in host_side::wanted(pod, self.mtu(), &own) {
             self.establish(&fact).await?;

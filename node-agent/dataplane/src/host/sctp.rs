@@ -1,5 +1,5 @@
 //! Keeps SCTP's offloads away from the programs. The kernel refuses to encapsulate an SCTP packet
-//! that is still to be segmented (`bpf_skb_net_grow` in net/core/filter.c).
+//! that is still to be segmented (`bpf_skb_net_grow` in net/core/filter.c). Pulling its headers damages its first segment.
 
 use std::path::Path;
 
@@ -13,11 +13,11 @@ pub(crate) fn send_whole_from_pod() {
     turn_off(POD_LINK, &[SEGMENTATION, "tx-checksum-sctp"]);
 }
 
-/// Makes the node's SCTP sockets send single packets through an uplink. TC runs before any
+/// Makes the node's SCTP sockets send single packets through an uplink or to a pod. TC runs before any
 /// segmentation there, so the sockets must not count on GSO. TCP ignores that feature
 /// (`sk_setup_caps` in net/core/sock.c).
-pub(crate) fn send_whole_through(uplink: &str) {
-    turn_off(uplink, &[SEGMENTATION, "tx-generic-segmentation"]);
+pub(crate) fn send_whole_through(interface: &str) {
+    turn_off(interface, &[SEGMENTATION, "tx-generic-segmentation"]);
 }
 
 /// Whether the kernel has loaded SCTP. It does so for the first such socket.
@@ -30,7 +30,7 @@ fn turn_off(interface: &str, features: &[&str]) {
         tracing::warn!(
             interface,
             %error,
-            "large SCTP messages to other nodes may be lost: turn {} off with `ethtool -K`",
+            "large SCTP messages may be lost: turn {} off with `ethtool -K`",
             features.join(" and ")
         );
     }
