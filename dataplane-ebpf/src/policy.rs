@@ -11,6 +11,7 @@
 //! [`recognize`] finds the flow and its entry, then [`evaluate`] looks for a rule. A pod without
 //! policies pays for one flag test. [`tiers`] decides for subjects with cluster rules, names or audit mode.
 
+mod memo;
 mod tiers;
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY, BPF_F_CURRENT_NETNS, BPF_NOEXIST, bpf_sock_tuple};

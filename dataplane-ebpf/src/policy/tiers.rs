@@ -11,14 +11,15 @@ use fairlead_dataplane_common::tiers::{
     VIEW_EGRESS, Value,
 };
 use fairlead_dataplane_common::{
-    Address, BEGUN_BY_PEER, DropReason, EndpointKey, ROUTE_LOCAL, ROUTE_PODS, RULE_DENIED, RuleKey,
-    SubjectEntry, identity_words, named, protocol,
+    Address, BEGUN_BY_PEER, DropReason, EndpointKey, ROUTE_LOCAL, ROUTE_PODS, ROUTE_SERVICES,
+    RULE_DENIED, RuleKey, SubjectEntry, history, identity_of, identity_words, named, protocol,
 };
 
-use super::{BACKEND, KNOWN, MAY_PICK, MIDWAY, RECORD, count, identity, is_for_cluster_ip};
-use crate::maps::{POLICY_FLOWS, POLICY_TIERS};
+use super::memo::{Memo, Question};
+use super::{BACKEND, KNOWN, MAY_PICK, MIDWAY, RECORD, count, identity};
+use crate::maps::{EPOCHS, POLICY_FLOWS, POLICY_TIERS};
 use crate::verdict::{Pack, Packed};
-use crate::{kernel, lookup, observe, scratch, track};
+use crate::{kernel, lookup, observe, scratch, sctp, track};
 
 /// A result of [`judge`] that is no tag: the rules must decide on a backend of the flow's ClusterIP.
 pub(super) const PICK: u32 = TAG_MASK + 1;
@@ -48,6 +49,7 @@ pub(crate) struct Inquiry {
     /// The tag of the first name that matches, or 0.
     tag: u32,
     best: Value,
+    memo: Memo,
 }
 
 /// Decides on the saved flow with `peer` at its other end. The lowest bit of `request` names the initiator.
@@ -91,10 +93,20 @@ fn try_judge(
     };
     inquiry.ports = tiers::ports(flow.protocol, port_be);
     inquiry.is_backend = request & BACKEND;
-    if prepare(inquiry, request) == PICK {
+    // A rule may deny the backend, so a service's address alone allows nothing.
+    if prepare(inquiry, request) == PICK
+        || request & BACKEND == 0 && may_pick(request) && sctp::is_for_service(flow)
+    {
         return Ok(PICK);
     }
-    if decide(inquiry, view) == DENY {
+    // The other requests have further inputs, and are rare.
+    let is_plain =
+        request & (BACKEND | KNOWN | MIDWAY) == 0 && inquiry.flags & SUBJECT_AUDITED == 0;
+    let verdict = match is_plain {
+        true => recall_or_decide(inquiry, view, subject.revision),
+        false => decide(inquiry, view),
+    };
+    if verdict == DENY {
         if request & BACKEND != 0 && may_pick(request) {
             return Ok(PICK);
         }
@@ -137,12 +149,12 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
     inquiry.is_pod = 1;
     if let Some(identity) = identity(flow, &inquiry.peer.address) {
         inquiry.identity = identity;
-    } else if request & BACKEND == 0 && may_pick(request) && is_for_cluster_ip(flow) {
-        // A rule may deny the backend, so the ClusterIP alone allows nothing.
-        return PICK;
     } else {
-        let route = lookup::route(flow.vpc, inquiry.peer.address);
-        let is_pod = route.is_some_and(|route| matches!(route.kind, ROUTE_LOCAL | ROUTE_PODS));
+        let kind = lookup::route(flow.vpc, inquiry.peer.address).map(|route| route.kind);
+        if kind == Some(ROUTE_SERVICES) && request & BACKEND == 0 && may_pick(request) {
+            return PICK;
+        }
+        let is_pod = matches!(kind, Some(ROUTE_LOCAL | ROUTE_PODS));
         inquiry.is_pod = (is_pod && (flow.vpc == 0 || !super::is_from_outside(flow))).into();
         inquiry.identity = identity_words(UNKNOWN_POD);
     }
@@ -159,6 +171,33 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
         inquiry.former_tag = unsafe { (*entry).seen_ns } as u32 & TAG_MASK;
     }
     0
+}
+
+/// [`decide`], unless this CPU has just allowed the same. Denials are not kept, because a name may resolve at any time.
+#[inline(always)]
+fn recall_or_decide(inquiry: &mut Inquiry, view: u32, revision: u32) -> u32 {
+    let epoch = EPOCHS.get(0).copied().unwrap_or(0);
+    // The last byte of `ports` is 0.
+    let ports = inquiry.ports | u32::from_ne_bytes([0, 0, 0, (view | inquiry.is_pod << 2) as u8]);
+    inquiry.memo.question = Question {
+        address: history::words_of(&inquiry.peer.address),
+        identities: [
+            identity_of(inquiry.key.data.subject),
+            identity_of(inquiry.identity),
+        ],
+        flow: identity_of([inquiry.peer.vpc, ports]),
+        rules: identity_of([revision, inquiry.flags]),
+        time: identity_of([epoch, inquiry.now]),
+    };
+    if let Some(entry) = inquiry.memo.find() {
+        (inquiry.best, inquiry.tag) = (entry.best, entry.tag);
+        return ACCEPT;
+    }
+    if decide(inquiry, view) == DENY {
+        return DENY;
+    }
+    inquiry.memo.keep(&inquiry.best, inquiry.tag);
+    ACCEPT
 }
 
 /// Finds the first matches of one view. Returns [`ACCEPT`] or [`DENY`].
