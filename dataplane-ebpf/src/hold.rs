@@ -69,14 +69,17 @@ fn try_keep(
         return Ok(Stage::Reset.into());
     } else if packet.flow.protocol == protocol::TCP {
         // With cookies, the segment after the SYN opens the connection.
-        let may_open = service.flags & SERVICE_COOKIES != 0 && packet.tcp_flags & Tcp::RST == 0;
-        if packet.shape != Shape::Ports || !packet.opens && !may_open {
+        let may_open = service.flags & SERVICE_COOKIES != 0;
+        // A retransmitted SYN may take another path. The node of the first may deliver it while this one still holds.
+        let is_waking = HELD_COUNTS.get_ptr(&service.id).is_some();
+        let waits = packet.opens || packet.tcp_flags & Tcp::RST == 0 && (may_open || is_waking);
+        if packet.shape != Shape::Ports || !waits {
             return Ok(Stage::Reset.into());
         }
         let tcp: Tcp = read!(ctx, packet.family.transport());
         hash::wide(&lookup::config()?.seed, &packet.flow)
             ^ u64::from(tcp.sequence) << 8
-            ^ u64::from(packet.tcp_flags & Tcp::PSH)
+            ^ u64::from(packet.tcp_flags & (Tcp::PSH | Tcp::SYN))
     } else {
         u64::from(kernel::random()) << 32 | u64::from(kernel::random())
     };

@@ -61,6 +61,19 @@ fn syn_is_held_once_and_reaches_the_backend_later() {
 }
 
 #[test]
+fn handshake_that_another_node_has_begun_waits_with_its_syn() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    let slot = world.add(&asleep(protocol::TCP, 0));
+    let sent = [SYN, ACK].map(|flags| Client::V4.tcp(1, PORT, flags));
+    for segment in &sent {
+        assert_eq!(world.run(IN, segment).verdict, Verdict::TakenIn);
+    }
+    assert_eq!(take_frames(&mut world, slot), sent);
+}
+
+#[test]
 fn datagrams_are_held_in_order_also_if_their_flow_is_known() {
     let Some(mut world) = World::open() else {
         return;
