@@ -28,7 +28,7 @@ pub fn is_backend(flow: &FlowKey, backend: &BackendEntry) -> bool {
 pub fn receive_directly(ctx: &TcContext, flow: &FlowKey) -> Result<(), DropReason> {
     let may_begin = match flow.protocol {
         protocol::TCP => has_syn(ctx)?,
-        other => other == protocol::UDP || sctp::is(other),
+        other => other == protocol::UDP || sctp::is(other) && sctp::is_init(ctx)?,
     };
     if may_begin {
         reply::forget(&flow.reversed());

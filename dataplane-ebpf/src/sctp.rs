@@ -19,7 +19,7 @@ use fairlead_dataplane_common::{
 };
 
 use crate::frame::{Frame, read};
-use crate::header::{Ethernet, Ipv4, Ipv6, NETWORK, Tcp};
+use crate::header::{Ethernet, Ipv4, Ipv6, NETWORK, Sctp, Tcp};
 use crate::parse::{self, Family};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
@@ -29,6 +29,9 @@ use crate::{host, inter_node, kernel, lookup};
 /// A packet that has turned round is a pod frame of this node id, which no node has. In place of the VPC it has 0, or
 /// the length that would fit if the packet is too big.
 const TURNED_ROUND: u32 = 0;
+
+/// The type of the chunk that opens an association.
+const INIT: u32 = 1;
 
 /// Whether a protocol that is neither TCP nor UDP is SCTP.
 ///
@@ -50,7 +53,6 @@ pub fn tcp_flags(chunk: u8) -> u8 {
     const fn at(chunk: u32, flag: u8) -> u64 {
         (flag as u64) << (4 * chunk)
     }
-    const INIT: u32 = 1;
     /// Four bits for each of the first 16 types.
     const TABLE: u64 = at(0, Tcp::PSH) // DATA
         | at(INIT, Tcp::SYN)
@@ -118,10 +120,9 @@ fn try_turn_round(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(kernel::redirect_to_ingress(ifindex))
 }
 
-/// If the node's own SCTP packet is too big for the tunnel to a pod, turns it round for an ICMP error. Otherwise
-/// returns [`Next::PASS`]. SCTP has no MSS by which the pod could have asked for smaller packets.
+/// Whether SCTP follows the IP header. An ICMP error's saved flow has the protocol of its quote.
 #[inline(always)]
-pub fn check_size(ctx: &TcContext, family: Family) -> Result<Next, DropReason> {
+fn is_carried(ctx: &TcContext, family: Family) -> Result<bool, DropReason> {
     let carried = match family {
         Family::V4 => {
             let ip: Ipv4 = read!(ctx, NETWORK);
@@ -132,7 +133,27 @@ pub fn check_size(ctx: &TcContext, family: Family) -> Result<Next, DropReason> {
             ip.next_header
         }
     };
-    if carried != protocol::SCTP {
+    Ok(carried == protocol::SCTP)
+}
+
+/// Whether the packet is an INIT. The result is arbitrary for a later fragment.
+#[inline(always)]
+pub fn is_init(ctx: &TcContext) -> Result<bool, DropReason> {
+    let Some(family) = Family::of(ctx.ethertype()?) else {
+        return Ok(false);
+    };
+    if !is_carried(ctx, family)? {
+        return Ok(false);
+    }
+    let start: Sctp = read!(ctx, family.transport(), else return Ok(false));
+    Ok(u32::from(start.chunk) == INIT)
+}
+
+/// If the node's own SCTP packet is too big for the tunnel to a pod, turns it round for an ICMP error. Otherwise
+/// returns [`Next::PASS`]. SCTP has no MSS by which the pod could have asked for smaller packets.
+#[inline(always)]
+pub fn check_size(ctx: &TcContext, family: Family) -> Result<Next, DropReason> {
+    if !is_carried(ctx, family)? {
         return Ok(Next::PASS);
     }
     cold_path();

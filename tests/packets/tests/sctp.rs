@@ -257,9 +257,40 @@ fn turned_round(world: &mut World, frame: &[u8]) -> Vec<u8> {
     outcome.frame
 }
 
+/// Makes the node itself the only backend of the service in `slot`.
+fn move_to_host(world: &mut World, slot: u32) {
+    const THIS_HOST: u32 = 20;
+    let on_host = BackendEntry {
+        address: NODE_1.into(),
+        id: 100 + THIS_HOST,
+        ..world.backend(HERE)
+    };
+    world.set_backend(THIS_HOST, on_host);
+    world.change(slot, &service(&[THIS_HOST]));
+}
+
+#[test]
+fn only_a_direct_init_ends_the_translation_of_a_hosts_replies() {
+    let Some((mut world, slot)) = world(&service(&[HERE])) else {
+        return;
+    };
+    move_to_host(&mut world, slot);
+    let (client, host) = (at(CLIENT, 5000), at(NODE_1, PORT));
+    let init = from_outside(5000, Chunk::Init);
+    assert_sent(&mut world, IN, &init, [client, host]);
+    let reply = packet(host, client, Chunk::Data);
+    for (received, source) in [
+        (dual::error(Kind::TooBig, client, host, &reply), VIP),
+        (packet(client, host, Chunk::Heartbeat), VIP),
+        (packet(client, host, Chunk::Init), NODE_1),
+    ] {
+        assert_eq!(world.run(IN, &received).verdict, Pass);
+        assert_sent(&mut world, OUT, &reply, [at(source, PORT), client]);
+    }
+}
+
 #[test]
 fn nodes_own_packet_turns_round_and_is_balanced() {
-    const THIS_HOST: u32 = 20;
     for address in [CLUSTER_IP, VIP] {
         let Some((mut world, slot)) = world(&service(&[ON_NODE_2])) else {
             return;
@@ -275,13 +306,7 @@ fn nodes_own_packet_turns_round_and_is_balanced() {
         let frame = init(&mut world, 5001);
         assert_sent(&mut world, IN, &frame, [at(NODE_1, 5001), at(POD_1, PORT)]);
 
-        let on_host = BackendEntry {
-            address: NODE_1.into(),
-            id: 100 + THIS_HOST,
-            ..world.backend(HERE)
-        };
-        world.set_backend(THIS_HOST, on_host);
-        world.change(slot, &service(&[THIS_HOST]));
+        move_to_host(&mut world, slot);
         let (frame, seen) = (init(&mut world, 5002), at(address, 5002));
         assert_sent(&mut world, IN, &frame, [seen, at(NODE_1, PORT)]);
         let reply = turned_round(&mut world, &packet((NODE_1, PORT), seen, Chunk::InitAck));

@@ -12,9 +12,9 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use fairlead_dataplane::{Config, Dataplane, Tc};
 use fairlead_dataplane_common::protocol::SCTP;
 use fairlead_plan::capacity::Capacities;
@@ -234,39 +234,48 @@ fn every_path(node: &Node, client: &NetNs, family: Family) -> Result<Vec<Associa
         ("a node", &node.host, family.host(1), &inside),
         ("the outside", client, family.host(CLIENT), &inside[3..4]),
     ];
-    let mut kept = Vec::new();
+    let (mut kept, mut failures) = (Vec::new(), Vec::new());
     for (who, netns, from, targets) in clients {
         for &(address, port, servers) in targets {
-            let (to, began) = (SocketAddr::new(address, port), Instant::now());
-            let mut missing = BTreeSet::from_iter(servers);
-            for _ in 0..40 {
-                let opened = Association::open(netns, from, to, TIMEOUT);
-                let mut association = opened.with_context(|| format!("connect {who} to {to}"))?;
-                let Association { server, seen, .. } = association;
-                // A client that is its own backend sees the service's address.
-                let expected = if server == from { address } else { from };
-                ensure!(seen == expected, "{server} saw {who} as {seen}");
-                if missing.remove(&server) {
-                    let echoed = association.echo();
-                    echoed
-                        .with_context(|| format!("send from {who} to {to}, which is {server}"))?;
-                    kept.push(association);
+            let to = SocketAddr::new(address, port);
+            match reach_each(netns, from, to, servers) {
+                Ok(associations) => {
+                    println!("{who} reaches {to}");
+                    kept.extend(associations);
                 }
-                if missing.is_empty() {
-                    break;
-                }
+                Err(error) => failures.push(format!("{who} to {to}: {error:#}")),
             }
-            ensure!(
-                missing.is_empty(),
-                "{who} never reached {missing:?} at {to}"
-            );
-            println!(
-                "{who} reaches {to} in {:.1} s",
-                began.elapsed().as_secs_f32()
-            );
         }
     }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(kept)
+}
+
+/// Connects until each of `servers` has answered and echoed a message. Returns one association with each.
+fn reach_each(
+    netns: &NetNsHandle,
+    from: IpAddr,
+    to: SocketAddr,
+    servers: &[IpAddr],
+) -> Result<Vec<Association>> {
+    let mut missing = BTreeSet::from_iter(servers);
+    let mut kept = Vec::new();
+    for _ in 0..40 {
+        let mut association = Association::open(netns, from, to, TIMEOUT).context("connect")?;
+        let Association { server, seen, .. } = association;
+        // A client that is its own backend sees the service's address.
+        let expected = if server == from { to.ip() } else { from };
+        ensure!(seen == expected, "{server} saw the client as {seen}");
+        if missing.remove(&server) {
+            let echoed = association.echo();
+            echoed.with_context(|| format!("send to {server}"))?;
+            kept.push(association);
+        }
+        if missing.is_empty() {
+            return Ok(kept);
+        }
+    }
+    bail!("{missing:?} never answered")
 }
 
 /// Makes a host on a link of its own to the router.
