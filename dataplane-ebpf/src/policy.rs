@@ -463,8 +463,16 @@ fn record_flow(
         begun_by,
         seen_ns: with_tag(kernel::coarse_ns(), tag),
     };
-    // An LRU map evicts when full. If the insert still fails, the next packet is evaluated again.
-    let _ = POLICY_FLOWS.insert(&*track::current_flow()?, &flow, u64::from(BPF_ANY));
+    let key = &*track::current_flow()?;
+    // A busy client reuses its ports, and an insert costs several lookups.
+    if let Some(entry) = POLICY_FLOWS.get_ptr_mut(key) {
+        // SAFETY: the kernel keeps a removed element readable until the program has ended. A racing CPU may
+        // read a mixture of both entries, and each allows the flow.
+        unsafe { *entry = flow };
+    } else {
+        // An LRU map evicts when full. If the insert still fails, the next packet is evaluated again.
+        let _ = POLICY_FLOWS.insert(key, &flow, u64::from(BPF_ANY));
+    }
     Ok(())
 }
 

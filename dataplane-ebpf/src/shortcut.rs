@@ -106,6 +106,10 @@ fn follow(ctx: &TcContext, direction: Direction) -> Result<Next, DropReason> {
     let Some(mut packet) = direction.packet(ctx) else {
         return Ok(Next::PASS);
     };
+    // A SYN's MSS may need clamping, and policies decide on each new connection.
+    if packet.tcp_flags & Tcp::SYN != 0 {
+        return Ok(Next::PASS);
+    }
     let Some(slot) = direction.slot(&packet.flow) else {
         return Ok(Next::PASS);
     };
@@ -203,15 +207,14 @@ fn record(ctx: &TcContext, direction: Direction, to: Option<Target>) -> Option<(
     Some(())
 }
 
-/// Whether a packet may take a shortcut. It must have ports and be no SYN, whose MSS may need
-/// clamping.
+/// Whether a packet may leave a shortcut. A SYN may, so only the first packet in each direction takes the full path.
 #[inline(always)]
 pub fn applies_to(packet: &Packet) -> bool {
-    packet.shape == Shape::Ports && packet.tcp_flags & Tcp::SYN == 0
+    packet.shape == Shape::Ports
 }
 
 impl Direction {
-    /// Parses the packet if it may take a shortcut. The flow's `vpc` holds the packet's origin
+    /// Parses the packet if its flow may have a shortcut. The flow's `vpc` holds the packet's origin
     /// instead, so that one sender cannot use another's shortcut.
     #[inline(always)]
     fn packet(self, ctx: &TcContext) -> Option<Packet> {
