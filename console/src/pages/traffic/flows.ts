@@ -85,8 +85,7 @@ export function merged(records: FlowRecord[]): Flow[] {
     const isAllAudited = auditing.length > 0 && allowed('packets') === 0;
     return [
       ...describe('audited', (counter) =>
-        Math.max(...ends.map((end) => sum(end, 'audited')(counter))),
-      ),
+        Math.max(...ends.map((end) => sum(end, 'audited')(counter)))),
       ...(isAllRefused || isAllAudited ? [] : describe('allowed', allowed)),
       ...describe('denied', (counter) => kept(counter) + refused(counter)),
     ];
