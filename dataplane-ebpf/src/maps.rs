@@ -296,8 +296,7 @@ pub static HELD: HashMap<HeldKey, HeldPacket> =
 
 /// A service that should wake to its number of packets in `held`.
 #[map(name = "held_counts")]
-pub static HELD_COUNTS: HashMap<u32, u32> =
-    HashMap::with_max_entries(SLEEPERS_MAX, BPF_F_NO_PREALLOC);
+pub static HELD_COUNTS: HashMap<u32, u32> = HashMap::with_max_entries(HELD_MAX, BPF_F_NO_PREALLOC);
 
 /// Rouses the agent when `held` or `held_counts` grows.
 #[map(name = "wakes")]

@@ -185,7 +185,7 @@ impl Tables {
             probes: open(ebpf, maps::PROBES, maps::NODES_MAX)?,
             sleepers: open(ebpf, maps::SLEEPERS, maps::SLEEPERS_MAX)?,
             held: open(ebpf, maps::HELD, maps::HELD_MAX)?,
-            held_counts: open(ebpf, maps::HELD_COUNTS, maps::SLEEPERS_MAX)?,
+            held_counts: open(ebpf, maps::HELD_COUNTS, maps::HELD_MAX)?,
             backend_stats: open(ebpf, maps::BACKEND_STATS, ANY_SIZE)?,
             requests: open(ebpf, maps::REQUESTS, ANY_SIZE)?,
             service_drops: open(ebpf, maps::SERVICE_DROPS, maps::SERVICE_DROPS_MAX)?,
