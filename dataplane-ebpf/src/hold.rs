@@ -98,7 +98,7 @@ fn try_keep(
         return Err(DropReason::HoldFull);
     }
     let held = copy(ctx, packet, outer)?;
-    HELD.insert(&key, &*held, u64::from(BPF_NOEXIST))
+    HELD.insert(&key, held, u64::from(BPF_NOEXIST))
         .map_err(|_| DropReason::HoldFull)?;
     // SAFETY: as above, and the word is aligned.
     unsafe { atomic::fetch_add(count, 1) };
@@ -200,7 +200,7 @@ fn try_turn_around(ctx: &TcContext) -> Result<Next, DropReason> {
 
 /// Whether the packet has come by [`turn_around`].
 #[inline(always)]
-pub fn is_from_host(skb: *mut __sk_buff) -> bool {
+pub(crate) fn is_from_host(skb: *mut __sk_buff) -> bool {
     // SAFETY: the context is the program's own.
     unsafe { (*skb).mark == MARK_FROM_HOST }
 }
