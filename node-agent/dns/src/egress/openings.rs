@@ -43,7 +43,7 @@ impl From<MapError> for Shortage {
 struct Lapsed {
     /// The tick at which its last lease ended.
     since: u32,
-    /// That lease's name.
+    /// The name of its last lease.
     name: Option<Arc<str>>,
 }
 
@@ -224,7 +224,7 @@ fn arrange(leased: &Slots, held: &Slots, patterns: &Patterns, now: u32) -> Slots
     all.into_iter().take(SLOTS).collect()
 }
 
-/// Of places with the ticks at which they lapsed, those that are too old, or the oldest beyond `count_max`.
+/// Returns the places that lapsed too long ago, or the oldest beyond `count_max`. `all` has the tick at which each lapsed.
 fn to_forget(mut all: Vec<(u32, Place)>, count_max: usize, now: u32) -> Vec<Place> {
     let is_old = |(since, _): &&(u32, Place)| now.saturating_sub(*since) > LAPSED_TICKS;
     let count = all.iter().filter(is_old).count();

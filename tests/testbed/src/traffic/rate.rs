@@ -22,7 +22,7 @@ const HELLO: &[u8] = b"hello";
 /// Above this rate the kernel splits a large write into datagrams, because a call for each would take a whole CPU.
 const BATCHED_BITS_MIN: u64 = 200_000_000;
 
-/// What is sent.
+/// The protocol of the traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
     /// One stream, as fast as it goes.
@@ -42,7 +42,7 @@ pub struct Rate<'a> {
     pub to: SocketAddr,
     /// Whether the server sends. Otherwise the client does.
     pub is_download: bool,
-    /// What is sent.
+    /// The protocol of the traffic.
     pub transport: Transport,
     /// The expected rate, in bits per second.
     pub expected: u64,
