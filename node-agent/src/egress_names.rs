@@ -1,8 +1,12 @@
 //! Tells the DNS the names in egress rules, and reports the addresses that it has no space for.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
-use fairlead_plan::{desired::Changes, policies::names};
+use fairlead_dns::NamePatterns;
+use fairlead_plan::{
+    desired::{Changes, Desired, Tier},
+    policies::names,
+};
 use fairlead_proto::node::{Event, SubjectPolicy};
 
 use crate::{node, work::Node};
@@ -22,13 +26,7 @@ impl Node {
         let Some(applied) = self.dataplane.applied() else {
             return;
         };
-        let mut ids = names::patterns(&applied);
-        for name in sent {
-            if !ids.contains_key(name) {
-                ids.insert(name.clone(), names::id(&applied.seed, name));
-            }
-        }
-        self.dns.set_patterns(ids).await;
+        self.dns.set_patterns(patterns(&applied, sent)).await;
     }
 
     /// Leaves the DNS with just the names of the rules in force, after `changes` were applied.
@@ -36,7 +34,7 @@ impl Node {
         if (changes.is_whole || !changes.policies.is_empty())
             && let Some(applied) = self.dataplane.applied()
         {
-            self.dns.set_patterns(names::patterns(&applied)).await;
+            self.dns.set_patterns(patterns(&applied, Vec::new())).await;
         }
     }
 
@@ -59,9 +57,83 @@ impl Node {
     }
 }
 
-fn names_of(subject: &SubjectPolicy) -> Vec<&String> {
-    let both = [Some(subject), subject.audited.as_deref()];
-    let tiers = both.into_iter().flatten();
-    let tiers = tiers.flat_map(|one| [&one.admin_egress, &one.egress, &one.baseline_egress]);
-    tiers.flatten().flat_map(|rule| &rule.names).collect()
+/// A pattern, and its owner if the rule is enforced. A rule in audit mode must take no slot from an enforced one.
+type Named<'a> = (&'a str, Option<&'a str>);
+
+/// The patterns of the rules in force, and `more`.
+fn patterns<'a>(applied: &'a Desired, more: Vec<Named<'a>>) -> NamePatterns {
+    let mut all = HashSet::<Named<'a>>::from_iter(more);
+    for subject in applied.subjects.values() {
+        for rule in &subject.rules {
+            let owner = Some(owner(rule.tier, &rule.policy));
+            all.extend(rule.names().iter().map(|name| (name.as_str(), owner)));
+        }
+        let audited = subject.audited.iter().flat_map(|audited| audited.names());
+        all.extend(audited.map(|name| (name, None)));
+    }
+    let mut patterns = NamePatterns::default();
+    for (name, owner) in all {
+        let id = patterns.ids.entry(name.to_owned());
+        let id = *id.or_insert_with(|| names::id(&applied.seed, name));
+        let owners = patterns.owners.entry(id).or_default();
+        owners.extend(owner.map(str::to_owned));
+    }
+    patterns
+}
+
+fn names_of(subject: &SubjectPolicy) -> Vec<Named<'_>> {
+    let mut all = Vec::new();
+    for (tier, rules) in [
+        (Tier::Admin, &subject.admin_egress),
+        (Tier::Namespace, &subject.egress),
+        (Tier::Baseline, &subject.baseline_egress),
+    ] {
+        for rule in rules {
+            let owner = Some(owner(tier, &rule.policy));
+            all.extend(rule.names.iter().map(|name| (name.as_str(), owner)));
+        }
+    }
+    let audited = subject.audited.as_deref().into_iter().flat_map(names_of);
+    all.extend(audited.map(|(name, _)| (name, None)));
+    all
+}
+
+/// The control plane calls a namespace's policy `NAMESPACE/NAME`.
+fn owner(tier: Tier, policy: &str) -> &str {
+    match (tier, policy.split_once('/')) {
+        (Tier::Namespace, Some((namespace, _))) => namespace,
+        _ => NamePatterns::CLUSTER,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_proto::node::PolicyRule;
+
+    use super::*;
+
+    #[test]
+    fn only_enforced_rules_own_their_patterns() {
+        let rule = |policy: &str, name: &str| PolicyRule {
+            policy: policy.to_owned(),
+            names: vec![name.to_owned()],
+            ..PolicyRule::default()
+        };
+        let mut subject = SubjectPolicy {
+            admin_egress: vec![rule("outside[a/b]", "both.example")],
+            egress: vec![
+                rule("shop/a", "both.example"),
+                rule("shop/b", "own.example"),
+            ],
+            ..SubjectPolicy::default()
+        };
+        let mut audited = subject.clone();
+        audited.egress.push(rule("shop/c", "tried.example"));
+        subject.audited = Some(Box::new(audited));
+        let found = patterns(&Desired::default(), names_of(&subject));
+        let owners = |name: &str| Vec::from_iter(found.owners[&found.ids[name]].clone());
+        assert_eq!(owners("both.example"), [NamePatterns::CLUSTER, "shop"]);
+        assert_eq!(owners("own.example"), ["shop"]);
+        assert_eq!(owners("tried.example"), [""; 0]);
+    }
 }

@@ -1,6 +1,10 @@
 //! What the control plane wants otherwise than before.
 
-use std::{collections::BTreeMap, mem, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    net::IpAddr,
+};
 
 use fairlead_proto::node::{DataplaneState, Delta, DnsKey, DnsName, DnsNamespace, Parameters};
 
@@ -20,9 +24,22 @@ pub struct Changes {
     /// All clients that are in another VPC than the default one, by the addresses that the node knows
     /// them by; `None` if they are as before. The agent says so, not the control plane.
     pub clients: Option<BTreeMap<IpAddr, u32>>,
-    /// All name patterns of the node's egress rules, with their ids in the maps; `None` if they are as before. They
-    /// come from the agent too.
-    pub patterns: Option<BTreeMap<String, u64>>,
+    /// All name patterns of the node's egress rules; `None` if they are as before. They come from the agent too.
+    pub patterns: Option<NamePatterns>,
+}
+
+/// The name patterns of a node's egress rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NamePatterns {
+    /// Each pattern's id in the maps, by its text.
+    pub ids: BTreeMap<String, u64>,
+    /// The namespaces that enforce each pattern, or [`Self::CLUSTER`], by its id. They share the slots of an address.
+    pub owners: BTreeMap<u64, BTreeSet<String>>,
+}
+
+impl NamePatterns {
+    /// The owner of the patterns in cluster policies.
+    pub const CLUSTER: &str = "";
 }
 
 impl Changes {

@@ -8,6 +8,7 @@ mod ledger;
 mod map;
 mod openings;
 mod patterns;
+mod shares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,10 +27,10 @@ use tokio::sync::Notify;
 
 use self::{
     ledger::Key,
-    openings::Openings,
+    openings::{Loss, Openings},
     patterns::{Patterns, spelling},
 };
-use crate::{Config, cache::TTL_MAX, counters::Counters, upstream::Upstream};
+use crate::{Config, NamePatterns, cache::TTL_MAX, counters::Counters, upstream::Upstream};
 
 const SWEEP_PERIOD: Duration = Duration::from_secs(5);
 
@@ -87,7 +88,7 @@ impl Egress {
     /// patterns' names, and those in the cache. The cache does not know who asked, so those count in all `vpcs`.
     pub(crate) fn set_patterns(
         &self,
-        ids: &BTreeMap<String, u64>,
+        NamePatterns { ids, owners }: &NamePatterns,
         vpcs: &BTreeSet<u32>,
         upstream: &Upstream,
     ) {
@@ -96,6 +97,7 @@ impl Egress {
         new.retain(|_, id| !state.openings.patterns.has(*id));
         let new = Patterns::new(&new);
         state.openings.patterns = Patterns::new(ids);
+        state.openings.owners.clone_from(owners);
         // A query fills the cache before it reads the flag, so either it or the search below finds its answer.
         self.has_patterns.store(!ids.is_empty(), Ordering::SeqCst);
         if new.is_empty() {
@@ -268,16 +270,28 @@ impl State {
 
     fn open(&mut self, key: Key, name: &Arc<str>, until: u32) {
         let (_, address) = key.place;
-        let (counter, shortage) = match (self.openings.open(key, name, until), key.client) {
-            (Ok(Some(lost)), Some(client)) => (
+        let (counter, shortage) = match self.openings.open(key, name, until) {
+            Ok(Some(Loss::Lease {
+                client,
+                address: lost,
+            })) => (
                 Counter::NamesDisplaced,
                 format!(
                     "the client {client} has used up its share of addresses, and has lost {lost} for {address} of \
                      {name}; use narrower wildcards, or a shorter dns_grace_seconds"
                 ),
             ),
-            (Ok(_), _) => return,
-            (Err(why), _) => (
+            Ok(Some(Loss::Slot(pattern))) => {
+                let texts = self.openings.patterns.texts();
+                let lost = texts.get(&pattern).map_or("", String::as_str);
+                let shortage = format!(
+                    "the pattern {lost} has lost {address} to {name}, because its namespace or the cluster's policies \
+                     held more than their share of the address's names; replace some of them by a wildcard"
+                );
+                (Counter::NamesDisplaced, shortage)
+            }
+            Ok(None) => return,
+            Err(why) => (
                 Counter::NamesRefused,
                 format!("connections to {address} of {name} are denied: {why}"),
             ),

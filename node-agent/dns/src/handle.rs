@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use crate::{
-    Changes, ClusterDns, Invalid, check,
+    Changes, ClusterDns, Invalid, NamePatterns, check,
     config::Config,
     process::PROCESS_ARGUMENT,
     protocol::{self, Command, Response},
@@ -60,7 +60,7 @@ struct Names {
     /// Once the agent knows them.
     clients: Option<BTreeMap<IpAddr, u32>>,
     /// Once the agent knows them. Until then the process goes by those that it has kept.
-    patterns: Option<BTreeMap<String, u64>>,
+    patterns: Option<NamePatterns>,
 }
 
 struct Asked {
@@ -125,17 +125,17 @@ impl DnsHandle {
         self.held.changed.notify_one();
     }
 
-    /// Replaces the name patterns of the node's egress rules. Each comes with its id in the maps. If one is new, this
-    /// waits up to a second until the process has opened its known addresses.
-    pub async fn set_patterns(&self, patterns: BTreeMap<String, u64>) {
+    /// Replaces the name patterns of the node's egress rules. If one is new, this waits up to a second until the
+    /// process has opened its known addresses.
+    pub async fn set_patterns(&self, patterns: NamePatterns) {
         let has_new = {
             let mut names = self.held.names();
             let before = names.patterns.replace(patterns.clone());
             if before.as_ref() == Some(&patterns) {
                 return;
             }
-            let before = before.unwrap_or_default();
-            let has_new = patterns.keys().any(|text| !before.contains_key(text));
+            let before = before.unwrap_or_default().ids;
+            let has_new = patterns.ids.keys().any(|text| !before.contains_key(text));
             names.untold.patterns = Some(patterns);
             has_new
         };
@@ -160,7 +160,7 @@ impl DnsHandle {
 
     /// Describes the last address of a pattern that found no space since the previous call.
     pub async fn shortage(&self) -> Option<String> {
-        if self.held.names().patterns.as_ref()?.is_empty() {
+        if self.held.names().patterns.as_ref()?.ids.is_empty() {
             return None;
         }
         let command = Command {

@@ -35,7 +35,7 @@ mod upstream;
 mod view;
 mod zone;
 
-pub use changes::Changes;
+pub use changes::{Changes, NamePatterns};
 pub use check::{ClusterDns, Invalid};
 pub use config::{Config, Listen};
 pub use handle::DnsHandle;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fairlead_proto::node::{DnsKey, DnsName, DnsNamespace, Parameters};
 use prost::Message;
 
-use crate::Changes;
+use crate::{Changes, NamePatterns};
 
 /// What the agent asks for. Each gets a [`Response`]. Field 3 is the supervisor's.
 #[derive(Clone, PartialEq, Message)]
@@ -73,6 +73,35 @@ pub(crate) struct Update {
 pub(crate) struct Patterns {
     #[prost(btree_map = "string, fixed64", tag = "1")]
     pub(crate) ids: BTreeMap<String, u64>,
+    #[prost(btree_map = "fixed64, message", tag = "2")]
+    pub(crate) owners: BTreeMap<u64, Owners>,
+}
+
+/// The owners of one pattern.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Owners {
+    #[prost(string, repeated, tag = "1")]
+    pub(crate) names: Vec<String>,
+}
+
+impl From<NamePatterns> for Patterns {
+    fn from(NamePatterns { ids, owners }: NamePatterns) -> Self {
+        let owners = owners.into_iter().map(|(id, names)| {
+            let names = Vec::from_iter(names);
+            (id, Owners { names })
+        });
+        let owners = owners.collect();
+        Self { ids, owners }
+    }
+}
+
+impl From<Patterns> for NamePatterns {
+    fn from(Patterns { ids, owners }: Patterns) -> Self {
+        let owners = owners.into_iter();
+        let owners = owners.map(|(id, of)| (id, of.names.into_iter().collect()));
+        let owners = owners.collect();
+        Self { ids, owners }
+    }
 }
 
 /// All of them.
@@ -105,7 +134,7 @@ impl From<Changes> for Update {
             is_whole: changes.is_whole,
             parameters: changes.parameters,
             clients,
-            patterns: changes.patterns.map(|ids| Patterns { ids }),
+            patterns: changes.patterns.map(Patterns::from),
             ..Self::default()
         };
         for ((vpc, name), is_there) in changes.namespaces {
@@ -140,7 +169,7 @@ impl From<Update> for Changes {
             is_whole: update.is_whole,
             parameters: update.parameters,
             clients,
-            patterns: update.patterns.map(|patterns| patterns.ids),
+            patterns: update.patterns.map(NamePatterns::from),
             ..Self::default()
         };
         changes.put_namespaces(update.removed_namespaces, false);
@@ -196,10 +225,25 @@ mod tests {
         let mut kept = Changes::from(Update::decode(&earlier[..]).unwrap());
         assert_eq!((kept.namespaces.len(), &kept.patterns), (1, &None));
         assert_eq!(Update::from(kept.clone()).encode_to_vec(), earlier);
-        kept.patterns = Some([("*.example.com".to_owned(), 7)].into());
+        kept.patterns = Some(NamePatterns {
+            ids: [("*.example.com".to_owned(), 7)].into(),
+            owners: [(7, [NamePatterns::CLUSTER, "a"].map(str::to_owned).into())].into(),
+        });
         let later = Update::from(kept.clone()).encode_to_vec();
         assert!(later.starts_with(earlier));
         assert_eq!(Changes::from(Update::decode(&later[..]).unwrap()), kept);
+    }
+
+    #[test]
+    fn file_without_owners_keeps_its_patterns() {
+        // The pattern `a.b` with the id 7.
+        let earlier = b"\x42\x10\x0a\x0e\x0a\x03a.b\x11\x07\0\0\0\0\0\0\0";
+        let kept = Changes::from(Update::decode(&earlier[..]).unwrap());
+        let expected = NamePatterns {
+            ids: [("a.b".to_owned(), 7)].into(),
+            owners: BTreeMap::new(),
+        };
+        assert_eq!(kept.patterns, Some(expected));
     }
 
     #[test]

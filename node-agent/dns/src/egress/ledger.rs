@@ -39,12 +39,12 @@ pub(super) struct Lease {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Granted {
     Yes,
-    /// The client had used up its share, and has lost its oldest lease, which was at this place.
-    Instead(Place),
+    /// This lease has ended for it. It was the oldest of a client that had used up its share.
+    Instead(Key),
     No,
 }
 
-/// All leases. No client's request ends another client's lease.
+/// All leases.
 #[derive(Debug)]
 pub(super) struct Ledger {
     capacity: usize,
@@ -83,10 +83,18 @@ impl Ledger {
                 return Granted::No;
             };
             self.remove(&oldest);
-            granted = Granted::Instead(oldest.place);
+            granted = Granted::Instead(oldest);
         }
         self.insert(key, Some(Arc::clone(name)), until);
         granted
+    }
+
+    /// Ends all leases of a pattern at a place.
+    pub(super) fn revoke(&mut self, place: Place, pattern: u64) {
+        let keys = self.at(place).map(|(key, _)| *key);
+        for key in Vec::from_iter(keys.filter(|key| key.pattern == pattern)) {
+            self.remove(&key);
+        }
     }
 
     /// Takes over the patterns that the map holds at a place, unless leases cover them. Another process wrote those.

@@ -1,6 +1,13 @@
 //! Keeps the map equal to the leases.
 
-use std::{cmp::Reverse, collections::BTreeMap, error::Error, net::IpAddr, path::Path, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    net::IpAddr,
+    path::Path,
+    sync::Arc,
+};
 
 use aya::maps::MapError;
 use fairlead_dataplane_common::{maps::POLICY_NAMES_MAX, named::SLOTS};
@@ -9,6 +16,7 @@ use super::{
     ledger::{Granted, Key, Ledger, Place, Slots},
     map::{self, Map},
     patterns::Patterns,
+    shares,
 };
 
 /// Half of the map is for addresses with leases, and half for lapsed ones. A write therefore always finds space.
@@ -25,7 +33,8 @@ pub(super) enum Shortage {
     )]
     Full,
     #[error(
-        "the address already serves {SLOTS} names of egress rules; replace some of them by a wildcard"
+        "the address already serves {SLOTS} names of egress rules, and the rule's namespace or the cluster's \
+         policies have their share of them; replace some of them by a wildcard"
     )]
     Slots,
     #[error("the map cannot be used ({0}); restart the agent")]
@@ -39,6 +48,14 @@ impl From<MapError> for Shortage {
     }
 }
 
+/// Something that was open, and has made space for a new lease.
+pub(super) enum Loss {
+    /// A client's oldest lease.
+    Lease { client: IpAddr, address: IpAddr },
+    /// The slot of this pattern, at the new lease's address.
+    Slot(u64),
+}
+
 /// An address that has an entry in the map, but no lease.
 struct Lapsed {
     /// The tick at which its last lease ended.
@@ -50,6 +67,8 @@ struct Lapsed {
 /// The addresses that are open for the patterns of egress rules.
 pub(super) struct Openings {
     pub(super) patterns: Patterns,
+    /// See [`NamePatterns::owners`](crate::NamePatterns::owners).
+    pub(super) owners: BTreeMap<u64, BTreeSet<String>>,
     pub(super) ledger: Ledger,
     lapsed: BTreeMap<Place, Lapsed>,
     map: Result<Map, String>,
@@ -59,6 +78,7 @@ impl Default for Openings {
     fn default() -> Self {
         Self {
             patterns: Patterns::default(),
+            owners: BTreeMap::new(),
             ledger: Ledger::new(LEASES_MAX),
             lapsed: BTreeMap::new(),
             map: Err("it is not open".to_owned()),
@@ -113,32 +133,39 @@ impl Openings {
         )
     }
 
-    /// Opens a place for a pattern until the tick `until`. Returns the address that the client lost for it, if any.
+    /// Opens a place for a pattern until the tick `until`.
     pub(super) fn open(
         &mut self,
         key: Key,
         name: &Arc<str>,
         until: u32,
-    ) -> Result<Option<IpAddr>, Shortage> {
+    ) -> Result<Option<Loss>, Shortage> {
         let now = map::now();
         let held = self.adopt(key.place, now)?;
         if until <= now {
             self.recall(key, name, &held, now)?;
             return Ok(None);
         }
-        let leased = self.ledger.slots(key.place);
-        let others = leased.iter().filter(|(pattern, until)| {
-            **pattern != key.pattern && **until > now && self.patterns.has(**pattern)
+        let mut others = self.ledger.slots(key.place);
+        others.retain(|&pattern, until| {
+            pattern != key.pattern && *until > now && self.patterns.has(pattern)
         });
-        if others.count() >= SLOTS {
+        let loser = (others.len() >= SLOTS).then(|| {
+            let others = Vec::from_iter(others.into_keys());
+            shares::loser(&self.owners, &others, key.pattern)
+        });
+        if loser == Some(key.pattern) {
             return Err(Shortage::Slots);
         }
         let lost = match self.ledger.grant(key, name, until) {
             Granted::No => return Err(Shortage::Full),
             Granted::Yes => None,
-            Granted::Instead(place) => Some(place),
+            Granted::Instead(lost) => Some(lost),
         };
-        if let Some(place) = lost.filter(|place| *place != key.place) {
+        if let Some(pattern) = loser {
+            self.ledger.revoke(key.place, pattern);
+        }
+        if let Some(Key { place, .. }) = lost.filter(|lost| lost.place != key.place) {
             let slots = arrange(
                 &self.ledger.slots(place),
                 &Slots::new(),
@@ -148,7 +175,11 @@ impl Openings {
             self.map()?.put(place, &slots)?;
         }
         self.write(key.place, &held, now)?;
-        Ok(lost.map(|(_, address)| address))
+        let lease = lost.and_then(|lost| {
+            let (client, (_, address)) = (lost.client?, lost.place);
+            Some(Loss::Lease { client, address })
+        });
+        Ok(loser.map(Loss::Slot).or(lease))
     }
 
     /// Forgets the leases that have ended, and removes the oldest lapsed entries. The programs compare the time

@@ -8,6 +8,7 @@ use fairlead_dataplane_common::{
     maps::POLICY_NAMES_MAX,
     named::{Patterns, SLOTS, ticks},
 };
+use fairlead_dns::NamePatterns;
 use hickory_proto::rr::{RData, Record, rdata::CNAME};
 use nix::time::ClockId;
 
@@ -118,9 +119,15 @@ impl Site {
     }
 }
 
+/// A pattern's last label stands for its namespace.
 async fn tell(handle: &DnsHandle, patterns: &[&str]) {
-    let texts = patterns.iter().map(ToString::to_string);
-    handle.set_patterns(texts.zip(1..).collect()).await;
+    let mut told = NamePatterns::default();
+    for (text, id) in patterns.iter().zip(1..) {
+        let (_, owner) = text.rsplit_once('.').unwrap();
+        told.ids.insert((*text).to_owned(), id);
+        told.owners.insert(id, [owner.to_owned()].into());
+    }
+    handle.set_patterns(told).await;
     // On a busy machine, `set_patterns` may have stopped waiting.
     wait_for_process(handle).await;
 }
@@ -346,5 +353,32 @@ async fn address_with_too_many_names_keeps_the_first_and_reports() {
     assert!(shortage.contains(&expected), "{shortage}");
     let line = "fairlead_dns_policy_addresses_lost_total{reason=\"refused\"} 1\n";
     assert!(handle.metrics().await.contains(line));
+    site.node.end(handle).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn namespace_with_all_slots_yields_half_to_another() {
+    let Some(site) = Site::new() else { return };
+    let of = |owner: &str| Vec::from_iter((0..SLOTS).map(|at| format!("n{at}.example.{owner}")));
+    let (first, second) = (of("com"), of("org"));
+    let all = Vec::from_iter(first.iter().chain(&second).map(String::as_str));
+    let handle = site.agent_with(&all).await;
+    let ask = |client: Ipv4Addr, names: &[String]| {
+        for name in names {
+            site.ask(client, &format!("{name}."));
+        }
+        Vec::from_iter(site.slots()["0 192.0.2.1"].keys().copied())
+    };
+    assert_eq!(ask(POD, &first), Vec::from_iter(1..=16_u64));
+    assert_eq!(ask(OTHER_POD, &second[..1])[14..], [15, 17]);
+    let shortage = handle.shortage().await.unwrap();
+    let expected = "the pattern n15.example.com has lost 192.0.2.1 to n0.example.org";
+    assert!(shortage.starts_with(expected), "{shortage}");
+    let halves = Vec::from_iter((1..=8_u64).chain(17..=24));
+    assert_eq!(ask(OTHER_POD, &second), halves);
+    assert_eq!(ask(POD, &first), halves);
+    let view = handle.policy_names().await.unwrap();
+    let rows = view.as_array().unwrap().iter();
+    assert_eq!(rows.filter(|row| !row["address"].is_null()).count(), SLOTS);
     site.node.end(handle).await;
 }

@@ -57,7 +57,7 @@ fn flood_displaces_only_the_flooders_oldest_leases() {
     let oldest = 20_000 - u32::try_from(share).unwrap();
     assert_eq!(grant(&mut ledger, 2, oldest, 7, 3_600), Granted::Yes);
     let granted = grant(&mut ledger, 2, 20_000, 7, 3_600);
-    assert_eq!(granted, Granted::Instead(place(oldest + 1)));
+    assert!(matches!(granted, Granted::Instead(lost) if lost.place == place(oldest + 1)));
 }
 
 #[test]
