@@ -8,7 +8,8 @@ use std::{
 
 /// A client may hold one in this many of the leases that other clients leave free.
 const SHARE_DIVISOR: usize = 8;
-/// While any lease is free, a client may hold this many. A name must hold at least 100 addresses of each family.
+/// A client may hold this many while any lease is free, or another client holds more.
+/// A name must hold at least 100 addresses of each family.
 const SHARE_MIN: usize = 256;
 
 /// A VPC and an address in it.
@@ -77,9 +78,7 @@ impl Ledger {
     pub(super) fn grant(&mut self, key: Key, name: &Arc<str>, until: u32) -> Granted {
         let mut granted = Granted::Yes;
         if !self.leases.contains_key(&key) && !self.has_space_for(key.client) {
-            // Leases without a client may serve any pod, so none of them yields.
-            let own = key.client.and(self.of_clients.get(&key.client));
-            let Some(oldest) = own.and_then(|own| own.values().next().copied()) else {
+            let Some(oldest) = key.client.and_then(|client| self.yielding_to(client)) else {
                 return Granted::No;
             };
             self.remove(&oldest);
@@ -153,6 +152,20 @@ impl Ledger {
         let own = self.of_clients.get(&client).map_or(0, BTreeMap::len);
         let left_by_others = self.capacity.saturating_sub(self.len() - own);
         own < left_by_others.min(SHARE_MIN.max(left_by_others / SHARE_DIVISOR))
+    }
+
+    /// The lease that ends for a client without space: its own oldest. A client below [`SHARE_MIN`] takes the oldest
+    /// of the largest client above it, or a few dozen pods could use up the node's leases. Leases without a client may
+    /// serve any pod, so none of them yields.
+    fn yielding_to(&self, client: IpAddr) -> Option<Key> {
+        let mut leases = self.of_clients.get(&Some(client));
+        if leases.is_none_or(|own| own.len() < SHARE_MIN) {
+            let all = self.of_clients.iter();
+            let large = all.filter(|(one, held)| one.is_some() && held.len() > SHARE_MIN);
+            let largest = large.map(|(_, held)| held).max_by_key(|held| held.len());
+            leases = largest.or(leases);
+        }
+        leases?.values().next().copied()
     }
 
     /// An earlier answer may have promised a longer time, so a lease never gets shorter.

@@ -76,6 +76,30 @@ fn full_ledger_refuses_newcomers_until_leases_end() {
 }
 
 #[test]
+fn newcomer_takes_its_least_share_from_the_largest_clients() {
+    let mut ledger = Ledger::new(CAPACITY);
+    let mut clients = 1..100;
+    while ledger.len() < CAPACITY {
+        let client = clients.next().unwrap();
+        for number in 0..1_100 {
+            grant(&mut ledger, client, number, 7, 10);
+        }
+    }
+    let counts = |ledger: &Ledger| {
+        let of = |client: u8| ledger.of_clients[&Some(IpAddr::from([10, 244, 0, client]))].len();
+        [of(1), of(5)]
+    };
+    let before = counts(&ledger);
+    for number in 2_000..3_000 {
+        assert_ne!(grant(&mut ledger, 200, number, 8, 10), Granted::No);
+    }
+    let own = ledger.iter().filter(|(key, _)| key.pattern == 8);
+    assert_eq!((own.count(), ledger.len()), (SHARE_MIN, CAPACITY));
+    let after = counts(&ledger);
+    assert!(after[0] < before[0] && after[1] == before[1], "{after:?}");
+}
+
+#[test]
 fn only_uncovered_slots_of_the_map_are_adopted() {
     let mut ledger = Ledger::new(CAPACITY);
     grant(&mut ledger, 1, 1, 7, 60);
