@@ -50,7 +50,7 @@ const LEARNED: &[Column<OnNode<LearnedName>>] = &[
     column("EXPIRES", |row| {
         cell(&row.body.expires_in_seconds.map(|left| format!("{left}s")))
     }),
-    wide("VPC", |row| cell(&row.body.vpc)),
+    column("VPC", |row| cell(&row.body.vpc)),
     wide("CLIENTS", |row| cell(&row.body.clients)),
 ];
 
