@@ -10,10 +10,10 @@
 
 use k8s_openapi::ClusterResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
-use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{gateway::read, kind::kind};
+use crate::{kind::kind, stored::Stored};
 
 /// The kind's group.
 pub const GROUP: &str = "policy.networking.k8s.io";
@@ -28,14 +28,6 @@ pub struct ClusterNetworkPolicy {
     pub unknown_fields: Vec<String>,
     /// `status.conditions`, as all their writers left them.
     pub conditions: Vec<Value>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    metadata: ObjectMeta,
-    spec: Value,
-    status: Value,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -114,7 +106,7 @@ pub struct PortRange {
 
 impl From<Stored> for ClusterNetworkPolicy {
     fn from(stored: Stored) -> Self {
-        let (spec, unknown_fields) = read(&stored.spec);
+        let (spec, unknown_fields) = stored.read_spec();
         let conditions = stored.status["conditions"].as_array();
         Self {
             metadata: stored.metadata,
@@ -125,17 +117,7 @@ impl From<Stored> for ClusterNetworkPolicy {
     }
 }
 
-impl Serialize for ClusterNetworkPolicy {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut object = serializer.serialize_struct("ClusterNetworkPolicy", 4)?;
-        object.serialize_field("apiVersion", <Self as k8s_openapi::Resource>::API_VERSION)?;
-        object.serialize_field("kind", <Self as k8s_openapi::Resource>::KIND)?;
-        object.serialize_field("metadata", &self.metadata)?;
-        object.serialize_field("spec", &self.spec)?;
-        object.end()
-    }
-}
-
+kind! { @serialize ClusterNetworkPolicy }
 kind! {
     @resource ClusterNetworkPolicy, "clusternetworkpolicies", ClusterResourceScope,
     "policy.networking.k8s.io/v1alpha2", "v1alpha2"

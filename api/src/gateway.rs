@@ -10,12 +10,12 @@ mod spec;
 use k8s_openapi::{
     ClusterResourceScope, NamespaceResourceScope, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned, ser::SerializeStruct};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 
 pub use spec::*;
 
-use crate::kind::kind;
+use crate::{kind::kind, stored::Stored};
 
 /// The group of these kinds.
 pub const GROUP: &str = "gateway.networking.k8s.io";
@@ -31,14 +31,6 @@ pub struct Reports {
     pub own_position: Option<usize>,
     /// The entries of other controllers, as they wrote them.
     pub foreign: Vec<Value>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    metadata: ObjectMeta,
-    spec: Value,
-    status: Value,
 }
 
 kind! {
@@ -116,38 +108,10 @@ impl Reports {
     }
 }
 
-/// A spec and its unknown fields. A stored definition can allow any shape; a spec that does not fit is unknown as a
-/// whole.
-pub(crate) fn read<S: Default + DeserializeOwned + Serialize>(given: &Value) -> (S, Vec<String>) {
-    let Ok(spec) = S::deserialize(given) else {
-        return (S::default(), vec!["spec".to_owned()]);
-    };
-    let mut unknown = Vec::new();
-    find_unknown(given, &json!(spec), &mut "spec".to_owned(), &mut unknown);
-    (spec, unknown)
-}
-
-fn find_unknown(given: &Value, known: &Value, path: &mut String, unknown: &mut Vec<String>) {
-    let length = path.len();
-    for (index, item) in given.as_array().into_iter().flatten().enumerate() {
-        path.push_str(&format!("[{index}]"));
-        find_unknown(item, &known[index], path, unknown);
-        path.truncate(length);
-    }
-    for (key, member) in given.as_object().into_iter().flatten() {
-        path.push('.');
-        path.push_str(key);
-        match known.get(key) {
-            Some(known) => find_unknown(member, known, path, unknown),
-            None if member.is_null() => {}
-            None => unknown.push(path.clone()),
-        }
-        path.truncate(length);
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

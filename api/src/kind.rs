@@ -20,23 +20,13 @@ macro_rules! kind {
 
         impl From<Stored> for $name {
             fn from(stored: Stored) -> Self {
-                let (spec, unknown_fields) = read(&stored.spec);
+                let (spec, unknown_fields) = stored.read_spec();
                 let reports = Reports::of(&stored.status);
                 Self { metadata: stored.metadata, spec, unknown_fields, reports }
             }
         }
 
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                let mut object = serializer.serialize_struct(stringify!($name), 4)?;
-                object.serialize_field("apiVersion", <Self as k8s_openapi::Resource>::API_VERSION)?;
-                object.serialize_field("kind", stringify!($name))?;
-                object.serialize_field("metadata", &self.metadata)?;
-                object.serialize_field("spec", &self.spec)?;
-                object.end()
-            }
-        }
-
+        kind! { @serialize $name }
         kind! { @resource $name, $plural, $scope, "gateway.networking.k8s.io/v1", "v1" }
     };
     ($(#[$doc:meta])* $name:ident, $plural:literal, $spec:ident, $status:ident) => {
@@ -57,6 +47,19 @@ macro_rules! kind {
         }
 
         kind! { @resource $name, $plural, $scope, "net.fairlead.io/v1alpha1", VERSION }
+    };
+    (@serialize $name:ident) => {
+        impl serde::Serialize for $name {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                use serde::ser::SerializeStruct;
+                let mut object = serializer.serialize_struct(stringify!($name), 4)?;
+                object.serialize_field("apiVersion", <Self as k8s_openapi::Resource>::API_VERSION)?;
+                object.serialize_field("kind", stringify!($name))?;
+                object.serialize_field("metadata", &self.metadata)?;
+                object.serialize_field("spec", &self.spec)?;
+                object.end()
+            }
+        }
     };
     (@resource $name:ident, $plural:literal, $scope:ident, $api_version:literal, $version:expr) => {
         impl k8s_openapi::Resource for $name {

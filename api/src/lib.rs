@@ -36,6 +36,7 @@ pub mod prefix_list;
 pub mod proxy_settings;
 pub mod qos;
 pub mod storage;
+mod stored;
 #[cfg(test)]
 mod tests;
 pub mod traffic_policy;

@@ -1,10 +1,12 @@
 //! `net.fairlead.io/v1alpha1` NodePolicy, typed.
 
+use k8s_openapi::ClusterResourceScope;
 use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyIngressRule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
-use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
+
+use crate::kind::kind;
+use crate::network::{GROUP, VERSION};
 
 /// What nodes themselves accept and send, beside what the cluster needs to work.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -36,34 +38,7 @@ pub struct NodePolicySpec {
     pub egress: Vec<NetworkPolicyEgressRule>,
 }
 
-impl Resource for NodePolicy {
-    const API_VERSION: &'static str = "net.fairlead.io/v1alpha1";
-    const GROUP: &'static str = "net.fairlead.io";
-    const KIND: &'static str = "NodePolicy";
-    const VERSION: &'static str = "v1alpha1";
-    const URL_PATH_SEGMENT: &'static str = "nodepolicies";
-    type Scope = ClusterResourceScope;
-}
-
-impl Metadata for NodePolicy {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
-}
-
-impl Serialize for NodePolicy {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut object = serializer.serialize_struct(Self::KIND, 4)?;
-        object.serialize_field("apiVersion", Self::API_VERSION)?;
-        object.serialize_field("kind", Self::KIND)?;
-        object.serialize_field("metadata", &self.metadata)?;
-        object.serialize_field("spec", &self.spec)?;
-        object.end()
-    }
+kind! { @serialize NodePolicy }
+kind! {
+    @resource NodePolicy, "nodepolicies", ClusterResourceScope, "net.fairlead.io/v1alpha1", VERSION
 }
