@@ -21,6 +21,7 @@ pub static NODE_POLICY: Builtin = Builtin::new(|| {
         normalize: Box::new(through::<NodePolicy>),
         default: Box::new(default),
         validate: Box::new(validate),
+        warnings: Box::new(warnings),
         ..builtin::<NodePolicy>()
     })
 });
@@ -72,6 +73,20 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
+fn warnings(policy: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (position, rule) in list(policy, "/spec/ingress").iter().enumerate() {
+        for (index, port) in list(rule, "/ports").iter().enumerate() {
+            if port["port"].is_string() {
+                warnings.push(format!(
+                    "spec.ingress[{position}].ports[{index}].port allows nothing: a node's ports and node ports have no names, so write the number"
+                ));
+            }
+        }
+    }
+    warnings
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -92,6 +107,15 @@ mod tests {
             assert_eq!((errors.len(), names_it), (is_refused.into(), is_refused));
             assert_eq!((NODE_POLICY.normalize)(&policy), Ok(policy));
         }
+    }
+
+    #[test]
+    fn named_port_of_a_node_gets_a_warning() {
+        let rules = json!([{ "ports": [{ "port": 22 }, { "port": "http" }, {}] }]);
+        let policy = json!({ "spec": { "ingress": rules, "egress": rules } });
+        let warnings = (NODE_POLICY.warnings)(&policy);
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].starts_with("spec.ingress[0].ports[1].port "));
     }
 
     #[test]
