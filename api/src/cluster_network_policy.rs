@@ -17,6 +17,8 @@ use crate::{kind::kind, stored::Stored};
 
 /// The kind's group.
 pub const GROUP: &str = "policy.networking.k8s.io";
+/// In a Node's `status.declaredFeatures`: its agent applies these policies.
+pub const CLUSTER_POLICY_FEATURE: &str = "ClusterNetworkPolicy";
 
 /// An administrator's ordered rules for pods of any namespace.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

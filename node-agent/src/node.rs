@@ -5,6 +5,7 @@ use std::path::Path;
 
 use fairlead_api::Generation;
 use fairlead_api::balancing::SYN_COOKIES_FEATURE;
+use fairlead_api::cluster_network_policy::CLUSTER_POLICY_FEATURE;
 use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
 use fairlead_pods::{Availability, Pressure};
 use fairlead_proto::node::Event;
@@ -228,7 +229,7 @@ pub(crate) fn status(
         "allocatable": allocatable,
         "runtimeHandlers": Vec::from_iter(handlers),
         "features": {"supplementalGroupsPolicy": config.pods.default_runtime.is_none()},
-        "declaredFeatures": [SYN_COOKIES_FEATURE],
+        "declaredFeatures": [CLUSTER_POLICY_FEATURE, SYN_COOKIES_FEATURE],
         "conditions": conditions,
         "nodeInfo": fairlead_pods::node_info(),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": config.kubelet_port}},

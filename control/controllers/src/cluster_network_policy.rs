@@ -1,16 +1,20 @@
-//! Reports in the condition `Accepted` whether a ClusterNetworkPolicy could be read, and in which mode it applies.
+//! Reports in the condition `Accepted` whether a ClusterNetworkPolicy could be read, in which mode it applies, and
+//! which nodes ignore it.
 
 use fairlead_api::{
-    cluster_network_policy::{ClusterNetworkPolicy, GROUP},
+    cluster_network_policy::{CLUSTER_POLICY_FEATURE, ClusterNetworkPolicy, GROUP},
     metadata,
     traffic_policy::{Mode, Policy},
 };
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
 use jiff::Timestamp;
-use k8s_openapi::Resource;
+use k8s_openapi::{Resource, api::core::v1::Node};
 use serde_json::{Value, json};
 
 use crate::controller::{Context, Controller, Outcome};
+
+/// A message names at most this many nodes.
+const NAMED_MAX: usize = 5;
 
 pub(crate) struct ClusterNetworkPolicyController;
 
@@ -18,9 +22,18 @@ impl Controller for ClusterNetworkPolicyController {
     const NAME: &'static str = "clusternetworkpolicy-status";
     const WORKERS: usize = 1;
 
-    fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
-        let is_policy = matches!(change.changed, Changed::ClusterNetworkPolicy(_));
-        Vec::from_iter(is_policy.then(|| change.name.clone()))
+    fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
+        match &change.changed {
+            Changed::ClusterNetworkPolicy(_) => vec![change.name.clone()],
+            Changed::Node(delta)
+                if delta.previous.as_deref().is_some_and(is_too_old)
+                    != delta.current.as_deref().is_some_and(is_too_old) =>
+            {
+                let policies = cache.cluster_network_policies.iter();
+                policies.map(|policy| policy.object_name()).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     async fn reconcile(&self, context: &Context, name: &ObjectName) -> Result<Outcome, WriteError> {
@@ -30,7 +43,9 @@ impl Controller for ClusterNetworkPolicyController {
         let resource = resource.filter(|resource| resource.has_status());
         let mut outcome = Outcome::default();
         if let Some((policy, resource)) = cache.cluster_network_policies.get(name).zip(resource) {
-            let conditions = plan(policy, Timestamp::now());
+            let old_nodes = cache.nodes.iter().filter(|node| is_too_old(node));
+            let old_nodes = Vec::from_iter(old_nodes.map(|node| node.object_name().name));
+            let conditions = plan(policy, &old_nodes, Timestamp::now());
             let version = json!(policy.metadata.resource_version);
             let change = |stored: &mut Value| {
                 // A newer object brings another pass.
@@ -48,18 +63,44 @@ impl Controller for ClusterNetworkPolicyController {
     }
 }
 
+/// Whether the node's agent ignores cluster policies. A node without `nodeInfo` has had no agent yet.
+fn is_too_old(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| {
+        let info = status.node_info.as_ref();
+        let mut features = status.declared_features.iter().flatten();
+        info.is_some_and(|info| !info.kubelet_version.is_empty())
+            && !features.any(|name| name == CLUSTER_POLICY_FEATURE)
+    })
+}
+
 /// The policy's conditions. Those of other writers stay.
-fn plan(object: &ClusterNetworkPolicy, now: Timestamp) -> Vec<Value> {
+fn plan(object: &ClusterNetworkPolicy, old_nodes: &[String], now: Timestamp) -> Vec<Value> {
     let policy = Policy::from(object);
-    let (status, reason, message) = match (policy.faults.first(), policy.mode) {
+    let (status, reason, mut message) = match (policy.faults.first(), policy.mode) {
         (Some(fault), _) => ("False", "Unsupported", format!("{fault:.1024}")),
-        (None, Mode::Enforce) => ("True", "Enforced", "nodes enforce it".to_owned()),
+        (None, Mode::Enforce) if old_nodes.is_empty() => {
+            ("True", "Enforced", "nodes enforce it".to_owned())
+        }
+        (None, Mode::Enforce) => (
+            "True",
+            "PartlyEnforced",
+            "not all nodes enforce it".to_owned(),
+        ),
         (None, Mode::Audit) => (
             "True",
             "Audited",
             "it changes no verdict; nodes report what it would deny".to_owned(),
         ),
     };
+    if !old_nodes.is_empty() {
+        let (named, others) = old_nodes.split_at(old_nodes.len().min(NAMED_MAX));
+        // With a count, the upgrade of any of the others would rewrite every policy.
+        let others = if others.is_empty() { "" } else { " and others" };
+        message = format!(
+            "{message}; older agents ignore it: upgrade {}{others}",
+            named.join(", ")
+        );
+    }
     let mut conditions = object.conditions.clone();
     let known = conditions.iter().position(|one| one["type"] == "Accepted");
     let since = known
@@ -100,10 +141,51 @@ mod tests {
                 "status": {"conditions": [{"type": "Other"}]},
             }))
             .unwrap();
-            policy.conditions = plan(&policy, Timestamp::UNIX_EPOCH);
+            policy.conditions = plan(&policy, &[], Timestamp::UNIX_EPOCH);
             assert_eq!(policy.conditions[0], json!({"type": "Other"}));
             assert_eq!(policy.conditions[1]["reason"], expected);
-            assert_eq!(plan(&policy, Timestamp::now()), policy.conditions);
+            assert_eq!(plan(&policy, &[], Timestamp::now()), policy.conditions);
+        }
+    }
+
+    #[test]
+    fn condition_names_the_nodes_with_older_agents() {
+        for (mode, count, reason, end) in [
+            ("enforce", 2, "PartlyEnforced", "upgrade n0, n1"),
+            ("enforce", 9, "PartlyEnforced", "n3, n4 and others"),
+            ("audit", 1, "Audited", "upgrade n0"),
+        ] {
+            let policy: ClusterNetworkPolicy = serde_json::from_value(json!({
+                "metadata": {"annotations": {MODE: mode}},
+                "spec": {"tier": "Admin", "subject": {"namespaces": {}}},
+            }))
+            .unwrap();
+            let nodes = Vec::from_iter((0..count).map(|number| format!("n{number}")));
+            let condition = &plan(&policy, &nodes, Timestamp::UNIX_EPOCH)[0];
+            assert_eq!(condition["reason"], reason);
+            let message = condition["message"].as_str().unwrap();
+            assert!(message.ends_with(end), "{message}");
+        }
+    }
+
+    #[test]
+    fn agent_is_too_old_unless_it_declares_the_feature() {
+        let info = json!({"kubeletVersion": "v0.2.0-fairlead"});
+        for (status, expected) in [
+            (json!({}), false),
+            (json!({"nodeInfo": {}}), false),
+            (json!({"nodeInfo": info}), true),
+            (
+                json!({"nodeInfo": info, "declaredFeatures": ["SynCookies"]}),
+                true,
+            ),
+            (
+                json!({"nodeInfo": info, "declaredFeatures": [CLUSTER_POLICY_FEATURE]}),
+                false,
+            ),
+        ] {
+            let node: Node = serde_json::from_value(json!({"status": status})).unwrap();
+            assert_eq!(is_too_old(&node), expected, "{status}");
         }
     }
 }
