@@ -282,7 +282,8 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
             steps.rules(desired, held, &plain, &classes);
             everything = identities::identities(desired, held);
             steps.fit_identities(held, &mut everything);
-            steps.tables(desired, held, tiered, &everything);
+            let capacity = trie_capacity(maps::POLICY_TIERS_MAX);
+            steps.tables(desired, held, tiered, &everything, capacity);
             steps.identities(held, &held.identities, &everything);
             identities.held = &everything;
             let (set, removed) = steps.change(

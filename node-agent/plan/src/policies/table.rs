@@ -126,7 +126,7 @@ impl Table {
     }
 }
 
-/// A measure of a table's size, which takes no time to compute.
+/// A measure of the size of a table's enforced views, which takes no time to compute.
 pub(super) fn weight(subject: &Subject) -> usize {
     let of_rule = |rule: &Rule| {
         let peers = match &rule.peers {
@@ -139,7 +139,17 @@ pub(super) fn weight(subject: &Subject) -> usize {
         };
         peers * rule.ports.len().max(1)
     };
-    subject.rules.iter().map(of_rule).sum::<usize>() + subject.audited.as_deref().map_or(0, weight)
+    subject.rules.iter().map(of_rule).sum()
+}
+
+/// The number of entries in the audited views of a table with these flags.
+pub(super) fn audited_count(flags: u32, entries: &BTreeMap<TierPrefix, Value>) -> usize {
+    const AUDITED: u32 = tiers::scope(0, VIEW_AUDITED, Kind::Anyone);
+    if flags & SUBJECT_AUDITED == 0 {
+        return 0;
+    }
+    let keys = entries.keys();
+    keys.filter(|(_, key)| key.scope & AUDITED != 0).count()
 }
 
 /// The positions of the rules that match each peer, except for classes of addresses.

@@ -10,12 +10,11 @@ use std::sync::Arc;
 use fairlead_dataplane_common::tiers::{
     Kind, SUBJECT_AUDITED, SUBJECT_TIERED, VERSION_SHIFT, Value,
 };
-use fairlead_dataplane_common::{Address, identity_of, identity_words, maps};
+use fairlead_dataplane_common::{Address, identity_of, identity_words};
 
 use super::room::Room;
 use super::table::{self, Inputs, Table};
 use super::{Action, Held, Source, Steps, TierPrefix};
-use crate::capacity::trie_capacity;
 use crate::desired::{Desired, Subject};
 
 type Entries = BTreeMap<TierPrefix, Value>;
@@ -30,19 +29,23 @@ impl Steps {
         held: &Held,
         mut subjects: Vec<(u64, &Arc<Subject>)>,
         identities: &BTreeMap<(u32, Address), u64>,
+        capacity: usize,
     ) {
-        let capacity = trie_capacity(maps::POLICY_TIERS_MAX);
         let mut room = Room::new(capacity, held.tiers.values().map(BTreeMap::len).sum());
-        subjects.sort_by_cached_key(|(_, subject)| table::weight(subject));
+        subjects.sort_by_cached_key(|(_, subject)| {
+            let audited = subject.audited.as_deref().map(table::weight);
+            (table::weight(subject), audited)
+        });
+        let mut spare = spare_for_audit(desired, held, &subjects, capacity);
         for &(identity, subject) in &subjects {
             let before = held.tiers.get(&identity).unwrap_or(NONE);
-            let written = held.whole.get(&identity).filter(|source| {
-                let is_complete = subject.audited.is_none() || source.flags & SUBJECT_AUDITED != 0;
-                source.is_of(subject) && source.seed == desired.seed && is_complete
-            });
-            if let Some(source) = written
+            let whole = written(desired, held, identity, subject)
+                .filter(|source| subject.audited.is_none() || source.flags & SUBJECT_AUDITED != 0);
+            if let Some(source) = whole
+                && let Some(rest) = spare.checked_sub(table::audited_count(source.flags, before))
                 && room.take(before.len(), 0)
             {
+                spare = rest;
                 self.flags.insert(identity, source.flags);
                 continue;
             }
@@ -53,9 +56,14 @@ impl Steps {
                     audited,
                     seed: &desired.seed,
                 };
-                let table = versioned(Table::of(inputs, capacity)?, identity, held)?;
+                let table = Table::of(inputs, capacity)?;
+                let rest = spare.checked_sub(table::audited_count(table.flags, &table.entries))?;
+                let table = versioned(table, identity, held)?;
                 let new = table.entries.keys().filter(|one| !before.contains_key(one));
-                room.take(table.entries.len(), new.count()).then_some(table)
+                room.take(table.entries.len(), new.count()).then(|| {
+                    spare = rest;
+                    table
+                })
             };
             let mut table = fit(subject.audited.as_deref());
             // A policy in audit mode must cut off no pod.
@@ -151,6 +159,49 @@ impl Steps {
             }
         }
     }
+}
+
+/// The source of the subject's table, if the map has all of its enforced rules.
+fn written<'a>(
+    desired: &Desired,
+    held: &'a Held,
+    identity: u64,
+    subject: &Arc<Subject>,
+) -> Option<&'a Source> {
+    let source = held.whole.get(&identity)?;
+    (source.is_of(subject) && source.seed == desired.seed).then_some(source)
+}
+
+/// The number of entries that all audited views may have. They get the part of half the map that the enforced views
+/// leave, because a change of enforced rules needs the other half.
+fn spare_for_audit(
+    desired: &Desired,
+    held: &Held,
+    subjects: &[(u64, &Arc<Subject>)],
+    capacity: usize,
+) -> usize {
+    if subjects.iter().all(|(_, one)| one.audited.is_none()) {
+        return 0;
+    }
+    let take = |spare: usize, &(identity, subject): &(u64, &Arc<Subject>)| {
+        let count = match written(desired, held, identity, subject) {
+            Some(source) => {
+                let entries = held.tiers.get(&identity).unwrap_or(NONE);
+                entries.len() - table::audited_count(source.flags, entries)
+            }
+            None => {
+                let inputs = Inputs {
+                    identity,
+                    enforced: subject,
+                    audited: None,
+                    seed: &desired.seed,
+                };
+                Table::of(inputs, spare)?.entries.len()
+            }
+        };
+        spare.checked_sub(count)
+    };
+    subjects.iter().try_fold(capacity / 2, take).unwrap_or(0)
 }
 
 /// Gives `table` the version that the subject's pods use if it can change in place, and otherwise a free one.

@@ -115,6 +115,44 @@ fn audited_rules_that_do_not_fit_cut_off_nobody() {
 }
 
 #[test]
+fn audited_rules_take_no_space_from_enforced_ones() {
+    // With the entry for unknown pods, the rule has `count` entries.
+    let sized = |count: u64| admin(vec![deny(&Vec::from_iter(10..9 + count), &[])]);
+    let mut held = Held::default();
+    // The audited entries of one subject, the enforced ones of another, and whether the former fit.
+    for (audited, enforced, is_audited) in [
+        (30, 10, true),
+        (30, 10, true),
+        (30, 45, false),
+        (48, 53, false),
+        (30, 10, true),
+    ] {
+        let audited = proto::SubjectPolicy {
+            audited: Some(Box::new(sized(audited))),
+            ..admin(vec![])
+        };
+        let enforced = proto::SubjectPolicy {
+            identity: CLIENT,
+            ..sized(enforced)
+        };
+        let changes = Changes::default().with_policies(vec![audited, enforced]);
+        let desired = desired(vec![]).advance(&changes, &own()).unwrap().0;
+        let subjects = desired
+            .subjects
+            .iter()
+            .map(|(identity, one)| (*identity, one));
+        let mut steps = Steps::default();
+        steps.tables(&desired, &held, subjects.collect(), &BTreeMap::new(), 100);
+        assert_eq!(steps.full, BTreeSet::new());
+        assert_eq!(steps.flags[&WEB] & SUBJECT_AUDITED != 0, is_audited);
+        assert_eq!(steps.left_out.is_empty(), is_audited);
+        for action in [steps.comes, steps.goes, steps.settled].concat() {
+            held.record(&action);
+        }
+    }
+}
+
+#[test]
 fn invalid_subject_is_closed_where_it_would_deny() {
     let unknown = proto::PolicyRule {
         action: 9,
