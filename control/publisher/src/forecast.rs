@@ -17,7 +17,9 @@ use std::{
 };
 
 use fairlead_access::{Action, Objects};
-use fairlead_api::{cluster_network_policy, resource::Resource};
+use fairlead_api::{
+    cluster_network_policy, node_policy::NodePolicy, resource::Resource, traffic_policy::MODE,
+};
 use fairlead_objects::{Cache, DryRun, Object};
 use fairlead_registry::step_aside;
 use fairlead_views::{
@@ -26,6 +28,7 @@ use fairlead_views::{
     query::{FlowHistory, Relayed},
 };
 use futures::{StreamExt, stream};
+use k8s_openapi::Resource as _;
 use serde_json::json;
 use tokio::{
     sync::Semaphore,
@@ -51,12 +54,13 @@ static TURNS: Semaphore = Semaphore::const_new(4);
 /// Tells whether the writer has a permission.
 pub(crate) type Permissions<'a> = dyn Fn(&Action<'_>) -> bool + Sync + 'a;
 
-/// Whether a write of this kind can deny recorded flows. History lacks most of the traffic that a NodePolicy decides.
+/// Whether a write of this kind can deny flows.
 pub fn has_forecast(resource: &Resource) -> bool {
     matches!(
         (resource.group.as_str(), resource.kind.as_str()),
         ("networking.k8s.io", "NetworkPolicy")
             | (cluster_network_policy::GROUP, "ClusterNetworkPolicy")
+            | (NodePolicy::GROUP, NodePolicy::KIND)
     )
 }
 
@@ -81,6 +85,12 @@ async fn fill(
     may: &Permissions<'_>,
     wait: Duration,
 ) -> Result<(), String> {
+    // Silence would tell the writer that no flow is harmed.
+    if writes.iter().any(|write| write.kind == NodePolicy::KIND) {
+        return Err(format!(
+            "history lacks the nodes' own traffic; with the annotation {MODE}: audit, nodes count what a policy would deny"
+        ));
+    }
     let begun = Instant::now();
     let (replies_by, deadline) = (begun + wait * 4 / 5, begun + wait);
     let namespace = report.namespace.clone();

@@ -13,6 +13,8 @@ const CLOSED: &str = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmet
     spec: {podSelector: {matchLabels: {app: store}}}\n";
 const FOR_ALL: &str = "apiVersion: policy.networking.k8s.io/v1alpha2\nkind: ClusterNetworkPolicy\nmetadata: {name: closed}\n\
     spec: {tier: TIER, priority: 1, subject: {namespaces: {}}, ingress: [{action: Deny, from: [{namespaces: {}}]}]}\n";
+const FOR_NODES: &str = "apiVersion: net.fairlead.io/v1alpha1\nkind: NodePolicy\nmetadata: {name: closed}\n\
+    spec: {nodeSelector: {}, policyTypes: [Ingress]}\n";
 const DENIAL: &str = "would deny advice/deployment/cart -> advice/deployment/store TCP 8080 (";
 
 pub(super) fn warn_and_suggest(cluster: &mut Cluster) -> Result<()> {
@@ -88,6 +90,10 @@ pub(super) fn warn_and_suggest(cluster: &mut Cluster) -> Result<()> {
         let told = run("create --dry-run=server", &FOR_ALL.replace("TIER", tier))?;
         ensure!(told.contains(DENIAL) == is_denied, "{tier}: {told}");
     }
+    check_contains(
+        &run("create --dry-run=server", FOR_NODES)?,
+        &["NodePolicy closed was not checked", "policy-mode: audit"],
+    )?;
     ensure!(
         run("apply", CLOSED)?.is_empty(),
         "a real write has warnings"
