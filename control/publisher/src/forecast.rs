@@ -157,7 +157,8 @@ async fn fill(
                     .or_insert_with(|| reads_flows_of(may, own.as_deref().unwrap_or_default()))
         });
         let is_whole = step_aside(|| flows.add(&node, history.records));
-        if !is_whole || history.lost_packets > 0 || !history.unreadable.is_empty() {
+        let hides_packets = history.lost_packets > 0 || history.nameless_packets > 0;
+        if !is_whole || hides_packets || !history.unreadable.is_empty() {
             report.misses(node, "the history has gaps".to_owned());
         }
     }

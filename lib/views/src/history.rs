@@ -31,6 +31,9 @@ pub struct History {
     pub lost_packets: u64,
     /// The packets of that time that are in [summaries](Flow::is_summary), whatever the filter.
     pub summarized_packets: u64,
+    /// The packets of that time in summaries that [name neither end](Flow::is_nameless), whatever the filter.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub nameless_packets: u64,
     /// The files that the node could not read to their end, each with the reason.
     pub unreadable: Vec<String>,
 }
@@ -148,6 +151,11 @@ impl Flow {
         self.protocol.is_none() || self.from.name == Peer::OTHERS || self.to.name == Peer::OTHERS
     }
 
+    /// Whether it is a summary of last resort, which may hide the flows of any namespace.
+    pub fn is_nameless(&self) -> bool {
+        self.from.name == Peer::OTHERS && self.to.name == Peer::OTHERS
+    }
+
     /// Whether one end is `node`, which counted the flow. No NetworkPolicy denies such a flow.
     pub fn is_with_own_node(&self, node: &str) -> bool {
         let is_node =
@@ -234,4 +242,8 @@ impl Counts {
     pub fn all_bytes(self) -> u64 {
         self.bytes.saturating_add(self.reply_bytes)
     }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

@@ -120,6 +120,8 @@ impl Recorder {
                 }
                 if filter.matches(&record.flow) {
                     tally.add(record);
+                } else if record.flow.is_nameless() {
+                    history.nameless_packets += record.counts.all_packets();
                 }
             }
             if tally.count() > 2 * SLACK * REPLY_RECORDS_MAX {
@@ -136,8 +138,12 @@ impl Recorder {
             });
         }
         tally.limit(REPLY_RECORDS_MAX);
+        let records = tally.into_records();
+        for record in records.iter().filter(|record| record.flow.is_nameless()) {
+            history.nameless_packets += record.counts.all_packets();
+        }
         History {
-            records: tally.into_records(),
+            records,
             unreadable,
             ..history
         }

@@ -101,3 +101,20 @@ fn busy_minute_stays_within_its_part_of_the_day() {
     assert!(history.summarized_packets > 0);
     assert!(history.records.iter().any(|one| one.flow == to_db()[0].0));
 }
+
+#[test]
+fn nameless_summary_is_counted_whatever_the_filter() {
+    let root = tempfile::tempdir().unwrap();
+    let mut recorder = open(root.path(), 0);
+    let others = Arc::new(fairlead_views::history::Peer::others());
+    let mut flows = [to_db(), to_db()].concat();
+    (flows[0].0.from, flows[0].0.to) = (Arc::clone(&others), others);
+    recorder.add(at(60), flows, 0).unwrap();
+    for namespace in [None, Some("shop".to_owned())] {
+        let history = recorder.query(&Filter {
+            namespace,
+            ..Filter::default()
+        });
+        assert_eq!(history.nameless_packets, EXCHANGE.all_packets());
+    }
+}
