@@ -1,7 +1,10 @@
 //! Runs a recorded flow through the compiled rules, before and after a change.
 //!
 //! History does not tell the name by which a pod found an address, nor a summary's peer or port. A rule that depends on
-//! such a fact is a *doubt*: it may or may not match.
+//! such a fact may or may not match. The agent's walk needs all facts, so this is another; a test compares the two.
+
+#[cfg(test)]
+mod tests;
 
 use std::{net::IpAddr, ptr};
 
@@ -38,26 +41,39 @@ struct End<'a> {
     address: Option<IpAddr>,
 }
 
-/// A fact that history lacks.
-#[derive(PartialEq)]
-enum Doubt<'a> {
+/// A connection, as far as one end's record tells it.
+#[derive(Clone, Copy, Debug)]
+struct Facts<'a> {
+    direction: Direction,
+    is_to_own_node: bool,
+    /// The peer's, if it is a pod or a leg.
+    identity: Option<u64>,
+    /// The peer's. `None` for the peers of a summary.
+    address: Option<IpAddr>,
+    /// `None` in a summary of several protocols and ports.
+    protocol: Option<&'a str>,
+    port: Option<u16>,
+}
+
+/// A condition under which a rule matches.
+#[derive(Clone, Copy, PartialEq)]
+enum Condition<'a> {
+    Always,
+    /// The client found the address by this name.
     Name(&'a str),
+    /// The summary hides a peer or a port of this rule.
     Summary(&'a PolicyRule),
 }
 
-enum Match<'a> {
-    Yes,
-    /// The rule matches only if one of these holds. With none, it does not match.
-    If(Vec<Doubt<'a>>),
-}
+/// The steps of a tier that may decide, in their order. Just the last has [`Condition::Always`].
+#[derive(PartialEq)]
+struct Tier<'a>(Vec<(Condition<'a>, RuleAction)>);
 
-/// The decision of one end's rules.
-#[derive(Default)]
+/// The possible decisions of one end's rules.
 struct Outcome<'a> {
-    /// The decision if no doubt holds.
-    passes: bool,
-    may_accept: Vec<Doubt<'a>>,
-    may_deny: Vec<Doubt<'a>>,
+    admin: Tier<'a>,
+    /// The namespace's tier if it isolates the pod, and otherwise the baseline.
+    lower: Tier<'a>,
 }
 
 /// The effect of a change on one connection.
@@ -139,11 +155,15 @@ fn effect(flow: &Flow, (client, server): (End<'_>, End<'_>), with_audited: bool)
                 .and_then(|member| member.standings[when].policy.as_deref());
             let policy = policy.map(|rules| &**rules);
             let audited = policy.and_then(|policy| policy.audited.as_deref());
-            let identity = peer.member.map(|member| member.standings[when].identity);
-            let policy = audited.filter(|_| with_audited).or(policy);
-            decide(policy, direction, flow.is_to_own_node, |rule| {
-                matches(rule, flow, identity, peer.address)
-            })
+            let facts = Facts {
+                direction,
+                is_to_own_node: flow.is_to_own_node,
+                identity: peer.member.map(|member| member.standings[when].identity),
+                address: peer.address,
+                protocol: flow.protocol.as_deref(),
+                port: flow.port,
+            };
+            Outcome::new(audited.filter(|_| with_audited).or(policy), &facts)
         });
         compare(&before, &after)
     });
@@ -151,96 +171,136 @@ fn effect(flow: &Flow, (client, server): (End<'_>, End<'_>), with_audited: bool)
 }
 
 fn compare<'a>(before: &Outcome<'a>, after: &Outcome<'a>) -> Effect {
-    let is_denied = |outcome: &Outcome<'_>| !outcome.passes && outcome.may_accept.is_empty();
-    let is_allowed = |outcome: &Outcome<'_>| outcome.passes && outcome.may_deny.is_empty();
-    let has_all = |all: &[Doubt<'a>], some: &[Doubt<'a>]| some.iter().all(|one| all.contains(one));
-    let accepts_as_much =
-        after.passes || (!before.passes && has_all(&after.may_accept, &before.may_accept));
-    if is_denied(before) {
+    if !before.may(RuleAction::Accept) {
         Effect::Moot
-    } else if accepts_as_much && has_all(&before.may_deny, &after.may_deny) {
+    } else if !after.may(RuleAction::Deny) || after.is_as_open_as(before) {
         Effect::Harmless
-    } else if is_allowed(before) && is_denied(after) {
+    } else if !before.may(RuleAction::Deny) && !after.may(RuleAction::Accept) {
         Effect::Denied
     } else {
         Effect::Unknown
     }
 }
 
-/// Goes through the tiers as a node does.
-fn decide<'a>(
-    policy: Option<&'a SubjectPolicy>,
-    direction: Direction,
-    is_to_own_node: bool,
-    matches: impl Fn(&'a PolicyRule) -> Match<'a>,
-) -> Outcome<'a> {
-    let mut outcome = Outcome {
-        passes: true,
-        ..Outcome::default()
-    };
-    let Some(policy) = policy else {
-        return outcome;
-    };
-    let (admin, isolates, own, baseline) = match direction {
-        Direction::Ingress => (
-            &policy.admin_ingress,
-            policy.isolates_ingress,
-            &policy.ingress,
-            &policy.baseline_ingress,
-        ),
-        Direction::Egress => (
-            &policy.admin_egress,
-            policy.isolates_egress,
-            &policy.egress,
-            &policy.baseline_egress,
-        ),
-    };
-    let isolates = isolates && !is_to_own_node;
-    for tier in [admin, if isolates { own } else { baseline }] {
-        for rule in tier {
-            match (matches(rule), rule.action()) {
-                (Match::Yes, RuleAction::Pass) => break,
-                (Match::Yes, action) => {
-                    outcome.passes = action == RuleAction::Accept;
-                    return outcome;
-                }
-                (Match::If(doubts), RuleAction::Accept) => outcome.may_accept.extend(doubts),
-                (Match::If(doubts), RuleAction::Deny) => outcome.may_deny.extend(doubts),
-                // The later tiers may decide either way.
-                (Match::If(doubts), RuleAction::Pass) if !doubts.is_empty() => {
-                    outcome.may_accept.extend(doubts);
-                    outcome.may_deny.push(Doubt::Summary(rule));
-                }
-                (Match::If(_), RuleAction::Pass) => {}
-            }
+impl<'a> Outcome<'a> {
+    fn new(policy: Option<&'a SubjectPolicy>, facts: &Facts<'_>) -> Self {
+        let (admin, isolates, own, baseline) = match (policy, facts.direction) {
+            (Some(policy), Direction::Ingress) => (
+                &policy.admin_ingress[..],
+                policy.isolates_ingress,
+                &policy.ingress[..],
+                &policy.baseline_ingress[..],
+            ),
+            (Some(policy), Direction::Egress) => (
+                &policy.admin_egress[..],
+                policy.isolates_egress,
+                &policy.egress[..],
+                &policy.baseline_egress[..],
+            ),
+            (None, _) => Default::default(),
+        };
+        let otherwise = match isolates && !facts.is_to_own_node {
+            true => RuleAction::Deny,
+            false => RuleAction::Accept,
+        };
+        Self {
+            admin: Tier::new(admin, facts, RuleAction::Pass),
+            lower: Tier::new(if isolates { own } else { baseline }, facts, otherwise),
         }
     }
-    outcome.passes = !isolates;
-    outcome
+
+    /// Whether the decision can be `action`, which is no `Pass`.
+    fn may(&self, action: RuleAction) -> bool {
+        self.admin.may(action) || (self.admin.may(RuleAction::Pass) && self.lower.may(action))
+    }
+
+    /// Whether it surely accepts all that `before` accepts.
+    fn is_as_open_as(&self, before: &Self) -> bool {
+        let both_pass = self.admin.may(RuleAction::Pass) && before.admin.may(RuleAction::Pass);
+        self.admin.is_as_open_as(&before.admin)
+            && (!both_pass || self.lower.is_as_open_as(&before.lower))
+    }
 }
 
-/// `identity` and `address` are those of the subject's peer.
-fn matches<'a>(
-    rule: &'a PolicyRule,
-    flow: &Flow,
-    identity: Option<u64>,
-    address: Option<IpAddr>,
-) -> Match<'a> {
-    let has_port = match &flow.protocol {
+impl<'a> Tier<'a> {
+    /// `otherwise` applies if no rule matches, or if one passes.
+    fn new(rules: &'a [PolicyRule], facts: &Facts<'_>, otherwise: RuleAction) -> Self {
+        let mut steps = Vec::new();
+        for rule in rules {
+            let action = match rule.action() {
+                RuleAction::Pass => otherwise,
+                action => action,
+            };
+            for condition in conditions(rule, facts) {
+                steps.push((condition, action));
+                if condition == Condition::Always {
+                    return Self(steps);
+                }
+            }
+        }
+        steps.push((Condition::Always, otherwise));
+        Self(steps)
+    }
+
+    fn may(&self, action: RuleAction) -> bool {
+        self.0.iter().any(|(_, own)| *own == action)
+    }
+
+    /// Whether no connection fares worse than in `before`, whichever conditions hold.
+    fn is_as_open_as(&self, before: &Self) -> bool {
+        if self == before {
+            return true;
+        }
+        let places = Vec::from_iter(
+            before
+                .0
+                .iter()
+                .map(|(condition, _)| self.0.iter().position(|(own, _)| own == condition)),
+        );
+        for (index, (_, action)) in self.0.iter().enumerate() {
+            // A connection that this step decides meets its condition, and none of the earlier steps'.
+            let steps = places.iter().zip(&before.0);
+            let steps = steps.filter(|(place, _)| place.is_none_or(|place| place >= index));
+            for (place, (_, former)) in steps {
+                if openness(*former) > openness(*action) {
+                    return false;
+                }
+                if *place == Some(index) {
+                    break;
+                }
+            }
+        }
+        true
+    }
+}
+
+fn openness(action: RuleAction) -> u8 {
+    match action {
+        RuleAction::Deny => 0,
+        RuleAction::Pass => 1,
+        RuleAction::Accept => 2,
+    }
+}
+
+/// The rule matches if one of these holds.
+fn conditions<'a>(rule: &'a PolicyRule, facts: &Facts<'_>) -> Vec<Condition<'a>> {
+    let has_port = match facts.protocol {
         _ if rule.ports.is_empty() => Some(true),
         Some(name) => Some(
             rule.ports
                 .iter()
-                .any(|range| contains_port(range, name, flow.port)),
+                .any(|range| contains_port(range, name, facts.port)),
         ),
         None => None,
     };
     let has_nobody = rule.identities.is_empty() && rule.blocks.is_empty() && rule.names.is_empty();
-    let has_peer = match address {
-        _ if has_port == Some(false) => Some(false),
+    let has_peer = match facts.address {
+        _ if has_port == Some(false) => return Vec::new(),
         _ if rule.anyone || has_nobody => Some(rule.anyone),
         Some(address) => Some(
-            identity.is_some_and(|identity| rule.identities.contains(&identity))
+            facts
+                .identity
+                .is_some_and(|identity| rule.identities.contains(&identity))
                 || rule
                     .blocks
                     .iter()
@@ -249,13 +309,14 @@ fn matches<'a>(
         None => None,
     };
     match (has_peer, has_port) {
-        (Some(true), Some(true)) => Match::Yes,
-        (_, Some(false)) => Match::If(Vec::new()),
-        (Some(false), _) => {
-            let names = rule.names.iter().filter(|_| identity.is_none());
-            Match::If(names.map(|name| Doubt::Name(name)).collect())
-        }
-        (None, _) | (_, None) => Match::If(vec![Doubt::Summary(rule)]),
+        (Some(true), Some(_)) => vec![Condition::Always],
+        (Some(false), _) if facts.identity.is_some() || rule.names.is_empty() => Vec::new(),
+        (Some(false), Some(_)) => rule
+            .names
+            .iter()
+            .map(|name| Condition::Name(name))
+            .collect(),
+        (None, _) | (_, None) => vec![Condition::Summary(rule)],
     }
 }
 

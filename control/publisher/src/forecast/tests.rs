@@ -266,6 +266,19 @@ fn all_tiers_decide_together() {
 }
 
 #[test]
+fn summary_behind_a_pass_meets_the_lower_tiers() {
+    let mut policy = of_cluster("Admin", "Pass");
+    let rest = json!({"action": "Deny", "from": [{"namespaces": {}}]});
+    policy["spec"]["ingress"].as_array_mut().unwrap().push(rest);
+    let cases = [(("others", "db", 80), Some(UnknownSummary))];
+    check(&[policy.clone()], write(closed("Ingress"), false), &cases);
+    // The Deny would get the peers that the Pass had taken.
+    let mut shorter = policy.clone();
+    shorter["spec"]["ingress"].as_array_mut().unwrap().remove(0);
+    check(&[policy], write(shorter, false), &cases);
+}
+
+#[test]
 fn only_cluster_policies_deny_a_call_to_the_own_node() {
     let (call, dns) = (("web", "n1", 9100), ("web", "n1", 6453));
     let denial = |tier| {
