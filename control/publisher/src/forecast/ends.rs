@@ -43,6 +43,7 @@ pub(super) struct Standing {
 
 /// A pod or a leg that stands for a workload.
 pub(super) struct Member {
+    pub(super) vpc: u32,
     pub(super) addresses: Vec<IpAddr>,
     /// Before and after the change.
     pub(super) standings: [Standing; 2],
@@ -62,6 +63,8 @@ struct Cast {
     pipeline_legs: Vec<PipelineLeg>,
     /// The endpoints' names, by workload.
     names: BTreeMap<ObjectName, Vec<(String, String)>>,
+    /// The number of those by workload and VPC. The proxy has legs in many VPCs.
+    counts: BTreeMap<(ObjectName, u32), usize>,
 }
 
 impl Ends {
@@ -97,9 +100,11 @@ impl Ends {
                 })
             };
             let standings = [standing(&compiled[0])?, standing(&compiled[1])?];
+            let endpoint = compiled[0].endpoints.get(name)?;
             Some(Member {
+                vpc: endpoint.vpc,
                 has_other_rules: standings[0].policy != standings[1].policy,
-                addresses: addresses(compiled[0].endpoints.get(name)?),
+                addresses: addresses(endpoint),
                 standings,
             })
         };
@@ -158,8 +163,8 @@ impl Cast {
 
     /// A pod without an address has no traffic yet.
     fn wants(&self, workload: &ObjectName, endpoint: &Endpoint) -> bool {
-        let count = self.names.get(workload).map_or(0, Vec::len);
-        !endpoint.addresses.is_empty() && count < PODS_MAX
+        let count = self.counts.get(&(workload.clone(), endpoint.vpc));
+        !endpoint.addresses.is_empty() && count.is_none_or(|count| *count < PODS_MAX)
     }
 
     fn add(
@@ -191,6 +196,7 @@ impl Cast {
         } else {
             return;
         }
+        *self.counts.entry((workload.clone(), vpc)).or_default() += 1;
         self.names.entry(workload).or_default().push(key.clone());
     }
 
@@ -234,6 +240,14 @@ fn imagine(cache: &Cache, workload: &ObjectName, peer: &Peer) -> Option<Pod> {
     }
     let template = template(cache, kind, &ObjectName::new(namespace, name));
     let labels = template.and_then(|template| template.metadata.as_ref()?.labels.clone());
+    let mut labels = labels.unwrap_or_else(|| peer.labels.clone());
+    // Neither history nor a CronJob's template has these labels, and policies often select by them.
+    if matches!(kind, "job" | "cronjob") {
+        let minute = if kind == "job" { "" } else { "-00000000" };
+        for key in ["job-name", "batch.kubernetes.io/job-name"] {
+            labels.insert(key.to_owned(), format!("{name}{minute}"));
+        }
+    }
     let spec = template.and_then(|template| template.spec.clone());
     let ranges = cache.ranges_of(cache.vpc_name_of(namespace));
     let addresses = ranges.iter().map(|range| PodIP {
@@ -244,7 +258,7 @@ fn imagine(cache: &Cache, workload: &ObjectName, peer: &Peer) -> Option<Pod> {
             namespace: Some(namespace.clone()),
             // No real pod's name has a slash.
             name: Some(workload.name.clone()),
-            labels: Some(labels.unwrap_or_else(|| peer.labels.clone())),
+            labels: Some(labels),
             ..ObjectMeta::default()
         },
         spec: Some(PodSpec {

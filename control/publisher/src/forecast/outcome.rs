@@ -8,6 +8,7 @@ mod tests;
 
 use std::{net::IpAddr, ptr};
 
+use fairlead_api::legs;
 use fairlead_proto::node::{IpBlock, PolicyRule, PortRange, RuleAction, SubjectPolicy};
 use fairlead_views::history::{Direction, Peer};
 use ipnetwork::IpNetwork;
@@ -88,7 +89,13 @@ enum Effect {
 
 /// `None` if the change does the flow no harm.
 pub(super) fn harm(ends: &Ends, flow: &Flow) -> Option<Harm> {
-    let (clients, servers) = (ends_of(ends, &flow.from), ends_of(ends, &flow.to));
+    let (mut clients, servers) = (ends_of(ends, &flow.from), ends_of(ends, &flow.to));
+    // The proxy reaches a pod through its legs in the pod's VPC.
+    if flow.from.name.strip_prefix("proxy/") == Some(legs::LABEL.1)
+        && let Some(server) = servers.first().and_then(|end| end.member)
+    {
+        clients.retain(|end| end.member.is_some_and(|leg| leg.vpc == server.vpc));
+    }
     let mut members = clients.iter().chain(&servers).filter_map(|end| end.member);
     if !members.any(|member| member.has_other_rules) {
         return None;
@@ -96,7 +103,10 @@ pub(super) fn harm(ends: &Ends, flow: &Flow) -> Option<Harm> {
     let pairs = clients
         .iter()
         .flat_map(|client| servers.iter().map(move |server| (*client, *server)));
-    let pairs = Vec::from_iter(pairs.filter(|(client, server)| can_connect(*client, *server)));
+    // A pod's calls to itself seldom leave it, so a recorded flow within a workload had two pods.
+    let stands_for_two = !flow.from.name.starts_with("pod/")
+        && ends.members(&flow.from).is_some_and(|all| all.len() == 1);
+    let pairs = Vec::from_iter(pairs.filter(|pair| can_connect(*pair, stands_for_two)));
     let effects = |with_audited: bool| {
         let effects = pairs.iter().map(|pair| effect(flow, *pair, with_audited));
         Vec::from_iter(effects.filter(|effect| *effect != Effect::Moot))
@@ -136,11 +146,11 @@ fn ends_of<'a>(ends: &'a Ends, peer: &Peer) -> Vec<End<'a>> {
 }
 
 /// A pod always reaches itself, so policies decide only between different ones.
-fn can_connect(client: End<'_>, server: End<'_>) -> bool {
+fn can_connect((client, server): (End<'_>, End<'_>), stands_for_two: bool) -> bool {
     let addresses = client.address.zip(server.address);
     let members = client.member.zip(server.member);
     addresses.is_none_or(|(one, other)| one.is_ipv4() == other.is_ipv4())
-        && members.is_none_or(|(one, other)| !ptr::eq(one, other))
+        && (stands_for_two || members.is_none_or(|(one, other)| !ptr::eq(one, other)))
 }
 
 fn effect(flow: &Flow, (client, server): (End<'_>, End<'_>), with_audited: bool) -> Effect {

@@ -11,7 +11,10 @@ use super::{
     outcome::Harm::{self, Audited, Denied, DeniedForSome, UnknownName, UnknownSummary},
     *,
 };
-use crate::policies::{self, Input, Memory};
+use crate::{
+    legs::Leg,
+    policies::{self, Input, Memory},
+};
 
 /// A client, a server and a TCP port. Port 0 stands for a summary of all ports.
 type Call = (&'static str, &'static str, u16);
@@ -82,6 +85,11 @@ fn peer(name: &str) -> Peer {
         "others" => Peer::others(),
         "web" | "db" => in_shop(format!("statefulset/{name}")),
         "asleep" => in_shop("deployment/asleep".to_owned()),
+        "job/load" | "cronjob/report" => in_shop(name.to_owned()),
+        "proxy" => Peer {
+            namespace: Some("kube-system".to_owned()),
+            ..in_shop("proxy/fairlead-proxy".to_owned())
+        },
         "gone" => Peer {
             labels: [("app".to_owned(), "gone".to_owned())].into(),
             ..in_shop("pod/gone".to_owned())
@@ -104,11 +112,16 @@ fn forecast(today: &[Value], change: DryRun, calls: &[Call], is_late: bool) -> R
     }
     let mut after = before.clone();
     change.apply_to(&mut after, &catalog).unwrap();
+    let legs = [(0, [10, 244, 1, 0]), (1, [169, 254, 192, 1])].map(|(vpc, address)| Leg {
+        node: "n1".to_owned(),
+        vpc,
+        addresses: vec![address.into()],
+    });
     let input = Input {
         cache: &before,
         seed: &[7],
         node_port: 6444,
-        legs: &[],
+        legs: &legs,
         pipeline_legs: &[],
     };
     let endpoints = policies::compile(&input, &mut Memory::default()).endpoints;
@@ -202,8 +215,10 @@ fn new_policy_denies_the_flows_without_a_rule() {
         (("n1", "db", 5432), None),
         (("n2", "db", 5432), Some(Denied)),
         (("db", "db", 5432), Some(Denied)),
-        // Its only pod has called itself.
-        (("web", "web", 80), None),
+        // These workloads had more pods then, but a bare pod can only have called itself.
+        (("web", "web", 80), Some(Denied)),
+        (("asleep", "asleep", 80), Some(Denied)),
+        (("gone", "gone", 80), None),
         (("others", "db", 5432), Some(UnknownSummary)),
         (("others", "db", 80), Some(Denied)),
         (("web", "db", 0), Some(UnknownSummary)),
@@ -239,6 +254,28 @@ fn rule_for_some_pods_of_a_workload_may_deny() {
             (("db", "web", 80), Some(DeniedForSome)),
         ];
         check(&[], write(admits(from, json!(80)), false), &cases);
+    }
+}
+
+#[test]
+fn proxy_is_judged_by_its_legs_in_the_servers_vpc() {
+    for (cidr, expected) in [("10.244.0.0/16", None), ("169.254.0.0/16", Some(Denied))] {
+        let change = write(admits(json!({"ipBlock": {"cidr": cidr}}), json!(80)), false);
+        check(&[], change, &[(("proxy", "web", 80), expected)]);
+    }
+}
+
+#[test]
+fn ended_job_keeps_the_labels_with_its_name() {
+    let any = json!({"matchExpressions": [{"key": "batch.kubernetes.io/job-name", "operator": "Exists"}]});
+    let one = json!({"matchLabels": {"job-name": "load"}});
+    for (selector, of_report) in [(any, None), (one, Some(Denied))] {
+        let change = write(admits(json!({"podSelector": selector}), json!(80)), false);
+        let cases = [
+            (("job/load", "db", 80), None),
+            (("cronjob/report", "db", 80), of_report),
+        ];
+        check(&[], change, &cases);
     }
 }
 
