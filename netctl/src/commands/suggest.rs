@@ -1,5 +1,6 @@
 //! `netctl policy suggest`: writes the NetworkPolicies that allow just the recorded flows of a namespace.
 
+mod hosts;
 mod manifest;
 mod plan;
 mod selectors;
@@ -11,15 +12,16 @@ use std::collections::BTreeSet;
 use anyhow::{bail, ensure};
 use clap::Args;
 use fairlead_api::names;
-use fairlead_views::{history::History, merge::OnNode, moment, query};
+use fairlead_views::{Query, history::History, merge::OnNode, moment, query};
 use ipnetwork::IpNetwork;
 use jiff::Timestamp;
-use serde::Deserialize;
 
-use self::plan::Input;
+use self::{
+    hosts::{Node, Pool},
+    plan::Input,
+};
 use super::flows::history::gaps;
 use crate::{
-    objects::Metadata,
     output::{self, Output},
     source::{Source, ask_agent, progress},
 };
@@ -44,11 +46,6 @@ pub(crate) struct Options {
     partial: bool,
 }
 
-#[derive(Deserialize)]
-struct Node {
-    metadata: Metadata,
-}
-
 pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> anyhow::Result<()> {
     let namespace = &options.namespace;
     source.ensure_exists("namespace", namespace).await?;
@@ -59,7 +56,10 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
     };
     let replies = source.view(&query).await?;
     let mut warnings = Vec::new();
-    let silent = silent_nodes(source, &replies).await?.join(", ");
+    // The user may lack the right to list them.
+    let nodes = source.objects::<Node>("/api/v1/nodes").await;
+    let nodes = nodes.unwrap_or_default();
+    let silent = silent_nodes(source, &nodes, &replies).await?.join(", ");
     if !silent.is_empty() {
         let risk = format!(
             "no history came from {silent}, so the policies may deny the traffic of pods there"
@@ -73,10 +73,17 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
     for OnNode { body, node } in &replies {
         warnings.extend(gaps(body).iter().map(|gap| format!("node {node}: {gap}")));
     }
+    let api = query::Services {
+        service: Some("default/kubernetes".to_owned()),
+        ..query::Services::default()
+    };
+    let mut pools = Pool::of_proxies(&nodes);
+    pools.push(Pool::of_api(&ask_one(source, &replies, &api).await));
     let mut suggestion = plan::suggest(&Input {
         namespace,
         replies: &replies,
         pod_ranges: &pod_ranges(source, &replies).await,
+        pools: &pools,
         denies_by_default: options.default_deny,
     });
     suggestion.warnings.splice(..0, warnings);
@@ -111,14 +118,17 @@ fn namespace(text: &str) -> Result<String, String> {
 }
 
 /// The cluster's nodes that gave no reply, including those that `--node` left out. An agent's socket knows none.
-async fn silent_nodes(source: &Source, replies: &[OnNode<History>]) -> anyhow::Result<Vec<String>> {
+async fn silent_nodes(
+    source: &Source,
+    nodes: &[Node],
+    replies: &[OnNode<History>],
+) -> anyhow::Result<Vec<String>> {
     let Source::Cluster { client, .. } = source else {
         return Ok(Vec::new());
     };
     let mut names = BTreeSet::from_iter(progress(client).await?.into_iter().map(|one| one.node));
-    // A new leader knows only the nodes that have reached it. The user may lack the right to list the others.
-    let nodes = source.objects::<Node>("/api/v1/nodes").await;
-    names.extend(nodes.into_iter().flatten().map(|node| node.metadata.name));
+    // A new leader knows only the nodes that have reached it.
+    names.extend(nodes.iter().map(|node| node.metadata.name.clone()));
     for reply in replies {
         names.remove(&reply.node);
     }
@@ -127,16 +137,22 @@ async fn silent_nodes(source: &Source, replies: &[OnNode<History>]) -> anyhow::R
 
 /// The default VPC's ranges, as one node knows them. A tenant's may overlap those of outside hosts.
 async fn pod_ranges(source: &Source, replies: &[OnNode<History>]) -> Vec<IpNetwork> {
-    let vpcs = match (source, replies.first()) {
-        (Source::Agent(agent), _) => ask_agent(agent, &query::Vpcs {}).await,
-        (Source::Cluster { .. }, Some(reply)) => source.ask(&reply.node, &query::Vpcs {}).await,
-        (Source::Cluster { .. }, None) => Ok(Vec::new()),
-    };
-    // Without them a wide rule only lacks its exceptions.
-    let default = vpcs
-        .unwrap_or_default()
-        .into_iter()
-        .filter(|vpc| vpc.vni == 0);
+    let vpcs = ask_one(source, replies, &query::Vpcs {}).await;
+    let default = vpcs.into_iter().filter(|vpc| vpc.vni == 0);
     let cidrs = default.flat_map(|vpc| vpc.cidrs);
     cidrs.filter_map(|cidr| cidr.parse().ok()).collect()
+}
+
+/// Asks one of the nodes that gave history. The reply only refines some rules, so a failure gives an empty one.
+async fn ask_one<Q: Query<Reply: Default>>(
+    source: &Source,
+    replies: &[OnNode<History>],
+    query: &Q,
+) -> Q::Reply {
+    let reply = match (source, replies.first()) {
+        (Source::Agent(agent), _) => ask_agent(agent, query).await.ok(),
+        (Source::Cluster { .. }, Some(reply)) => source.ask(&reply.node, query).await.ok(),
+        (Source::Cluster { .. }, None) => None,
+    };
+    reply.unwrap_or_default()
 }

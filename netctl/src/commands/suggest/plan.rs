@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -15,7 +15,10 @@ use ipnetwork::IpNetwork;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::selectors::{Selector, Workloads, is_service};
+use super::{
+    hosts::Pool,
+    selectors::{Selector, Workloads, is_service},
+};
 
 /// If a port has more outside addresses than this, a list of them would not cover tomorrow's.
 pub(super) const ADDRESSES_MAX: usize = 32;
@@ -27,6 +30,7 @@ pub(super) struct Input<'a> {
     pub(super) replies: &'a [OnNode<History>],
     /// A rule for all outside addresses leaves these out, because an `ipBlock` matches pods too.
     pub(super) pod_ranges: &'a [IpNetwork],
+    pub(super) pools: &'a [Pool],
     pub(super) denies_by_default: bool,
 }
 
@@ -72,6 +76,8 @@ enum Other {
     Workload(String, String),
     /// A name and one address.
     Node(String, IpAddr),
+    /// A pool's name and one address.
+    Pooled(&'static str, IpAddr),
     Outside(IpAddr),
     AllOutside {
         is_ipv4: bool,
@@ -219,7 +225,7 @@ fn traffic(input: &Input<'_>, mut replies: Vec<OnNode<History>>) -> BTreeMap<Str
         for (direction, own, other) in sides {
             if is_subject(own, input.namespace) {
                 let traffic = all.entry(own.name.clone()).or_default();
-                traffic.add(direction, other, &flow, &node_addresses);
+                traffic.add(direction, other, &flow, &node_addresses, input.pools);
             }
         }
     }
@@ -258,6 +264,7 @@ impl Traffic {
         other: &Peer,
         flow: &MergedFlow,
         node_addresses: &BTreeMap<String, BTreeSet<IpAddr>>,
+        pools: &[Pool],
     ) {
         if flow.verdict == Verdict::Denied {
             self.denied_flows += 1;
@@ -286,6 +293,14 @@ impl Traffic {
                 return;
             }
         };
+        let of_node = node_addresses.get(&other.name).into_iter().flatten();
+        let mut addresses = BTreeSet::from_iter(of_node.chain(&other.address).copied());
+        if direction == Direction::Egress && port.0 == "TCP" && other.address.is_some() {
+            addresses.retain(|address| !self.add_pool(SocketAddr::new(*address, port.1), pools));
+            if addresses.is_empty() {
+                return;
+            }
+        }
         let others = self
             .peers
             .entry(direction)
@@ -309,13 +324,28 @@ impl Traffic {
                 self.notes.insert(note.to_owned());
             }
             (None, Some(_)) => {
-                let addresses = node_addresses.get(&other.name).into_iter().flatten();
-                others.extend(addresses.map(|address| Other::Node(other.name.clone(), *address)));
+                let addresses = addresses.into_iter();
+                others.extend(addresses.map(|address| Other::Node(other.name.clone(), address)));
             }
             (None, None) => {
                 others.insert(Other::Anyone);
             }
         }
+    }
+
+    /// If `server` is in a pool, allows calls to all its hosts and returns true.
+    fn add_pool(&mut self, server: SocketAddr, pools: &[Pool]) -> bool {
+        let Some(pool) = pools.iter().find(|pool| pool.hosts.contains(&server)) else {
+            return false;
+        };
+        let ports = self.peers.entry(Direction::Egress).or_default();
+        for host in &pool.hosts {
+            let others = ports.entry(("TCP".to_owned(), host.port())).or_default();
+            others.insert(Other::Pooled(pool.name, host.ip()));
+        }
+        let note = "Its calls to the API or to an Ingress may go to any member or node. Add those that join later.";
+        self.notes.insert(note.to_owned());
+        true
     }
 }
 
@@ -409,6 +439,7 @@ fn peer(
         Other::Node(name, address) => {
             (host(address), format!("{name}, or a hostNetwork pod there"))
         }
+        Other::Pooled(name, address) => (host(address), (*name).to_owned()),
         Other::Outside(address) => (host(address), "outside the cluster".to_owned()),
         Other::AllOutside { is_ipv4 } => {
             let mut block = json!({"cidr": if *is_ipv4 { "0.0.0.0/0" } else { "::/0" }});

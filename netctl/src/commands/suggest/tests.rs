@@ -1,6 +1,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -69,10 +69,23 @@ fn from_records(records: Vec<Record>, denies_by_default: bool) -> Suggestion {
         ..History::default()
     };
     let node = "n1".to_owned();
+    let nodes = [(1, "1025,1026"), (2, "1025"), (3, "")].map(|(number, ports)| {
+        json!({
+            "metadata": {"name": "n", "annotations": {"net.fairlead.io/proxy-ports": ports}},
+            "status": {"addresses": [{"type": "InternalIP", "address": format!("198.18.0.{number}")}]},
+        })
+    });
+    let nodes: Vec<Node> = serde_json::from_value(json!(nodes)).unwrap();
+    let mut pools = Pool::of_proxies(&nodes);
+    pools.push(Pool {
+        name: "a member",
+        hosts: Vec::from_iter([11, 12].map(|host| SocketAddr::from(([198, 18, 0, host], 6443)))),
+    });
     plan::suggest(&Input {
         namespace: "shop",
         replies: &[OnNode { body, node }],
         pod_ranges: &["10.244.0.0/16".parse().unwrap()],
+        pools: &pools,
         denies_by_default,
     })
 }
@@ -260,6 +273,29 @@ fn own_node_needs_a_rule_only_if_the_pod_calls_it() {
     let rule = json!({"to": [{"ipBlock": {"cidr": "198.18.0.1/32"}}], "ports": [{"protocol": "TCP", "port": 6443}]});
     assert_eq!(policies[0]["spec"]["egress"], json!([rule]));
     assert_eq!(policies[0]["spec"].get("ingress"), None);
+}
+
+#[test]
+fn call_to_one_proxy_or_member_allows_the_others() {
+    let (web, nodes) = (app("web"), [1, 2, 3].map(node));
+    let members = [11, 12].map(|host| Peer::outside([198, 18, 0, host].into()));
+    let policies = policies(&suggest(&[
+        (&web, &nodes[0], "TCP", 1025),
+        (&web, &nodes[0], "UDP", 1025),
+        (&web, &members[0], "TCP", 6443),
+        (&members[0], &web, "TCP", 6443),
+    ]));
+    for (call, expected) in [
+        ((&web, &nodes[0], "TCP", 1025), true),
+        ((&web, &nodes[1], "TCP", 1025), true),
+        ((&web, &members[1], "TCP", 6443), true),
+        ((&web, &nodes[2], "TCP", 1025), false),
+        ((&web, &nodes[0], "TCP", 1026), false),
+        ((&web, &nodes[1], "UDP", 1025), false),
+        ((&members[1], &web, "TCP", 6443), false),
+    ] {
+        assert_eq!(passes(&policies, call), expected, "{call:?}");
+    }
 }
 
 #[test]
