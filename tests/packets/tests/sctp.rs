@@ -10,7 +10,7 @@ use fairlead_dataplane_common::{
     SERVICE_DR, SERVICE_NAT, SERVICE_TRACK, mac,
 };
 use packet_tests::dual::{self, Kind, assert_checksums, ends};
-use packet_tests::fragments::split;
+use packet_tests::fragments::{split, split_v6};
 use packet_tests::frame::{OVERHEAD, OWN_MAC, SYN, mend_ip, tcp, vxlan};
 use packet_tests::sctp::{Chunk, carrying, packet};
 use packet_tests::{
@@ -18,7 +18,7 @@ use packet_tests::{
     Verdict, World,
 };
 
-use Verdict::{Drop, Pass, Redirect};
+use Verdict::{Drop, Pass, Redirect, Transmit};
 
 const XDP: &str = "xdp_ingress";
 const IN: &str = "tc_uplink_in";
@@ -344,6 +344,41 @@ fn node_learns_the_tunnels_mtu_and_its_fragments_follow() {
         for fragment in split(&full, 9).iter().filter(|_| address != POD_2) {
             let frame = turned_round(&mut world, fragment);
             assert_eq!(world.run(IN, &frame).named(), Some(102));
+        }
+    }
+}
+
+#[test]
+fn client_learns_the_tunnels_mtu_and_its_fragments_follow() {
+    let families: [(u32, IpAddr, IpAddr, usize); 2] = [
+        (ON_NODE_2, CLIENT.into(), VIP.into(), 20),
+        (10 + ON_NODE_2, CLIENT_V6.into(), VIP_V6.into(), 40),
+    ];
+    for (backend, client, vip, ip_bytes) in families {
+        let Some((mut world, _)) = world(&service(&[backend])) else {
+            return;
+        };
+        let (client, vip) = (at(client, 5000), at(vip, PORT));
+        let full = carrying(client, vip, Chunk::Data, &vec![7; 1_484 - ip_bytes]);
+        assert_eq!(world.run(XDP, &full).verdict, Pass);
+        let error = world.run(IN, &full);
+        assert_eq!(error.verdict, Redirect);
+        assert_checksums(&error.frame);
+        let (icmp, quote) = error.frame[14 + ip_bytes..].split_at(8);
+        assert_eq!(icmp[6..], 1_450_u16.to_be_bytes());
+        // The client believes only an error that quotes its ports and its verification tag.
+        assert!(quote.starts_with(&full[14..14 + ip_bytes + 8]));
+
+        let fragments = match client {
+            SocketAddr::V4(_) => split(&full, 9),
+            SocketAddr::V6(_) => split_v6(&full, 9),
+        };
+        for (hook, verdict) in [(XDP, Transmit), (IN, Redirect)] {
+            for fragment in &fragments {
+                let sent = world.run(hook, fragment);
+                assert_eq!((sent.verdict, sent.named()), (verdict, Some(100 + backend)));
+                assert_eq!(sent.frame[OVERHEAD + 14..], fragment[14..]);
+            }
         }
     }
 }

@@ -112,9 +112,9 @@ fn main() -> Result<()> {
     router.sysctl("net.ipv6.conf.default.accept_dad", "0")?;
     let client = host(&router, CLIENT)?;
     turn_offloads_off(&client, "eth0")?;
-    // A known limit: an outside client's packets must fit the tunnel, see docs/sctp.md.
-    client.ip("link set eth0 mtu 1450")?;
     let hosts = [(1, host(&router, 1)?), (2, host(&router, 2)?)];
+    // The client's first chunks exceed the tunnel, so it repeats them in fragments. The first node forwards those by XDP.
+    router.take_xdp_frames("port1")?;
     for family in Family::BOTH {
         router.ip(&format!(
             "route add {} via {}",
