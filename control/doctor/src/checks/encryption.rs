@@ -1,8 +1,9 @@
-//! Nodes that cannot encrypt, and phases of encryption that do not end.
+//! Nodes that cannot encrypt or lack a key, and phases of encryption that do not end.
 
-use fairlead_api::encryption::UNAVAILABLE;
+use fairlead_api::encryption::{PUBLIC_KEYS, Phase, UNAVAILABLE, keys_of};
 use fairlead_views::doctor::Check;
 use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::Node;
 
 use super::nodes::conditions;
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     symptom::{Symptom, describe, subject_of},
 };
 
-/// A phase may wait this long for an agent that restarts.
+/// A phase may wait this long for an agent that restarts, and a new node for its key.
 const PHASE_MAX: SignedDuration = SignedDuration::from_mins(2);
 
 pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
@@ -18,6 +19,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
         let Some(fault) =
             conditions(node).find(|it| it.type_ == UNAVAILABLE && it.status == "True")
         else {
+            found.extend(without_key(facts, node));
             continue;
         };
         let why = fault.message.as_deref().unwrap_or("no reason");
@@ -52,4 +54,21 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
             );
         }
     }
+}
+
+/// No phase waits for such a node, and it reports no fault, so nothing else shows that its pods are cut off.
+fn without_key(facts: &Facts, node: &Node) -> Option<Symptom> {
+    let mut vpcs = facts.objects.vpcs.iter();
+    let status = vpcs.find_map(|vpc| vpc.status.encryption.as_ref())?;
+    let ready = conditions(node).find(|it| it.type_ == "Ready" && it.status == "True")?;
+    let since = ready.last_transition_time.as_ref().map(|time| time.0);
+    let is_new = since.is_some_and(|since| facts.now.duration_since(since) < PHASE_MAX);
+    let has_key = keys_of(node).any(|(generation, _)| generation == status.key_generation);
+    (status.phase == Phase::Encrypted && !is_new && !has_key).then(|| {
+        let message = format!(
+            "Its annotation {PUBLIC_KEYS} has no current key, so its pods reach no other node."
+        );
+        let remedy = "Restart its agent, or upgrade it if it is too old for encryption.";
+        Symptom::new(Check::EncryptionFailing, subject_of(node), &message, remedy)
+    })
 }

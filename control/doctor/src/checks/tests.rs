@@ -367,6 +367,34 @@ fn encryption_that_fails_or_stalls_is_found() {
 }
 
 #[test]
+fn ready_node_without_a_key_is_found_while_others_encrypt() {
+    let key = |generation: u32| format!("{generation}:{}=", "A".repeat(43));
+    let found = "warning EncryptionFailing Node n1: Its annotation net.fairlead.io/public-keys";
+    for (phase, keys, ready_seconds, expected) in [
+        ("Encrypted", key(2), 300, &[][..]),
+        ("Encrypted", key(1), 300, &[found]),
+        ("Encrypted", String::new(), 300, &[found]),
+        ("Encrypted", String::new(), 30, &[]),
+        ("MakingKeys", key(1), 300, &[]),
+        ("Plain", String::new(), 300, &[]),
+    ] {
+        let change = |facts: &mut Facts| {
+            let status = json!({"encryption": {"phase": phase, "keyGeneration": 2}});
+            let vpc = json!({"metadata": {"name": "default"}, "spec": {}, "status": status});
+            put(&mut facts.objects.vpcs, patched(vpc, &[]));
+            let since = ago(ready_seconds);
+            let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": since});
+            for (name, keys) in [("n1", keys), ("n2", key(2)), ("n3", key(2))] {
+                let metadata = json!({"annotations": {"net.fairlead.io/public-keys": keys}});
+                let node = json!({"metadata": metadata, "status": {"conditions": [ready]}});
+                put_node(facts, name, node);
+            }
+        };
+        lasting(change, expected);
+    }
+}
+
+#[test]
 fn services_are_checked() {
     lasting(
         |facts| put_endpoints(facts, json!([])),
