@@ -23,7 +23,7 @@ pub use image::Image;
 pub use ingress_report::{ConnectionKind, IngressReport};
 pub use kept::{KeptTraffic, check_lives};
 pub use machine::Machine;
-pub use netctl::{check_netctl, netctl, netctl_json};
+pub use netctl::{check_netctl, netctl, netctl_command, netctl_json};
 pub use outage::{Revive, take_away, wait_until_heard};
 pub use running::Running;
 pub use scenario::{Scenario, Step};

@@ -9,15 +9,25 @@ use testbed::cluster::{CLIENT, Cluster, Host};
 
 use crate::{check_contains, hello_vip};
 
+/// Prepares netctl with these arguments, for a caller that needs more than its output.
+///
+/// # Errors
+/// It is not built.
+pub fn netctl_command(cluster: &Cluster, arguments: &str) -> Result<Command> {
+    let mut command = Command::new(cluster.workspace().binary("netctl")?);
+    command
+        .arg("--kubeconfig")
+        .arg(cluster.layout().kubeconfig())
+        .args(arguments.split_whitespace());
+    Ok(command)
+}
+
 /// Runs netctl with these arguments, and returns what it printed.
 ///
 /// # Errors
 /// It failed; the error holds what it said.
 pub fn netctl(cluster: &Cluster, arguments: &str) -> Result<String> {
-    let output = Command::new(cluster.workspace().binary("netctl")?)
-        .arg("--kubeconfig")
-        .arg(cluster.layout().kubeconfig())
-        .args(arguments.split_whitespace())
+    let output = netctl_command(cluster, arguments)?
         .output()
         .context("run netctl")?;
     ensure!(

@@ -1,9 +1,7 @@
 //! `netctl doctor` on a healthy cluster, a stuck rollout, and a control plane that is gone.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, leader};
+use cluster_tests::{Scenario, Step, check_contains, leader, netctl_command};
 use serde_json::{Value, json};
 use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, Spec};
@@ -30,10 +28,7 @@ const STEPS: &[Step] = &[
 
 /// The findings that need a person, without those about the test machine's own disk.
 fn alarms(cluster: &Cluster, arguments: &[&str]) -> Result<Vec<Value>> {
-    let output = Command::new(cluster.workspace().binary("netctl")?)
-        .arg("--kubeconfig")
-        .arg(cluster.layout().kubeconfig())
-        .args(["doctor", "-o", "json"])
+    let output = netctl_command(cluster, "doctor -o json")?
         .args(arguments)
         .output()?;
     let mut findings: Vec<Value> = serde_json::from_slice(&output.stdout)

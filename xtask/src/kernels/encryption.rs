@@ -173,7 +173,7 @@ impl Proof<'_> {
         let before = self.keys_of_a()?;
         self.a.kill_agent()?;
         self.expect_unbroken(client, "an agent was killed")?;
-        self.a.start_killable_agent()?;
+        self.a.start_agent()?;
         Deadline::seconds(PATIENCE_S).wait_for("the agent knows that it encrypts", || {
             let nodes = self.a.netctl("node ls")?;
             ensure!(nodes.contains("WireGuard"), "{nodes}");
@@ -200,7 +200,7 @@ impl Proof<'_> {
         self.a.run("sync")?;
         self.a.switch_off();
         self.a = self.parts[0].boot(self.netns)?;
-        self.a.start_killable_agent()?;
+        self.a.start_agent()?;
         for namespace in ["default", "tenant"] {
             let restarts = "jsonpath={.status.containerStatuses[0].restartCount}=1";
             let wait = format!("wait pod client -n {namespace} --for={restarts}");

@@ -25,6 +25,7 @@ pub(super) const RUN: &str = "/run/fairlead";
 /// The cgroup of the node's own processes and pods. The clients are in none: programs would translate their sockets.
 const CGROUP: &str = "node";
 const AGENT_LOG: &str = "/run/agent.log";
+const AGENT_PID: &str = "/run/agent.pid";
 
 pub(super) fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
@@ -153,12 +154,25 @@ impl Guest {
     }
 
     pub(super) fn start_agent(&mut self) -> Result<()> {
+        let script = format!(
+            "echo $$ > {AGENT_PID}; exec fairlead-agent run --data-dir {DATA} >> {AGENT_LOG} 2>&1"
+        );
         self.ask(Request {
-            command: words(&format!("fairlead-agent run --data-dir {DATA}")),
-            log: Some(AGENT_LOG.into()),
+            command: ["sh", "-ec", &script].map(str::to_owned).to_vec(),
+            log: Some("/dev/null".into()),
             ..Request::default()
         })
         .map(drop)
+    }
+
+    pub(super) fn kill_agent(&mut self) -> Result<()> {
+        self.shell(&format!("read pid < {AGENT_PID}; kill -9 $pid"))
+            .map(drop)
+    }
+
+    /// Runs netctl against the agent's socket.
+    pub(super) fn netctl(&mut self, arguments: &str) -> Result<String> {
+        self.run(&format!("netctl --socket {DATA}/agent.sock {arguments}"))
     }
 
     /// Gives the cards the names that wires know them by.

@@ -132,7 +132,7 @@ fn serve(
         }
     }
     // After the traffic, because the agent takes XDP off an uplink on which it does not work.
-    let status = node.run("netctl --socket /node/agent.sock status -o wide")?;
+    let status = node.netctl("status -o wide")?;
     for (number, wire) in wires {
         let (uplink, _) = wire.interface(*number, End::Node, mtu);
         if status.contains(&format!("{uplink}: yes")) {
@@ -142,7 +142,7 @@ fn serve(
         }
     }
     if !failures.is_empty() {
-        let drops = node.run("netctl --socket /node/agent.sock drop");
+        let drops = node.netctl("drop");
         bail!(
             "{}\ndrops:\n{}",
             failures.join("\n"),

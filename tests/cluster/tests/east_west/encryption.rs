@@ -1,10 +1,8 @@
 //! The setting for encryption between nodes, on a kernel that may lack WireGuard. `cargo xtask kernels` has the proof
 //! on kernels that have it.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{check_contains, netctl};
+use cluster_tests::{check_contains, netctl, netctl_command};
 use serde_json::{Value, json};
 use testbed::cluster::Cluster;
 use testbed::{Deadline, NetNs};
@@ -52,11 +50,7 @@ fn shows(cluster: &Cluster, look: impl Fn() -> Result<String>, parts: &[&str]) -
 
 /// The doctor's findings. It exits with an error if it has any.
 fn doctor(cluster: &Cluster) -> Result<String> {
-    let output = Command::new(cluster.workspace().binary("netctl")?)
-        .arg("--kubeconfig")
-        .arg(cluster.layout().kubeconfig())
-        .args(["doctor", "-o", "json"])
-        .output()?;
+    let output = netctl_command(cluster, "doctor -o json")?.output()?;
     Ok(String::from_utf8(output.stdout)?)
 }
 

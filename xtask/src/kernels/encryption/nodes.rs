@@ -1,8 +1,7 @@
 //! The two machines of the proof. Each has one card and a disk.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result};
 use testbed::machine::Request;
@@ -10,16 +9,14 @@ use testbed::{Deadline, NetNs, Workspace};
 
 use super::Family;
 use crate::cards::{End, WIRES};
-use crate::cargo;
 use crate::kernels::control::Control;
 use crate::kernels::guest::{self, DATA, Guest, RUN};
 use crate::kernels::machine::{Hardware, Machine, drive};
 use crate::kernels::wiring::CONTROL;
 use crate::setup::kernels::{WIREGUARD_MODULES, folder, image};
+use crate::setup::server::make_disk;
 
 const DISK_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16";
-/// The disk is a sparse file.
-const DISK_BYTES: u64 = 2 << 30;
 
 /// The parts of a machine, which outlast a reboot.
 pub(super) struct Parts {
@@ -43,10 +40,7 @@ impl Parts {
         let (data, disk) = (files.join("data"), files.join("disk"));
         fs::create_dir_all(data.join("images"))?;
         fs::copy(workspace.hello_image(), data.join("images/hello.tar"))?;
-        File::create(&disk)?.set_len(DISK_BYTES)?;
-        let mut format = Command::new("mkfs.ext4");
-        format.args(["-q", "-d"]).args([&data, &disk]);
-        cargo::run_to_end(&mut format, "format the machine's disk")?;
+        make_disk(&data, &disk)?;
 
         let mut memory = guest::memory(workspace, series, &[(0, WIRES[0])], &files)?;
         let modules = DISK_MODULES.split(' ').chain(WIREGUARD_MODULES.split(' '));
@@ -100,28 +94,11 @@ impl Parts {
             Family::Ipv6 => format!("2001:db8::{},{}", self.number, self.address()),
         };
         node.join_as(control, self.name, &addresses, " --uplink eth0")?;
-        node.start_killable_agent()
+        node.start_agent()
     }
 }
 
 impl Guest {
-    /// Starts the agent, and notes its process id.
-    pub(super) fn start_killable_agent(&mut self) -> Result<()> {
-        self.shell(&format!(
-            "fairlead-agent run --data-dir {DATA} >> /run/agent.log 2>&1 & echo $! > /run/agent.pid"
-        ))
-        .map(drop)
-    }
-
-    pub(super) fn kill_agent(&mut self) -> Result<()> {
-        self.shell("read pid < /run/agent.pid; kill -9 $pid")
-            .map(drop)
-    }
-
-    pub(super) fn netctl(&mut self, arguments: &str) -> Result<String> {
-        self.run(&format!("netctl --socket {DATA}/agent.sock {arguments}"))
-    }
-
     /// Runs `traffic` until the machine ends, in the network of the pod with this uid or in the node's own.
     pub(super) fn start_traffic(
         &mut self,
