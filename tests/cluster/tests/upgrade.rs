@@ -1,6 +1,7 @@
 //! Today's programs start on the data directories and pinned maps of an earlier version.
 //! `testdata/README.md` describes that recording.
 
+mod features;
 mod flows;
 mod maps;
 mod recording;
@@ -56,19 +57,33 @@ fn member_serves_earlier_objects_and_allocates_beside_them() {
 
 #[test]
 fn agent_keeps_the_flows_and_pods_of_schema_version_8() {
-    with_recording("upgrade-agent-8", |cluster| check_agent(cluster, 8));
+    with_recording("upgrade-agent-8", |cluster| {
+        check_agent(cluster, 8).map(drop)
+    });
 }
 
 #[test]
 fn agent_keeps_the_flows_and_pods_of_schema_version_9() {
     with_recording("upgrade-agent-9", |cluster| {
         recording::unpack(cluster, "maps-9.tar.gz")?;
-        check_agent(cluster, 9)
+        check_agent(cluster, 9).map(drop)
     });
 }
 
-/// Starts the agent on the unpacked maps, which are of schema `version`, and then the control plane.
-fn check_agent(cluster: &mut Cluster, version: u32) -> Result<()> {
+#[test]
+fn agent_uses_the_maps_that_schema_version_9_lacks() {
+    with_recording("upgrade-features", |cluster| {
+        recording::unpack(cluster, "maps-9.tar.gz")?;
+        features::prepare(cluster)?;
+        let mut connections = check_agent(cluster, 9)?;
+        features::check(cluster)?;
+        connections.iter_mut().try_for_each(Connection::exchange)
+    });
+}
+
+/// Starts the agent on the unpacked maps, which are of schema `version`, and then the control plane. Returns the
+/// recorded connections, which are still open.
+fn check_agent(cluster: &mut Cluster, version: u32) -> Result<Vec<Connection>> {
     let pins = cluster.layout().node_pins(NODE);
     recording::read::<Maps>(cluster, "maps.json")?.pin(&pins, version)?;
     cluster.restart(NODE)?;
@@ -98,7 +113,8 @@ fn check_agent(cluster: &mut Cluster, version: u32) -> Result<()> {
         2,
         "the upgrade began a rollout"
     );
-    exchange().context("after the agent has applied a whole state")
+    exchange().context("after the agent has applied a whole state")?;
+    Ok(connections)
 }
 
 fn with_recording(name: &str, test: impl FnOnce(&mut Cluster) -> Result<()>) {

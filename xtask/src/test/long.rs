@@ -11,8 +11,9 @@ use crate::{cargo, kernels, setup, skew};
 
 /// Nextest's filter for the rarer ways in which an agent takes over or enlarges maps. Each test loads the programs up
 /// to ten times. The short suite keeps an upgrade and its reversal, an interrupted one, and a growth under traffic.
-const TAKEOVERS: &str = "package(fairlead-dataplane) & test(/::succession::/) \
-    & test(/told_nothing|their_tails|the_tails|growth|uplink_was_removed/)";
+const TAKEOVERS: &str = "(package(fairlead-dataplane) & test(/::succession::/) \
+    & test(/told_nothing|their_tails|the_tails|growth|uplink_was_removed/)) \
+    | (package(cluster-tests) & test(/^upgrade::agent_uses_the_maps/))";
 
 /// Nextest's filter for the clusters that combine features which the short suite tests one by one.
 const COMBINATIONS: &str =
@@ -38,7 +39,7 @@ pub(super) enum Part {
     Bgp,
     /// Every path between pods of four VPCs, kept connections and sleeping Services through failures, and the example shop.
     Combinations,
-    /// Interrupted and reversed takeovers and growths of the maps.
+    /// Interrupted and reversed takeovers and growths of the maps, and the use of the maps that an upgrade adds.
     Takeovers,
     /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
     Sizes,
