@@ -571,6 +571,16 @@ fn forwarding_modes_are_told_with_the_entries_they_create() {
         }
     }
 
+    // TC forwards SCTP, so its verdict is a redirect.
+    world.add(&Service {
+        protocol: protocol::SCTP,
+        ..service(&[2], &[], 8080, SERVICE_DR)
+    });
+    let to = "198.18.100.1:8080";
+    let init = json!({"from": "198.18.1.10:40000", "to": to, "protocol": "sctp", "flags": "syn"});
+    let said = sentences(&world, &trace(&world, &pins, &init));
+    has(&said, to, "forwarding", "dr: the service allows dr, and");
+
     // A known client keeps its backend, although the table now names another.
     let to = "198.18.100.1:7006";
     let (_, frame) = told(&world, 40_000, to);

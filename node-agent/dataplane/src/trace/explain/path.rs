@@ -92,8 +92,9 @@ impl Explanation<'_> {
         if layers.iter().filter(is_ip).count() > before.iter().filter(is_ip).count() {
             return "tun (IP in IP)";
         }
+        let is_sent = matches!(step.verdict, Verdict::Transmit | Verdict::Redirect);
         match (ends(&before), ends(&layers)) {
-            (Some(old), Some(new)) if old == new && step.verdict == Verdict::Transmit => "dr",
+            (Some(old), Some(new)) if old == new && is_sent => "dr",
             (Some(old), Some(new)) if old == new => "none",
             (Some(old), Some(new)) if old.0 == new.0 => "local",
             // The node replied itself, with the VIP as the source.
