@@ -2,7 +2,7 @@
 
 use fairlead_dataplane_common::{
     Address, DropReason, LUT_EMPTY, LUT_SLOT_MASK, SERVICE_AFFINITY, SERVICE_IN_TURN,
-    SERVICE_LEAST_LOAD, SERVICE_SLOW_START,
+    SERVICE_LEAST_LOAD, SERVICE_SOCKETS_HASH,
 };
 
 use super::query::Found;
@@ -61,7 +61,7 @@ pub fn resolve_socket(query: &SocketQuery) -> Found {
         picked = affinity::last_backend(&query.client, service, is_local);
     }
     let is_scheduled = service.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) != 0
-        && service.flags & SERVICE_SLOW_START == 0;
+        && service.flags & SERVICE_SOCKETS_HASH == 0;
     if picked == LUT_EMPTY && is_scheduled && query.connects != 0 {
         picked = schedule::next(query.service_index, hash, is_local.into());
     }

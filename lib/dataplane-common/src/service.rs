@@ -85,9 +85,9 @@ pub const SERVICE_LIMITED: u32 = 1 << 26;
 /// Too few real servers are healthy, so only the sorry server gets new connections. The programs
 /// ignore this flag. The next plan reads it for the quorum's hysteresis.
 pub const SERVICE_BELOW_QUORUM: u32 = 1 << 27;
-/// A backend of a service with [`SERVICE_LEAST_LOAD`] is in its slow start, so sockets pick from the table by a hash.
-/// Their connections are not counted, and the new backend would stay the least loaded and get them all.
-pub const SERVICE_SLOW_START: u32 = 1 << 18;
+/// With [`SERVICE_LEAST_LOAD`]: sockets pick from the table by a hash. Their connections are not counted, so one
+/// backend would stay the least loaded and get them all.
+pub const SERVICE_SOCKETS_HASH: u32 = 1 << 18;
 /// Flags that send a packet to the slow path even if its table slot is stable. Without them, one
 /// read of the table is enough.
 pub const SERVICE_SLOW: u32 = SERVICE_TRACK

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::{
     SERVICE_BY_PACKETS, SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS,
     SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE,
     SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING,
-    SERVICE_LIMITED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_SERVERS, SERVICE_SLOW_START,
+    SERVICE_LIMITED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_SERVERS, SERVICE_SOCKETS_HASH,
     SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash,
     maps, protocol, recent,
 };
@@ -554,9 +554,10 @@ fn flags(service: &Service) -> u32 {
         (service.external_local, SERVICE_EXTERNAL_LOCAL),
         (service.internal_local, SERVICE_INTERNAL_LOCAL),
         (service.is_always_tracked, SERVICE_TRACK),
+        // Only the scheduler keeps sockets from a full server.
         (
-            service.scheduler.counts_connections() && service.has_slow_start(),
-            SERVICE_SLOW_START,
+            service.scheduler.counts_connections() && !service.is_limited,
+            SERVICE_SOCKETS_HASH,
         ),
         (service.holds(), SERVICE_HOLDS | SERVICE_BY_PACKETS),
         // The datagrams of a connected socket would not be counted, and the socket would end with its pod.

@@ -113,6 +113,22 @@ pub(super) fn new_pod_starts_slowly(cluster: &mut Cluster) -> Result<()> {
             Ok((is_set && (1.0..20.0).contains(&count("ClusterIP")?)).then_some(()))
         })?;
     }
+    // Without a ramp, `sed` finds the heaviest pod the least loaded, however many sockets have connected to it.
+    annotate("scheduler=sed")?;
+    let weigh = |change: &str| {
+        let pod = name(new);
+        kubectl.ok(&format!(
+            "annotate pod {pod} -n hello net.fairlead.io/weight{change}"
+        ))
+    };
+    weigh("=2")?;
+    kubectl.ok("delete endpointslice held -n hello")?;
+    cluster.wait_for(Deadline::seconds(60), "sockets at every pod", || {
+        let shown = netctl_json(cluster, "service show hello/inner")?.to_string();
+        let is_set = shown.contains("\"weight\":2") && !shown.contains("slowStartPercent");
+        Ok((is_set && (40.0..150.0).contains(&count("ClusterIP")?)).then_some(()))
+    })?;
+    weigh("-")?;
     check_lives(&before.finish()?, |_| true)?;
     check_lives(&during.finish()?, |_| true)
 }

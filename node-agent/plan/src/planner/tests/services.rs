@@ -5,7 +5,8 @@ use fairlead_dataplane_common::{
     SCHEDULER_NEVER_QUEUE, SCHEDULER_SHORTEST_EXPECTED_DELAY, SCHEDULER_WEIGHTED_LEAST_CONNECTIONS,
     SERVICE_AFFINITY, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL,
     SERVICE_GUE, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_NAT,
-    SERVICE_SCHEDULER_SHIFT, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK,
+    SERVICE_SCHEDULER_SHIFT, SERVICE_SOCKETS_HASH, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
+    SERVICE_TRACK,
 };
 use fairlead_proto::node::{Protocol, Service as ServiceMessage};
 
@@ -27,7 +28,8 @@ fn planned_as(change: impl FnOnce(&mut ServiceMessage)) -> (Maps, ServiceEntry) 
 fn what_a_service_asks_for_is_in_its_flags() {
     type Change = fn(&mut ServiceMessage);
     let least_load = |kind: u32| {
-        SERVICE_DR | SERVICE_LEAST_LOAD | SERVICE_TRACK | kind << SERVICE_SCHEDULER_SHIFT
+        let scheduler = SERVICE_LEAST_LOAD | kind << SERVICE_SCHEDULER_SHIFT;
+        SERVICE_DR | SERVICE_TRACK | SERVICE_SOCKETS_HASH | scheduler
     };
     let cases: &[(Change, u32)] = &[
         (|_| {}, SERVICE_DR),

@@ -1,6 +1,6 @@
 //! The tables of a service while a backend's weight grows.
 
-use fairlead_dataplane_common::{LUT_MOVING, SERVICE_SCHEDULER_SHIFT, SERVICE_SLOW_START};
+use fairlead_dataplane_common::{LUT_MOVING, SERVICE_SCHEDULER_SHIFT};
 use fairlead_proto::node::Service as ServiceMessage;
 
 use super::*;
@@ -40,7 +40,6 @@ fn schedulers_that_count_compare_the_present_weights() {
     let weights = [11, 12, 13].map(|id| maps.observed.loads[&maps.slot(id)].weight);
     assert_eq!(weights, [20, 300, 100]);
     assert_eq!(formula(sed), formula(wlc));
-    assert_ne!(wlc.flags & SERVICE_SLOW_START, 0);
 }
 
 #[test]
