@@ -1,8 +1,9 @@
 //! Warnings for unknown labels and annotations below `net.fairlead.io/`. They have no effect, and are most likely typos.
+//! Some known annotations get a warning on a kind that ignores them.
 
 use serde_json::Value;
 
-use crate::{balancing, decode::REPORTED_FIELDS_MAX, network, traffic_policy};
+use crate::{balancing, bandwidth, decode::REPORTED_FIELDS_MAX, network, traffic_policy};
 
 const PREFIX: &str = "net.fairlead.io/";
 
@@ -85,19 +86,23 @@ pub(crate) fn warnings(object: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Somebody who puts audit mode on a namespace must learn that its policies are enforced all the same.
+/// Warns of annotations that users tend to put on another kind, such as audit mode on a namespace.
 fn misplaced(object: &Value) -> impl Iterator<Item = String> {
-    let is_other = object["kind"].as_str().is_some_and(|kind| {
-        !matches!(
-            kind,
-            "NetworkPolicy" | "ClusterNetworkPolicy" | "NodePolicy"
-        )
-    });
-    let keys = [traffic_policy::MODE, traffic_policy::EGRESS_NAMES].into_iter();
-    keys.filter(move |key| is_other && object["metadata"]["annotations"][*key].is_string())
-        .map(|key| {
-            format!("metadata.annotations[{key}]: it has no effect here: put it on a policy")
+    const POLICIES: Keys = &["NetworkPolicy", "ClusterNetworkPolicy", "NodePolicy"];
+    const POD: &str = "a pod, or on a workload's pod template";
+    const HOMES: [(&str, Keys, &str); 5] = [
+        (traffic_policy::MODE, POLICIES, "a policy"),
+        (traffic_policy::EGRESS_NAMES, POLICIES, "a policy"),
+        (bandwidth::INGRESS, &["Pod"], POD),
+        (bandwidth::EGRESS, &["Pod"], POD),
+        (balancing::SLOW_START, &["Service"], "the Service"),
+    ];
+    HOMES.into_iter().filter_map(move |(key, kinds, home)| {
+        let is_other = !kinds.contains(&object["kind"].as_str()?);
+        (is_other && object["metadata"]["annotations"][key].is_string()).then(|| {
+            format!("metadata.annotations[{key}]: it has no effect here: put it on {home}")
         })
+    })
 }
 
 fn nearest(key: &str, known: &[&'static str]) -> Option<&'static str> {
@@ -156,5 +161,19 @@ mod tests {
         let metadata = json!({"annotations": {traffic_policy::MODE: "audit"}});
         let count = |kind: &str| warnings(&json!({"kind": kind, "metadata": metadata})).len();
         assert_eq!((count("Namespace"), count("NetworkPolicy")), (1, 0));
+    }
+
+    #[test]
+    fn limit_or_slow_start_on_a_deployment_gets_a_warning() {
+        for (key, kind, home) in [
+            (bandwidth::INGRESS, "Pod", "pod template"),
+            (bandwidth::EGRESS, "Pod", "pod template"),
+            (balancing::SLOW_START, "Service", "the Service"),
+        ] {
+            let metadata = json!({"annotations": {key: "10"}});
+            let told = |kind: &str| warnings(&json!({"kind": kind, "metadata": metadata})).concat();
+            assert!(told("Deployment").ends_with(home), "{key}");
+            assert_eq!(told(kind), "");
+        }
     }
 }
