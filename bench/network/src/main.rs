@@ -171,6 +171,7 @@ fn measure_pods(path: Path, time: Duration, rounds: u32, report: &mut Report) ->
         (Side::Kernel, Box::new(kernel::Kernel::up(path, 1)?)),
     ];
     eprintln!("measure: pod to pod, {}", path.name());
+    let _cpu = measure::OneCpu::take()?;
     for _ in 0..rounds {
         for (side, site) in &sites {
             let pair = site.pair();
@@ -205,6 +206,7 @@ fn measure_services(services: u32, time: Duration, rounds: u32, report: &mut Rep
         ),
     };
     eprintln!("measure: {name}");
+    let _cpu = measure::OneCpu::take()?;
     for _ in 0..rounds {
         for (side, site) in &sites {
             let pair = site.pair();

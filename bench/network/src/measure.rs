@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use nix::sched::{CpuSet, sched_setaffinity};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use serde::Serialize;
 
@@ -24,6 +24,7 @@ const CONNECTS: usize = 4_000;
 const CONNECTIONS: usize = 500;
 /// How long anything may take that should take no time.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const THIS_THREAD: Pid = Pid::from_raw(0);
 
 /// A figure, and what is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -53,33 +54,34 @@ pub(crate) struct RoundTrips {
     pub(crate) median_us: f64,
 }
 
-/// Keeps the calling thread on a CPU of its own: what links do for a sender is done where it runs, and where
-/// both ends share a CPU by chance, a figure says more about chance than about the way.
-fn stay_on(side: End) {
-    let cpus = thread::available_parallelism().map_or(1, usize::from);
-    let mut set = CpuSet::new();
-    let _ = set.set(side as usize % cpus);
-    let _ = sched_setaffinity(Pid::from_raw(0), &set);
+/// While it lives, the calling thread stays on one CPU, with both ends of all that it measures. Every cost of a packet
+/// then slows the measurement, and no wait for another CPU hides it.
+pub(crate) struct OneCpu {
+    allowed: CpuSet,
 }
 
-/// Keeps the calling thread, and both ends of all that it measures, on one CPU. Every cost of a packet then slows the
-/// measurement, and no wait for another CPU hides it.
-pub(crate) fn share_one_cpu() {
-    stay_on(End::Client);
+impl OneCpu {
+    pub(crate) fn take() -> Result<Self> {
+        let allowed = sched_getaffinity(THIS_THREAD).context("read the allowed CPUs")?;
+        let first = (0..CpuSet::count()).find(|&cpu| allowed.is_set(cpu) == Ok(true));
+        let mut only = CpuSet::new();
+        only.set(first.context("no CPU is allowed")?)?;
+        sched_setaffinity(THIS_THREAD, &only).context("move to one CPU")?;
+        Ok(Self { allowed })
+    }
 }
 
-/// An end of what is measured.
-#[derive(Clone, Copy)]
-enum End {
-    Client,
-    Server,
+impl Drop for OneCpu {
+    /// The threads and the clusters of later parts would inherit the single CPU.
+    fn drop(&mut self) {
+        sched_setaffinity(THIS_THREAD, &self.allowed).expect("these CPUs were allowed before");
+    }
 }
 
 /// One TCP stream, in Gbit/s as the server has read it.
 pub(crate) fn throughput(pair: &Pair, time: Duration) -> Result<f64> {
     let listener = listen(pair)?;
     let reader = thread::spawn(move || -> std::io::Result<(u64, Duration)> {
-        stay_on(End::Server);
         let (mut stream, _) = listener.accept()?;
         let began = Instant::now();
         let mut bytes = 0;
@@ -91,7 +93,6 @@ pub(crate) fn throughput(pair: &Pair, time: Duration) -> Result<f64> {
             }
         }
     });
-    stay_on(End::Client);
     let mut stream = connect(pair, pair.server_at)?;
     let (piece, began) = (vec![7; PIECE], Instant::now());
     while began.elapsed() < time {
@@ -106,7 +107,6 @@ pub(crate) fn throughput(pair: &Pair, time: Duration) -> Result<f64> {
 pub(crate) fn round_trips(pair: &Pair, to: SocketAddr, time: Duration) -> Result<RoundTrips> {
     let listener = listen(pair)?;
     let answerer = thread::spawn(move || -> std::io::Result<()> {
-        stay_on(End::Server);
         let (mut stream, _) = listener.accept()?;
         stream.set_nodelay(true)?;
         let mut byte = [0];
@@ -115,7 +115,6 @@ pub(crate) fn round_trips(pair: &Pair, to: SocketAddr, time: Duration) -> Result
         }
         Ok(())
     });
-    stay_on(End::Client);
     let mut stream = connect(pair, to)?;
     stream.set_nodelay(true)?;
     let (mut byte, began) = ([1], Instant::now());
@@ -143,7 +142,6 @@ pub(crate) fn datagrams(pair: &Pair, time: Duration) -> Result<f64> {
     let server = server.context("listen for datagrams")?;
     server.set_read_timeout(Some(Duration::from_millis(50)))?;
     let counter = thread::spawn(move || -> std::io::Result<u64> {
-        stay_on(End::Server);
         let (mut count, mut datagram) = (0, [0; DATAGRAM]);
         loop {
             match server.recv(&mut datagram) {
@@ -157,7 +155,6 @@ pub(crate) fn datagrams(pair: &Pair, time: Duration) -> Result<f64> {
             }
         }
     });
-    stay_on(End::Client);
     let client = pair.client.run(|| UdpSocket::bind(("0.0.0.0", 0)))?;
     let client = client.context("open a socket for datagrams")?;
     client.connect(pair.server_at)?;

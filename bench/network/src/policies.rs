@@ -83,6 +83,7 @@ fn measure_path(path: Path, time: Duration, rounds: u32) -> Result<Vec<Row>> {
     ];
     eprintln!("measure: policies with {RULES} rules, {}", path.name());
     let mut values = FIGURES.map(|figure| (figure, <[Vec<f64>; 4]>::default()));
+    let _cpu = measure::OneCpu::take()?;
     for round in 0..rounds {
         for position in 0..sites.len() {
             // Whoever comes first in one round comes second in the next.

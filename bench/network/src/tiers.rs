@@ -7,7 +7,6 @@ mod name_server;
 mod objects;
 
 use std::net::{Ipv4Addr, TcpStream};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -70,23 +69,15 @@ pub(crate) fn measure(workspace: &Workspace, time: Duration, rounds: u32) -> Res
     let ruled = Vec::from_iter(ways.iter().map(|(_, [_, ruled])| ruled));
     restrict(&cluster, &ruled)?;
     let turns = (time / TURNS_PER_ROUND, rounds * TURNS_PER_ROUND);
-    let compare_all = || {
-        measure::share_one_cpu();
-        let mut rows = Vec::new();
-        for (way, pairs) in &ways {
-            eprintln!("measure: {RULES} cluster rules and {NAMES} names, {way}");
-            for figure in FIGURES {
-                rows.push(compare(way, pairs, figure, turns)?);
-            }
+    let _cpu = measure::OneCpu::take()?;
+    let mut rows = Vec::new();
+    for (way, pairs) in &ways {
+        eprintln!("measure: {RULES} cluster rules and {NAMES} names, {way}");
+        for figure in FIGURES {
+            rows.push(compare(way, pairs, figure, turns)?);
         }
-        Ok(rows)
-    };
-    thread::scope(|scope| {
-        scope
-            .spawn(compare_all)
-            .join()
-            .expect("measuring does not panic")
-    })
+    }
+    Ok(rows)
 }
 
 fn create(cluster: &Cluster, list: &Value) -> Result<()> {
