@@ -1,5 +1,5 @@
 //! Whether something on this host stands between the node's pods and the rest: what somebody else has removed and the
-//! agent cannot set again, or a firewall. Such a node is not ready.
+//! agent cannot set again, a firewall, or an address of a family that pods lack. Such a node is not ready.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use fairlead_api::{cluster_dns, error_chain};
 use fairlead_proto::node::Event;
 use fairlead_views::history::{Counts, Flow, Verdict};
+use ipnetwork::IpNetwork;
 
 use crate::{node, work::Node};
 
@@ -40,6 +41,26 @@ pub(crate) fn is_probe(flow: &Flow, counts: &Counts, node: IpAddr) -> bool {
         && counts.all_bytes() <= counts.all_packets() * empty
 }
 
+/// Why pods with addresses of `ranges` do not reach their node at `dns`, and what to do.
+fn advice(dns: SocketAddr, ranges: &[IpNetwork]) -> String {
+    if let [only] = ranges
+        && only.is_ipv4() != dns.is_ipv4()
+    {
+        let family = if only.is_ipv4() { "IPv4" } else { "IPv6" };
+        return format!(
+            "pods do not reach this node at its first address {}, because they have only {family} addresses ({only}). \
+             Reset the node, and join it again with an {family} address first in --address",
+            dns.ip()
+        );
+    }
+    format!(
+        "pods do not reach this node at {dns}, so they find no names: its firewall refuses what comes from their \
+         interfaces (fl*). Let it in, with nftables by `iifname \"fl*\" accept` in the chain that filters input, \
+         with firewalld by `firewall-cmd --permanent --zone=trusted --add-source=RANGE` and `--reload` for each \
+         range of the node's pods (spec.podCIDRs)"
+    )
+}
+
 impl Node {
     /// Says when pods are cut off, and when they no longer are.
     pub(crate) async fn watch_network(&self) {
@@ -64,18 +85,10 @@ impl Node {
                 },
             }
             let why = trouble.borrow_and_update().clone();
-            let why = why.or_else(|| (refusals >= REFUSALS).then(|| self.firewall_advice(dns)));
+            let unreached = || advice(dns, &self.dataplane.pod_cidrs());
+            let why = why.or_else(|| (refusals >= REFUSALS).then(unreached));
             self.set_trouble(why);
         }
-    }
-
-    fn firewall_advice(&self, dns: SocketAddr) -> String {
-        format!(
-            "pods do not reach this node at {dns}, so they find no names: its firewall refuses what comes from their \
-             interfaces (fl*). Let it in, with nftables by `iifname \"fl*\" accept` in the chain that filters input, \
-             with firewalld by `firewall-cmd --permanent --zone=trusted --add-source=RANGE` and `--reload` for each \
-             range of the node's pods (spec.podCIDRs)"
-        )
     }
 
     fn set_trouble(&self, why: Option<String>) {
@@ -112,6 +125,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn firewall_is_blamed_only_if_pods_have_the_nodes_family() {
+        let (v4, v6) = ("10.244.1.0/24", "2001:db8:a:1::/64");
+        for (dns, ranges, expected) in [
+            ("192.0.2.1:6453", &[v4][..], "its firewall refuses"),
+            ("[2001:db8::1]:6453", &[v4, v6], "its firewall refuses"),
+            ("[2001:db8::1]:6453", &[v4], "an IPv4 address first"),
+            ("192.0.2.1:6453", &[v6], "an IPv6 address first"),
+        ] {
+            let ranges = Vec::from_iter(ranges.iter().map(|it| it.parse::<IpNetwork>().unwrap()));
+            let told = advice(dns.parse().unwrap(), &ranges);
+            assert!(told.contains(expected), "{told}");
+        }
+    }
 
     #[test]
     fn probe_is_told_from_a_pods_own_traffic() {

@@ -14,8 +14,8 @@ use crate::{Error, pod_network};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Dataplane {
-    /// Whether this node's pods reach `at`, an address of the node. Only the host's firewall can
-    /// block that path. `None` if the node has no pod in the default VPC, or if its own processes
+    /// Whether this node's pods reach `at`, an address of the node. If they have its family, only the
+    /// host's firewall can block that path. `None` if the node has no pod in the default VPC, or if its own processes
     /// cannot reach `at` either.
     pub async fn do_pods_reach(&self, at: SocketAddr) -> Result<Option<bool>, Error> {
         let Some(namespace) = self.pods.any_namespace() else {

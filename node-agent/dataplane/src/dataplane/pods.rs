@@ -29,6 +29,11 @@ impl Dataplane {
         self.state().set_pod_ranges(cidrs)
     }
 
+    /// The address ranges for new pods, one per family.
+    pub fn pod_cidrs(&self) -> Vec<IpNetwork> {
+        self.pods.ranges()
+    }
+
     /// Replaces the blocks that tenants' new pods get addresses from. Connected pods keep their
     /// addresses.
     pub fn set_pod_blocks(&self, blocks: &BTreeMap<Subnet, Vec<IpNetwork>>) -> Result<(), Error> {
