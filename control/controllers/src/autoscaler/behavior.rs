@@ -121,6 +121,8 @@ impl History {
         let highest = recent(down, DOWN_WINDOW_S).fold(proposed, i32::max);
         match spec.behavior {
             Some(_) => current.clamp(recent(up, 0).fold(proposed, i32::min), highest),
+            // A Service that sleeps has taken the replicas. The proposals from before that must not bring them back.
+            None if current == 0 && proposed == 0 => 0,
             None => highest,
         }
     }
@@ -251,6 +253,16 @@ mod tests {
                 "{behavior}"
             );
         }
+    }
+
+    #[test]
+    fn earlier_proposals_do_not_wake_a_sleeping_workload() {
+        let spec = serde_json::from_value(json!({"minReplicas": 0, "maxReplicas": 4})).unwrap();
+        let mut history = History::default();
+        let passes = [(2, 1), (0, 0), (0, 0), (0, 3)];
+        let replicas = passes
+            .map(|(current, proposed)| history.judge(&spec, current, proposed, now()).replicas);
+        assert_eq!(replicas, [2, 0, 0, 3]);
     }
 
     #[test]
