@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod amounts;
+mod awake_replicas;
 mod default_class;
 pub mod default_tolerations;
 mod eager_probes;
@@ -74,6 +75,7 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
             Some(section) if section == RESIZE => limit_ranger::mutate(write, object),
             Some(_) => {}
         },
+        (("apps", "deployments"), Some(old)) => awake_replicas::inherit(old, object),
         (("", "persistentvolumeclaims"), None) => {
             default_class::of_claim(write, object);
             storage::protect(object, CLAIM_PROTECTION);

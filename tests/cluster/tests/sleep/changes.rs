@@ -202,6 +202,12 @@ fn dead_agent(cluster: &mut Cluster) -> Result<()> {
 
 fn by_hand(cluster: &mut Cluster) -> Result<()> {
     let (kubectl, web) = (cluster.kubectl()?, vip(&wait_until_asleep(cluster, WEB)?)?);
+    kubectl.ok("rollout restart deployment web")?;
+    kubectl.ok("rollout status deployment web --timeout 60s")?;
+    kubectl.ok("rollout undo deployment web")?;
+    get(cluster, Client::Outside, web).context("after an undone rollout")?;
+
+    wait_until_asleep(cluster, WEB)?;
     kubectl.ok("scale deployment web --replicas 3")?;
     wait_for_event(cluster, "web", "scaled the Deployment web from 3 to 0")?;
 
