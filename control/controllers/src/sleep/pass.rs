@@ -94,8 +94,12 @@ impl Pass<'_> {
         let (group, mut scaled) = (self.group, Vec::new());
         for workload in &group.workloads {
             if let Some(replicas) = workload.awake_replicas(self.cache) {
-                self.outcome
-                    .wrote(restore(self.context, workload, replicas).await?);
+                let written = restore(self.context, workload, replicas).await;
+                if let Err(WriteError::Refused(cause)) = &written {
+                    let message = format!("the {} cannot be scaled up: {cause}", workload.title());
+                    self.tell(EventType::Warning, "CannotWake", &message).await;
+                }
+                self.outcome.wrote(written?);
                 if workload.replicas == 0 {
                     scaled.push(format!("the {} to {replicas}", workload.title()));
                 }

@@ -58,8 +58,8 @@ pub(super) fn step(observed: Observed) -> Step {
         (_, Some(obstacle)) => Step::StandBy(obstacle),
         (_, None) if has_replicas => Step::Watch,
         (_, None) => {
-            let message =
-                "the workload was scaled to zero by somebody else, so traffic does not wake it";
+            let message = "the workload was scaled to zero by somebody else, so traffic does not wake it; \
+                 scale it up, and it falls asleep by itself";
             Step::StandBy(("ScaledToZero", message.to_owned()))
         }
     }

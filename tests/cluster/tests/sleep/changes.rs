@@ -40,6 +40,10 @@ const STEPS: &[Step] = &[
         check: by_hand,
     },
     Step {
+        name: "refused_wake_up_is_told_and_tried_again",
+        check: refused,
+    },
+    Step {
         name: "autoscalers_let_it_sleep_and_wake",
         check: autoscalers,
     },
@@ -228,6 +232,35 @@ fn by_hand(cluster: &mut Cluster) -> Result<()> {
         "a stopped workload woke"
     );
     kubectl.ok("scale deployment web --replicas 2").map(drop)
+}
+
+fn refused(cluster: &mut Cluster) -> Result<()> {
+    let web = vip(&wait_until_asleep(cluster, WEB)?)?;
+    let frozen = |kind: &str, spec: Value| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": "frozen"}, "spec": spec});
+    let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["deployments"]});
+    let validation =
+        json!({"expression": "object.metadata.name != 'web'", "message": "the shop is frozen"});
+    let policy =
+        json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [validation]});
+    let binding = json!({"policyName": "frozen", "validationActions": ["Deny"]});
+    let objects = [
+        frozen("ValidatingAdmissionPolicy", policy),
+        frozen("ValidatingAdmissionPolicyBinding", binding),
+    ];
+    apply(cluster, &objects)?;
+    let socket = cluster
+        .netns(Host::Client)?
+        .run(|| std::net::UdpSocket::bind("0.0.0.0:0"))??;
+    socket.set_read_timeout(Some(TIMEOUT * 2))?;
+    socket.send_to(b"hi", web)?;
+    wait_for_event(cluster, "web", "the shop is frozen")?;
+    cluster
+        .kubectl()?
+        .ok("delete validatingadmissionpolicybinding frozen")?;
+    socket
+        .recv(&mut [0; 512])
+        .context("the held datagram's answer")
+        .map(drop)
 }
 
 fn autoscalers(cluster: &mut Cluster) -> Result<()> {
