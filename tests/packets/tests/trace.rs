@@ -17,7 +17,7 @@ use fairlead_dataplane::{object, trace as traces};
 use fairlead_dataplane_common::{
     Counter, DropReason, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, LUT_MOVING,
     SERVICE_AFFINITY, SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
-    SERVICE_IN_TURN, SERVICE_NAT, ServiceEntry, maps, protocol,
+    SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_NAT, ServiceEntry, maps, protocol,
 };
 use fairlead_views::{Query, query};
 use packet_tests::frame::OWN_MAC;
@@ -291,6 +291,23 @@ fn explanation_tells_each_decision_and_its_reason() {
     let (sentences, _) = told("192.0.2.1:80", "syn");
     has(&sentences, "frontend", "no VIP of this node");
     has(&sentences, "verdict", "left to the node's own stack");
+}
+
+#[test]
+fn syn_for_a_sleeping_service_is_told_as_held_and_wakes_nothing() {
+    let Some((mut world, pins)) = world() else {
+        return;
+    };
+    world.add(&Service {
+        protocol: protocol::TCP,
+        port: 92,
+        flags: SERVICE_HOLDS,
+        ..Service::default()
+    });
+    let params = json!({"from": "198.18.1.10:40000", "to": "198.18.100.1:92", "flags": "syn"});
+    let trace = trace(&world, &pins, &params);
+    assert_eq!(trace.outcome.verdict(), traces::Verdict::Hold);
+    assert!(world.tables.waiting().unwrap().is_empty());
 }
 
 #[test]

@@ -337,11 +337,7 @@ impl DryRun {
             .into_iter()
             .find(|reply| !copied.replies.contains(reply));
         for counter in Counter::ALL {
-            let counts = self
-                .counters
-                .get(&(*counter as u32), 0)
-                .map_err(Error::map("read", maps::COUNTERS))?;
-            if counts.iter().any(|count| *count > 0) {
+            if self.has_counted(*counter)? {
                 outcome.counters.push(*counter);
             }
         }
@@ -436,6 +432,8 @@ impl DryRun {
         let result = result.map_err(Error::run(name))?;
         out.truncate(result.data_size_out as usize);
         let verdict = match (result.return_value, is_xdp) {
+            // The programs drop a packet whose copy they hold.
+            (2, false) if self.has_counted(Counter::Held)? => Verdict::Hold,
             (1, true) | (2, false) => Verdict::Drop(
                 self.dropped()?
                     .into_iter()
@@ -444,7 +442,6 @@ impl DryRun {
             (2, true) | (0, false) => Verdict::Pass,
             (3, true) => Verdict::Transmit,
             (4, true) | (7, false) => Verdict::Redirect,
-            (4, false) => Verdict::Hold,
             (code, _) => Verdict::Unknown(code),
         };
         Ok(Step {
@@ -452,6 +449,12 @@ impl DryRun {
             verdict,
             frame: out,
         })
+    }
+
+    fn has_counted(&self, counter: Counter) -> Result<bool, Error> {
+        let counts = self.counters.get(&(counter as u32), 0);
+        let counts = counts.map_err(Error::map("read", maps::COUNTERS))?;
+        Ok(counts.iter().any(|count| *count > 0))
     }
 
     /// Returns the drop reasons whose counters are not zero.
