@@ -24,7 +24,7 @@ use crate::parse::{self, Family};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{host, inter_node, kernel, lookup};
+use crate::{hold, host, inter_node, kernel, lookup};
 
 /// A packet that has turned round is a pod frame of this node id, which no node has. In place of the VPC it has 0, or
 /// the length that would fit if the packet is too big.
@@ -214,12 +214,14 @@ fn try_check_turned_round(ctx: &TcContext) -> Result<Next, DropReason> {
 }
 
 /// Sends an ICMP error that is addressed to the sender of the packet that it replaces. After
-/// [`turn_round`], that sender is this node.
+/// [`turn_round`] or [`hold::turn_around`], that sender is this node.
 #[inline(always)]
 pub fn send_error_back(ctx: &TcContext) -> Result<Next, DropReason> {
     let ifindex = ctx.ifindex();
     let ethernet: Ethernet = read!(ctx, 0);
-    if mac::pods_of(ethernet.destination).is_none_or(|(node, _)| node != TURNED_ROUND) {
+    if mac::pods_of(ethernet.destination).is_none_or(|(node, _)| node != TURNED_ROUND)
+        && !hold::is_from_host(ctx.skb.skb)
+    {
         return Ok(kernel::redirect(ifindex));
     }
     ctx.set_macs(ethernet.source, ethernet.source)?;

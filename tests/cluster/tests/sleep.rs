@@ -30,6 +30,10 @@ const STEPS: &[Step] = &[
         check: each_client,
     },
     Step {
+        name: "large_datagrams_are_answered",
+        check: large_datagrams,
+    },
+    Step {
         name: "requests_through_an_ingress_and_a_gateway_are_answered",
         check: entrances,
     },
@@ -202,6 +206,29 @@ fn each_client(cluster: &mut Cluster) -> Result<()> {
             "Scaled the Deployment a to 1",
         ],
     )
+}
+
+/// The pod runs on node-2, so the datagrams must fit the tunnel.
+fn large_datagrams(cluster: &mut Cluster) -> Result<()> {
+    let bytes = ["104"; 3_000].join(",");
+    for is_ipv6 in [false, true] {
+        let target = target(
+            &wait_until_asleep(cluster, PLAIN[1])?,
+            Front::ClusterIp,
+            true,
+            is_ipv6,
+        )?;
+        let ask = |client, timeout_ms: u32| {
+            let arguments = format!("ask {target} {bytes} --timeout {timeout_ms}");
+            run::<Asked>(traffic(cluster, client)?, &arguments)
+        };
+        ask(Client::Pod("default"), 30_000).context("a pod's fragments")?;
+        // The node's first datagram only teaches it the tunnel's MTU.
+        ask(Client::Node, 5_000)
+            .or_else(|_| ask(Client::Node, 30_000))
+            .with_context(|| format!("the node's fragments for {target}"))?;
+    }
+    Ok(())
 }
 
 fn entrances(cluster: &mut Cluster) -> Result<()> {
