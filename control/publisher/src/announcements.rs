@@ -403,6 +403,13 @@ mod tests {
         assert_eq!(only_on(&port), None);
         port.external_local = true;
         assert_eq!(only_on(&port), Some(["n1".to_owned()].into()));
+        for (holds, expected) in [(false, only_on(&port)), (true, None)] {
+            port.sleep = Some(node::Sleep {
+                holds,
+                ..Default::default()
+            });
+            assert_eq!(only_on(&port), expected, "holds: {holds}");
+        }
     }
 
     #[test]

@@ -122,6 +122,15 @@ mod tests {
 
     /// A Service with two ports. The first backend has the ids 11 and 21.
     fn desired(is_local: bool, backends: &[(&str, BackendState)]) -> Desired {
+        with_sleep(is_local, backends, None)
+    }
+
+    /// `holds` is `None` unless the Service may sleep.
+    fn with_sleep(
+        is_local: bool,
+        backends: &[(&str, BackendState)],
+        holds: Option<bool>,
+    ) -> Desired {
         let at = |last: u32| octets([192, 0, 2, last as u8].into());
         let port = |id: u32| node::Service {
             id,
@@ -148,6 +157,10 @@ mod tests {
             })),
             external_local: is_local,
             quorum: (!is_local).into(),
+            sleep: holds.map(|holds| node::Sleep {
+                holds,
+                ..node::Sleep::default()
+            }),
             ..node::Service::default()
         };
         let nodes = [(1, "here"), (2, "there")].map(|(id, name)| node::NodeAddress {
@@ -188,6 +201,64 @@ mod tests {
         assert_eq!(backing(&[2], &[]), Backing::Any);
         assert_eq!(backing(&[1, 2], &[]), Backing::BelowQuorum);
         assert_eq!(backing(&[], &[VIP]), Backing::Backup);
+    }
+
+    #[test]
+    fn every_node_backs_the_vip_of_a_sleeping_service() {
+        use BackendState::{Active, Draining};
+        let (holds, passes) = (Some(true), Some(false));
+        for (case, is_local, backends, sleep, expected) in [
+            ("asleep", false, vec![], holds, Backing::Any),
+            ("asleep", true, vec![], holds, Backing::Any),
+            (
+                "falling asleep",
+                true,
+                vec![("here", Draining)],
+                holds,
+                Backing::Any,
+            ),
+            (
+                "waking elsewhere",
+                true,
+                vec![("there", Draining)],
+                holds,
+                Backing::Any,
+            ),
+            (
+                "awake elsewhere",
+                false,
+                vec![("there", Active)],
+                passes,
+                Backing::Any,
+            ),
+            (
+                "awake elsewhere",
+                true,
+                vec![("there", Active)],
+                passes,
+                Backing::Local(0),
+            ),
+            (
+                "awake here",
+                true,
+                vec![("here", Active)],
+                passes,
+                Backing::Local(1),
+            ),
+            ("stopped by its owner", false, vec![], passes, Backing::None),
+            (
+                "stopped by its owner",
+                true,
+                vec![],
+                passes,
+                Backing::Local(0),
+            ),
+        ] {
+            let desired = with_sleep(is_local, &backends, sleep);
+            let held = Held::of(&desired, &BTreeSet::new(), |_| false, &[]);
+            let backing = held.vips[&IpNetwork::from(VIP)];
+            assert_eq!(backing, expected, "{case}, local: {is_local}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use fairlead_dataplane_common::{
     protocol,
 };
 use packet_tests::frame::{self, ACK, OWN_MAC, RST, SYN};
+use packet_tests::sctp::{self, Chunk};
 use packet_tests::{CLIENT, Client, Service, VIP, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
@@ -94,6 +95,18 @@ fn datagrams_are_held_in_order_also_if_their_flow_is_known() {
         }
         assert_eq!(take_frames(&mut world, slot), sent);
     }
+}
+
+#[test]
+fn sctp_init_wakes_its_service() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    let slot = world.add(&asleep(protocol::SCTP, 0));
+    let init = sctp::packet((CLIENT, 1), (VIP, PORT), Chunk::Init);
+    assert_eq!(world.run(XDP, &init).verdict, Verdict::Pass);
+    assert_eq!(world.run(IN, &init).verdict, Verdict::TakenIn);
+    assert_eq!(take_frames(&mut world, slot), [init]);
 }
 
 #[test]
