@@ -29,6 +29,10 @@ const STEPS: &[Step] = &[
         name: "pods_reach_the_outside_over_ipv6_in_their_own_names",
         check: pods_reach_outside,
     },
+    Step {
+        name: "first_syn_wakes_a_sleeping_service",
+        check: crate::sleep::one_wake_up,
+    },
 ];
 
 fn vips_answer(cluster: &mut Cluster) -> Result<()> {

@@ -158,6 +158,15 @@ fn start(cluster: &mut Cluster) -> Result<()> {
     wait_until_asleep(cluster, PLAIN[0]).map(drop)
 }
 
+/// The short suite's wake-up. It is a step of another test, which spares the start of a cluster.
+pub(crate) fn one_wake_up(cluster: &mut Cluster) -> Result<()> {
+    let app = ("default", "sleeper");
+    let deployment = workload("Deployment", app, 1, pod_spec("node-2"));
+    apply(cluster, &[service(app), deployment])?;
+    let vip = target(&wait_until_asleep(cluster, app)?, Front::Vip, false, false)?;
+    get(cluster, Client::Outside, vip)
+}
+
 fn each_client(cluster: &mut Cluster) -> Result<()> {
     use {Client::*, Front::*};
     let (pod, tenant) = (Pod("default"), Pod("red"));

@@ -16,8 +16,7 @@ const TAKEOVERS: &str = "(package(fairlead-dataplane) & test(/::succession::/) \
     | (package(cluster-tests) & test(/^upgrade::agent_uses_the_maps/))";
 
 /// Nextest's filter for the clusters that combine features which the short suite tests one by one.
-const COMBINATIONS: &str =
-    "package(cluster-tests) & test(/^(matrix|survival|sleep::changes|shop)::/)";
+const COMBINATIONS: &str = "package(cluster-tests) & test(/^(matrix|survival|sleep|shop)::/)";
 
 /// Nextest's filter for the tests that only the long suite runs.
 pub(super) fn own_tests() -> String {
