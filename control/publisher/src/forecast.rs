@@ -20,7 +20,7 @@ use fairlead_access::{Action, Objects};
 use fairlead_api::{
     cluster_network_policy, node_policy::NodePolicy, resource::Resource, traffic_policy::MODE,
 };
-use fairlead_objects::{Cache, DryRun, Object};
+use fairlead_objects::{Cache, DryRun, Object, ObjectName};
 use fairlead_registry::step_aside;
 use fairlead_views::{
     Query,
@@ -28,6 +28,7 @@ use fairlead_views::{
     query::{FlowHistory, Relayed},
 };
 use futures::{StreamExt, stream};
+use jiff::Timestamp;
 use k8s_openapi::Resource as _;
 use serde_json::json;
 use tokio::{
@@ -150,11 +151,10 @@ async fn fill(
             }
         };
         history.records.retain(|record| {
-            let own = &record.flow.own().namespace;
-            reads_nodes
-                || *readable
-                    .entry(own.clone())
-                    .or_insert_with(|| reads_flows_of(may, own.as_deref().unwrap_or_default()))
+            let own = record.flow.own().namespace.clone().unwrap_or_default();
+            let since = readable.entry(own);
+            let since = since.or_insert_with_key(|own| readable_since(&before, may, own));
+            reads_nodes || since.is_some_and(|since| since < record.time)
         });
         let is_whole = step_aside(|| flows.add(&node, history.records));
         let hides_packets = history.lost_packets > 0 || history.nameless_packets > 0;
@@ -202,6 +202,13 @@ fn reads_flows_of(may: &Permissions<'_>, namespace: &str) -> bool {
         ..Objects::default()
     };
     may(&Action::Resource("get", logs))
+}
+
+/// The time from which the user may see a namespace's flows. Earlier ones belong to a deleted namespace of that name.
+fn readable_since(cache: &Cache, may: &Permissions<'_>, namespace: &str) -> Option<Timestamp> {
+    let object = cache.namespaces.get(&ObjectName::cluster(namespace))?;
+    let created = object.metadata.creation_timestamp.as_ref()?;
+    reads_flows_of(may, namespace).then_some(created.0)
 }
 
 fn nodes_of(cache: &Cache, namespace: &str) -> BTreeSet<String> {

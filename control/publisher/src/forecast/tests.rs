@@ -4,7 +4,6 @@ use fairlead_views::{
     NameOrNumber,
     history::{Counts, Direction, Flow, Peer, Record, Verdict},
 };
-use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{
@@ -386,4 +385,21 @@ fn report_shows_the_busiest_and_counts_the_rest() {
         late[0].ends_with("the 7 quietest flows: time ran out"),
         "{late:?}"
     );
+}
+
+#[test]
+fn user_sees_flows_only_since_the_namespace_was_created() {
+    let (mut cache, catalog) = (Cache::default(), Registry::default().catalog());
+    let created = "2026-01-01T00:00:00Z";
+    for name in ["shop", "bank"] {
+        let metadata = json!({"name": name, "creationTimestamp": created});
+        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+        write(object, false).apply_to(&mut cache, &catalog).unwrap();
+    }
+    let may = |action: &Action<'_>| match action {
+        Action::Resource(_, objects) => objects.namespace != "bank",
+        Action::Path(..) => false,
+    };
+    let since = ["shop", "bank", "deleted"].map(|name| readable_since(&cache, &may, name));
+    assert_eq!(since, [Some(created.parse().unwrap()), None, None]);
 }
