@@ -13,7 +13,7 @@ use core::mem;
 use fairlead_dataplane_common::{DropReason, mac};
 
 use crate::header::Ethernet;
-use crate::wire::OnWire;
+use crate::wire::{OnWire, opaque};
 use crate::{kernel, lookup};
 
 /// Copies the header at `$offset` out of a [`Frame`]. The compiler loads only the fields in use.
@@ -281,12 +281,9 @@ pub fn is_out_of_reach<const BYTES: usize>(ctx: &XdpContext) -> bool {
 /// the verifier of Linux 6.1 learns no lower bound from a comparison with zero.
 #[inline(always)]
 fn bounded<const SIZE: usize>(length: u32) -> u32 {
-    let mut length = u64::from(length);
     // The verifier (seen with 6.18) loses the bound of a 32-bit subregister that is copied before
-    // the comparison, so this forces a full register. It must emit an instruction, because two
-    // source lines at one offset make the line information invalid.
-    // SAFETY: the instruction changes nothing.
-    unsafe { asm!("{0} = {0}", inout(reg) length, options(nomem, nostack)) };
+    // the comparison, so this forces a full register.
+    let mut length = opaque(length.into());
     if length > SIZE as u64 {
         length = SIZE as u64;
     }

@@ -8,7 +8,6 @@
 //! its veth, by [`pod_service`](crate::pod_service). The node's own are turned round at the uplink's
 //! egress, and balanced in the same way at its ingress.
 
-use core::arch::asm;
 use core::hint::cold_path;
 
 use aya_ebpf::bindings::__sk_buff;
@@ -24,6 +23,7 @@ use crate::parse::{self, Family};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
+use crate::wire::opaque;
 use crate::{hold, host, inter_node, kernel, lookup};
 
 /// A packet that has turned round is a pod frame of this node id, which no node has. In place of the VPC it has 0, or
@@ -39,10 +39,7 @@ const INIT: u32 = 1;
 /// the cases anew, and TCP and UDP would pay for that.
 #[inline(always)]
 pub fn is(protocol: u8) -> bool {
-    let mut number = u64::from(protocol);
-    // SAFETY: the instruction changes nothing.
-    unsafe { asm!("{0} = {0}", inout(reg) number, options(nomem, nostack)) };
-    number == u64::from(protocol::SCTP)
+    opaque(protocol.into()) == u64::from(protocol::SCTP)
 }
 
 /// The TCP flags that a chunk of this type stands for (RFC 9260 §3.2). Only an INIT lacks ACK.
@@ -60,10 +57,8 @@ pub fn tcp_flags(chunk: u8) -> u8 {
         | at(6, Tcp::RST) // ABORT
         | at(7, Tcp::FIN) // SHUTDOWN
         | at(8, Tcp::FIN); // SHUTDOWN ACK
-    let mut chunk = u64::from(chunk);
     // Without the number's range, the compiler cannot turn the masks into comparisons.
-    // SAFETY: the instruction changes nothing.
-    unsafe { asm!("{0} = {0}", inout(reg) chunk, options(nomem, nostack)) };
+    let chunk = opaque(chunk.into());
     let in_table = chunk.wrapping_sub(16) >> 60;
     let is_no_init = (chunk ^ u64::from(INIT)).wrapping_neg() >> 59;
     (TABLE >> (4 * (chunk & 15)) & in_table | is_no_init & u64::from(Tcp::ACK)) as u8

@@ -1,6 +1,5 @@
 //! The types that may overlay packet bytes, and unaligned access to their 32-bit words.
 
-#[cfg(target_arch = "bpf")]
 use core::arch::asm;
 use core::mem;
 
@@ -91,4 +90,14 @@ pub unsafe fn set_word<const OFFSET: usize, T: OnWire>(header: *mut T, word: u32
             options(nostack),
         );
     }
+}
+
+/// `value`, of which the compiler then knows nothing. It must compute the value here, and cannot keep a result that
+/// another place has derived from it. Either may save a place on the stack.
+#[inline(always)]
+pub fn opaque(mut value: u64) -> u64 {
+    // It must emit an instruction, because two source lines at one offset make the line information invalid.
+    // SAFETY: the instruction changes nothing.
+    unsafe { asm!("{0} = {0}", inout(reg) value, options(nomem, nostack)) };
+    value
 }

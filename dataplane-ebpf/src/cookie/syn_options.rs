@@ -2,14 +2,13 @@
 
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
-use core::arch::asm;
 use core::mem::offset_of;
 use fairlead_dataplane_common::cookie::{Options, WINDOW_SCALE};
 
 use crate::frame::Frame;
 use crate::header::{TRANSPORT_V6, Tcp};
 use crate::mss::{END, PADDING, SEGMENT_SIZE};
-use crate::wire::{OnWire, word};
+use crate::wire::{OnWire, opaque, word};
 
 const SCALE: u8 = 3;
 const SACK_PERMITTED: u8 = 4;
@@ -131,10 +130,8 @@ extern "C" fn read_any(ctx: *mut xdp_md, transport: u32) -> u32 {
 fn bytes_at(ctx: &XdpContext, offset: u32) -> Option<[u8; 2]> {
     const OFFSET_MASK: usize = 0x7f;
     const { assert!(TRANSPORT_V6 + 60 <= OFFSET_MASK) };
-    let mut place = ctx.start() + (offset as usize & OFFSET_MASK);
     // The verifier checks bounds only for this very sum, so the compiler must not form it again in another order.
-    // SAFETY: the instruction changes nothing.
-    unsafe { asm!("{0} = {0}", inout(reg) place, options(nomem, nostack)) };
+    let place = opaque((ctx.start() + (offset as usize & OFFSET_MASK)) as u64) as usize;
     // SAFETY: the bounds were just checked.
     (place + 2 <= ctx.end()).then(|| unsafe { *(place as *const [u8; 2]) })
 }

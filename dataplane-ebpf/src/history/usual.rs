@@ -7,8 +7,6 @@
 //! have no space to spare. So it does not use [`parse`](crate::parse), and reads a field again
 //! rather than keep it across a lookup.
 
-use core::arch::asm;
-
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::history::{Cell, Key, SERVES, words_of};
 use fairlead_dataplane_common::maps::USUAL_PORT_MIN;
@@ -18,7 +16,7 @@ use super::{End, cells};
 use crate::frame::{Frame, read};
 use crate::header::{Ipv4, Ipv6, NETWORK, Tcp, Udp};
 use crate::parse::Family;
-use crate::wire::{double_word, word};
+use crate::wire::{double_word, opaque, word};
 
 /// Counts a packet at one `end`, saves its ticket and returns its cell. Returns `None` if the packet is
 /// not usual.
@@ -142,11 +140,8 @@ fn rest_of_key(
     } else {
         return None;
     };
-    let mut rest = service | u64::from(end.interface(ctx));
     // Otherwise the compiler keeps each part in a register of its own, and spills them.
-    // SAFETY: the instruction changes nothing.
-    unsafe { asm!("{0} = {0}", inout(reg) rest, options(nomem, nostack)) };
-    Some(rest)
+    Some(opaque(service | u64::from(end.interface(ctx))))
 }
 
 #[inline(always)]
