@@ -125,7 +125,7 @@ fn try_discovery<F: Frame>(frame: &F) -> Result<u32, DropReason> {
         return Ok(F::PASS);
     };
     // SAFETY: `header` checked the bounds, and any bytes are headers.
-    let (ip, neighbour, words) = unsafe { (*ip, *neighbour, Neighbour::target(neighbour)) };
+    let (neighbour, words) = unsafe { (*neighbour, Neighbour::target(neighbour)) };
     let config = lookup::config()?;
     let Some(uplink) = lookup::uplink(frame.ifindex()) else {
         return Ok(F::PASS);
@@ -133,7 +133,12 @@ fn try_discovery<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     let target = Address { words };
     let is_ours =
         neighbour.kind == Neighbour::SOLICITATION || neighbour.kind == Neighbour::ADVERTISEMENT;
-    if !is_ours || ip.hop_limit != HOP_LIMIT || !lookup::is_announced(config, target) {
+    if !is_ours || !lookup::is_announced(config, target) {
+        return Ok(F::PASS);
+    }
+    // SAFETY: as above. Read after the lookups, the header takes no stack.
+    let ip = unsafe { *ip };
+    if ip.hop_limit != HOP_LIMIT {
         return Ok(F::PASS);
     }
     let Some(link_address) = options(frame, &ip, neighbour.kind) else {

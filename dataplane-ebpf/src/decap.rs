@@ -173,7 +173,9 @@ fn foreign_payload<F: Frame>(
         },
         _ => return Ok(None),
     };
-    if !lookup::may_tunnel(&outer.flow.source) {
+    // A reference into the packet would keep all of it on the stack.
+    let sender = outer.flow.source;
+    if !lookup::may_tunnel(&sender) {
         return Err(DropReason::UnknownPeer);
     }
     Ok(Some((family, transport - NETWORK + behind)))

@@ -126,6 +126,12 @@ fn spill(key: &u64, entry: &TrackEntry) -> bool {
 #[inline(never)]
 #[unsafe(export_name = "flow_table_remove")]
 pub extern "C" fn remove(key: u64) -> bool {
+    remove_inline(key)
+}
+
+/// [`remove`] for a caller whose chain has no room for another frame.
+#[inline(always)]
+pub fn remove_inline(key: u64) -> bool {
     let home = Home::of(key, capacity());
     if let Some((place, tags)) = tags_of(home)
         && let Some(index) = home.find(tags)

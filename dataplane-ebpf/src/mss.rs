@@ -1,7 +1,7 @@
 //! Clamps the MSS of a SYN (RFC 9293 §3.7.1) to fit the return path, so that the peer never sends
 //! segments that are too big. This is off the fast path.
 
-use aya_ebpf::bindings::{__sk_buff, xdp_md};
+use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::{TcContext, XdpContext};
 use fairlead_dataplane_common::{Config, Counter, DropReason, NodeEntry, checksum, protocol};
 
@@ -133,17 +133,6 @@ fn try_clamp(ctx: &TcContext, transport: u32, limit: u16) -> Result<u32, DropRea
     Ok(0)
 }
 
-#[inline(never)]
-fn clamp(ctx: *mut xdp_md, is_v4: bool, limit: u16) -> bool {
-    let ctx = &XdpContext::new(ctx);
-    let clamped = if is_v4 {
-        clamp_frame(ctx, Family::V4, limit)
-    } else {
-        clamp_frame(ctx, Family::V6, limit)
-    };
-    clamped.is_ok()
-}
-
 /// Clamps a SYN in XDP to fit the uplink with `overhead` bytes of outer headers.
 #[inline(always)]
 pub fn clamp_xdp(
@@ -155,11 +144,12 @@ pub fn clamp_xdp(
     let Some(limit) = fitting(config, family, overhead) else {
         return Ok(());
     };
-    if clamp(ctx.ctx, family == Family::V4, limit) {
-        Ok(())
-    } else {
-        Err(DropReason::RewriteFailed)
+    // The verifier needs a constant offset.
+    match family {
+        Family::V4 => clamp_frame(ctx, Family::V4, limit),
+        Family::V6 => clamp_frame(ctx, Family::V6, limit),
     }
+    .map_err(|_| DropReason::RewriteFailed)
 }
 
 #[inline(always)]

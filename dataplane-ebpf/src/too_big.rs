@@ -14,7 +14,7 @@ use crate::header::{Ethernet, Icmp, Ipv4, Ipv6, NETWORK, Tcp, Udp};
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::Next;
 use crate::verdict::{Pack, Packed};
-use crate::wire::OnWire;
+use crate::wire::{OnWire, opaque};
 use crate::{sctp, stats};
 
 /// The quoted start of a packet. The sender needs the IP header and eight more bytes to find its
@@ -255,10 +255,12 @@ fn write<Ip: OnWire, const WORDS: usize, F: Frame>(
         counted = mem::size_of::<Ip>() / 2;
         sum += u64::from(rest);
     }
-    // SAFETY: `header` checked the bounds.
-    for (index, word) in unsafe { (*quote).words }.into_iter().enumerate() {
+    for index in 0..WORDS {
         if index < counted {
-            sum += u64::from(word);
+            // SAFETY: `header` checked the bounds.
+            let word = unsafe { quote.cast::<u16>().add(index).read() };
+            // The compiler would first load all words onto the stack.
+            sum = opaque(sum + u64::from(word));
         }
     }
     icmp.checksum = !checksum::fold(sum);

@@ -6,7 +6,7 @@ use aya_ebpf::helpers::bpf_loop;
 use core::ptr;
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
 use fairlead_dataplane_common::masquerade::{HELD, after_reply, after_request, claim, has_ended};
-use fairlead_dataplane_common::{Address, DropReason, FlowKey, NatEntry, hash, protocol};
+use fairlead_dataplane_common::{Address, DropReason, NatEntry, hash, protocol};
 
 use super::{Translation, translation};
 use crate::header::Tcp;
@@ -281,15 +281,15 @@ impl Translation {
     #[inline(always)]
     fn prepare(&mut self, node: &Address) {
         let (old, backend) = (&self.old, &self.backend);
-        self.reply = FlowKey {
-            source: backend.address,
-            destination: *node,
-            vpc: old.vpc,
-            source_port_be: backend.port_be,
-            destination_port_be: 0,
-            protocol: old.protocol,
-            padding: [0; 3],
-        };
+        // As one value, the key would be copied through the stack.
+        let reply = &mut self.reply;
+        reply.source = backend.address;
+        reply.destination = *node;
+        reply.vpc = old.vpc;
+        reply.source_port_be = backend.port_be;
+        reply.destination_port_be = 0;
+        reply.protocol = old.protocol;
+        reply.padding = [0; 3];
         let entry = &mut self.entry;
         entry.client = old.source;
         entry.vip = old.destination;

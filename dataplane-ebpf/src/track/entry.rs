@@ -12,6 +12,7 @@ use super::query::{Found, QUERY_ERROR, QUERY_POD, QUERY_STALE, QUERY_XDP, Query}
 use crate::frame::Frame;
 use crate::header::Tcp;
 use crate::maps::BACKENDS;
+use crate::wire::opaque;
 use crate::{flow_table, kernel, lookup};
 
 /// The result of looking up a flow entry.
@@ -39,7 +40,12 @@ pub fn follow_established<F: Frame>(
     let slot = head.backend_slot();
     let backend = BACKENDS.get(slot)?;
     let now = kernel::jiffies();
-    let fingerprint = FlowHead::fingerprint(key, flow, service.id, backend.id);
+    let mut flow = *flow;
+    if !flow.source.is_v4() {
+        // The compiler would keep this half of the address from the flow's hash, on a stack that is full.
+        flow.source.words[0] = opaque(flow.source.words[0].into()) as u32;
+    }
+    let fingerprint = FlowHead::fingerprint(key, &flow, service.id, backend.id);
     // Only the cell knows whether the flow should leave a silent backend.
     let is_sure = backend.state != BACKEND_EMPTY && backend.flags & BACKEND_SILENT == 0;
     if !is_sure || !head.takes(fingerprint, now) {
@@ -218,7 +224,7 @@ pub(super) fn insert(
     // As a field above, the flow would be copied through the stack.
     query.entry.flow = query.flow;
     if query.has(QUERY_STALE) {
-        flow_table::remove(query.key);
+        flow_table::remove_inline(query.key);
     }
     flow_table::insert(&query.key, &query.entry, query.service_index)
 }
