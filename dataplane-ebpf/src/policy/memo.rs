@@ -1,10 +1,10 @@
 //! A per-CPU cache of the rules that have lately allowed a connection. A client's next connection to the same port then
-//! needs no trie.
+//! needs no trie, and no identity.
 
 use fairlead_dataplane_common::hash;
 use fairlead_dataplane_common::tiers::Value;
 
-/// The entries of each CPU: 11 KiB.
+/// The entries of each CPU: 10 KiB.
 const COUNT: usize = 128;
 
 /// All inputs of a decision.
@@ -12,9 +12,9 @@ const COUNT: usize = 128;
 #[derive(Clone, Copy)]
 pub(super) struct Question {
     pub(super) address: [u64; 2],
-    /// The subject's identity and the peer's.
-    pub(super) identities: [u64; 2],
-    /// The view, the protocol, the port and the VPC.
+    /// The subject's identity.
+    pub(super) subject: u64,
+    /// The request's flags, the protocol, the port and the VPC.
     pub(super) flow: u64,
     /// The subject's revision and its flags, which are never 0.
     pub(super) rules: u64,
@@ -45,8 +45,7 @@ impl Memo {
         let (one, other) = (&entry.question, &self.question);
         let difference = (one.address[0] ^ other.address[0])
             | (one.address[1] ^ other.address[1])
-            | (one.identities[0] ^ other.identities[0])
-            | (one.identities[1] ^ other.identities[1])
+            | (one.subject ^ other.subject)
             | (one.flow ^ other.flow)
             | (one.rules ^ other.rules)
             | (one.time ^ other.time);
@@ -65,7 +64,7 @@ impl Memo {
     #[inline(always)]
     fn index(&self) -> usize {
         let question = &self.question;
-        let ends = hash::mix(question.address[1] ^ question.identities[0]);
+        let ends = hash::mix(question.address[1] ^ question.subject);
         (hash::mix(ends ^ question.flow) >> (u64::BITS - COUNT.ilog2())) as usize
     }
 }

@@ -11,8 +11,9 @@ use fairlead_dataplane_common::tiers::{
     VIEW_EGRESS, Value,
 };
 use fairlead_dataplane_common::{
-    Address, BEGUN_BY_PEER, DropReason, EndpointKey, ROUTE_LOCAL, ROUTE_PODS, ROUTE_SERVICES,
-    RULE_DENIED, RuleKey, SubjectEntry, history, identity_of, identity_words, named, protocol,
+    Address, BEGUN_BY_PEER, DropReason, EndpointKey, FlowKey, ROUTE_LOCAL, ROUTE_PODS,
+    ROUTE_SERVICES, RULE_DENIED, RuleKey, SubjectEntry, history, identity_of, identity_words,
+    named, protocol,
 };
 
 use super::memo::{Memo, Question};
@@ -94,24 +95,35 @@ fn try_judge(
     inquiry.ports = tiers::ports(flow.protocol, port_be);
     inquiry.is_backend = request & BACKEND;
     // A rule may deny the backend, so a service's address alone allows nothing.
-    if prepare(inquiry, request) == PICK
-        || request & BACKEND == 0 && may_pick(request) && sctp::is_for_service(flow)
-    {
+    if request & BACKEND == 0 && may_pick(request) && sctp::is_for_service(flow) {
         return Ok(PICK);
     }
+    // A segment from the middle of a connection opens none, so even an expired name matches it.
+    inquiry.now = 0;
+    if request & (MIDWAY | KNOWN) == 0 || flow.protocol != protocol::TCP {
+        inquiry.now = named::ticks(kernel::coarse_ns());
+    }
     // The other requests have further inputs, and are rare.
-    let is_plain =
-        request & (BACKEND | KNOWN | MIDWAY) == 0 && inquiry.flags & SUBJECT_AUDITED == 0;
-    let verdict = match is_plain {
-        true => recall_or_decide(inquiry, view, subject.revision),
-        false => decide(inquiry, view),
+    let is_plain = |inquiry: &Inquiry| {
+        request & (BACKEND | KNOWN | MIDWAY) == 0 && inquiry.flags & SUBJECT_AUDITED == 0
     };
-    if verdict == DENY {
+    if is_plain(inquiry) && recall(inquiry, flow, request, subject.revision) {
+        count_matches(inquiry, view, ACCEPT);
+        return Ok(inquiry.tag & TAG_MASK);
+    }
+    if prepare(inquiry, request) == PICK {
+        return Ok(PICK);
+    }
+    if decide(inquiry, view) == DENY {
         if request & BACKEND != 0 && may_pick(request) {
             return Ok(PICK);
         }
         count_matches(inquiry, view, DENY);
         return Err(reason(view));
+    }
+    // Denials are not kept, because a name may resolve at any time.
+    if is_plain(inquiry) {
+        inquiry.memo.keep(&inquiry.best, inquiry.tag);
     }
     count_matches(inquiry, view, ACCEPT);
     if inquiry.flags & SUBJECT_AUDITED != 0 {
@@ -159,11 +171,6 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
         inquiry.identity = identity_words(UNKNOWN_POD);
     }
     (inquiry.tag, inquiry.former_tag, inquiry.tag_order) = (0, 0, u64::MAX);
-    // A segment from the middle of a connection opens none, so even an expired name matches it.
-    inquiry.now = 0;
-    if request & (MIDWAY | KNOWN) == 0 || flow.protocol != protocol::TCP {
-        inquiry.now = named::ticks(kernel::coarse_ns());
-    }
     if request & KNOWN != 0
         && let Some(entry) = POLICY_FLOWS.get_ptr(&*flow)
     {
@@ -173,31 +180,28 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
     0
 }
 
-/// [`decide`], unless this CPU has just allowed the same. Denials are not kept, because a name may resolve at any time.
+/// Takes over the matches if this CPU has just allowed the same.
+///
+/// The peer's identity is no part of the question, because a change of it ends the epoch.
 #[inline(always)]
-fn recall_or_decide(inquiry: &mut Inquiry, view: u32, revision: u32) -> u32 {
-    let epoch = EPOCHS.get(0).copied().unwrap_or(0);
+fn recall(inquiry: &mut Inquiry, flow: &FlowKey, request: u32, revision: u32) -> bool {
+    let is_outside = flow.vpc != 0 && super::is_from_outside(flow);
+    let circumstances = request & (MAY_PICK | RECORD | BEGUN_BY_PEER) | u32::from(is_outside) << 1;
     // The last byte of `ports` is 0.
-    let ports = inquiry.ports | u32::from_ne_bytes([0, 0, 0, (view | inquiry.is_pod << 2) as u8]);
+    let ports = inquiry.ports | u32::from_ne_bytes([0, 0, 0, circumstances as u8]);
+    let epoch = EPOCHS.get(0).copied().unwrap_or(0);
     inquiry.memo.question = Question {
         address: history::words_of(&inquiry.peer.address),
-        identities: [
-            identity_of(inquiry.key.data.subject),
-            identity_of(inquiry.identity),
-        ],
+        subject: identity_of(inquiry.key.data.subject),
         flow: identity_of([inquiry.peer.vpc, ports]),
         rules: identity_of([revision, inquiry.flags]),
         time: identity_of([epoch, inquiry.now]),
     };
-    if let Some(entry) = inquiry.memo.find() {
-        (inquiry.best, inquiry.tag) = (entry.best, entry.tag);
-        return ACCEPT;
-    }
-    if decide(inquiry, view) == DENY {
-        return DENY;
-    }
-    inquiry.memo.keep(&inquiry.best, inquiry.tag);
-    ACCEPT
+    let Some(entry) = inquiry.memo.find() else {
+        return false;
+    };
+    (inquiry.best, inquiry.tag) = (entry.best, entry.tag);
+    true
 }
 
 /// Finds the first matches of one view. Returns [`ACCEPT`] or [`DENY`].
