@@ -5,6 +5,7 @@
 
 mod syn_options;
 
+use aya_ebpf::bindings::xdp_action::XDP_TX;
 use aya_ebpf::bindings::{__sk_buff, xdp_md};
 use aya_ebpf::helpers::bpf_ktime_get_tai_ns;
 use aya_ebpf::programs::{TcContext, XdpContext};
@@ -17,9 +18,9 @@ use fairlead_dataplane_common::{
 use crate::frame::{Frame, read};
 use crate::header::{TRANSPORT_V4, Tcp};
 use crate::maps::SERVICES;
-use crate::parse::{self, Family, Packet, Shape};
+use crate::parse::{self, Family, Shape};
 use crate::track::{self, QUERY_COOKIE, QUERY_DR, Query};
-use crate::verdict::{Pack, Packed, Refusal, Unpack};
+use crate::verdict::Refusal;
 use crate::wire::{OnWire, set_word, word};
 use crate::{guard, kernel, lookup, mss, reset, scratch, stats};
 
@@ -44,26 +45,38 @@ const SEGMENT: usize = size_of::<Segment>();
 pub(crate) struct Cache {
     /// The time at which the other fields were set.
     jiffies: u64,
+    key: [u64; 2],
     period: u32,
     /// The MSS to announce over IPv4.
     segment_size: u16,
 }
 
-/// Turns a SYN into a SYN-ACK, if its service uses cookies at this moment. Returns whether it did. Marks the query of a
-/// segment that returns a cookie.
-///
-/// The query must be filled in. The caller has no stack for arguments, and none for nesting the two steps.
+/// Whether the SYN of the current query gets a cookie, because its service uses them at this moment.
 #[inline(always)]
-pub fn answer(ctx: &XdpContext, packet: &Packet) -> Result<bool, Refusal> {
-    if !packet.opens {
-        mark_query(ctx);
-        return Ok(false);
-    }
-    let done = match packet.family {
-        Family::V4 => answer_v4(ctx.ctx),
-        Family::V6 => answer_v6(ctx.ctx),
+pub fn is_due() -> bool {
+    let Ok(query) = track::current_query() else {
+        return false;
     };
-    Ok(done.unpack_refusal()? != 0)
+    // The first node has let a dr frame pass, and its source MAC does not lead to the client.
+    query.traits & QUERY_DR == 0
+        && would_serve(query)
+        && guard::uses_cookies(ServiceEntry::slot(query.service_index))
+}
+
+/// Turns the SYN of the current query into a SYN-ACK.
+///
+/// A usual SYN of a flood calls no subprogram, because each call would add a sixth to its cost. The caller must return at
+/// once: its stack has no room for its own values beside these.
+#[inline(always)]
+pub fn answer(ctx: &XdpContext, family: Family) -> Result<u32, Refusal> {
+    let query = track::current_query()?;
+    match send(ctx, family, query) {
+        Ok(()) => Ok(XDP_TX),
+        Err(reason) => Err(Refusal::of_service(
+            reason,
+            ServiceEntry::slot(query.service_index),
+        )),
+    }
 }
 
 /// Marks the query if the packet returns a cookie.
@@ -73,37 +86,6 @@ pub fn mark_query<F: Frame>(frame: &F) {
         && let Ok(query) = track::current_query()
     {
         query.traits |= QUERY_COOKIE;
-    }
-}
-
-#[inline(never)]
-#[unsafe(export_name = "cookie_answer_v4")]
-extern "C" fn answer_v4(ctx: *mut xdp_md) -> Packed {
-    try_answer(&XdpContext::new(ctx), Family::V4).pack()
-}
-
-#[inline(never)]
-#[unsafe(export_name = "cookie_answer_v6")]
-extern "C" fn answer_v6(ctx: *mut xdp_md) -> Packed {
-    try_answer(&XdpContext::new(ctx), Family::V6).pack()
-}
-
-/// Returns 1 if it has answered. A usual SYN of a flood calls no further subprogram, because each call would add a
-/// tenth to its cost.
-#[inline(always)]
-fn try_answer(ctx: &XdpContext, family: Family) -> Result<u32, Refusal> {
-    let query = track::current_query()?;
-    let slot = ServiceEntry::slot(query.service_index);
-    // The first node has let a dr frame pass, and its source MAC does not lead to the client.
-    if query.traits & QUERY_DR != 0 || !would_serve(query) || !guard::uses_cookies(slot) {
-        return Ok(0);
-    }
-    match send(ctx, family, query) {
-        Ok(()) => Ok(1),
-        Err(reason) => Err(Refusal::of_service(
-            reason,
-            ServiceEntry::slot(query.service_index),
-        )),
     }
 }
 
@@ -137,7 +119,6 @@ fn turn_around(
     options: Options,
 ) -> Result<(), DropReason> {
     let cache = cache().ok_or(DropReason::RewriteFailed)?;
-    let config = lookup::config()?;
     let transport = family.transport();
     let sum = |&[first, second, third]: &[u32; 3]| {
         u64::from(first) + u64::from(second) + u64::from(third)
@@ -169,9 +150,7 @@ fn turn_around(
         set_word::<28, _>(segment, offered[2]);
         let sum = pseudo_header + sum(&[ports, acknowledgement, flags]) + sum(&offered);
         // The hash comes last, because it needs all registers.
-        let cookie = syn
-            .cookie(&cookie::key(&config.seed), cache.period, options)
-            .to_be();
+        let cookie = syn.cookie(&cache.key, cache.period, options).to_be();
         set_word::<4, _>(segment, cookie);
         (*segment).tcp.checksum = !checksum::fold(sum + u64::from(cookie));
         (*segment).tcp.urgent = 0;
@@ -225,6 +204,7 @@ extern "C" fn refresh() -> u32 {
     if let (Some(scratch), Ok(config)) = (scratch::get(), lookup::config()) {
         let cache = Cache {
             jiffies: kernel::jiffies(),
+            key: cookie::key(&config.seed),
             // SAFETY: the helper has no arguments.
             period: cookie::period(unsafe { bpf_ktime_get_tai_ns() }),
             segment_size: mss::limit(config, Family::V4).unwrap_or(SEGMENT_SIZE_MIN),
@@ -274,10 +254,9 @@ fn verify<F: Frame>(frame: &F) -> Option<u32> {
         sequence: u32::from_be(tcp.sequence).wrapping_sub(1),
     };
     let cookie = u32::from_be(tcp.acknowledgement).wrapping_sub(1);
-    let config = lookup::config().ok()?;
-    let now = cache()?.period;
+    let cache = cache()?;
     Some(
-        syn.verify(&cookie::key(&config.seed), now, cookie)
+        syn.verify(&cache.key, cache.period, cookie)
             .is_some()
             .into(),
     )

@@ -17,7 +17,7 @@ use crate::verdict::Unpack;
 use crate::{inter_node, kernel, lookup, nat, reply, server, stats, too_big, vlan};
 
 /// Sends a frame to the picked backend's node. Passes it to TC if the backend is local or the
-/// neighbour is unresolved.
+/// neighbour is unresolved. The frame must not have come by dr.
 #[inline(always)]
 pub fn send_xdp(
     ctx: &XdpContext,
@@ -29,7 +29,7 @@ pub fn send_xdp(
     let Pick {
         service, backend, ..
     } = *pick;
-    if backend.node == NODE_LOCAL || is_dr_frame(ctx)? {
+    if backend.node == NODE_LOCAL {
         return Ok(XDP_PASS);
     }
     let node = lookup::node(backend.node).ok_or(DropReason::NoBackend)?;

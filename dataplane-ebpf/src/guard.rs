@@ -5,40 +5,56 @@
 //! its own cells for rates, and no packet is charged twice to one.
 
 use core::hint;
-use fairlead_dataplane_common::guard::rate::{self, Change, Key};
+use fairlead_dataplane_common::guard::rate::{self, Cells, Key, Stamp};
 use fairlead_dataplane_common::guard::{self, Costs, Lists, NODE_SLOT, ROOT, Role, Root, table};
 use fairlead_dataplane_common::{Address, CONFIG_NODE_GUARD, Config, DropReason, protocol};
 
 use crate::frame::Frame;
-use crate::maps::{GUARDS, RATES};
-use crate::parse::{Packet, Shape};
+use crate::maps::{DEBTS, GUARDS};
+use crate::parse::{Family, Packet, Shape};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
+use crate::wire::opaque;
 use crate::{kernel, lookup, recent};
 
 /// The packet opens a connection.
 const OPENS: u32 = 1;
 /// XDP has the packet.
 const IN_XDP: u32 = 2;
-/// The source is of IPv4.
-const IS_V4: u32 = 4;
 /// The flags above, which tell one source's cells apart.
-const OF_CELL: u32 = 7;
+const OF_CELL: u32 = 3;
 /// Allow lists apply.
-const NEEDS_ALLOWING: u32 = 8;
+const NEEDS_ALLOWING: u32 = 4;
 /// Rate limits apply.
-const IS_LIMITED: u32 = 16;
-/// The position of a number of lists, above these flags.
-const COUNT_SHIFT: u32 = 8;
+const IS_LIMITED: u32 = 8;
+/// Only the exempt lists are searched.
+const EXEMPTION: u32 = 16;
+
+/// A result of [`search`]: the source is in a block list, or in an exempt list.
+const LISTED: u32 = 1;
+/// A result of [`search`]: the source is in none of the allow lists.
+const NOT_ALLOWED: u32 = 2;
 
 /// Applies the guards of the node and of the service in `slot` to a packet of `client`.
 #[inline(always)]
 pub fn check_service<F: Frame>(
+    config: &Config,
     slot: u32,
     packet: &Packet,
     client: &Address,
 ) -> Result<(), Refusal> {
-    let traits = NEEDS_ALLOWING | IS_LIMITED | u32::from(packet.opens);
-    check_source::<F>(slot, client, traits).map_err(|reason| Refusal::of_service(reason, slot))
+    let traits = || NEEDS_ALLOWING | IS_LIMITED | in_hook::<F>(packet.opens.into());
+    let source = || Source::of(packet.family, client);
+    let refusal = |reason| Refusal::of_service(reason, slot);
+    if config.more_flags & CONFIG_NODE_GUARD != 0 {
+        source().check(NODE_SLOT, traits()).map_err(refusal)?;
+    }
+    if F::IS_XDP {
+        // A call would double the cost of a rate limit.
+        judge(config, slot, source, traits()).map_or(Ok(()), Err)
+    } else {
+        source().check(slot, traits())
+    }
+    .map_err(refusal)
 }
 
 /// Applies the node's guard to a packet that is not known to be for a service.
@@ -58,7 +74,12 @@ pub fn check_node<F: Frame>(config: &Config, packet: &Packet) -> Result<(), Drop
         (Shape::Options, _) | (_, protocol::TCP) => NEEDS_ALLOWING,
         _ => 0,
     };
-    check_source::<F>(NODE_SLOT, &packet.flow.source, traits)
+    Source::of(packet.family, &packet.flow.source).check(NODE_SLOT, in_hook::<F>(traits))
+}
+
+#[inline(always)]
+fn in_hook<F: Frame>(traits: u32) -> u32 {
+    if F::IS_XDP { traits | IN_XDP } else { traits }
 }
 
 /// Counts a SYN for the service in `slot`, which may use cookies. Returns whether it uses them now.
@@ -69,154 +90,203 @@ pub fn uses_cookies(slot: u32) -> bool {
 
 #[inline(always)]
 fn exceeds_threshold(slot: u32) -> Option<bool> {
-    let root = Root(word(ROOT)?);
-    if slot >= root.slots() {
-        return None;
+    let cost = word(record(slot)?.1 + 2)? as u32;
+    if cost == 0 {
+        return Some(true);
     }
-    let cost = word(root.at() + guard::offset_of(slot) + 2)? as u32;
-    let (key, now) = (Key::of_threshold(slot), now());
-    Some(
-        cost == 0
-            || key.is_flooded(cell(key, 0)?, now)
-            || key.is_flooded(cell(key, 1)?, now)
-            || meter(slot, cost) != 0,
-    )
+    let (stamp, pair) = Pair::of(|| Key::of_threshold(slot))?;
+    let [first, second] = pair.cells();
+    Some(stamp.is_flooded(first) || stamp.is_flooded(second) || meter(slot, cost) != 0)
 }
 
 /// Counts a SYN of this `cost`. Returns 1 if it exceeds the threshold of `slot`.
 #[inline(never)]
 #[unsafe(export_name = "guard_meter")]
 extern "C" fn meter(slot: u32, cost: u32) -> u32 {
-    let key = Key::of_threshold(slot);
-    let Some(cells) = cells(key) else {
+    let Some((stamp, pair)) = Pair::of(|| Key::of_threshold(slot)) else {
         return 0;
     };
-    let (exceeds, change) = key.meter(cells, now(), cost);
+    let (exceeds, change) = stamp.meter(pair.cells(), cost);
     if let Some(change) = change {
-        store(key, change);
+        pair.store(change);
     }
     exceeds.into()
 }
 
-#[inline(always)]
-fn check_source<F: Frame>(slot: u32, source: &Address, traits: u32) -> Result<(), DropReason> {
-    let half =
-        |high: u32, low: u32| u64::from(u32::from_be(high)) << 32 | u64::from(u32::from_be(low));
-    let [first, second, third, fourth] = source.words;
-    let traits = if F::IS_XDP { traits | IN_XDP } else { traits };
-    check(half(first, second), half(third, fourth), slot, traits).unpack()?;
-    Ok(())
-}
-
-/// Applies the node's guard and that of `slot` to the source with these halves.
-#[inline(never)]
-#[unsafe(export_name = "guard_check")]
-extern "C" fn check(high: u64, low: u64, slot: u32, traits: u32) -> Packed {
-    let source = if high == 0 && low >> 32 == 0xffff {
-        Source {
-            high: low << 32,
-            low: 0,
-            traits: traits | IS_V4,
-        }
-    } else {
-        Source { high, low, traits }
-    };
-    source.check(slot).map(|()| 0_u32).pack()
-}
-
-/// An address as [`table::contains`] takes it, and the flags of its packet.
+/// The halves of an address, in host order. IPv4's are mapped into IPv6's.
+#[derive(Clone, Copy)]
 struct Source {
     high: u64,
     low: u64,
-    traits: u32,
 }
 
 impl Source {
     #[inline(always)]
-    fn check(&self, slot: u32) -> Result<(), DropReason> {
-        let config = lookup::config()?;
-        if slot != NODE_SLOT && config.more_flags & CONFIG_NODE_GUARD != 0 {
-            self.judge(config, NODE_SLOT).map_or(Ok(()), Err)?;
-        }
-        self.judge(config, slot).map_or(Ok(()), Err)
-    }
-
-    /// The reason for which the guard of `slot` drops the packet, if it does.
-    #[inline(always)]
-    fn judge(&self, config: &Config, slot: u32) -> Option<DropReason> {
-        let (root, lists, costs) = record(slot)?;
-        let reason = if self.is_in(root, lists, Role::Block) {
-            DropReason::SourceBlocked
-        } else if self.traits & NEEDS_ALLOWING != 0
-            && lists.count(Role::Allow) != 0
-            && !self.is_in(root, lists, Role::Allow)
-        {
-            DropReason::SourceNotListed
-        } else {
-            self.charge(config, slot, costs)?
-        };
-        (!self.is_in(root, lists, Role::Exempt)).then_some(reason)
-    }
-
-    #[inline(always)]
-    fn is_in(&self, root: Root, lists: Lists, role: Role) -> bool {
-        let count = lists.count(role);
-        count != 0 && {
-            let (first, kind) = (lists.offset(role), count << COUNT_SHIFT | self.traits);
-            lists_contain(self.high, self.low, root.at(), first, kind) != 0
+    fn of(family: Family, address: &Address) -> Self {
+        let half =
+            |high: u32, low: u32| u64::from_be(opaque(low.into()) << 32 | opaque(high.into()));
+        let [first, second, third, fourth] = address.words;
+        match family {
+            Family::V4 => Self {
+                high: 0,
+                low: 0xffff << 32 | u64::from(u32::from_be(opaque(fourth.into()) as u32)),
+            },
+            Family::V6 => Self {
+                high: half(first, second),
+                low: half(third, fourth),
+            },
         }
     }
 
-    /// Charges the packet to its source: an IPv4 address, or an IPv6 /64. Returns the reason if it exceeds the limit.
+    /// The part that has one rate: an IPv4 address, or an IPv6 /64.
     #[inline(always)]
-    fn charge(&self, config: &Config, slot: u32, costs: Costs) -> Option<DropReason> {
-        let opens = self.traits & OPENS != 0;
-        let cost = costs.of(opens);
-        if cost == 0 || self.traits & IS_LIMITED == 0 {
-            return None;
-        }
-        let now = now();
-        let limit = slot << OF_CELL.count_ones() | self.traits & OF_CELL;
-        let key = Key::new(&config.seed, self.high, limit);
-        match key.charge(cells(key)?, now, cost) {
-            Some(change) => store(key, change),
-            None if opens => return Some(DropReason::ConnectionRateExceeded),
-            None => return Some(DropReason::PacketRateExceeded),
-        }
-        None
+    fn network(self) -> u64 {
+        if self.high == 0 { self.low } else { self.high }
+    }
+
+    #[inline(always)]
+    fn check(self, slot: u32, traits: u32) -> Result<(), DropReason> {
+        check(self.high, self.low, slot, traits).unpack().map(drop)
+    }
+
+    #[inline(always)]
+    fn search(self, slot: u32, traits: u32) -> u32 {
+        search(self.high, self.low, slot, traits)
     }
 }
 
-/// 1 if a list contains the source. The lists' words begin at the offset `first` of the image at `image`. `kind` has
-/// their number, and the source's flags.
+/// [`judge`] as a subprogram.
 #[inline(never)]
-#[unsafe(export_name = "guard_lists_contain")]
-extern "C" fn lists_contain(high: u64, low: u64, image: u32, first: u32, kind: u32) -> u32 {
-    for position in 0..Lists::COUNT_MAX {
-        // Otherwise the compiler counts down from the lesser bound, and Linux 6.1 sees no end of that. It would also
-        // keep each part of `kind` on the stack.
-        let kind = hint::black_box(kind);
-        if position >= kind >> COUNT_SHIFT {
+#[unsafe(export_name = "guard_check")]
+extern "C" fn check(high: u64, low: u64, slot: u32, traits: u32) -> Packed {
+    let judged =
+        |config| judge(config, slot, || Source { high, low }, traits).map_or(Ok(0_u32), Err);
+    lookup::config().and_then(judged).pack()
+}
+
+/// The reason for which the guard of `slot` drops a packet, if it does.
+///
+/// `xdp_ingress` has no stack left for it. So it keeps at most two values across a call, and computes the packet's
+/// `source` anew for each use.
+#[inline(always)]
+fn judge(
+    config: &Config,
+    slot: u32,
+    source: impl Fn() -> Source,
+    traits: u32,
+) -> Option<DropReason> {
+    let terms = Terms::of(slot, traits)?;
+    let reason = match terms
+        .has_lists()
+        .then(|| source().search(slot, terms.traits()))
+    {
+        Some(LISTED) => DropReason::SourceBlocked,
+        Some(NOT_ALLOWED) => DropReason::SourceNotListed,
+        _ if terms.cost() == 0 => return None,
+        _ => {
+            let limit =
+                || (opaque(slot.into()) as u32) << OF_CELL.count_ones() | terms.traits() & OF_CELL;
+            let (stamp, pair) = Pair::of(|| Key::new(&config.seed, source().network(), limit()))?;
+            match stamp.charge(pair.cells(), terms.cost()) {
+                Some(change) => {
+                    pair.store(change);
+                    return None;
+                }
+                None if terms.traits() & OPENS != 0 => DropReason::ConnectionRateExceeded,
+                None => DropReason::PacketRateExceeded,
+            }
+        }
+    };
+    let is_exempt = terms.has_exemptions() && source().search(slot, EXEMPTION) == LISTED;
+    (!is_exempt).then_some(reason)
+}
+
+/// A guard's terms for one packet, in one register: from the lowest byte, the three counts of [`Lists`], the packet's
+/// flags, and its cost.
+#[derive(Clone, Copy)]
+struct Terms(u64);
+
+impl Terms {
+    #[inline(always)]
+    fn of(slot: u32, traits: u32) -> Option<Self> {
+        let index = opaque(record(slot)?.1.into()) as u32;
+        let low = opaque((word(index + 1)? as u32 | traits << 24).into());
+        let (costs, traits) = (Costs(word(index)?), Self(low).traits());
+        let cost = if traits & IS_LIMITED == 0 {
+            0
+        } else {
+            costs.of(traits & OPENS != 0)
+        };
+        Some(Self(opaque(u64::from(cost) << 32 | low)))
+    }
+
+    #[inline(always)]
+    fn has_lists(self) -> bool {
+        Lists(self.0).count(Role::Block) != 0 || Lists(self.0).count(Role::Allow) != 0
+    }
+
+    #[inline(always)]
+    fn has_exemptions(self) -> bool {
+        Lists(opaque(self.0)).count(Role::Exempt) != 0
+    }
+
+    #[inline(always)]
+    fn traits(self) -> u32 {
+        opaque(self.0) as u32 >> 24
+    }
+
+    #[inline(always)]
+    fn cost(self) -> u32 {
+        (opaque(self.0) >> 32) as u32
+    }
+}
+
+/// Searches the block lists of `slot` and then its allow lists, or with [`EXEMPTION`] only its exempt lists. Returns
+/// [`LISTED`], [`NOT_ALLOWED`] or 0.
+#[inline(never)]
+#[unsafe(export_name = "guard_search")]
+extern "C" fn search(high: u64, low: u64, slot: u32, traits: u32) -> u32 {
+    try_search(Source { high, low }, slot, traits).unwrap_or(0)
+}
+
+#[inline(always)]
+fn try_search(source: Source, slot: u32, traits: u32) -> Option<u32> {
+    let (image, index) = record(slot)?;
+    let lists = Lists(word(index + 1)?);
+    let role = if traits & EXEMPTION == 0 {
+        Role::Block
+    } else {
+        Role::Exempt
+    };
+    let (first, listing) = (image + lists.offset(role), lists.count(role));
+    let allowing = if traits & NEEDS_ALLOWING == 0 {
+        0
+    } else {
+        lists.count(Role::Allow)
+    };
+    let (high, low, shift) = if source.high == 0 && source.low >> 32 == 0xffff {
+        (source.low << 32, 0, 32)
+    } else {
+        (source.high, source.low, 0)
+    };
+    for position in 0..2 * Lists::COUNT_MAX {
+        // Otherwise the compiler counts down from the lesser bound, and Linux 6.1 sees no end of that.
+        if position >= hint::black_box(listing + allowing) {
             break;
         }
-        let shift = if kind & IS_V4 != 0 { 32 } else { 0 };
-        let offset = (word(image + first + position).unwrap_or(0) >> shift) as u32;
+        let offset = (word(first + position)? >> shift) as u32;
         if offset != 0 && table::contains(word, image + offset, high, low) {
-            return 1;
+            return (position < listing).then_some(LISTED);
         }
     }
-    0
+    (allowing != 0).then_some(NOT_ALLOWED)
 }
 
-/// The image in force, and its guard for `slot`.
+/// The indexes of the image in force, and of its guard for `slot`.
 #[inline(always)]
-fn record(slot: u32) -> Option<(Root, Lists, Costs)> {
+fn record(slot: u32) -> Option<(u32, u32)> {
     let root = Root(word(ROOT)?);
-    if slot >= root.slots() {
-        return None;
-    }
-    let index = root.at() + guard::offset_of(slot);
-    Some((root, Lists(word(index + 1)?), Costs(word(index)?)))
+    (slot < root.slots()).then(|| (root.at(), root.at() + guard::offset_of(slot)))
 }
 
 #[inline(always)]
@@ -224,27 +294,35 @@ fn word(index: u32) -> Option<u64> {
     GUARDS.get(index).copied()
 }
 
-#[inline(always)]
-fn now() -> u64 {
-    rate::ticks(kernel::jiffies(), recent::periods_in_a_jiffy())
-}
+/// An element of `debts`.
+#[derive(Clone, Copy)]
+struct Pair(*mut Cells);
 
-#[inline(always)]
-fn cells(key: Key) -> Option<[u64; 2]> {
-    Some([cell(key, 0)?, cell(key, 1)?])
-}
+impl Pair {
+    /// A key at this time, and its cells.
+    #[inline(always)]
+    fn of(key: impl FnOnce() -> Key) -> Option<(Stamp, Self)> {
+        let now = rate::ticks(kernel::jiffies(), recent::periods_in_a_jiffy());
+        let key = key();
+        let stamp = Stamp(opaque(key.at(now).0));
+        Some((stamp, Self(DEBTS.get_ptr_mut(key.index())?)))
+    }
 
-#[inline(always)]
-fn cell(key: Key, position: u32) -> Option<u64> {
-    // SAFETY: an aligned word of a live map.
-    Some(unsafe { RATES.get_ptr(key.index() + position)?.read_volatile() })
-}
+    #[inline(always)]
+    fn cells(self) -> Cells {
+        let first = self.0.cast::<u64>();
+        // SAFETY: aligned words of a live map.
+        unsafe { [first.read_volatile(), first.add(1).read_volatile()] }
+    }
 
-/// CPUs that race may lose a charge, which lets one more packet pass.
-#[inline(always)]
-fn store(key: Key, (position, cell): Change) {
-    if let Some(place) = RATES.get_ptr_mut(key.index() + position) {
-        // SAFETY: an aligned word of a live map.
-        unsafe { place.write_volatile(cell) };
+    /// CPUs that race may lose a charge of either cell, which lets one more packet pass.
+    #[inline(always)]
+    fn store(self, [first, second]: Cells) {
+        let place = self.0.cast::<u64>();
+        // SAFETY: as above.
+        unsafe {
+            place.write_volatile(first);
+            place.add(1).write_volatile(second);
+        }
     }
 }

@@ -1,15 +1,18 @@
 //! XDP on an uplink: balances packets for VIPs and passes all others.
 
-use aya_ebpf::bindings::xdp_action::{XDP_PASS, XDP_TX};
+use aya_ebpf::bindings::xdp_action::XDP_PASS;
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
 use fairlead_dataplane_common::{
-    Config, Counter, DropReason, FRONTEND_ADDRESS, FRONTEND_HERE, FlowKey, protocol,
+    Config, Counter, DropReason, FRONTEND_ADDRESS, FRONTEND_EXTERNAL, FRONTEND_HERE, FlowKey, mac,
+    protocol,
 };
 
 use crate::announce::{self, ADVERTISE};
-use crate::frame::{Frame, is_out_of_reach, is_pod_frame};
-use crate::header::{ETHERTYPE_ARP_BE, ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, ETHERTYPE_PROBE_BE};
+use crate::frame::{is_out_of_reach, read};
+use crate::header::{
+    ETHERTYPE_ARP_BE, ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, ETHERTYPE_PROBE_BE, Ethernet,
+};
 use crate::parse::{self, Family, Packet, Shape};
 use crate::pick::{self, Choice, Decision};
 use crate::stage::{FORWARDED, XdpStage, xdp_action};
@@ -19,21 +22,38 @@ use crate::{
     cookie, decap, echo, forward, fragment, guard, lookup, nat, probe, reset, stats, track,
 };
 
+/// The facts of an Ethernet header. They are read together, because each access checks the frame's bounds again.
+#[derive(Clone, Copy)]
+struct Link {
+    ethertype_be: u16,
+    source: [u8; 6],
+}
+
+impl Link {
+    #[inline(always)]
+    fn of(ctx: &XdpContext) -> Result<Self, DropReason> {
+        let ethernet: Ethernet = read!(ctx, 0);
+        Ok(Self {
+            ethertype_be: ethernet.ethertype_be,
+            source: ethernet.source,
+        })
+    }
+}
+
 /// Sends a packet for a VIP to its backend's node. Passes the packet if it is not for a VIP, the
 /// backend is local, or the neighbour is unresolved.
 #[inline(always)]
 pub fn balance(ctx: &XdpContext) -> Result<u32, Refusal> {
-    let mut ethertype_be = match ctx.ethertype() {
-        Ok(ethertype_be) => ethertype_be,
-        Err(_) => return Ok(pass_unreadable(ctx.ctx).unpack()?),
+    let Ok(mut link) = Link::of(ctx) else {
+        return Ok(pass_unreadable(ctx.ctx).unpack()?);
     };
     let mut tags = Tags::NONE;
-    if ethertype_be != ETHERTYPE_IPV4_BE && vlan::is_tag(ethertype_be) {
+    if link.ethertype_be != ETHERTYPE_IPV4_BE && vlan::is_tag(link.ethertype_be) {
         tags = vlan::strip(ctx.ctx);
         nat::save_tags(tags)?;
-        ethertype_be = ctx.ethertype()?;
+        link = Link::of(ctx)?;
     }
-    let done = balance_untagged(ctx, ethertype_be).pack();
+    let done = balance_untagged(ctx, link).pack();
     if tags != Tags::NONE {
         nat::save_tags(Tags::NONE)?;
     }
@@ -46,16 +66,18 @@ pub fn balance(ctx: &XdpContext) -> Result<u32, Refusal> {
 
 /// Balances a frame whose VLAN tags were removed. [`FORWARDED`] means that they must stay off.
 #[inline(always)]
-fn balance_untagged(ctx: &XdpContext, ethertype_be: u16) -> Result<u32, Refusal> {
-    match ethertype_be {
+fn balance_untagged(ctx: &XdpContext, link: Link) -> Result<u32, Refusal> {
+    match link.ethertype_be {
         // A pod frame's addresses belong to its VPC and cannot be matched against VIPs.
-        ETHERTYPE_IPV4_BE | ETHERTYPE_IPV6_BE if is_pod_frame(ctx)? => Ok(XDP_PASS),
+        ETHERTYPE_IPV4_BE | ETHERTYPE_IPV6_BE if mac::pods_of(link.source).is_some() => {
+            Ok(XDP_PASS)
+        }
         ETHERTYPE_IPV4_BE => match parse::ipv4(ctx, 0) {
-            Ok(packet) => dispatch(ctx, &packet),
+            Ok(packet) => dispatch(ctx, link, &packet),
             Err(_) => Ok(pass_unreadable(ctx.ctx).unpack()?),
         },
         ETHERTYPE_IPV6_BE => match parse::ipv6(ctx, 0) {
-            Ok(packet) => dispatch(ctx, &packet),
+            Ok(packet) => dispatch(ctx, link, &packet),
             Err(_) => Ok(pass_unreadable(ctx.ctx).unpack()?),
         },
         ETHERTYPE_ARP_BE => Ok(announce::arp(ctx.ctx).unpack()?),
@@ -81,7 +103,7 @@ extern "C" fn pass_unreadable(ctx: *mut xdp_md) -> Packed {
 
 /// Handles an IP packet. It is inlined once per family, so that neither pays for the other.
 #[inline(always)]
-fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
+fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusal> {
     let flow = match packet.shape {
         Shape::Ports => packet.flow,
         Shape::Discovery => {
@@ -92,7 +114,8 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         }
         Shape::FirstFragment | Shape::LaterFragment => {
             guard::check_node::<XdpContext>(lookup::config()?, packet)?;
-            match fragment(ctx.ctx).unpack()? {
+            let role = fragment_role(ctx.ctx).unpack()?;
+            match fragment(ctx.ctx, role).unpack()? {
                 result if result == XdpStage::Balance as u32 => {
                     packet.family.narrowed(track::current_flow()?)
                 }
@@ -115,7 +138,7 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         return Ok(for_node(ctx, config, packet, &flow)?);
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let decision = table.decide(ctx, frontend, packet, &flow)?;
+    let decision = table.decide(ctx, config, frontend, packet, &flow)?;
     let found = if let Decision::Found(found) = decision {
         found
     } else if let Decision::Policies = decision {
@@ -123,8 +146,10 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
     } else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {
-            if cookie::answer(ctx, packet)? {
-                return Ok(XDP_TX);
+            if !packet.opens {
+                cookie::mark_query(ctx);
+            } else if cookie::is_due() {
+                return cookie::answer(ctx, packet.family);
             }
         } else if nat::may_use_fast_path(table.service, frontend, packet) {
             match nat::fast_request_xdp(ctx)? {
@@ -135,6 +160,8 @@ fn dispatch(ctx: &XdpContext, packet: &Packet) -> Result<u32, Refusal> {
         pick::resolve(frontend)?
     };
     match pick::choose(frontend, &table, found) {
+        // Another node has sent it by dr, so it is for a local backend.
+        Choice::Send(_) if mac::is_node(link.source) => Ok(XDP_PASS),
         Choice::Send(pick) => forward::send_xdp(ctx, config, packet, &flow, &pick)
             .map_err(|reason| Refusal::of_service(reason, frontend.service())),
         Choice::Refuse => {
@@ -243,33 +270,62 @@ fn try_without_ports(
     }
 }
 
-/// [`without_ports`] for a fragment, which belongs to the flow of the first fragment.
+/// The flags of a fragment's destination. A first fragment for a frontend has [`FRONTEND_EXTERNAL`] too.
+///
+/// These lookups and those of [`fragment()`] together would take too much stack.
 #[inline(never)]
-#[unsafe(export_name = "ingress_fragment")]
-extern "C" fn fragment(ctx: *mut xdp_md) -> Packed {
+#[unsafe(export_name = "ingress_fragment_role")]
+extern "C" fn fragment_role(ctx: *mut xdp_md) -> Packed {
     let ctx = XdpContext::new(ctx);
     parse::of(&ctx, 0)
-        .and_then(|packet| try_fragment(&ctx, &packet, track::current_flow()?))
+        .and_then(|packet| try_fragment_role(&ctx, &packet))
         .pack()
 }
 
 #[inline(always)]
-fn try_fragment(ctx: &XdpContext, packet: &Packet, flow: &mut FlowKey) -> Result<u32, DropReason> {
+fn try_fragment_role(ctx: &XdpContext, packet: &Packet) -> Result<u32, DropReason> {
     let config = lookup::config()?;
-    let role = lookup::address_role(config, packet.flow.vpc, packet.flow.destination);
-    let is_vip = role & FRONTEND_ADDRESS != 0;
-    if role & (FRONTEND_ADDRESS | FRONTEND_HERE) == 0 && !config.is_own(&packet.flow.destination) {
+    let destination = packet.flow.destination;
+    let mut role =
+        lookup::address_role(config, 0, destination) & (FRONTEND_ADDRESS | FRONTEND_HERE);
+    if config.is_own(&destination) {
+        role |= FRONTEND_HERE;
+    }
+    if role != 0
+        && packet.shape == Shape::FirstFragment
+        && let Some(flow) = fragment::first(ctx, packet)?
+        && lookup::external(config, &flow).is_some()
+    {
+        role |= FRONTEND_EXTERNAL;
+    }
+    Ok(role)
+}
+
+/// [`without_ports`] for a fragment with this [`fragment_role`]. It belongs to the flow of the first fragment.
+#[inline(never)]
+#[unsafe(export_name = "ingress_fragment")]
+extern "C" fn fragment(ctx: *mut xdp_md, role: u32) -> Packed {
+    let ctx = XdpContext::new(ctx);
+    parse::of(&ctx, 0)
+        .and_then(|packet| try_fragment(&ctx, &packet, role))
+        .pack()
+}
+
+#[inline(always)]
+fn try_fragment(ctx: &XdpContext, packet: &Packet, role: u32) -> Result<u32, DropReason> {
+    if role == 0 {
         return Ok(XDP_PASS);
     }
     match fragment::flow(ctx, packet)? {
         Some(found) => {
+            let flow = track::current_flow()?;
             *flow = found;
-            if lookup::external(config, flow).is_some() {
+            if role & FRONTEND_EXTERNAL != 0 {
                 fragment::record_ports(ctx, packet, flow)?;
             }
             Ok(XdpStage::Balance as u32)
         }
-        None if is_vip => Err(fragment::unknown(packet)),
+        None if role & FRONTEND_ADDRESS != 0 => Err(fragment::unknown(packet)),
         None => Ok(XDP_PASS),
     }
 }

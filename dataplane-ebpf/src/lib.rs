@@ -13,8 +13,8 @@
 //! | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
 //!
 //! Code that every packet runs is inlined, because a call costs as much as a map lookup. Rarer code
-//! is `#[inline(never)]`: the verifier allows 512 bytes of stack for a whole call chain, and the
-//! compiler gives each inlined function its own stack slots.
+//! is `#[inline(never)]`: the verifier allows 512 bytes of stack for a whole call chain, and
+//! inlined code adds to the frame of its caller.
 //!
 //! Such a function takes only the context and numbers, and parses the packet again. Exporting it
 //! makes it a global function, which the verifier checks once for all arguments. The verifier

@@ -205,10 +205,10 @@ pub static SOURCE_RANGES: LpmTrie<SourceRangeKey, u32> =
 #[map(name = "guards")]
 pub static GUARDS: Array<u64> = Array::with_max_entries(1, BPF_F_MMAPABLE);
 
-/// The sources' debts under rate limits. The loader sets the capacity. A mappable array starts on a page, so no pair of
-/// cells spans two cache lines.
-#[map(name = "rates")]
-pub static RATES: Array<u64> = Array::with_max_entries(1, BPF_F_MMAPABLE);
+/// The sources' debts under rate limits. The loader sets the capacity. A mappable array starts on a page, so no
+/// element spans two cache lines.
+#[map(name = "debts")]
+pub static DEBTS: Array<[u64; 2]> = Array::with_max_entries(1, BPF_F_MMAPABLE);
 
 /// Pod address to policy identity, for the whole cluster.
 #[map(name = "identities")]

@@ -23,6 +23,7 @@ use crate::track::{
     SocketQuery,
 };
 use crate::verdict::Refusal;
+use crate::wire::opaque;
 use crate::{guard, lookup, recent, reset};
 
 /// The backend that was picked for a packet.
@@ -95,6 +96,7 @@ impl TableRead {
     pub fn decide<F: Frame>(
         &self,
         frame: &F,
+        config: &Config,
         frontend: Frontend,
         packet: &Packet,
         flow: &FlowKey,
@@ -107,9 +109,11 @@ impl TableRead {
         }
         // The compiler then spills registers from here on, and not for a plain segment.
         hint::cold_path();
+        // It would also keep the operands of `obstacles` on the stack.
+        let obstacles = opaque(obstacles.into()) as u32;
         if obstacles & (SERVICE_GUARDED | SERVICE_NODE_POLICY) != 0 {
             if obstacles & SERVICE_GUARDED != 0 {
-                guard::check_service::<F>(frontend.service(), packet, &flow.source)?;
+                guard::check_service::<F>(config, frontend.service(), packet, &flow.source)?;
             }
             if obstacles & SERVICE_NODE_POLICY != 0 && frontend.flags() & FRONTEND_EVERY_NODE != 0 {
                 return Ok(Decision::Policies);
@@ -145,13 +149,13 @@ impl TableRead {
         if obstacles == 0 {
             Some(Found::plain(self.element, packet.opens))
         } else if obstacles == SERVICE_DATAGRAMS {
-            recent::is_marked(self.wide_hash).then_some(Found::plain(self.element, false))
+            recent::is_marked(opaque(self.wide_hash)).then_some(Found::plain(self.element, false))
         } else if self.is_decided_by_entry(obstacles)
             && packet.is_plain()
             && !is_dr_frame(frame).ok()?
         {
             let bytes = packet.frame_length();
-            track::follow_established(frame, self.wide_hash, flow, self.service, bytes)
+            track::follow_established(frame, opaque(self.wide_hash), flow, self.service, bytes)
         } else {
             None
         }

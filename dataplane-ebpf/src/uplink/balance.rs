@@ -30,7 +30,7 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let decision = table.decide(ctx, frontend, packet, &flow)?;
+    let decision = table.decide(ctx, config, frontend, packet, &flow)?;
     let Decision::Found(found) = decision else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {

@@ -117,7 +117,7 @@ names! {
     /// Memory-mappable array of `u64`: [lists of sources and rate limits](crate::guard).
     GUARDS "guards",
     /// Memory-mappable array of `u64`: the sources' [debts](crate::guard::rate).
-    RATES "rates",
+    DEBTS "debts",
     /// Hash: [`EndpointKey`](crate::EndpointKey) of a pod on any node → its identity, see
     /// [`identity_words`](crate::identity_words).
     IDENTITIES "identities",
@@ -244,8 +244,8 @@ pub const GUARD_WORDS_MAX: u32 = crate::guard::IMAGES + 3 * GUARD_IMAGE_MAX;
 /// Words of one image: about 2.5 million IPv4 prefixes, or 500,000 single IPv6 addresses. A third of the map leaves space for
 /// the next image, wherever the one in force lies.
 pub const GUARD_IMAGE_MAX: u32 = 1 << 22;
-/// Cells of `rates`, a power of two. 512 KiB. The map has one cell until a guard exists.
-pub const RATE_CELLS: u32 = 1 << 16;
+/// Pairs of cells in `debts`, a power of two. 512 KiB. The map has one pair until a guard exists.
+pub const RATE_PAIRS: u32 = 1 << 15;
 /// Addresses of all the cluster's pods. About 80 bytes each, 10 MiB at most.
 pub const IDENTITIES_MAX: u32 = 1 << 17;
 /// Entries of `policies`: peers times ports, for each identity among the local pods. About 100

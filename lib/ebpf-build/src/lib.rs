@@ -43,7 +43,7 @@ pub const LINKER_VERSION: &str = "0.10.3";
 /// aya's macros wrap each program in a call, which costs up to 10 ns. The threshold lets `#[inline]` remove
 /// it from the long XDP programs too. `#[inline(always)]` would add 40 bytes to their stack.
 const RUSTFLAGS: &str = "-Cdebuginfo=2 -Clink-arg=--btf -Clink-arg=--disable-expand-memcpy-in-order \
-                         -Ctarget-cpu=v3 -Cllvm-args=--inlinehint-threshold=10000";
+                         -Ctarget-cpu=v3 -Cllvm-args=--inlinehint-threshold=30000";
 
 /// What was built.
 pub struct Built {

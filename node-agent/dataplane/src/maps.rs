@@ -90,7 +90,7 @@ pub struct Tables {
     pub epochs: Array<MapData, u32>,
     pub source_ranges: LpmTrie<MapData, SourceRangeKey, u32>,
     pub guards: Guards,
-    pub rates: Array<MapData, u64>,
+    pub debts: Array<MapData, [u64; 2]>,
     pub turns: Array<MapData, u32>,
     pub loads: Slots<LoadEntry>,
     pub flow_counts: Slots<FlowCount>,

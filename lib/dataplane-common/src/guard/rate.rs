@@ -1,10 +1,10 @@
-//! The rate limit for each source: a leaky bucket in one word of `rates`.
+//! The rate limit for each source: a leaky bucket in one word of `debts`.
 //!
 //! A *cell* holds a tag of its source, and the time at which the source's debt is paid off. Each packet adds its cost to
 //! the debt, and is dropped if that would exceed one second. A source may be in either cell of one pair. A new source
 //! replaces the one with less debt. So a flood of forged sources displaces no heavy sender, and costs no other client a packet.
 
-use crate::maps::RATE_CELLS;
+use crate::maps::RATE_PAIRS;
 use crate::{hash, recent};
 
 /// A tick is 2⁻³⁸ of a [period](recent::PERIOD_SECONDS), about a nanosecond.
@@ -34,8 +34,8 @@ pub const fn ticks(jiffies: u64, periods_per_jiffy: u32) -> u64 {
     jiffies.wrapping_mul(periods_per_jiffy as u64) << TICK_BITS
 }
 
-/// The position of a cell in its pair, and its new content.
-pub type Change = (u32, u64);
+/// The two cells in which a source may be.
+pub type Cells = [u64; 2];
 
 /// The hash of a source under one limit.
 #[derive(Clone, Copy, Debug)]
@@ -56,73 +56,87 @@ impl Key {
         Self(hash::mix(!slot as u64))
     }
 
-    /// The index in `rates` of its first cell. The second follows.
+    /// The index in `debts` of its pair of cells.
     #[inline(always)]
     pub const fn index(self) -> u32 {
-        (self.0 >> 32) as u32 & (RATE_CELLS - 2)
+        (self.0 >> 32) as u32 & (RATE_PAIRS - 1)
     }
 
-    /// Charges a packet to a pair of `cells`. `None` means that the packet exceeds the limit.
+    /// This key at the time `now`.
     #[inline(always)]
-    pub const fn charge(self, cells: [u64; 2], now: u64, cost: u32) -> Option<Change> {
-        let (position, debt) = self.find(cells, now);
+    pub const fn at(self, now: u64) -> Stamp {
+        Stamp(now << TAG_BITS | self.0 & TAG_MASK)
+    }
+}
+
+/// The content of a key's cell without any debt: the present time, and the tag.
+#[derive(Clone, Copy, Debug)]
+pub struct Stamp(pub u64);
+
+impl Stamp {
+    /// The `cells` after a packet's charge. `None` means that the packet exceeds the limit.
+    #[inline(always)]
+    pub const fn charge(self, cells: Cells, cost: u32) -> Option<Cells> {
+        let (is_second, debt) = self.find(cells);
         let debt = debt + cost as u64;
         if debt > SECOND {
             return None;
         }
-        Some((position, self.cell(now, debt)))
+        Some(self.with_debt(cells, is_second, debt))
     }
 
     /// Like [`Self::charge`] for a threshold, and also returns whether it is exceeded. Excess packets add up to half a
-    /// second of further debt. So all packets of a flood exceed it, and CPUs seldom write the cell.
+    /// second of further debt. So all packets of a flood exceed it, and CPUs seldom write the cells.
     #[inline(always)]
-    pub const fn meter(self, cells: [u64; 2], now: u64, cost: u32) -> (bool, Option<Change>) {
-        let (position, before) = self.find(cells, now);
+    pub const fn meter(self, cells: Cells, cost: u32) -> (bool, Option<Cells>) {
+        let (is_second, before) = self.find(cells);
         let debt = before + cost as u64;
         if before > FLOODED || debt > DEBT_MAX {
             return (true, None);
         }
-        (debt > SECOND, Some((position, self.cell(now, debt))))
+        (debt > SECOND, Some(self.with_debt(cells, is_second, debt)))
     }
 
     /// Whether this key's `cell` has so much debt that [`Self::meter`] would change nothing. It is a cheaper test for
     /// nearly all packets of a flood.
     #[inline(always)]
-    pub const fn is_flooded(self, cell: u64, now: u64) -> bool {
-        (cell ^ self.0) & TAG_MASK == 0
-            && ahead(cell, now).wrapping_sub(FLOODED + 1) < DEBT_MAX - FLOODED
+    pub const fn is_flooded(self, cell: u64) -> bool {
+        let distance = cell.wrapping_sub(self.0);
+        distance & TAG_MASK == 0
+            && (distance >> TAG_BITS).wrapping_sub(FLOODED + 1) < DEBT_MAX - FLOODED
     }
 
-    /// The position of the cell that this key has or gets, and its debt.
+    /// All ones if this key has or gets the second cell, or else 0; and its debt.
     ///
     /// It has no branches: a flood of many sources would mispredict them, and each time wait for the cells' cache line.
     #[inline(always)]
-    const fn find(self, cells: [u64; 2], now: u64) -> (u32, u64) {
-        let [first, second] = [debt(cells[0], now), debt(cells[1], now)];
-        let has_first = less((cells[0] ^ self.0) & TAG_MASK, 1);
-        let has_second = less((cells[1] ^ self.0) & TAG_MASK, 1) & !has_first;
-        let position = (has_second | less(second, first) & !has_first) as u32 & 1;
-        (position, first & has_first | second & has_second)
+    const fn find(self, [first, second]: Cells) -> (u64, u64) {
+        let (first, second) = (self.rank(first), self.rank(second));
+        let is_second = less(second, first);
+        let rank = first.wrapping_add(second.wrapping_sub(first) & is_second);
+        (is_second, !rank & less(rank, 0))
     }
 
+    /// A signed number, by which the lower cell is chosen: another source's debt, or the complement of this key's own.
     #[inline(always)]
-    const fn cell(self, now: u64, debt: u64) -> u64 {
-        now.wrapping_add(debt) << TAG_BITS | self.0 & TAG_MASK
+    const fn rank(self, cell: u64) -> u64 {
+        let distance = cell.wrapping_sub(self.0);
+        let (ahead, is_own) = (distance >> TAG_BITS, less(distance & TAG_MASK, 1));
+        ahead & less(ahead, DEBT_MAX + 1) ^ is_own
+    }
+
+    /// The caller writes both cells. If the address of its write waited for the cache, so might all later reads.
+    #[inline(always)]
+    const fn with_debt(self, [first, second]: Cells, is_second: u64, debt: u64) -> Cells {
+        let cell = self.0.wrapping_add(debt << TAG_BITS);
+        [
+            cell ^ (cell ^ first) & is_second,
+            second ^ (cell ^ second) & is_second,
+        ]
     }
 }
 
-#[inline(always)]
-const fn debt(cell: u64, now: u64) -> u64 {
-    let ahead = ahead(cell, now);
-    ahead & less(ahead, DEBT_MAX + 1)
-}
-
-#[inline(always)]
-const fn ahead(cell: u64, now: u64) -> u64 {
-    cell.wrapping_sub(now << TAG_BITS) >> TAG_BITS
-}
-
-/// All ones if `left` is less than `right`, or else 0. Both are below 2⁴⁸.
+/// All ones if `left` is less than `right`, or else 0. As signed numbers, they differ by less than 2⁴⁸.
 #[inline(always)]
 const fn less(left: u64, right: u64) -> u64 {
     // BPF has no conditional move, so the compiler would turn a comparison, or a shift by 63, into a branch.
@@ -135,20 +149,20 @@ mod tests {
 
     const HZ: u64 = 250;
 
-    fn passes(cells: &mut [u64], source: u64, jiffy: u64, per_second: u32) -> bool {
+    fn passes(pairs: &mut [Cells], source: u64, jiffy: u64, per_second: u32) -> bool {
         let key = Key::new(&[1, 2], source, 0);
         let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
-        let index = key.index() as usize;
-        let charged = key.charge([cells[index], cells[index + 1]], now, cost(per_second));
-        charged
-            .map(|(position, cell)| cells[index + position as usize] = cell)
+        let cells = &mut pairs[key.index() as usize];
+        key.at(now)
+            .charge(*cells, cost(per_second))
+            .map(|charged| *cells = charged)
             .is_some()
     }
 
     #[test]
     fn source_gets_a_burst_of_one_second_and_then_its_rate() {
         for per_second in [1, 100, 10_000] {
-            let mut cells = vec![0; RATE_CELLS as usize];
+            let mut cells = vec![[0; 2]; RATE_PAIRS as usize];
             let mut send = |jiffy| {
                 let passed = (0..).take_while(|_| passes(&mut cells, 7, jiffy, per_second));
                 passed.count() as u32
@@ -174,10 +188,8 @@ mod tests {
             let times = jiffies.flat_map(|jiffy| core::iter::repeat_n(jiffy, per_jiffy));
             let exceeding = times.filter(|jiffy| {
                 let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
-                let (exceeds, change) = key.meter(cells, now, cost(1_000));
-                if let Some((position, cell)) = change {
-                    cells[position as usize] = cell;
-                }
+                let (exceeds, change) = key.at(now).meter(cells, cost(1_000));
+                cells = change.unwrap_or(cells);
                 exceeds
             });
             exceeding.count()
@@ -191,7 +203,7 @@ mod tests {
 
     #[test]
     fn forged_sources_neither_free_a_heavy_sender_nor_limit_others() {
-        let mut cells = vec![0; RATE_CELLS as usize];
+        let mut cells = vec![[0; 2]; RATE_PAIRS as usize];
         while passes(&mut cells, 7, 0, 100) {}
         assert!((8..500_000).all(|source| passes(&mut cells, source, 0, 100)));
         assert!(!passes(&mut cells, 7, 0, 100));

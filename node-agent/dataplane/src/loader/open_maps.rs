@@ -175,7 +175,7 @@ impl Tables {
             epochs: open(ebpf, maps::EPOCHS, 1)?,
             source_ranges: open(ebpf, maps::SOURCE_RANGES, maps::SOURCE_RANGES_MAX)?,
             guards: Guards(array(ebpf, maps::GUARDS, ANY_SIZE)?),
-            rates: open(ebpf, maps::RATES, ANY_SIZE)?,
+            debts: open(ebpf, maps::DEBTS, ANY_SIZE)?,
             turns: open(ebpf, maps::TURNS, ANY_SIZE)?,
             loads: Slots::take(ebpf, maps::LOADS, ANY_SIZE)?,
             flow_counts: Slots::take(ebpf, maps::FLOW_COUNTS, ANY_SIZE)?,

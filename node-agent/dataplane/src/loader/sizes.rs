@@ -113,9 +113,9 @@ pub(super) fn growing(tables: TableSizes) -> [(&'static str, u32); 11] {
         (maps::TURNS, tables.services),
         (maps::GUARDS, tables.guards),
         (
-            maps::RATES,
+            maps::DEBTS,
             if tables.guards > 1 {
-                maps::RATE_CELLS
+                maps::RATE_PAIRS
             } else {
                 1
             },

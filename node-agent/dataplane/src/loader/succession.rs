@@ -170,7 +170,7 @@ const SHARED: [(&str, Needs); 48] = [
     (maps::NAT, Nothing),
     (maps::FRAGMENTS, Nothing),
     (maps::RECENT, Nothing),
-    (maps::RATES, Nothing),
+    (maps::DEBTS, Nothing),
     (maps::FLOW_TAGS, BackendSlots),
     (maps::FLOW_CELLS, BackendSlots),
     (maps::FLOW_HEADS, BackendSlots),

@@ -9,7 +9,7 @@ fn every_map_is_either_read_only_or_the_dry_runs_own() {
         maps::FLOW_COUNTS,
         maps::RECENT,
         maps::RECENT_COUNTS,
-        maps::RATES,
+        maps::DEBTS,
         maps::WAKES,
         maps::DROP_SAMPLES,
         maps::COUNTERS,
