@@ -161,45 +161,39 @@ pub fn push_xdp(
     label: Label,
 ) -> Result<(), DropReason> {
     let inner = &Inner::new(packet, hash, label);
-    let ethernet: *mut Ethernet = ctx.header(0)?;
-    // SAFETY: `header` checked the bounds.
-    let from = unsafe { *ethernet.cast::<[u16; 3]>() };
-    let to = mac::words(node.mac);
-    let addresses = [to[0], to[1], to[2], from[0], from[1], from[2]];
     if node.is_v4() {
-        write(
-            ctx,
-            addresses,
-            ETHERTYPE_IPV4_BE,
-            outer_v4(config, node, inner),
-        )
+        write(ctx, node, ETHERTYPE_IPV4_BE, || {
+            outer_v4(config, node, inner)
+        })
     } else {
-        write(ctx, addresses, ETHERTYPE_IPV6_BE, outer_v6(config, inner))?;
+        write(ctx, node, ETHERTYPE_IPV6_BE, || outer_v6(config, inner))?;
         set_addresses_v6(ctx, config, node)
     }
 }
 
 /// Grows the frame at the front and writes the headers, overwriting the old Ethernet header.
+///
+/// It reads their parts only after the helper's call, across which they would wait on the stack.
 #[inline(always)]
 fn write<T: OnWire>(
     ctx: &XdpContext,
-    addresses: [u16; 6],
+    node: &NodeEntry,
     ethertype_be: u16,
-    outer: T,
+    outer: impl FnOnce() -> T,
 ) -> Result<(), DropReason> {
-    let added = mem::size_of::<T>() as i32;
+    let added = mem::size_of::<T>();
     // SAFETY: the context is the program's own.
-    if unsafe { bpf_xdp_adjust_head(ctx.ctx, -added) } != 0 {
+    if unsafe { bpf_xdp_adjust_head(ctx.ctx, -(added as i32)) } != 0 {
         return Err(DropReason::EncapsulationFailed);
     }
     let frame: *mut Outer<T> = ctx.header(0)?;
-    // SAFETY: `header` checked the bounds.
+    let to = mac::words(node.mac);
+    // SAFETY: `header` checked the bounds, and the old Ethernet header ends where the new headers do.
     unsafe {
-        *frame = Outer {
-            addresses,
-            ethertype_be,
-            outer,
-        }
+        let from = *frame.byte_add(added).cast::<[u16; 3]>();
+        (*frame).addresses = [to[0], to[1], to[2], from[0], from[1], from[2]];
+        (*frame).ethertype_be = ethertype_be;
+        (*frame).outer = outer();
     };
     Ok(())
 }

@@ -3,6 +3,7 @@
 use aya_ebpf::bindings::xdp_action::XDP_PASS;
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
+use core::hint;
 use fairlead_dataplane_common::{
     Config, Counter, DropReason, FRONTEND_ADDRESS, FRONTEND_EXTERNAL, FRONTEND_HERE, FlowKey, mac,
     protocol,
@@ -54,11 +55,13 @@ pub fn balance(ctx: &XdpContext) -> Result<u32, Refusal> {
         link = Link::of(ctx)?;
     }
     let done = balance_untagged(ctx, link).pack();
-    if tags != Tags::NONE {
-        nat::save_tags(Tags::NONE)?;
+    if tags == Tags::NONE {
+        return done.unpack_refusal().map(xdp_action);
     }
+    hint::cold_path();
+    nat::save_tags(Tags::NONE)?;
     let done = done.unpack_refusal()?;
-    if tags != Tags::NONE && done != FORWARDED && !vlan::restore(ctx.ctx, tags) {
+    if done != FORWARDED && !vlan::restore(ctx.ctx, tags) {
         return Err(DropReason::RewriteFailed.into());
     }
     Ok(xdp_action(done))
