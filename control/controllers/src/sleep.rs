@@ -37,14 +37,9 @@ use crate::{
 
 /// Its keys are Services. A key without a name stands for the namespace's workloads that no Service would wake.
 #[derive(Default)]
-pub(crate) struct SleepController(Mutex<Known>);
-
-#[derive(Default)]
-struct Known {
-    /// For each Service, the first of its group. That one's passes act for all.
-    firsts: HashMap<ObjectName, ObjectName>,
-    /// By the first Service.
-    memories: HashMap<ObjectName, Memory>,
+pub(crate) struct SleepController {
+    /// By the first Service of each group. That one's passes act for all.
+    memories: Mutex<HashMap<ObjectName, Memory>>,
 }
 
 /// Whether a Service that may sleep leads to the workload with this uid.
@@ -116,13 +111,8 @@ impl Controller for SleepController {
             ),
             _ => return Vec::new(),
         };
-        let known = self.known();
-        let firsts = Vec::from_iter(
-            names
-                .iter()
-                .filter_map(|name| known.firsts.get(name))
-                .cloned(),
-        );
+        let first = |name| Some(Group::of(cache, name)?.services[0].object_name());
+        let firsts = Vec::from_iter(names.iter().filter_map(first));
         names.extend(firsts);
         names
     }
@@ -132,17 +122,11 @@ impl Controller for SleepController {
         if name.name.is_empty() {
             return wake_forsaken(context, &cache, &name.namespace).await;
         }
+        let mut memory = self.memories().remove(name).unwrap_or_default();
         let Some(group) = Group::of(&cache, name) else {
-            self.known().firsts.remove(name);
-            self.known().memories.remove(name);
             return hide_condition(context, &cache, name).await;
         };
         let first = group.services[0].object_name();
-        let mut memory = {
-            let mut known = self.known();
-            known.firsts.insert(name.clone(), first.clone());
-            known.memories.remove(name).unwrap_or_default()
-        };
         if first != *name {
             return Ok(Outcome::default());
         }
@@ -154,14 +138,14 @@ impl Controller for SleepController {
             outcome: Outcome::default(),
         };
         let outcome = pass.run().await.map(|()| pass.outcome);
-        self.known().memories.insert(first, memory);
+        self.memories().insert(first, memory);
         outcome
     }
 }
 
 impl SleepController {
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn memories(&self) -> MutexGuard<'_, HashMap<ObjectName, Memory>> {
+        self.memories.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

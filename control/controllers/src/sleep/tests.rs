@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use fairlead_api::kinds::service::SERVICE;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -94,6 +95,32 @@ fn services_that_share_a_workload_form_one_group() {
             .eq(["web", "admin"])
     );
     assert_eq!(group.obstacle(), None);
+}
+
+#[test]
+fn new_leader_acts_on_a_wake_up_of_any_service_in_a_group() {
+    let mut cache = shop();
+    add_service(
+        &mut cache,
+        "front",
+        &json!({"tier": "front"}),
+        "5m",
+        "10.96.0.2",
+    );
+    let web = cache.services.get(&name("web")).cloned();
+    let change = Change {
+        resource: SERVICE.clone(),
+        name: name("web"),
+        changed: Changed::Service(Delta {
+            previous: web.clone(),
+            current: web,
+        }),
+    };
+    let affected = SleepController::default().affected(&change, &cache);
+    assert!(
+        affected.contains(&name("front")),
+        "only the first acts: {affected:?}"
+    );
 }
 
 #[test]
