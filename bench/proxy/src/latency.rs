@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     client::{Door, Http1, Request},
     proxies::{Bench, Kind, Protocol, Proxy},
-    sample::{Pace, WARM_UP, finish},
+    sample::{Pace, finish},
 };
 
 const CONNECTIONS: u32 = 32;
@@ -21,6 +21,8 @@ const CONNECTIONS: u32 = 32;
 const SPIN: Duration = Duration::from_millis(2);
 /// A sample's p99 rests on its few slowest requests, so it varies more than a rate does.
 const ROUNDS_FACTOR: u32 = 3;
+/// The machine stalls in spells of a second or less. So a sample consists of many short turns, and the servers alternate.
+const TURNS: u32 = 25;
 
 /// Each figure is the median of the rounds.
 #[derive(Serialize)]
@@ -32,6 +34,14 @@ pub(crate) struct Delays {
     p99_us: f64,
 }
 
+/// A proxy or the backend itself, with its clients.
+struct Side<'a> {
+    proxy: Option<&'a Proxy>,
+    connections: Vec<Http1>,
+    /// The microseconds of each turn's requests.
+    turns: Vec<Vec<f64>>,
+}
+
 pub(crate) async fn measure(
     bench: &Bench,
     kinds: &[Kind],
@@ -41,21 +51,22 @@ pub(crate) async fn measure(
     eprintln!("measure: {requests_per_s} requests a second");
     let proxies = bench.start_all(kinds).await?;
     proxies.iter().for_each(prefer);
-    let turns = proxies.iter().map(Some).chain([None]);
-    let mut turns: Vec<_> = turns.map(|proxy| (proxy, Vec::new())).collect();
-    for _ in 0..u32::from(pace.rounds) * ROUNDS_FACTOR {
-        for (proxy, rounds) in &mut turns {
-            let door = proxy.map_or(Door::FLOOR, |proxy| proxy.door(Protocol::Http));
-            let times = sample(&door, requests_per_s, pace.time).await;
-            let times = times.with_context(|| proxy.map_or("no proxy".into(), |p| p.describe()))?;
-            rounds.push([50, 99].map(|percent| percentile(times.iter().copied(), percent)));
+    let mut sides = Vec::new();
+    for proxy in proxies.iter().map(Some).chain([None]) {
+        sides.push(Side::open(proxy).await?);
+    }
+    let gap = Duration::from_secs(1) / requests_per_s;
+    for _ in 0..u32::from(pace.rounds) * ROUNDS_FACTOR * TURNS {
+        for side in &mut sides {
+            let turn = side.turn(gap, pace.time / TURNS).await;
+            turn.with_context(|| side.proxy.map_or("no proxy".into(), Proxy::describe))?;
         }
     }
-    let delays = turns.iter().map(|(proxy, rounds)| Delays {
-        proxy: proxy.map(|proxy| proxy.kind),
+    let delays = sides.iter().map(|side| Delays {
+        proxy: side.proxy.map(|proxy| proxy.kind),
         requests_per_s,
-        p50_us: percentile(rounds.iter().map(|[p50, _]| *p50), 50),
-        p99_us: percentile(rounds.iter().map(|[_, p99]| *p99), 50),
+        p50_us: side.median_of(50),
+        p99_us: side.median_of(99),
     });
     Ok(delays.collect())
 }
@@ -76,15 +87,28 @@ fn prefer(proxy: &Proxy) {
     }
 }
 
-/// The microseconds of each request. They count from when it was due, so a stall counts for all that it delays.
-async fn sample(door: &Door, requests_per_s: u32, time: Duration) -> Result<Vec<f64>> {
-    let (start, gap) = (Instant::now(), Duration::from_secs(1) / requests_per_s);
-    let (counted_from, end) = (start + WARM_UP, start + WARM_UP + time);
-    let client = |index| {
-        let door = door.clone();
-        async move {
+impl<'a> Side<'a> {
+    async fn open(proxy: Option<&'a Proxy>) -> Result<Self> {
+        let door = proxy.map_or(Door::FLOOR, |proxy| proxy.door(Protocol::Http));
+        let mut connections = Vec::new();
+        for _ in 0..CONNECTIONS {
+            connections.push(Http1::open(&door, &Request::small(false)).await?);
+        }
+        Ok(Self {
+            proxy,
+            connections,
+            turns: Vec::new(),
+        })
+    }
+
+    /// Sends a request every `gap`. Its time counts from when it was due, so a stall counts for all that it delays. The
+    /// first request on each connection refills the CPU's caches, and does not count.
+    async fn turn(&mut self, gap: Duration, time: Duration) -> Result<()> {
+        let start = Instant::now();
+        let counted_from = start + gap * CONNECTIONS;
+        let end = counted_from + time;
+        let client = |(index, mut connection): (u32, Http1)| async move {
             let request = Request::small(false);
-            let mut connection = Http1::open(&door, &request).await?;
             let (mut due, mut times) = (start + gap * index, Vec::new());
             while due < end {
                 if Instant::now() + SPIN < due {
@@ -99,12 +123,20 @@ async fn sample(door: &Door, requests_per_s: u32, time: Duration) -> Result<Vec<
                 }
                 due += gap * CONNECTIONS;
             }
-            Ok(times)
-        }
-    };
-    let clients: JoinSet<_> = (0..CONNECTIONS).map(client).collect();
-    sleep_until(end).await;
-    Ok(finish(clients).await?.concat())
+            Ok((connection, times))
+        };
+        let clients: JoinSet<_> = (0..).zip(self.connections.drain(..)).map(client).collect();
+        let times: Vec<_>;
+        (self.connections, times) = finish(clients).await?.into_iter().unzip();
+        self.turns.push(times.concat());
+        Ok(())
+    }
+
+    /// The median of the samples' percentiles.
+    fn median_of(&self, percent: usize) -> f64 {
+        let samples = self.turns.chunks(TURNS as usize);
+        percentile(samples.map(|turns| percentile(turns.concat(), percent)), 50)
+    }
 }
 
 pub(crate) fn table(all: &[Delays]) -> Table {

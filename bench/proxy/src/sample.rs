@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The time for connections to open and for pools to fill, which does not count.
-pub(crate) const WARM_UP: Duration = Duration::from_millis(100);
+const WARM_UP: Duration = Duration::from_millis(100);
 /// The machine's speed varies from second to second. So a sample consists of short turns, and the servers alternate.
 const TURNS: u32 = 4;
 /// How long the last answers may take.
