@@ -1,9 +1,10 @@
 //! The time of a request at a fixed rate, on kept connections without TLS.
 
-use std::{process::Command, time::Duration};
+use std::{process::Command, sync::Arc, thread, time::Duration};
 
 use anyhow::{Context, Result};
 use bench_figures::{percentile, table::Table};
+use nix::unistd::gettid;
 use serde::Serialize;
 use tokio::{
     task::{JoinSet, yield_now},
@@ -51,6 +52,7 @@ pub(crate) async fn measure(
     eprintln!("measure: {requests_per_s} requests a second");
     let proxies = bench.start_all(kinds).await?;
     proxies.iter().for_each(prefer);
+    let _awake = bench.cpus.for_measured(async { stay_awake() }).await?;
     let mut sides = Vec::new();
     for proxy in proxies.iter().map(Some).chain([None]) {
         sides.push(Side::open(proxy).await?);
@@ -74,17 +76,30 @@ pub(crate) async fn measure(
 /// Gives a proxy real-time priority. Its CPU is mostly idle, so the machine's other programs run there. Each would
 /// otherwise finish its time slice first, and decide the p99.
 fn prefer(proxy: &Proxy) {
-    let mut chrt = Command::new("chrt");
-    chrt.args([
-        "--all-tasks",
-        "--rr",
-        "--pid",
-        "1",
-        &proxy.pid().to_string(),
-    ]);
-    if !chrt.status().is_ok_and(|status| status.success()) {
+    if !chrt(&format!("--all-tasks --rr --pid 1 {}", proxy.pid())) {
         eprintln!("measure: {} has no real-time priority", proxy.kind.name());
     }
+}
+
+/// Keeps this CPU from halting until the result is dropped, by a thread that yields to all others. A virtual machine's host
+/// can take milliseconds to resume a halted CPU, which would decide the p99.
+fn stay_awake() -> Arc<()> {
+    let awake = Arc::new(());
+    let watched = Arc::downgrade(&awake);
+    thread::spawn(move || {
+        if !chrt(&format!("--idle --pid 0 {}", gettid())) {
+            return eprintln!("measure: the proxies' CPU may halt between requests");
+        }
+        // A hint for spinning would let the host take the CPU away.
+        while watched.strong_count() > 0 {}
+    });
+    awake
+}
+
+/// Whether a change of scheduling has succeeded.
+fn chrt(arguments: &str) -> bool {
+    let status = Command::new("chrt").args(arguments.split(' ')).status();
+    status.is_ok_and(|status| status.success())
 }
 
 impl<'a> Side<'a> {

@@ -61,7 +61,7 @@ pub(crate) enum Protocol {
 
 /// The setting that all proxies of a run share.
 pub(crate) struct Bench {
-    cpus: Cpus,
+    pub(crate) cpus: Cpus,
     fairlead: PathBuf,
     peers: Option<PathBuf>,
     certificate: Certificate,
