@@ -116,7 +116,7 @@ names! {
     SOURCE_RANGES "source_ranges",
     /// Memory-mappable array of `u64`: [lists of sources and rate limits](crate::guard).
     GUARDS "guards",
-    /// Memory-mappable array of `u64`: the sources' [debts](crate::guard::rate).
+    /// Memory-mappable array of pairs of `u64`: the sources' [debts](crate::guard::rate).
     DEBTS "debts",
     /// Hash: [`EndpointKey`](crate::EndpointKey) of a pod on any node → its identity, see
     /// [`identity_words`](crate::identity_words).

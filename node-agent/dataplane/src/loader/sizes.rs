@@ -65,6 +65,7 @@ impl Sizes {
             tables: TableSizes {
                 services: pinned(maps::SERVICE_STATS)?.unwrap_or(tables.services),
                 backends: pinned(maps::BACKENDS)?.unwrap_or(tables.backends),
+                guards: pinned(maps::GUARDS)?.unwrap_or(tables.guards),
                 ..tables
             },
             ..capacities

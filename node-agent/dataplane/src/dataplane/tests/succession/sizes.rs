@@ -2,7 +2,9 @@
 
 use std::pin::pin;
 
+use fairlead_dataplane_common::maps::RATE_PAIRS;
 use fairlead_plan::capacity::TableSizes;
+use fairlead_proto::node::Guard;
 
 use super::*;
 
@@ -82,6 +84,29 @@ fn maps_grow_to_thousands_of_services_without_a_packet_lost() {
             assert_eq!(bytes(&dataplane), grown, "a restart adopts the larger maps");
             served.assert_echoes(999 + count);
         });
+    });
+}
+
+/// An earlier agent kept the sources' debts in `rates`, in another layout.
+#[test]
+fn missing_map_of_debts_gets_its_full_size_if_there_are_guards() {
+    let Some(served) = Served::by(OLD, TINY, Tc::Filters) else {
+        return;
+    };
+    let mut state = one_pod();
+    state.services[0].guard = Some(Guard {
+        connections_per_second: 100,
+        ..Guard::default()
+    });
+    life(&served.fixture, OLD, async |dataplane| {
+        dataplane.apply(whole(&state), Generation(6)).await.unwrap();
+    });
+    let pins = served.folder(OLD).join("maps");
+    fs::rename(pins.join("debts"), pins.join("rates")).unwrap();
+    life(&served.fixture, OLD, async |_| {
+        let debts = MapData::from_pin(pins.join("debts")).unwrap();
+        assert_eq!(debts.info().unwrap().max_entries(), RATE_PAIRS);
+        served.assert_echoes(80);
     });
 }
 
