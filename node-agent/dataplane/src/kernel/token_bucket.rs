@@ -15,11 +15,11 @@ const TCA_TBF_RATE64: u16 = 4;
 const TCA_TBF_BURST: u16 = 6;
 const TC_LINKLAYER_ETHERNET: u8 = 1;
 
-/// With a fixed handle, the kernel changes the qdisc in place and keeps its packets.
-const HANDLE: TcHandle = TcHandle {
-    major: 0xfa,
-    minor: 0,
-};
+const KIND: &str = "tbf";
+/// A bucket's size is a multiple of this, so that a [handle](TokenBucket::handle) can stand for it.
+const BURST_STEP_BYTES: u32 = 64;
+/// The kernel gives out the higher handles itself. This one stands for 2 MiB and more, which hold any merged packet.
+const HANDLE_MAX: u32 = 0x7fff;
 
 /// The bucket holds this long a time of traffic. A timer that is late by less costs no throughput, and a second's
 /// traffic exceeds the rate by at most 2 %.
@@ -48,8 +48,17 @@ impl TokenBucket {
         let queue = (rate * QUEUE_MS / 1_000).max(QUEUE_FRAMES_MIN * frame);
         Self {
             bytes_per_second: rate,
-            burst_bytes: burst.min(1 << 30) as u32,
+            burst_bytes: (burst.min(1 << 30) as u32).next_multiple_of(BURST_STEP_BYTES),
             queue_bytes: queue.min(QUEUE_BYTES_MAX) as u32,
+        }
+    }
+
+    /// With the same handle, the kernel changes a qdisc in place and keeps its packets. A merged packet that exceeds the
+    /// new bucket would then block the queue for ever. So each size has a handle of its own, and starts with an empty queue.
+    fn handle(self) -> TcHandle {
+        TcHandle {
+            major: (self.burst_bytes / BURST_STEP_BYTES).min(HANDLE_MAX) as u16,
+            minor: 0,
         }
     }
 
@@ -69,9 +78,9 @@ impl TokenBucket {
         ];
         let options = options.map(|(kind, value)| TcOption::Other(DefaultNla::new(kind, value)));
         let mut message = root(ifindex);
-        message.header.handle = HANDLE;
+        message.header.handle = self.handle();
         message.attributes = vec![
-            TcAttribute::Kind("tbf".to_owned()),
+            TcAttribute::Kind(KIND.to_owned()),
             TcAttribute::Options(options.into()),
         ];
         let request = RouteNetlinkMessage::NewQueueDiscipline(message);
@@ -89,13 +98,13 @@ impl TokenBucket {
     }
 }
 
-/// The packets that each of our qdiscs has dropped, by interface.
+/// The packets that each `tbf` has dropped, by interface.
 pub(crate) fn drops() -> io::Result<HashMap<u32, u32>> {
     let request = RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default());
-    let mut drops = HashMap::new();
+    let (kind, mut drops) = (TcAttribute::Kind(KIND.to_owned()), HashMap::new());
     for reply in Requests::open()?.ask(request, NLM_F_DUMP)? {
         if let RouteNetlinkMessage::NewQueueDiscipline(qdisc) = reply
-            && qdisc.header.handle == HANDLE
+            && qdisc.attributes.contains(&kind)
         {
             for attribute in &qdisc.attributes {
                 if let TcAttribute::Stats(stats) = attribute {
@@ -120,9 +129,9 @@ mod tests {
     #[test]
     fn bucket_and_queue_follow_the_rate_within_bounds() {
         for (bits_per_second, frame_bytes, expected) in [
-            (1_000, 1_500, (3_000, 24_000)),
-            (1_000_000, 9_000, (18_000, 144_000)),
-            (100_000_000, 1_500, (250_000, 312_500)),
+            (1_000, 1_500, (3_008, 24_000)),
+            (1_000_000, 9_000, (18_048, 144_000)),
+            (100_000_000, 1_500, (250_048, 312_500)),
             (1_000_000_000_000_000, 1_500, (1 << 30, 8 << 20)),
         ] {
             let bucket = TokenBucket::new(bits_per_second, frame_bytes);

@@ -1,13 +1,16 @@
 //! Limits on a pod's bandwidth. The bounds here hold on a busy machine; `bench network` measures the accuracy.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::Changes;
 use fairlead_types::{Bandwidth, Generation};
+use nix::sys::socket::{setsockopt, sockopt};
 use testbed::traffic::{Rate, Transport};
 use testbed::{Deadline, NetNsHandle};
 
@@ -60,6 +63,25 @@ fn check(way: Way<'_>, is_download: bool, transport: Transport, limit: u64) {
 async fn limit(dataplane: &Dataplane, bandwidth: Bandwidth) {
     let wanted = HashMap::from([("pod".to_owned(), bandwidth)]);
     dataplane.set_pod_bandwidths(wanted).await;
+}
+
+/// Keeps a pod's egress queue full of packets of 14 kB. Returns the function that stops.
+fn send_merged_packets(pod: &NetNsHandle, to: SocketAddr) -> impl FnOnce() + use<> {
+    let socket = pod.run(|| UdpSocket::bind("0.0.0.0:0")).unwrap().unwrap();
+    setsockopt(&socket, sockopt::UdpGsoSegment, &1_400).unwrap();
+    let send = move || socket.send_to(&[7; 14_000], to).unwrap();
+    send();
+    send();
+    let (stop, stopped) = mpsc::channel::<()>();
+    let sender = thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
+            send();
+        }
+    });
+    move || {
+        drop(stop);
+        sender.join().unwrap();
+    }
 }
 
 /// The names of the links that hold queues.
@@ -136,7 +158,10 @@ fn limits_hold_on_every_path_until_they_are_removed() {
             ingress: None,
             egress: Some(EGRESS / 4),
         };
+        // These exceed the new limit's burst, and must not block the queue.
+        let stop_sending = send_merged_packets(pod, at(V4.host(CLIENT)));
         limit(&dataplane, changed).await;
+        stop_sending();
         check(from_local, true, Transport::Tcp, EGRESS / 4);
         let is_lifted = |is_download| {
             rate(from_local, is_download, Transport::Tcp, INGRESS) > 1.5 * INGRESS as f64
