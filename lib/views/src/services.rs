@@ -47,6 +47,9 @@ pub struct ServiceSpec {
     pub affinity_seconds: Option<u32>,
     /// Whether `externalTrafficPolicy` is `Local`.
     pub local_only: bool,
+    /// Whether it sleeps or wakes, so that its new connections are held.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asleep: bool,
 }
 
 /// The counters of a service.

@@ -169,6 +169,10 @@ fn describe(service: MergedService, is_wide: bool) -> String {
     };
     let forwarding = spec.forwarding.as_deref().unwrap_or("unknown");
     line("forwarding", format!("{forwarding}{local}"));
+    if spec.asleep {
+        let said = "new connections wake it, and wait for a pod";
+        line("asleep", said.to_owned());
+    }
     for TableOnNode { node, counts } in &service.tables {
         let said = format!(
             "{} at {node}: {} stable, {} moving, {} settling",

@@ -5,7 +5,7 @@ mod changes;
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_answers, check_client_seen, check_contains};
+use cluster_tests::{Scenario, Step, check_answers, check_client_seen, check_contains, netctl};
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, Spec, address, address_v6, client_of};
 use testbed::traffic::{Asked, Report};
@@ -155,7 +155,8 @@ fn start(cluster: &mut Cluster) -> Result<()> {
         let wait = format!("-n {namespace} wait pod client --for=condition=Ready --timeout=60s");
         cluster.kubectl()?.ok(&wait)?;
     }
-    wait_until_asleep(cluster, PLAIN[0]).map(drop)
+    wait_until_asleep(cluster, PLAIN[0])?;
+    check_contains(&netctl(cluster, "service show default/a")?, &["asleep"])
 }
 
 /// The short suite's wake-up. It is a step of another test, which spares the start of a cluster.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use fairlead_dataplane_common::{
     Address, BACKEND_SERVER, FRONTEND_ANNOUNCED, LUT_EMPTY, LUT_SLOT_MASK, NODE_LOCAL,
-    SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_EXTERNAL_LOCAL, SERVICE_LEAST_LOAD,
-    ServiceEntry,
+    SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_EXTERNAL_LOCAL, SERVICE_HOLDS,
+    SERVICE_LEAST_LOAD, ServiceEntry,
 };
 use fairlead_plan::desired::{Service, range_text};
 use fairlead_plan::entries::{range_of_key, table_of};
@@ -63,6 +63,7 @@ pub(crate) fn services(
                 affinity_seconds: (entry.flags & SERVICE_AFFINITY != 0)
                     .then_some(entry.affinity_seconds()),
                 local_only: entry.flags & SERVICE_EXTERNAL_LOCAL != 0,
+                asleep: entry.flags & SERVICE_HOLDS != 0,
             },
             frontends: frontends.remove(&slot).unwrap_or_default(),
             backends: backends_of(state, rates, connections, entry, &held)?,
