@@ -9,6 +9,7 @@ use aya_ebpf::helpers::{
 };
 use aya_ebpf::programs::{TcContext, XdpContext};
 use core::arch::asm;
+use core::hint::cold_path;
 use core::mem;
 use fairlead_dataplane_common::{DropReason, mac};
 
@@ -81,6 +82,7 @@ pub trait Frame: EbpfContext {
     fn header<T: OnWire>(&self, offset: usize) -> Result<*mut T, DropReason> {
         let start = self.start() + offset;
         if start + mem::size_of::<T>() > self.end() {
+            cold_path();
             return Err(DropReason::Malformed);
         }
         Ok(start as *mut T)
@@ -184,7 +186,11 @@ impl Frame for XdpContext {
 
     #[inline(always)]
     fn has(&self, bytes: u32) -> bool {
-        self.start() + bytes as usize <= self.end() || bytes <= self.length()
+        if self.start() + bytes as usize <= self.end() {
+            return true;
+        }
+        cold_path();
+        bytes <= self.length()
     }
 
     #[inline(always)]

@@ -1,6 +1,6 @@
 //! XDP on an uplink: balances packets for VIPs and passes all others.
 
-use aya_ebpf::bindings::xdp_action::XDP_PASS;
+use aya_ebpf::bindings::xdp_action::{XDP_DROP, XDP_PASS};
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::programs::XdpContext;
 use core::hint;
@@ -20,7 +20,7 @@ use crate::stage::{FORWARDED, XdpStage, xdp_action};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::vlan::{self, Tags};
 use crate::{
-    cookie, decap, echo, forward, fragment, guard, lookup, nat, probe, reset, stats, track,
+    cookie, decap, echo, forward, fragment, guard, lookup, nat, probe, reset, stats, track, verdict,
 };
 
 /// The facts of an Ethernet header. They are read together, because each access checks the frame's bounds again.
@@ -42,26 +42,33 @@ impl Link {
 }
 
 /// Sends a packet for a VIP to its backend's node. Passes the packet if it is not for a VIP, the
-/// backend is local, or the neighbour is unresolved.
+/// backend is local, or the neighbour is unresolved. Returns the XDP action.
 #[inline(always)]
-pub fn balance(ctx: &XdpContext) -> Result<u32, Refusal> {
+pub fn balance(ctx: &XdpContext) -> u32 {
     let Ok(mut link) = Link::of(ctx) else {
-        return Ok(pass_unreadable(ctx.ctx).unpack()?);
+        return verdict::of_xdp(ctx, pass_unreadable(ctx.ctx).unpack_refusal());
     };
     let mut tags = Tags::NONE;
     if link.ethertype_be != ETHERTYPE_IPV4_BE && vlan::is_tag(link.ethertype_be) {
         tags = vlan::strip(ctx.ctx);
-        nat::save_tags(tags)?;
-        link = Link::of(ctx)?;
+        link = match nat::save_tags(tags).and_then(|()| Link::of(ctx)) {
+            Ok(link) => link,
+            Err(reason) => return verdict::of_xdp(ctx, Err(reason.into())),
+        };
     }
-    let done = balance_untagged(ctx, link).pack();
+    let done = verdict::of_xdp(ctx, balance_untagged(ctx, link));
     if tags == Tags::NONE {
-        return done.unpack_refusal().map(xdp_action);
+        return xdp_action(done);
     }
     hint::cold_path();
+    verdict::of_xdp(ctx, finish_tagged(ctx, tags, done))
+}
+
+/// Puts the tags back on a frame that is passed or answered.
+#[inline(always)]
+fn finish_tagged(ctx: &XdpContext, tags: Tags, done: u32) -> Result<u32, Refusal> {
     nat::save_tags(Tags::NONE)?;
-    let done = done.unpack_refusal()?;
-    if done != FORWARDED && !vlan::restore(ctx.ctx, tags) {
+    if done != FORWARDED && done != XDP_DROP && !vlan::restore(ctx.ctx, tags) {
         return Err(DropReason::RewriteFailed.into());
     }
     Ok(xdp_action(done))
@@ -83,9 +90,14 @@ fn balance_untagged(ctx: &XdpContext, link: Link) -> Result<u32, Refusal> {
             Ok(packet) => dispatch(ctx, link, &packet),
             Err(_) => Ok(pass_unreadable(ctx.ctx).unpack()?),
         },
-        ETHERTYPE_ARP_BE => Ok(announce::arp(ctx.ctx).unpack()?),
-        ETHERTYPE_PROBE_BE => Ok(probe::receive(ctx.ctx).unpack()?),
-        _ => Ok(XDP_PASS),
+        other => {
+            hint::cold_path();
+            match other {
+                ETHERTYPE_ARP_BE => Ok(announce::arp(ctx.ctx).unpack()?),
+                ETHERTYPE_PROBE_BE => Ok(probe::receive(ctx.ctx).unpack()?),
+                _ => Ok(XDP_PASS),
+            }
+        }
     }
 }
 
@@ -110,12 +122,14 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
     let flow = match packet.shape {
         Shape::Ports => packet.flow,
         Shape::Discovery => {
+            hint::cold_path();
             return Ok(match announce::discovery(ctx.ctx).unpack()? {
                 ADVERTISE => announce::advertise(ctx.ctx).unpack()?,
                 action => action,
             });
         }
         Shape::FirstFragment | Shape::LaterFragment => {
+            hint::cold_path();
             guard::check_node::<XdpContext>(lookup::config()?, packet)?;
             let role = fragment_role(ctx.ctx).unpack()?;
             match fragment(ctx.ctx, role).unpack()? {
@@ -126,6 +140,7 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
             }
         }
         _ => {
+            hint::cold_path();
             guard::check_node::<XdpContext>(lookup::config()?, packet)?;
             let result = without_ports(ctx.ctx).unpack()?;
             match XdpStage::of(result) {

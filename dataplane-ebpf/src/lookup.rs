@@ -2,6 +2,7 @@
 
 use aya_ebpf::maps::lpm_trie::Key;
 use core::borrow::Borrow;
+use core::hint::cold_path;
 use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, CONFIG_ADDRESSES, CONFIG_PORTS, CONFIG_VIP_PREFIXES,
     CONFIG_VPCS, Config, DropReason, EndpointEntry, EndpointKey, FRONTEND_ADDRESS,
@@ -15,11 +16,17 @@ use crate::maps::{
     NODE_ADDRESSES, NODE_IDS, NODES, PODS, PORTS, ROUTERS, ROUTES, SOURCE_RANGES, UPLINKS,
 };
 use crate::prefix;
+use crate::wire::opaque;
 
 /// The node's parameters. The element always exists, but the verifier requires the check.
 #[inline(always)]
 pub fn config() -> Result<&'static Config, DropReason> {
-    CONFIG.get(0).ok_or(DropReason::NoBackend)
+    CONFIG.get(0).ok_or_else(|| {
+        cold_path();
+        // Were this branch empty, the compiler would put the reason on the stack before it, for every packet.
+        opaque(0);
+        DropReason::NoBackend
+    })
 }
 
 /// The frontend that matches `key` exactly, ignoring prefixes.
@@ -90,7 +97,10 @@ pub fn address_role(config: &Config, vpc: u32, address: Address) -> u32 {
 #[inline(always)]
 fn of_packet(config: &Config, key: &FrontendKey) -> Option<Frontend> {
     match exact(config, key) {
-        None if config.has(CONFIG_VIP_PREFIXES) => prefix::of_packet(key),
+        None if config.has(CONFIG_VIP_PREFIXES) => {
+            cold_path();
+            prefix::of_packet(key)
+        }
         found => found,
     }
 }

@@ -188,6 +188,7 @@ pub fn ipv4<F: Frame>(frame: &F, vpc: u32) -> Result<Packet, DropReason> {
         tcp_flags: 0,
     };
     if ip.version_and_length != Ipv4::PLAIN {
+        cold_path();
         let words = u32::from(ip.version_and_length & 0xf);
         if ip.version_and_length >> 4 != 4 || words < 5 || length < 4 * words {
             return Err(DropReason::Malformed);
@@ -196,6 +197,7 @@ pub fn ipv4<F: Frame>(frame: &F, vpc: u32) -> Result<Packet, DropReason> {
         return Ok(packet);
     }
     if ip.fragment_be & Ipv4::FRAGMENT_BE != 0 {
+        cold_path();
         if length < HEADER {
             return Err(DropReason::Malformed);
         }
@@ -247,8 +249,12 @@ pub fn ipv6<F: Frame>(frame: &F, vpc: u32) -> Result<Packet, DropReason> {
     match ip.next_header {
         protocol::TCP | protocol::UDP => ports(frame, &mut packet, HEADER)?,
         protocol::ICMPV6 => icmp(frame, &mut packet)?,
-        protocol::FRAGMENT => fragment(frame, &mut packet)?,
+        protocol::FRAGMENT => {
+            cold_path();
+            fragment(frame, &mut packet)?;
+        }
         protocol::HOP_BY_HOP | protocol::ROUTING | protocol::DESTINATION_OPTIONS => {
+            cold_path();
             packet.shape = Shape::Options;
         }
         _ => {}
@@ -320,6 +326,7 @@ pub fn read_sctp<F: Frame>(frame: &F, packet: &mut Packet) -> Result<(), DropRea
 /// Classifies an ICMP message as an echo, neighbour discovery or an error.
 #[inline(always)]
 fn icmp<F: Frame>(frame: &F, packet: &mut Packet) -> Result<(), DropReason> {
+    cold_path();
     let icmp: Icmp = read!(frame, packet.family.transport());
     // Check the IP length too, because the frame may end in Ethernet padding.
     if packet.length < (packet.family.transport() - NETWORK + size_of::<Icmp>()) as u32 {

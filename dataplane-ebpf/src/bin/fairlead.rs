@@ -15,7 +15,7 @@ use fairlead_dataplane_ebpf::{
 #[xdp(frags)]
 #[inline]
 pub fn xdp_ingress(ctx: XdpContext) -> u32 {
-    verdict::of_xdp(&ctx, ingress::balance(&ctx))
+    ingress::balance(&ctx)
 }
 
 /// Runs on the packets that XDP passed: local delivery, decapsulation and masqueraded replies.

@@ -12,7 +12,7 @@ use aya_ebpf::macros::{map, xdp};
 use aya_ebpf::maps::Array;
 use aya_ebpf::programs::XdpContext;
 use fairlead_dataplane_common::traffic::Whole;
-use fairlead_dataplane_ebpf::{ingress, measure, verdict};
+use fairlead_dataplane_ebpf::{ingress, measure};
 
 /// The frame that `xdp_rewritten` runs on.
 #[map(name = "whole")]
@@ -41,7 +41,7 @@ pub fn xdp_floor_rewritten(ctx: XdpContext) -> u32 {
 #[xdp]
 #[inline]
 pub fn xdp_measured(ctx: XdpContext) -> u32 {
-    let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
+    let action = ingress::balance(&ctx);
     if action == XDP_TX && measure::restore(&ctx).is_err() {
         return XDP_DROP;
     }
@@ -53,7 +53,7 @@ pub fn xdp_measured(ctx: XdpContext) -> u32 {
 #[inline]
 pub fn xdp_measured_flows(ctx: XdpContext) -> u32 {
     measure::next_flow(&ctx);
-    let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
+    let action = ingress::balance(&ctx);
     if action == XDP_TX && measure::restore(&ctx).is_err() {
         return XDP_DROP;
     }
@@ -65,7 +65,7 @@ pub fn xdp_measured_flows(ctx: XdpContext) -> u32 {
 #[inline]
 pub fn xdp_measured_sources(ctx: XdpContext) -> u32 {
     measure::next_source(&ctx);
-    let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
+    let action = ingress::balance(&ctx);
     if action == XDP_TX && measure::restore(&ctx).is_err() {
         return XDP_DROP;
     }
@@ -76,7 +76,7 @@ pub fn xdp_measured_sources(ctx: XdpContext) -> u32 {
 #[xdp]
 #[inline]
 pub fn xdp_rewritten(ctx: XdpContext) -> u32 {
-    let action = verdict::of_xdp(&ctx, ingress::balance(&ctx));
+    let action = ingress::balance(&ctx);
     put_back(&ctx, action)
 }
 
