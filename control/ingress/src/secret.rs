@@ -20,6 +20,13 @@ pub(crate) fn texts(
     cache: &Cache,
     secret: &ObjectName,
 ) -> Result<BTreeMap<String, String>, String> {
+    let entries = entries(cache, secret)?.into_iter();
+    Ok(entries
+        .filter_map(|(key, bytes)| Some((key, decoded(&bytes)?)))
+        .collect())
+}
+
+fn entries(cache: &Cache, secret: &ObjectName) -> Result<BTreeMap<String, ByteString>, String> {
     #[derive(Deserialize)]
     struct Partial {
         data: Option<BTreeMap<String, ByteString>>,
@@ -30,18 +37,24 @@ pub(crate) fn texts(
         .ok_or_else(|| format!("Secret {secret} does not exist"))?;
     let partial: Partial =
         serde_json::from_slice(json).map_err(|_| format!("Secret {secret} cannot be decoded"))?;
-    let entries = partial.data.into_iter().flatten();
-    Ok(entries
-        .filter_map(|(key, bytes)| Some((key, String::from_utf8(bytes.0).ok()?)))
-        .collect())
+    Ok(partial.data.unwrap_or_default())
+}
+
+/// A byte order mark would hide a PEM block, or become part of a user's name. Joined files can have several.
+fn decoded(bytes: &ByteString) -> Option<String> {
+    let text = std::str::from_utf8(&bytes.0).ok()?;
+    Some(text.replace('\u{feff}', ""))
 }
 
 /// One entry of a Secret. An empty one is an error.
 pub(crate) fn text(cache: &Cache, secret: &ObjectName, key: &str) -> Result<String, String> {
-    let found = texts(cache, secret)?.remove(key);
-    found
-        .filter(|text| !text.is_empty())
-        .ok_or_else(|| format!("Secret {secret} has no {key}"))
+    let found = entries(cache, secret)?.remove(key);
+    let bytes = found
+        .filter(|bytes| !bytes.0.is_empty())
+        .ok_or_else(|| format!("Secret {secret} has no {key}"))?;
+    decoded(&bytes).ok_or_else(|| {
+        format!("Secret {secret}: {key} must be text in UTF-8, and not DER, PKCS #12 or UTF-16")
+    })
 }
 
 /// The item for `tls.crt` and `tls.key`, if a proxy can serve them.

@@ -133,6 +133,15 @@ impl World {
         notices.map(|notice| notice.reason).collect()
     }
 
+    /// The message of an Ingress's first notice.
+    #[track_caller]
+    fn message(&mut self, name: &str) -> String {
+        let plan = self.plan();
+        let notices = plan.notices.get(&source(&named(name)));
+        let first = notices.into_iter().flatten().next();
+        first.unwrap().message.clone()
+    }
+
     #[track_caller]
     fn item(&mut self, key: &str) -> item::Value {
         self.plan().items[key].value.clone().unwrap()
@@ -574,6 +583,37 @@ fn annotations_reach_the_route() {
             .unwrap()
             .credentials
     );
+}
+
+#[test]
+fn byte_order_mark_in_a_secret_is_skipped() {
+    let (mut world, leaf) = (World::new(), leaf());
+    let chain = format!("\u{feff}{}", leaf.certificate_pem.as_str());
+    let entries = [
+        ("tls.crt", chain.as_str()),
+        ("tls.key", leaf.key_pem.as_str()),
+        ("auth", "\u{feff}ann:{SHA}a\r\n"),
+    ];
+    world.secret("shop/all", &entries);
+    let basic = json!({"auth-type": "basic", "auth-secret": "all"});
+    world.ingress("shop/a", basic, with_tls(prefix("/", "web"), "all"));
+    assert!(world.reasons("shop/a").is_empty());
+    let basic = json!({"auth-type": "basic", "auth-secret": "all"});
+    world.ingress("shop/a", basic, prefix("/", "web"));
+    let guards = world.route("shop/a").guards.unwrap();
+    assert_eq!(guards.basic.unwrap().users, ["ann:{SHA}a"]);
+}
+
+#[test]
+fn binary_entry_of_a_secret_is_not_called_missing() {
+    let mut world = World::new();
+    let secret = json!({"data": {"tls.crt": ByteString(vec![0x30, 0x82])}});
+    let json = Serialized(secret.to_string().into());
+    let key = named("shop/der").key(&kinds::SECRET);
+    world.cache.others.set(&key, Some(Arc::new(json)));
+    world.ingress("shop/a", json!({}), with_tls(prefix("/", "web"), "der"));
+    let message = world.message("shop/a");
+    assert!(message.contains("tls.crt must be text"), "{message}");
 }
 
 #[test]
