@@ -7,6 +7,9 @@ use fairlead_proto::proxy::Upstream;
 
 use crate::ServicePort;
 
+/// The most ports that an error suggests.
+const PORTS_SHOWN: usize = 3;
+
 /// How a route names a port.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wanted<'a> {
@@ -63,15 +66,21 @@ pub(crate) fn find(
     if spec.type_.as_deref() == Some("ExternalName") {
         return Err(format!("Service {service} is of type ExternalName"));
     }
-    let found = spec.ports.iter().flatten().find(|port| {
-        port.protocol.as_deref().unwrap_or("TCP") == protocol
-            && match wanted {
-                Wanted::Number(number) => port.port == number,
-                Wanted::Name(name) => port.name.as_deref() == Some(name),
-            }
+    let ports = spec.ports.iter().flatten();
+    let ports = ports.filter(|port| port.protocol.as_deref().unwrap_or("TCP") == protocol);
+    let found = ports.clone().find(|port| match wanted {
+        Wanted::Number(number) => port.port == number,
+        Wanted::Name(name) => port.name.as_deref() == Some(name),
     });
-    let found =
-        found.ok_or_else(|| format!("Service {service} has no {protocol} port {wanted}"))?;
+    let Some(found) = found else {
+        let missing = format!("Service {service} has no {protocol} port {wanted}");
+        let shown = ports.take(PORTS_SHOWN).map(|port| port.port.to_string());
+        let shown = Vec::from_iter(shown).join(" or ");
+        if shown.is_empty() {
+            return Err(missing);
+        }
+        return Err(format!("{missing}; use one of its ports, such as {shown}"));
+    };
     Ok(Found {
         port: ServicePort {
             service: service.clone(),

@@ -617,6 +617,16 @@ fn binary_entry_of_a_secret_is_not_called_missing() {
 }
 
 #[test]
+fn wrong_port_is_told_with_the_ports_that_exist() {
+    let mut world = World::new();
+    let ports = json!([{"port": 81}, {"port": 80, "protocol": "UDP"}, {"port": 82}]);
+    world.service("shop/web", json!({"ports": ports}));
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    let message = world.message("shop/a");
+    assert!(message.ends_with("such as 81 or 82"), "{message}");
+}
+
+#[test]
 fn what_an_ingress_repeats_is_bounded() {
     let spec = |count: usize| {
         let rules = (0..count).map(|at| rule(HOST, "Prefix", &format!("/{at}"), "web"));
