@@ -94,7 +94,7 @@ impl Syntax {
                 let number = text.parse::<u64>().ok();
                 let number = number.filter(|number| (least..=greatest).contains(number));
                 let rule =
-                    || format!("must be a number from {least} to {greatest}, without a unit");
+                    || format!("must be a whole number from {least} to {greatest}, without a unit");
                 number.map(Parsed::Number).ok_or_else(rule)
             }
             Self::Size => size(text)

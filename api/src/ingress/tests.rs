@@ -89,6 +89,8 @@ fn only_a_missing_protection_stops_an_ingress() {
         assert_eq!(stops, Vec::from_iter(expected), "{name}: {findings:?}");
         assert!(findings.iter().all(|one| one.message.contains(name)));
     }
+    let fraction = read(&[("limit-rps", "0.5")]).1;
+    assert!(fraction[0].message.contains("a whole number"));
     let passing = |name, value| read(&[("ssl-passthrough", "true"), (name, value)]).1;
     assert_eq!(passing("denylist-source-range", "::1"), []);
     assert!(passing("auth-url", "http://a.example")[0].stops);
