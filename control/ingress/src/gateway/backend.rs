@@ -82,7 +82,12 @@ impl<'a, 'c> Backends<'a, 'c> {
             self.reader.read(Input::Policies(service.clone()));
             self.services.insert(service.clone());
             if let Some(policy) = self.policies.of_port(&found.port) {
-                let mut tls = policy.tls.as_ref().ok()?.clone();
+                let Ok(mut tls) = policy.tls.clone() else {
+                    let name = &policy.name;
+                    return self.refuse(format!(
+                        "BackendTLSPolicy {name} is not accepted: see its status"
+                    ));
+                };
                 variant.push(format!("BackendTLSPolicy/{}", policy.name.name));
                 match &self.approach.identity {
                     Identity::Anonymous => {}
@@ -90,20 +95,28 @@ impl<'a, 'c> Backends<'a, 'c> {
                         variant.push(key.clone());
                         tls.client_certificate = key.clone();
                     }
-                    Identity::Unusable => return None,
+                    Identity::Unusable => {
+                        let message = "a Gateway's tls.backend.clientCertificateRef is unusable: see its status";
+                        return self.refuse(message.to_owned());
+                    }
                 }
                 upstream.tls = Some(tls);
             } else if is_http && needs_tls(&found.app_protocol) {
                 let (name, protocol) = (&upstream.name, &found.app_protocol);
                 let message =
                     format!("{name} has the appProtocol {protocol}: add a BackendTLSPolicy for it");
-                self.unresolved
-                    .get_or_insert(Problem::new("UnsupportedProtocol", message));
-                return None;
+                return self.refuse(message);
             }
         }
         let key = keys::upstream(&found.port, &variant.join("/"));
         Some(self.part.add_upstream(key, upstream, found.port))
+    }
+
+    /// Notes why the proxy cannot speak TLS to a backend. Always `None`.
+    fn refuse(&mut self, message: String) -> Option<String> {
+        self.unresolved
+            .get_or_insert(Problem::new("UnsupportedProtocol", message));
+        None
     }
 
     fn resolve(&mut self, backend: &Reference, protocol: &str) -> Result<Found, Problem> {

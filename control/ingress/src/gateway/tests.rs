@@ -834,7 +834,10 @@ fn policy_for_the_port_wins_and_an_invalid_one_fails_closed() {
         "Accepted!NoValidCACertificate ResolvedRefs!InvalidCACertificateRef"
     );
     assert_eq!(tls(&world), None);
+    let unusable = "ResolvedRefs!UnsupportedProtocol";
+    assert_eq!(world.verdict(HTTP_ROUTE, "r"), unusable);
     world.certify("ca");
+    assert_eq!(world.verdict(HTTP_ROUTE, "r"), "");
     for (name, section, expected, server) in [
         ("b", None, "Accepted!Conflicted", "a"),
         ("c", Some("gone"), "Accepted!TargetNotFound", "a"),
@@ -854,6 +857,7 @@ fn policy_for_the_port_wins_and_an_invalid_one_fails_closed() {
     );
     world.put("Secret", "ca", Value::Null);
     assert_eq!(tls(&world), None);
+    assert_eq!(world.verdict(HTTP_ROUTE, "r"), unusable);
 
     world.gateway(
         "[{name: tls, port: 443, protocol: TLS, tls: {mode: Passthrough}}]",
