@@ -170,6 +170,12 @@ impl<'a> Object<'a> {
     ) -> Result<Vec<&'a Slot>, Problem> {
         let (kind, namespace) = (self.source.kind, &self.source.name.namespace);
         let mut slots = Vec::from_iter(&parent.slots);
+        // Only a refused ListenerSet has no listeners.
+        require(
+            &slots,
+            "NoMatchingParent",
+            "the parent is not accepted: see its status",
+        )?;
         slots.retain(|slot| {
             (reference.section_name.as_ref()).is_none_or(|name| *name == slot.name.name)
                 && reference.port.is_none_or(|port| port == slot.port)
@@ -179,14 +185,20 @@ impl<'a> Object<'a> {
             "NoMatchingParent",
             "the parent has no such listener: check sectionName and port",
         )?;
+        slots.retain(|slot| slot.kinds.contains(&kind));
+        require(
+            &slots,
+            NOT_ALLOWED,
+            "no listener takes this kind: check the listeners' protocol and allowedRoutes.kinds",
+        )?;
         slots.retain(|slot| {
             let own = &slot.name.owner.name.namespace;
-            slot.kinds.contains(&kind) && reader.admits(&slot.namespaces, "Same", own, namespace)
+            reader.admits(&slot.namespaces, "Same", own, namespace)
         });
         require(
             &slots,
             NOT_ALLOWED,
-            "no listener allows this kind from this namespace: check allowedRoutes",
+            "no listener allows this kind from this namespace: check allowedRoutes.namespaces",
         )?;
         if self.direct_protocol().is_some() {
             // The backends become endpoints of the Gateway's own Service, whose addresses belong to its VPC.

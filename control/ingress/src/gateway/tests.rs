@@ -621,6 +621,27 @@ fn route_attaches_by_name_port_namespace_and_host() {
 }
 
 #[test]
+fn unattached_route_is_told_what_to_check() {
+    let mut world = World::new("[{name: http, port: 80, protocol: HTTP}]");
+    let set = "{parentRef: {name: front}, listeners: [{name: a, port: 81, protocol: HTTP}]}";
+    world.spec(LISTENER_SET, "more", set);
+    for (kind, name, change, advice) in [
+        (TCP_ROUTE, "r", "{}", "protocol"),
+        (HTTP_ROUTE, "other/r", "{}", "allowedRoutes.namespaces"),
+        (
+            HTTP_ROUTE,
+            "r",
+            "{parentRefs: [{kind: ListenerSet, name: more}]}",
+            "the parent is not accepted",
+        ),
+    ] {
+        world.route(kind, name, change);
+        let status = world.status(kind, name).to_string();
+        assert!(status.contains(advice), "{status}");
+    }
+}
+
+#[test]
 fn backend_needs_a_grant_and_the_routes_vpc() {
     let mut world = World::http();
     let grant = "{from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: shop}], \
