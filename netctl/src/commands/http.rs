@@ -62,7 +62,7 @@ pub(crate) async fn show(source: &Source, object: &str, output: Output) -> anyho
     let routes = merge::http_routes(source.view(&query).await?);
     if routes.is_empty() {
         bail!(
-            "no proxy has a route of {object} (name it as NAMESPACE/NAME; a canary's routes are listed under its main Ingress; see `netctl http ls`, and the object's events)"
+            "no proxy has a route of {object} (name it as NAMESPACE/NAME; a canary's routes are listed under its main Ingress; TCPRoutes and UDPRoutes bypass the proxy; see `netctl http ls`, and the object's status and events)"
         );
     }
     if !output.is_for_people() {
