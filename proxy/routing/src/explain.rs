@@ -214,7 +214,11 @@ impl<'a> Trace<'a> {
         let table = self.table;
         let Some(listener) = self.listener(&asked) else {
             let (scheme, port) = (asked.client.scheme(), asked.client.port);
-            return Ok(format!("no listener takes {scheme} at port {port}"));
+            let outcome = format!("no listener takes {scheme} at port {port}");
+            return Ok(match self.question.address {
+                Some(address) => format!("{outcome} of {address}"),
+                None => outcome,
+            });
         };
         self.account.listener = Some(words::listener(listener));
         let greeted = table.site(listener, &asked.server_name);

@@ -150,6 +150,14 @@ fn account_says_where_a_request_ends() {
         );
         assert_eq!(account.unwrap().outcome, expected, "{url}");
     }
+    let elsewhere = Question {
+        address: Some([192, 0, 2, 2].into()),
+        ..question("https://a/")
+    };
+    assert_eq!(
+        explain(&items, &elsewhere).unwrap().outcome,
+        "no listener takes https at port 443 of 192.0.2.2"
+    );
     let error = explain(&items, &question("shop/cart"));
     assert_eq!(error, Err(QuestionError::Url("shop/cart".into())));
 }
