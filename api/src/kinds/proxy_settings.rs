@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, labels};
@@ -64,6 +65,14 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let acme = spec.get("acme");
     errors.extend(acme.get("directory").follows(directory_rule));
     errors.extend(acme.get("email").follows(email_rule));
+    let bundle = acme.get("caBundle");
+    // A stored bundle must not block changes to other fields.
+    let is_kept = old.is_some_and(|old| old["spec"]["acme"]["caBundle"] == *bundle.value);
+    if !bundle.is_empty() && !is_kept && !has_pem_certificate(bundle.text()) {
+        // The error leaves the value out, because it may be a private key.
+        let rule = "must be the base64 of one or more PEM certificates";
+        errors.push(FieldError::invalid_as_a_whole(bundle.path, rule));
+    }
     errors.extend(
         acme.get("challenge")
             .one_of(&Challenge::ALL.map(Challenge::name)),
@@ -103,6 +112,13 @@ fn email_rule(email: &str) -> Option<String> {
     (!is_valid).then(|| "must be one address such as ops@shop.example".to_owned())
 }
 
+fn has_pem_certificate(encoded: &str) -> bool {
+    let pem = STANDARD.decode(encoded).unwrap_or_default();
+    String::from_utf8_lossy(&pem)
+        .split_once("-----BEGIN CERTIFICATE-----")
+        .is_some_and(|(_, rest)| rest.contains("-----END CERTIFICATE-----"))
+}
+
 fn only_name(name: &str) -> Option<String> {
     let only = proxy_settings::NAME;
     (name != only).then(|| format!("must be {only:?}: all proxies share one object"))
@@ -114,6 +130,25 @@ mod tests {
 
     use super::super::network::errors_of;
     use super::*;
+
+    #[test]
+    fn new_ca_bundle_needs_a_certificate() {
+        let spec = |pem: &str| json!({"acme": {"caBundle": STANDARD.encode(pem)}});
+        let pem = "# CA\n-----BEGIN CERTIFICATE-----\nYWI=\n-----END CERTIFICATE-----\n";
+        let (invalid, valid) = (spec("text"), spec(pem));
+        for old in [None, Some(&valid)] {
+            let errors = errors_of(&PROXY_SETTINGS, "default", &invalid, old);
+            assert!(errors[0].starts_with("spec.acme.caBundle: "), "{errors:?}");
+        }
+        for (new, old) in [
+            (&valid, None),
+            (&spec(""), None),
+            (&invalid, Some(&invalid)),
+        ] {
+            let errors = errors_of(&PROXY_SETTINGS, "default", new, old);
+            assert!(errors.is_empty(), "{errors:?}");
+        }
+    }
 
     #[test]
     fn invalid_fields_are_refused() {
