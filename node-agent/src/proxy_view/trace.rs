@@ -37,6 +37,7 @@ fn question(query: &HttpTrace) -> Result<Question, String> {
         headers: headers.collect::<Result<_, _>>()?,
         address: address("address", query.address.as_deref())?,
         client: address("client", query.client.as_deref())?,
+        now_unix_seconds: Some(jiff::Timestamp::now().as_second()),
     })
 }
 

@@ -34,6 +34,8 @@ pub struct Question {
     pub address: Option<IpAddr>,
     /// The client's address. Without one, the guards' networks are listed but not checked.
     pub client: Option<IpAddr>,
+    /// The present time. Without it, no certificate counts as expired.
+    pub now_unix_seconds: Option<i64>,
 }
 
 /// The way of a request. A part that the request does not reach is absent or empty.
@@ -226,7 +228,8 @@ impl<'a> Trace<'a> {
             let sites = [greeted, table.site(listener, "")];
             let mut keys = sites.iter().flatten().map(|site| &site.spec.certificates);
             let keys = keys.find(|keys| !keys.is_empty()).map_or(&[][..], |k| k);
-            let served = certificate::served(&self.items, keys, &asked.server_name);
+            let now = self.question.now_unix_seconds;
+            let served = certificate::served(&self.items, keys, &asked.server_name, now);
             self.account.certificate = Some(served);
         }
         if let Some(site) = greeted.filter(|site| site.spec.mode() != SiteMode::Http) {

@@ -113,6 +113,21 @@ fn account_follows_a_request_to_its_endpoints() {
 }
 
 #[test]
+fn certificate_past_its_end_is_called_expired() {
+    for (now, expected) in [
+        (0, "valid until 4096-01-01"),
+        (i64::MAX, "expired on 4096-01-01"),
+    ] {
+        let asked = Question {
+            now_unix_seconds: Some(now),
+            ..question("https://shop.example/cart")
+        };
+        let text = explain(&shop(), &asked).unwrap().certificate.unwrap().text;
+        assert!(text.ends_with(expected), "{text}");
+    }
+}
+
+#[test]
 fn account_says_where_a_request_ends() {
     let items = shop();
     for (url, expected) in [
