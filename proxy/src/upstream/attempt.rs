@@ -1,6 +1,6 @@
 //! One attempt: a request on a connection to one endpoint, until the answer's head.
 
-use std::{future::poll_fn, mem, pin::pin, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::Cell, future::poll_fn, mem, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use http::{
     Request, Response, StatusCode, Uri, Version,
@@ -151,21 +151,26 @@ impl Attempt<'_> {
 
     async fn connect_in_time(&self, is_http2: bool) -> Result<Link, Miss> {
         let connect_end = self.limits.began + self.limits.connect;
-        let (end, failure) = match self.limits.end {
-            Some(end) if end < connect_end => (end, Failure::TimedOut),
-            _ => (connect_end, Failure::Connect),
-        };
-        let connected = timeout_at(end, self.connect(is_http2)).await;
+        let sooner_end = self.limits.end.filter(|end| *end < connect_end);
+        let stalled = Cell::new(Failure::Connect);
+        let connecting = self.connect(is_http2, &stalled);
+        let connected = timeout_at(sooner_end.unwrap_or(connect_end), connecting).await;
+        let failure = sooner_end.map_or(stalled.get(), |_| Failure::TimedOut);
         let link = connected.unwrap_or(Err(failure)).map_err(Miss::Unsent)?;
         let is_listed = is_listed(self.client, self.key, self.endpoint);
         is_listed.then_some(link).ok_or(Miss::Returned)
     }
 
-    async fn connect(&self, is_http2: bool) -> Result<Link, Failure> {
+    /// Keeps in `stalled` the failure that a time-out would mean at the present step.
+    async fn connect(&self, is_http2: bool, stalled: &Cell<Failure>) -> Result<Link, Failure> {
         let (worker, upstream) = (&self.client.worker, self.upstream);
         let (pool, limits) = (&worker.pool, worker.state().limits);
         let open = async |protocol| {
             let (stream, address) = upstream.dial(worker, self.endpoint).await?;
+            if upstream.is_secure() {
+                // A pod without TLS may never answer the hello, because it waits for the end of a line.
+                stalled.set(Failure::Tls);
+            }
             (upstream.secure(worker, stream, address, Some(protocol))).await
         };
         if !is_http2 {

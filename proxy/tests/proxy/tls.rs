@@ -4,8 +4,8 @@ use std::{io, sync::Arc};
 
 use fairlead_http::tls::AnyServer;
 use fairlead_proto::proxy::{
-    Certificate, Challenge, ClientAuthentication, Item, Site, SiteMode, Update, Upstream,
-    UpstreamTls,
+    Certificate, Challenge, ClientAuthentication, Item, Route, Site, SiteMode, Timeouts, Update,
+    Upstream, UpstreamTls,
 };
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair,
@@ -479,4 +479,31 @@ async fn pods_certificate_must_meet_the_upstreams_demands() {
         proxy.put([item("web", web)]).await;
         assert_eq!(proxy.get("/").await.status, status, "{tls:?}");
     }
+}
+
+#[tokio::test]
+async fn unanswered_hello_is_a_failed_handshake() {
+    let pod = Pod::raw("plain", |mut stream| async move {
+        read_to_end(&mut stream).await;
+    });
+    let pod = pod.await;
+    let web = Upstream {
+        tls: Some(UpstreamTls::default()),
+        ..upstream(&[&pod])
+    };
+    let impatient = Route {
+        timeouts: Some(Timeouts {
+            connect_ms: 200,
+            ..Timeouts::default()
+        }),
+        ..route("web")
+    };
+    let proxy = Proxy::with([item("route", impatient), item("web", web)]).await;
+    // On a slow machine the connection itself may be late.
+    until(async || {
+        let answer = proxy.get("/").await;
+        assert_eq!(answer.status, 502);
+        String::from_utf8_lossy(&answer.body).contains("TLS handshake")
+    })
+    .await;
 }
