@@ -239,9 +239,10 @@ impl<'a> Object<'a> {
             .is_some_and(|scope| scope != "None");
         let is_stream = !matches!(self.source.kind, HTTP_ROUTE | GRPC_ROUTE);
         let filter = spec.rules.iter().enumerate().find_map(|(position, own)| {
-            let part = match rule::unknown_filter(own) {
-                Some(kind) => format!("the filter {kind}"),
-                None => format!(
+            let part = match (rule::unknown_filter(own), rule::invalid_path(own)) {
+                (Some(kind), _) => format!("the filter {kind}"),
+                (None, Some((field, path))) => format!("the {field} {path:?}"),
+                (None, None) => format!(
                     "this change of the header {:?}",
                     rule::unchangeable_header(own)?
                 ),

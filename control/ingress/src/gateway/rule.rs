@@ -9,6 +9,7 @@ use fairlead_proto::proxy::{
     Cors, Filters, Header, HeaderChanges, Mirror, PathChange, Redirect, Retry, Rewrite, Route,
     Target, Timeouts, path_change::Change,
 };
+use http::uri::PathAndQuery;
 
 use super::backend::Backends;
 
@@ -64,6 +65,21 @@ pub(super) fn unchangeable_header(rule: &Rule) -> Option<&String> {
         let refused = written.find(is_refused).map(|header| &header.name);
         refused.or_else(|| unset.find(|name| is_host(name) || !is_token(name)))
     })
+}
+
+/// The field and the value of the first new path that a proxy would refuse.
+pub(super) fn invalid_path(rule: &Rule) -> Option<(&'static str, &String)> {
+    let changes = all_filters(rule).flat_map(|filter| {
+        let redirected = filter.request_redirect.iter().flat_map(|own| &own.path);
+        redirected.chain(filter.url_rewrite.iter().flat_map(|own| &own.path))
+    });
+    let mut paths = changes.flat_map(|change| {
+        [
+            ("replaceFullPath", &change.replace_full_path),
+            ("replacePrefixMatch", &change.replace_prefix_match),
+        ]
+    });
+    paths.find(|(_, path)| PathAndQuery::try_from(format!("/{path}")).is_err())
 }
 
 /// A route without its origin, attachments and matches.

@@ -702,6 +702,16 @@ fn unsupported_part_is_named_and_guards_fail_closed() {
             None,
         ),
         (
+            "{filters: [{type: URLRewrite, urlRewrite: {path: {type: ReplaceFullPath, replaceFullPath: '/a b'}}}]}",
+            "replaceFullPath",
+            None,
+        ),
+        (
+            "{filters: [{type: RequestRedirect, requestRedirect: {path: {type: ReplacePrefixMatch, replacePrefixMatch: '/a b'}}}]}",
+            "replacePrefixMatch",
+            None,
+        ),
+        (
             "{filters: [{type: ExternalAuth, externalAuth: {}}]}",
             "ExternalAuth",
             Some(500),
