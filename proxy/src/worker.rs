@@ -141,6 +141,8 @@ async fn work(
         connections: Cell::new(0),
     });
     spawn_local(Rc::clone(&worker).tick());
+    let spinning = Rc::clone(&worker);
+    spawn_local(async move { spinning.spinner.run().await });
     let mut acceptors = BTreeMap::new();
     while let Some((order, done)) = orders.recv().await {
         worker.obey(order, &mut acceptors).await;

@@ -76,7 +76,7 @@ pub(super) fn answer(
             Ok(()) => serve::serve(client, &state, &mut head, &mut body).await,
         };
         if is_http1 {
-            turn::after_others().await;
+            turn::after_others(client.worker.spinner.waits()).await;
         }
         if is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             client.upgraded.take();

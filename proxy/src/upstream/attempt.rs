@@ -8,7 +8,7 @@ use http::{
     request::Parts,
     uri::{Authority, PathAndQuery, Scheme},
 };
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     Endpoint, Failure, Tunnel, Upstream,
@@ -83,12 +83,13 @@ impl Attempt<'_> {
     ) -> Answered {
         let mut clock = Clock::new(&self.limits, source, mem::take(&mut connection.alarm));
         connection.begin(head, source);
-        let mut wait = self.client.worker.spinner.begin();
-        turn::after_others().await;
+        let spinner = &self.client.worker.spinner;
+        let mut wait = spinner.begin();
+        turn::after_others(spinner.waits() - 1).await;
         let answered = poll_fn(|cx| {
             let polled = clock.limit(cx, |cx| connection.poll_head(cx));
             if polled.is_pending() {
-                wait.note_pending(cx);
+                wait.note_pending(Instant::now);
             }
             polled
         })

@@ -3,9 +3,9 @@
 //! Waking a sleeping CPU takes about as long as a fast pod on the same node needs for its answer. In a virtual machine
 //! it sometimes takes far longer.
 
-use std::{cell::Cell, pin::pin, task::Context, time::Duration};
+use std::{cell::Cell, mem, time::Duration};
 
-use tokio::{task::yield_now, time::Instant};
+use tokio::{sync::Notify, task::yield_now, time::Instant};
 
 const SPIN_MAX: Duration = Duration::from_micros(50);
 /// After a spin without an answer, the next waits skip spinning. Their number doubles each time, up to this limit.
@@ -18,69 +18,73 @@ pub(crate) struct Spinner {
     waits: Cell<usize>,
     skips: Cell<u32>,
     skips_left: Cell<u32>,
+    /// The end of the present spin.
+    end: Cell<Option<Instant>>,
+    has_begun: Notify,
 }
 
 /// One wait for an answer's head.
 pub(super) struct Wait<'a> {
     spinner: &'a Spinner,
-    phase: Phase,
-}
-
-#[derive(Clone, Copy)]
-enum Phase {
-    New,
-    SpinsUntil(Instant),
-    Sleeps,
+    is_new: bool,
 }
 
 impl Spinner {
+    /// Makes the runtime poll its sockets during each spin. A request's own task would take several times as long for
+    /// a round, because each passes through hyper.
+    pub(crate) async fn run(&self) {
+        loop {
+            self.has_begun.notified().await;
+            while self.spins(Instant::now) {
+                yield_now().await;
+            }
+        }
+    }
+
+    /// The requests that wait for an answer's head.
+    pub(crate) fn waits(&self) -> usize {
+        self.waits.get()
+    }
+
     pub(super) fn begin(&self) -> Wait<'_> {
         self.waits.update(|waits| waits + 1);
+        // A thread with several requests has better uses for its time.
+        self.end.set(None);
         Wait {
             spinner: self,
-            phase: Phase::New,
+            is_new: true,
         }
+    }
+
+    fn spins(&self, now: impl FnOnce() -> Instant) -> bool {
+        if self.end.get().is_some_and(|end| now() >= end) {
+            self.end.set(None);
+            self.skips_left.set(self.skips.get());
+            self.skips.update(|skips| (2 * skips + 1).min(SKIPS_MAX));
+        }
+        self.end.get().is_some()
     }
 }
 
 impl Wait<'_> {
-    /// Call it when the answer is pending. While the wait spins, the runtime polls its sockets and then this task again.
-    pub(super) fn note_pending(&mut self, cx: &mut Context<'_>) {
-        if self.spins(Instant::now) {
-            let _pending = pin!(yield_now()).poll(cx);
+    /// Call it when the answer is pending.
+    pub(super) fn note_pending(&mut self, now: impl FnOnce() -> Instant) {
+        let spinner = self.spinner;
+        if !mem::take(&mut self.is_new) || spinner.waits() > 1 {
+            return;
         }
-    }
-
-    fn spins(&mut self, now: impl Fn() -> Instant) -> bool {
-        let Spinner {
-            waits,
-            skips,
-            skips_left,
-        } = self.spinner;
-        self.phase = match self.phase {
-            Phase::Sleeps => Phase::Sleeps,
-            // A thread with several requests has better uses for its time.
-            _ if waits.get() > 1 => Phase::Sleeps,
-            Phase::New if skips_left.get() > 0 => {
-                skips_left.update(|left| left - 1);
-                Phase::Sleeps
-            }
-            Phase::New => Phase::SpinsUntil(now() + SPIN_MAX),
-            Phase::SpinsUntil(end) if now() < end => Phase::SpinsUntil(end),
-            Phase::SpinsUntil(_) => {
-                skips_left.set(skips.get());
-                skips.update(|skips| (2 * skips + 1).min(SKIPS_MAX));
-                Phase::Sleeps
-            }
-        };
-        matches!(self.phase, Phase::SpinsUntil(_))
+        if spinner.skips_left.get() > 0 {
+            return spinner.skips_left.update(|left| left - 1);
+        }
+        spinner.end.set(Some(now() + SPIN_MAX));
+        spinner.has_begun.notify_one();
     }
 }
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
         self.spinner.waits.update(|waits| waits - 1);
-        if let Phase::SpinsUntil(_) = self.phase {
+        if self.spinner.end.take().is_some() {
             self.spinner.skips.update(|skips| skips / 2);
         }
     }
@@ -95,8 +99,9 @@ mod tests {
         let began = Instant::now();
         let spins = |_: &usize| {
             let mut wait = spinner.begin();
-            let has_spun = wait.spins(|| began);
-            wait.spins(|| began + time);
+            wait.note_pending(|| began);
+            let has_spun = spinner.spins(|| began);
+            spinner.spins(|| began + time);
             has_spun
         };
         (0..count).filter(spins).count()
